@@ -1,6 +1,9 @@
-//! Sends numbered records to a topic: `roundtrip produce HOST:PORT TOPIC COUNT SIZE [key=value ...]`.
-//! `roundtrip consume HOST:PORT TOPIC COUNT [key=value ...]` reads as many, alone or, with `group.id`, in a group.
-//! The first tells every record that was not delivered, then one line of figures; with `print=true` the second one prints values.
+//! Produces and consumes numbered records.
+//!
+//! * `roundtrip produce HOST:PORT TOPIC COUNT SIZE [key=value ...]` prints each record that was not
+//!   delivered, then one line of statistics.
+//! * `roundtrip consume HOST:PORT TOPIC COUNT [key=value ...]` reads them, as a group member if `group.id` is
+//!   set. With `print=true` it prints the values.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! One connection to one node: typed calls in flight side by side, each with its deadline.
+//! A connection to one node, with pipelined typed requests that each have a timeout.
 
 use std::fmt;
 use std::io::ErrorKind;
@@ -21,25 +21,27 @@ use crate::posted::Posted;
 use crate::security::{Denial, Protected, Security};
 use crate::{CallError, CloseReason, ConnectError};
 
-/// Requests that may wait for the socket; whoever sends more waits.
+/// The capacity of the send queue. Callers wait when it is full.
 const OUTGOING: usize = 256;
-/// An address that is silent for this long is asked anew: the system itself asks again more and more rarely.
+/// A TCP connect is restarted after this time, because the kernel's SYN retransmissions back off
+/// exponentially.
 const SILENCE: Duration = Duration::from_secs(2);
 
-/// How a connection behaves.
+/// The settings of a [`Connection`].
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// The name that is put into every request's head.
+    /// The `client.id` in every request header.
     pub client_id: String,
-    /// Time for name, connection and first exchange together.
+    /// The total timeout for DNS, TCP, TLS, SASL and ApiVersions (`socket.connection.setup.timeout.ms`).
     pub connect_timeout: Duration,
-    /// What that time grows to where connecting fails again and again ([`Options::patience`]).
+    /// The limit to which the connect timeout grows after repeated failures
+    /// (`socket.connection.setup.timeout.max.ms`).
     pub connect_timeout_most: Duration,
-    /// `SO_RCVBUF`; `None` leaves it to the system, which lets it grow with what arrives.
+    /// `SO_RCVBUF`. With `None` the kernel autotunes it.
     pub receive_buffer_bytes: Option<u32>,
-    /// Time for a call, unless the call says otherwise.
+    /// The default timeout of a request (`request.timeout.ms`).
     pub request_timeout: Duration,
-    /// The largest frame that is sent or taken.
+    /// The maximum size of a request or response frame.
     pub max_frame_bytes: usize,
 }
 
@@ -57,13 +59,23 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The time for connecting after so many failures in a row: twice as long each time, up to the longest.
+    /// Returns the connect timeout after `failures` consecutive failures. It doubles each time, up to
+    /// `connect_timeout_most`.
     pub fn patience(&self, failures: u32) -> Duration {
         self.connect_timeout.saturating_mul(1 << failures.min(16)).min(self.connect_timeout_most)
     }
 }
 
-/// A connection. Clones share it; it is closed when the last one is gone. A call that is dropped is given up.
+/// A connection to one Kafka listener.
+///
+/// It needs a Tokio runtime with I/O and timers enabled; a background task owns the socket. Clones share the
+/// connection and may send concurrently: requests are pipelined and responses are matched by correlation id.
+/// The socket is closed when the last clone is dropped.
+///
+/// A connection never retries or reconnects, and does not check the error codes in a response;
+/// [`Cluster`](crate::Cluster) and [`Peers`](crate::Peers) build on it. A timeout or a dropped future leaves
+/// the connection usable and discards the late response, but the server may still execute the request. With
+/// SASL, the connection closes itself at 90% of the session lifetime instead of re-authenticating.
 #[derive(Clone)]
 pub struct Connection(Arc<Inner>);
 
@@ -87,18 +99,19 @@ impl fmt::Debug for Connection {
 }
 
 impl Connection {
-    /// Connects, and asks for the versions of the APIs. Every address of the name is tried in turn.
+    /// Opens a plaintext connection and negotiates API versions. Tries each address of `host` in turn.
     ///
     /// # Errors
-    /// [`ConnectError`], which tells a host that refuses from one that is silent and a name that has no address.
+    /// [`ConnectError`], which distinguishes a refused connection, a timeout and a DNS failure.
     pub async fn connect(host: &str, port: u16, options: &Options) -> Result<Connection, ConnectError> {
         Connection::secured(host, port, options, &Security::default()).await
     }
 
-    /// [`Connection::connect`] with TLS and a login as `security` says.
+    /// Like [`Connection::connect`], with the TLS and SASL settings of `security`.
     ///
     /// # Errors
-    /// [`ConnectError`]; who is not let in hears why by [`ConnectError::denial`].
+    /// [`ConnectError`]. For an authentication failure, [`ConnectError::denial`] returns the server's
+    /// message.
     pub async fn secured(
         host: &str,
         port: u16,
@@ -171,7 +184,7 @@ impl Connection {
         let first = Connection(Arc::new(inner));
         inner = match timeout_at(deadline, handshake::handshake(&first)).await {
             Ok(Ok(versions)) => {
-                let inner = Arc::into_inner(first.0).expect("CLIENT-3 nobody else has the connection yet");
+                let inner = Arc::into_inner(first.0).expect("CLIENT-3 the connection is not shared yet");
                 Inner { versions, ..inner }
             }
             Ok(Err(CallError::Timeout(_))) | Err(_) => return Err(late()),
@@ -180,7 +193,7 @@ impl Connection {
         Ok(Connection(Arc::new(inner)))
     }
 
-    /// The address it goes to.
+    /// Returns the remote address.
     pub fn address(&self) -> SocketAddr {
         self.0.address
     }
@@ -190,12 +203,13 @@ impl Connection {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// What the other side speaks.
+    /// Returns the API versions that the server supports.
     pub fn versions(&self) -> &Versions {
         &self.0.versions
     }
 
-    /// Calls in the highest version that both sides speak.
+    /// Sends a request in the highest version that both sides support, and waits up to
+    /// [`Options::request_timeout`] for the response.
     ///
     /// # Errors
     /// [`CallError`].
@@ -204,7 +218,7 @@ impl Connection {
         self.call_at(version, request).await
     }
 
-    /// The version that [`Connection::call`] takes for `R`.
+    /// Returns the version that [`Connection::call`] uses for `R`.
     ///
     /// # Errors
     /// [`CallError::Unsupported`].
@@ -213,7 +227,7 @@ impl Connection {
         self.0.versions.common(api, R::MIN_VERSION, api.info().highest(false).min(R::MAX_VERSION))
     }
 
-    /// Calls in a version of the caller's choice, which the other side must speak.
+    /// Like [`Connection::call`], in the given version, which the server must support.
     ///
     /// # Errors
     /// [`CallError`].
@@ -221,7 +235,8 @@ impl Connection {
         self.call_within(version, request, self.0.request_timeout).await
     }
 
-    /// [`Connection::call_at`] with a deadline of its own (a fetch or a join that waits on purpose).
+    /// Like [`Connection::call_at`], with its own timeout. Use it for requests that the server delays, such
+    /// as Fetch or JoinGroup.
     ///
     /// # Errors
     /// [`CallError`].
@@ -234,11 +249,11 @@ impl Connection {
         let api = api_of::<R>();
         self.0.versions.common(api, version, version)?;
         let body = self.exchange(api, version, request, Some(within)).await?;
-        // Byte fields of the answer are slices of the received frame.
+        // Byte fields of the response are slices of the received frame.
         Ok(R::Response::decode_sharing(&body, version)?)
     }
 
-    /// Sends a body that is encoded already; the answer is the body's bytes, behind the response's head.
+    /// Sends an already encoded request body and returns the response body without its header.
     ///
     /// # Errors
     /// [`CallError`].
@@ -259,28 +274,28 @@ impl Connection {
         body_of(api, version, answer)
     }
 
-    /// Whether it has ended.
+    /// Returns whether the connection is closed.
     pub fn is_closed(&self) -> bool {
         self.close_reason().is_some()
     }
 
-    /// Why it ended, if it has.
+    /// Returns why the connection was closed, or `None` while it is open.
     pub fn close_reason(&self) -> Option<CloseReason> {
         self.0.pending.closed()
     }
 
-    /// Ends it, for every clone; calls in flight fail.
+    /// Closes the connection for all clones, asynchronously. In-flight requests fail.
     pub fn close(&self) {
         self.0.close.notify_one();
     }
 
-    /// Waits until it ends. The future does not keep it open.
+    /// Waits until the connection is closed. The future does not keep it open.
     pub fn closed(&self) -> impl Future<Output = CloseReason> + Send + 'static {
         let mut ended = self.0.ended.clone();
         async move {
             match ended.wait_for(Option::is_some).await {
                 Ok(reason) => reason.clone().unwrap_or(CloseReason::Local),
-                // The runtime went away with the task.
+                // The runtime shut down and dropped the I/O task.
                 Err(_) => CloseReason::Local,
             }
         }
@@ -297,7 +312,7 @@ impl Connection {
         self.answer_to(api, version, (correlation, pieces), within).await
     }
 
-    /// Sends what is encoded, and gives the body of the answer.
+    /// Sends an encoded request and returns the response body.
     async fn answer_to(
         &self,
         api: ApiKey,
@@ -323,13 +338,13 @@ impl Connection {
         if bytes > max { Err(CallError::TooLarge { bytes, max }) } else { Ok(()) }
     }
 
-    /// Sends, and waits for the answer; a caller that goes away is forgotten.
+    /// Sends a request and waits for its response. Dropping the future unregisters the request.
     async fn wait(&self, correlation: i32, pieces: Outgoing, within: Duration) -> Result<Bytes, CallError> {
         let both = async { self.post(correlation, pieces).await?.answer().await };
         tokio::time::timeout(within, both).await.unwrap_or(Err(CallError::Timeout(within)))
     }
 
-    /// Hands a request over to the socket's task: what is posted later is sent later.
+    /// Queues a request for the I/O task, which sends requests in order.
     async fn post(&self, correlation: i32, pieces: Outgoing) -> Result<Posted, CallError> {
         let (tell, answer) = oneshot::channel();
         self.0.pending.add(correlation, tell)?;
@@ -338,7 +353,7 @@ impl Connection {
         Ok(posted)
     }
 
-    /// The call is not waited for any more.
+    /// Unregisters a request; its response will be discarded.
     pub(crate) fn forget(&self, correlation: i32) {
         self.0.pending.remove(correlation);
     }
@@ -348,14 +363,14 @@ impl Connection {
         sent.map_err(|_| CallError::Closed(self.close_reason().unwrap_or(CloseReason::Local)))
     }
 
-    /// Sends a request, and gives back the wait for its answer: requests begun one after the other are sent in that
-    /// order, whoever waits for which.
+    /// Queues a request and returns a handle to its response. Requests are sent in the order of these calls,
+    /// regardless of when their responses are awaited.
     pub(crate) async fn begin<R: Request>(&self, version: i16, request: &R) -> Result<Posted, CallError> {
         let (correlation, pieces) = self.encode(api_of::<R>(), version, request)?;
         self.post(correlation, pieces).await
     }
 
-    /// Sends a request that has no answer (Produce with `acks=0`).
+    /// Sends a request that has no response (Produce with `acks=0`).
     pub(crate) async fn tell<R: Request>(&self, version: i16, request: &R) -> Result<(), CallError> {
         let (_, pieces) = self.encode(api_of::<R>(), version, request)?;
         self.hand_over(pieces).await
@@ -389,7 +404,7 @@ pub(crate) fn api_of<R: Request>() -> ApiKey {
     ApiKey::from_i16(R::KEY).expect("CLIENT-4 every request has an API key")
 }
 
-/// The body behind the head of a response.
+/// Strips the rest of the response header.
 pub(crate) fn body_of(api: ApiKey, version: i16, answer: Bytes) -> Result<Bytes, CallError> {
     if api.response_header_version(version) == 0 {
         return Ok(answer);
@@ -400,7 +415,8 @@ pub(crate) fn body_of(api: ApiKey, version: i16, answer: Bytes) -> Result<Bytes,
     Ok(answer.slice(at..))
 }
 
-/// Tries every address of the name in turn, and those that are silent again and again: the caller says how long.
+/// Tries each address of `host` in turn, and starts over while any of them times out. The caller sets the
+/// deadline.
 async fn dial(host: &str, port: u16, receive_buffer_bytes: Option<u32>) -> Result<TcpStream, ConnectError> {
     let unresolved = |why| ConnectError::Unresolved { host: host.to_owned(), why };
     let addresses: Vec<SocketAddr> = tokio::net::lookup_host((host, port))
@@ -426,7 +442,7 @@ async fn dial(host: &str, port: u16, receive_buffer_bytes: Option<u32>) -> Resul
     }
 }
 
-/// The size of the buffer is told to the other side when the connection is made: it is set before.
+/// Opens a TCP connection. The buffer size is set first because the TCP handshake announces the window scale.
 async fn open(address: SocketAddr, receive_buffer_bytes: Option<u32>) -> std::io::Result<TcpStream> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     if let Some(bytes) = receive_buffer_bytes {
@@ -440,7 +456,7 @@ async fn open(address: SocketAddr, receive_buffer_bytes: Option<u32>) -> std::io
 fn io_error(host: &str, port: u16, error: &std::io::Error) -> ConnectError {
     let (host, message) = (host.to_owned(), error.to_string());
     let kind = match error.kind() {
-        // A firewall's word, and not the server's about a login.
+        // This comes from a firewall and must not be mistaken for an authentication failure.
         ErrorKind::PermissionDenied if !error.get_ref().is_some_and(|inner| inner.is::<Denial>()) => {
             ErrorKind::NetworkUnreachable
         }

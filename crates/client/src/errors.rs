@@ -1,4 +1,4 @@
-//! What can go wrong with a connection and with a call.
+//! Connection and request errors.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,34 +8,34 @@ use ottla_protocol::ApiKey;
 use ottla_protocol::wire::{DecodeError, EncodeError};
 use thiserror::Error;
 
-/// Why there is no connection.
+/// The failure of a connection attempt.
 #[derive(Debug, Clone, Error)]
 pub enum ConnectError {
-    /// The host is there, and nobody listens: the process is gone, or not there yet.
-    #[error("{at} refuses connections")]
+    /// The connection was refused: the host is up, but no server is listening.
+    #[error("connection to {at} refused")]
     Refused {
-        /// Who refused.
+        /// The address that refused the connection.
         at: SocketAddr,
     },
-    /// The name has no address.
+    /// DNS resolution failed.
     #[error("{host} does not resolve{}", .why.as_deref().map(|why| format!(": {why}")).unwrap_or_default())]
     Unresolved {
-        /// The name.
+        /// The host name.
         host: String,
-        /// What the resolver said.
+        /// The resolver's error, or `None` if it returned no addresses.
         why: Option<String>,
     },
-    /// No answer in time: a silent host, or a process that accepts and says nothing.
-    #[error("no connection to {host}:{port} within {} ms", .after.as_millis())]
+    /// The connection setup timed out: the host is unreachable, or the server accepts but does not respond.
+    #[error("connecting to {host}:{port} timed out after {} ms", .after.as_millis())]
     Timeout {
         /// The host.
         host: String,
         /// The port.
         port: u16,
-        /// The time that was given.
+        /// The timeout.
         after: Duration,
     },
-    /// Anything else that the system says; of the kind `PermissionDenied` is the server's refusal of a login.
+    /// Any other I/O, TLS or SASL error. The kind `PermissionDenied` means that authentication failed.
     #[error("{host}:{port}: {kind}: {message}")]
     Io {
         /// The host.
@@ -44,33 +44,34 @@ pub enum ConnectError {
         port: u16,
         /// The kind of the error.
         kind: io::ErrorKind,
-        /// Its words.
+        /// The error message.
         message: String,
     },
-    /// The connection stood, and the first exchange (ApiVersions) failed.
-    #[error("{host}:{port} did not tell its API versions: {why}")]
+    /// The connection was established, but the first request (ApiVersions) failed.
+    #[error("ApiVersions request to {host}:{port} failed: {why}")]
     Handshake {
         /// The host.
         host: String,
         /// The port.
         port: u16,
-        /// Why.
+        /// The cause.
         why: CallError,
     },
-    /// The server is there, and does not serve yet: it waits for others.
-    #[error("{host}:{port} does not serve yet: {why}")]
+    /// The server is running but not ready, for example because it is waiting for the controller quorum.
+    #[error("{host}:{port} is not ready yet: {why}")]
     NotYet {
         /// The host.
         host: String,
         /// The port.
         port: u16,
-        /// What it says that it waits for.
+        /// The reason that the server gave.
         why: String,
     },
 }
 
 impl ConnectError {
-    /// What the server says to a login that it refuses; to ask again is no use then.
+    /// Returns the server's message if authentication failed. Retrying with the same credentials will not
+    /// help.
     pub fn denial(&self) -> Option<&str> {
         match self {
             ConnectError::Io { kind: io::ErrorKind::PermissionDenied, message, .. } => Some(message),
@@ -78,7 +79,8 @@ impl ConnectError {
         }
     }
 
-    /// Whether nobody is there: refused, or reset before the first answer. A silent host is not known to be gone.
+    /// Returns whether the connection was refused, or closed before the first response. A timeout does not
+    /// count: it does not prove that the server is down.
     pub fn is_refused(&self) -> bool {
         match self {
             ConnectError::Refused { .. } => true,
@@ -88,28 +90,28 @@ impl ConnectError {
     }
 }
 
-/// Why a connection ended.
+/// The reason why a connection was closed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CloseReason {
-    /// The other side closed it.
-    #[error("closed by the other side")]
+    /// The peer closed it.
+    #[error("closed by the peer")]
     Ended,
-    /// The other side reset it.
-    #[error("reset by the other side")]
+    /// The peer reset it.
+    #[error("reset by the peer")]
     Reset,
     /// This side closed it.
-    #[error("closed by this side")]
+    #[error("closed locally")]
     Local,
-    /// A frame that is larger than allowed, or no frame.
-    #[error("the other side sent {0} as the length of a frame")]
+    /// The peer sent a frame length that is too large or too small.
+    #[error("closed because the peer sent an invalid frame length of {0}")]
     FrameLength(i64),
-    /// Anything else that the system says.
-    #[error("{0:?}")]
+    /// Any other I/O error.
+    #[error("closed after an I/O error: {0}")]
     Io(io::ErrorKind),
 }
 
 impl CloseReason {
-    /// Whether the other side ended it, which a process that dies does too.
+    /// Returns whether the peer closed or reset the connection, which also happens when its process dies.
     pub fn is_reset(&self) -> bool {
         matches!(self, CloseReason::Ended | CloseReason::Reset)
     }
@@ -125,37 +127,50 @@ impl CloseReason {
     }
 }
 
-/// Why a call has no answer.
+/// The failure of a request on a [`Connection`](crate::Connection).
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CallError {
-    /// The connection ended before the answer came; whether the request was carried out is not known.
+    /// The connection closed before the response arrived. The request may have been executed.
     #[error("connection {0}")]
     Closed(CloseReason),
-    /// No answer in time; whether the request was carried out is not known.
-    #[error("no answer within {} ms", .0.as_millis())]
+    /// The request timed out. It may have been executed.
+    #[error("no response within {} ms", .0.as_millis())]
     Timeout(Duration),
-    /// The two sides have no version of this API in common, or not the one asked for.
-    #[error("{} is not spoken in a version of {wanted:?}: the other side speaks {theirs:?}", .api.name())]
+    /// The server supports none of the acceptable versions of this API.
+    #[error("{}", unsupported_version(*.api, *.wanted, *.theirs))]
     Unsupported {
         /// The API.
         api: ApiKey,
-        /// Lowest and highest version that would do here.
+        /// The lowest and highest version acceptable to the client.
         wanted: (i16, i16),
-        /// What the other side told; `None` when it does not have the API.
+        /// The server's version range, or `None` if it does not support the API.
         theirs: Option<(i16, i16)>,
     },
-    /// The answer is not what it claims to be.
-    #[error("an answer that cannot be read: {0}")]
+    /// The response is malformed.
+    #[error("failed to decode the response: {0}")]
     Decode(#[from] DecodeError),
-    /// The request cannot be written in that version.
-    #[error("a request that cannot be written: {0}")]
+    /// The request cannot be encoded in the chosen version.
+    #[error("failed to encode the request: {0}")]
     Encode(#[from] EncodeError),
-    /// The request is larger than a frame may be.
-    #[error("a request of {bytes} bytes, above the {max} allowed")]
+    /// The request exceeds [`Options::max_frame_bytes`](crate::Options::max_frame_bytes).
+    #[error("the request of {bytes} bytes exceeds the limit of {max} bytes")]
     TooLarge {
-        /// Its size.
+        /// The request size in bytes.
         bytes: usize,
         /// The limit.
         max: usize,
     },
+}
+
+fn unsupported_version(api: ApiKey, wanted: (i16, i16), supported: Option<(i16, i16)>) -> String {
+    let range = |(min, max): (i16, i16)| if min == max { min.to_string() } else { format!("{min} to {max}") };
+    let api = api.name();
+    match supported {
+        Some(supported) => format!(
+            "unsupported version of {api}: this client needs {}, the server supports {}",
+            range(wanted),
+            range(supported)
+        ),
+        None => format!("the server does not support {api}"),
+    }
 }

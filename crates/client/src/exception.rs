@@ -1,38 +1,38 @@
-//! Kafka's error codes as its Java tools print them: class, default message, whether trying again may help
-//! (Kafka's `Errors` and the exceptions under `RetriableException`).
+//! The Java exception class, default message and retriability of each error code, from Kafka's `Errors` and
+//! `RetriableException`.
 
 use ottla_protocol::ErrorCode;
 
-/// The Java class of a configuration that cannot be used.
+/// The Java exception class for an invalid configuration.
 pub const CONFIG_EXCEPTION: &str = "org.apache.kafka.common.config.ConfigException";
 
-/// The Java class that an error code is thrown as.
+/// Returns the Java exception class of an error code.
 pub fn class(code: ErrorCode) -> &'static str {
     row(code).0
 }
 
-/// Kafka's message for a code that came without one.
+/// Returns Kafka's default message for an error code.
 pub fn message(code: ErrorCode) -> &'static str {
     row(code).2
 }
 
-/// What Kafka's clients say of a topic that they may not use.
+/// Returns the message of a `TopicAuthorizationException`.
 pub(crate) fn topic_denied(topic: &str) -> String {
     format!("Not authorized to access topics: [{topic}]")
 }
 
-/// What Kafka's clients say of a group that they may not use, if that is the error.
+/// Returns the message of a `GroupAuthorizationException` if `code` is that error.
 pub(crate) fn group_denied(code: i16, group: &str) -> Option<String> {
     (code == ErrorCode::GroupAuthorizationFailed.code())
         .then(|| format!("Not authorized to access group: {group}"))
 }
 
-/// Whether Kafka's clients take the error for one that may pass.
+/// Returns whether Kafka's clients treat the error as retriable.
 pub fn retriable(code: ErrorCode) -> bool {
     row(code).1
 }
 
-/// Class and message as an uncaught exception prints them; the server's own message goes before the default one.
+/// Formats `class: message` like an uncaught Java exception. The server's `message` replaces the default one.
 pub fn text(code: ErrorCode, message: Option<&str>) -> String {
     let (class, _, default) = row(code);
     format!("{class}: {}", message.unwrap_or(default))

@@ -1,11 +1,11 @@
-//! Whether connections go out and come in at all: a node that a test cuts off from all others has neither.
+//! A switch with which tests isolate a node from the network.
 
 use std::future::Future;
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
-/// The way between a node and everybody else. Clones are the same one; it begins open.
+/// A switch that simulates a network partition around one node. It starts open, and clones share its state.
 #[derive(Clone, Debug)]
 pub struct Gate(Arc<watch::Sender<bool>>);
 
@@ -16,21 +16,21 @@ impl Default for Gate {
 }
 
 impl Gate {
-    /// Opens or shuts it. Connections end when it shuts; while it is shut, whoever connects hears nothing.
+    /// Opens or closes the gate. Closing it drops the existing connections and makes new ones hang.
     pub fn open(&self, is_open: bool) {
         self.0.send_replace(is_open);
     }
 
-    /// Whether it is open.
+    /// Returns whether the gate is open.
     pub fn is_open(&self) -> bool {
         *self.0.borrow()
     }
 
-    /// Waits until it is open, or until it is shut. The future does not keep it.
+    /// Waits until the gate is in the given state. The future does not keep the gate alive.
     pub fn becomes(&self, is_open: bool) -> impl Future<Output = ()> + Send + 'static {
         let mut changes = self.0.subscribe();
         async move {
-            // One that nobody can shut any more stays as it is.
+            // All handles were dropped, so the state can never change.
             if changes.wait_for(|now| *now == is_open).await.is_err() {
                 std::future::pending().await
             }

@@ -1,4 +1,4 @@
-//! The first exchange: which versions of which APIs the other side speaks (KIP-35, KIP-511).
+//! API version negotiation (KIP-35, KIP-511).
 
 use foldhash::HashMap;
 use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
@@ -7,17 +7,17 @@ use ottla_protocol::{ApiKey, ErrorCode};
 
 use crate::{CallError, Connection};
 
-/// The version that is asked in first. What the next one adds, whom the client looks for, is not told, and older servers would
-/// have to be asked twice.
+/// The ApiVersions version that is tried first. The next one only adds the expected cluster and node, which
+/// this client does not send, and would cost a second round trip with older servers.
 const FIRST: i16 = 4;
-/// The first version of ApiVersions that tells the client's software.
+/// The first version of ApiVersions with the client's software name and version.
 const SOFTWARE_NAME_FROM: i16 = 3;
 
-/// What the other side speaks.
+/// The API versions that a server supports.
 #[derive(Debug, Clone, Default)]
 pub struct Versions {
     ranges: HashMap<i16, (i16, i16)>,
-    /// The answer itself: features, their finalized levels.
+    /// The full ApiVersions response, including supported and finalized features.
     pub answer: ApiVersionsResponse,
 }
 
@@ -27,15 +27,15 @@ impl Versions {
         Versions { ranges: ranges.collect(), answer }
     }
 
-    /// Lowest and highest version of `api` that the other side speaks.
+    /// Returns the lowest and highest version of `api` that the server supports.
     pub fn of(&self, api: ApiKey) -> Option<(i16, i16)> {
         self.ranges.get(&(api as i16)).copied()
     }
 
-    /// The highest version between `low` and `high` that the other side speaks too.
+    /// Returns the highest version from `low` to `high` that the server supports.
     ///
     /// # Errors
-    /// [`CallError::Unsupported`] when there is none.
+    /// [`CallError::Unsupported`] if there is none.
     pub fn common(&self, api: ApiKey, low: i16, high: i16) -> Result<i16, CallError> {
         let theirs = self.of(api);
         let best = theirs.map(|(min, max)| (min.max(low), max.min(high)));
@@ -46,7 +46,8 @@ impl Versions {
     }
 }
 
-/// Asks; a side that does not know the version answers with error 35 in version 0, and is asked again.
+/// Sends ApiVersions. An older server responds with `UNSUPPORTED_VERSION` in version 0, and the request is
+/// repeated in a lower version.
 pub(crate) async fn handshake(connection: &Connection) -> Result<Versions, CallError> {
     let request = ApiVersionsRequest {
         client_software_name: "ottla".to_owned(),
@@ -58,7 +59,7 @@ pub(crate) async fn handshake(connection: &Connection) -> Result<Versions, CallE
     if !refused {
         return Ok(Versions::new(ApiVersionsResponse::decode_sharing(&body, version)?));
     }
-    // The refusal names the range that is known, or (from long ago) nothing.
+    // The error response lists the supported range, except on very old servers.
     let known = Versions::new(ApiVersionsResponse::decode_sharing(&body, 0)?);
     version = known.common(ApiKey::ApiVersions, 0, version - 1).unwrap_or(0);
     let named = version >= SOFTWARE_NAME_FROM;

@@ -166,7 +166,7 @@ fn trusting_nothing() -> Result<ClientConfig, String> {
 
 fn check(url: &Url) -> Result<(), String> {
     if !matches!(url.scheme(), "http" | "https") {
-        return Err(format!("{} is no http or https URL", shown(url)));
+        return Err(format!("{} is not an http or https URL", shown(url)));
     }
     if !url.username().is_empty() || url.password().is_some() {
         return Err(format!("the URL of {} must not contain a user name or password", shown(url)));

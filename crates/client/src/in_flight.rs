@@ -1,5 +1,8 @@
-//! What members of share groups have. Only who leads a partition knows it, and Kafka's protocol has no word for it: leaders tell it with
-//! the group's configuration to those who ask for [`IN_FLIGHT`] by its name, a value for each member and partition.
+//! Queries the in-flight (acquired) records of a share group.
+//!
+//! Only partition leaders know them, and the Kafka protocol has no request for them. An Ottla leader returns
+//! them from DescribeConfigs on the group when [`IN_FLIGHT`] is requested by name, as one value per member
+//! and partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,21 +17,21 @@ use tokio::time::timeout;
 
 use crate::{Cluster, ClusterError, TopicPartition};
 
-/// By this name it is asked for. The first value is empty: it says that the broker knows the question.
+/// The config key to request. The first value returned is empty and shows that the broker supports the query.
 pub const IN_FLIGHT: &str = "ottla.share.in.flight";
 
 const GROUP: i8 = 32;
-/// A leader that hangs is told of within this.
+/// The timeout for each leader.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Records that were handed out and are not done with.
+/// A summary of records that were delivered but not yet accepted or rejected.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Records {
-    /// How many.
+    /// The number of records.
     pub count: i64,
-    /// How long the oldest of them is held; where that was renewed, since then.
+    /// The age of the oldest acquisition lock, counted from its last renewal.
     pub oldest_ms: i64,
-    /// How often the one was handed out that was so most often.
+    /// The highest delivery count.
     pub most_deliveries: i16,
 }
 
@@ -42,18 +45,18 @@ impl Sum for Records {
     }
 }
 
-/// Records of one partition that one member has, or that nobody has: they wait to be handed out again.
+/// The records of one partition that one member has acquired, or that are waiting for redelivery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Held {
     /// The partition.
     pub at: TopicPartition,
-    /// Who has them.
+    /// The member id, or `None` for records that are waiting for redelivery.
     pub member: Option<String>,
     /// The records.
     pub records: Records,
 }
 
-/// As it is told. The member comes last: its id may have anything in it.
+/// The wire format. The member id comes last because it may contain spaces.
 impl fmt::Display for Held {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (TopicPartition { topic, partition, .. }, records) = (&self.at, &self.records);
@@ -76,22 +79,22 @@ impl Held {
     }
 }
 
-/// What members of one share group have.
+/// The in-flight records of one share group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct InFlight {
-    /// What is told.
+    /// The entries that the leaders reported.
     pub held: Vec<Held>,
-    /// The partitions whose leaders have told.
+    /// The partitions whose leaders responded.
     pub known: BTreeSet<TopicPartition>,
-    /// Who has not told, and why: a sentence each.
+    /// One error message for each leader whose query failed.
     pub silent: Vec<String>,
 }
 
 impl InFlight {
-    /// Asks the leaders of these partitions.
+    /// Queries the leaders of these partitions.
     ///
     /// # Errors
-    /// Nobody says who leads them.
+    /// [`ClusterError`] if the metadata request fails.
     pub async fn ask(
         cluster: &Cluster,
         group: &str,
@@ -116,7 +119,7 @@ impl InFlight {
                 async move {
                     let answer = match timeout(PATIENCE, cluster.node(leader, &request)).await {
                         Ok(answer) => answer.map_err(|error| error.to_string()).and_then(told),
-                        Err(_) => Err(format!("no answer within {} s", PATIENCE.as_secs())),
+                        Err(_) => Err(format!("no response within {} s", PATIENCE.as_secs())),
                     };
                     (leader, answer)
                 }
@@ -131,60 +134,60 @@ impl InFlight {
                     all.held.extend(held);
                     all.known.extend(led.remove(&leader).unwrap_or_default());
                 }
-                Err(why) => {
-                    all.silent.push(format!("broker {leader} does not tell what is in flight: {why}"))
-                }
+                Err(why) => all
+                    .silent
+                    .push(format!("failed to query the in-flight records on broker {leader}: {why}")),
             }
         }
         Ok(all)
     }
 
-    /// What some of the members have.
+    /// Sums the acquired records that match the filter.
     fn of(&self, is_wanted: impl Fn(&Held) -> bool) -> Records {
         let held = self.held.iter().filter(|held| held.member.is_some() && is_wanted(held));
         held.map(|held| held.records).sum()
     }
 
-    /// Whether anybody who was asked has told.
+    /// Returns false if leaders were queried and all of them failed.
     fn is_told(&self) -> bool {
         self.silent.is_empty() || !self.known.is_empty()
     }
 
-    /// What all members have, as far as leaders have told; nothing where none has.
+    /// Sums the records acquired by all members. Returns `None` if every leader failed.
     #[must_use]
     pub fn all(&self) -> Option<Records> {
         self.is_told().then(|| self.of(|_| true))
     }
 
-    /// What a member has, as far as leaders have told; nothing where none has.
+    /// Sums the records acquired by one member. Returns `None` if every leader failed.
     #[must_use]
     pub fn of_member(&self, member: &str) -> Option<Records> {
         self.is_told().then(|| self.of(|held| held.member.as_deref() == Some(member)))
     }
 
-    /// What members have of a partition; nothing where its leader has not told.
+    /// Sums the acquired records of a partition. Returns `None` if its leader did not respond.
     #[must_use]
     pub fn of_partition(&self, at: &TopicPartition) -> Option<Records> {
         self.known.contains(at).then(|| self.of(|held| held.at == *at))
     }
 
-    /// What a member has of a partition; nothing where its leader has not told.
+    /// Sums the records of a partition acquired by one member. Returns `None` if its leader did not respond.
     #[must_use]
     pub fn of_both(&self, at: &TopicPartition, member: &str) -> Option<Records> {
         let is_wanted = |held: &Held| held.at == *at && held.member.as_deref() == Some(member);
         self.known.contains(at).then(|| self.of(is_wanted))
     }
 
-    /// What was given back, or was held for too long, and waits to be handed out again.
+    /// Sums the records that were released or whose lock expired, and that are waiting for redelivery.
     #[must_use]
     pub fn waiting(&self) -> Records {
         self.held.iter().filter(|held| held.member.is_none()).map(|held| held.records).sum()
     }
 }
 
-/// What a leader says, or why it says nothing.
+/// Parses a leader's response.
 fn told(answer: DescribeConfigsResponse) -> Result<Vec<Held>, String> {
-    let result = answer.results.into_iter().next().ok_or("an empty answer")?;
+    let result = answer.results.into_iter().next().ok_or("the response is empty")?;
     if let Some(code) = ErrorCode::from_i16(result.error_code).filter(|code| *code != ErrorCode::None) {
         return Err(result.error_message.filter(|why| !why.is_empty()).unwrap_or_else(|| code.to_string()));
     }
@@ -194,10 +197,10 @@ fn told(answer: DescribeConfigsResponse) -> Result<Vec<Held>, String> {
         .filter(|config| config.name == IN_FLIGHT)
         .filter_map(|config| config.value);
     if values.next().is_none() {
-        return Err("it is a node of Apache Kafka, or of an older version".to_owned());
+        return Err("the broker runs Apache Kafka or an older version of Ottla".to_owned());
     }
     let held: Option<Vec<Held>> = values.map(|value| Held::read(&value)).collect();
-    held.ok_or_else(|| "its answer is not understood".to_owned())
+    held.ok_or_else(|| "the response is malformed".to_owned())
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Bytes in and out of one socket: requests are gathered into vectored writes, answers are cut into frames.
+//! Socket I/O: coalesces requests into vectored writes and splits the input into response frames.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -17,20 +17,20 @@ use crate::{CallError, CloseReason};
 
 /// The correlation id at the front of a response.
 const CORRELATION_BYTES: usize = 4;
-/// A frame is read into memory as it comes, at most this much ahead of its bytes.
+/// The buffer for a large frame grows as data arrives, in steps of this size or of the size received so far.
 const GROW_BYTES: usize = 1 << 20;
-/// Room for what comes next: as much as the frame before took, within these bounds, so that one call reads a whole
-/// answer and knows that no more is there.
+/// The bounds of the read buffer size. It follows the size of the previous frame, so that one system call
+/// usually reads a whole response and shows that the socket is drained.
 const ROOM_BYTES: std::ops::RangeInclusive<usize> = 1 << 10..=256 << 10;
-/// Requests that are put into one write.
+/// The maximum number of requests per write.
 const GATHER: usize = 64;
 
-/// A framed request on its way out.
+/// The buffers of one framed request.
 pub(crate) type Outgoing = VecDeque<Bytes>;
-/// The frame of an answer without its length and correlation id.
+/// A response frame without its length and correlation id.
 pub(crate) type RawResponse = Result<Bytes, CallError>;
 
-/// Calls that wait for an answer, by correlation id; `None` once the connection has ended.
+/// The in-flight requests by correlation id, or the close reason once the connection is closed.
 #[derive(Debug, Default)]
 pub(crate) struct Pending(Mutex<Waiting>);
 
@@ -47,7 +47,7 @@ impl Default for Waiting {
 }
 
 impl Pending {
-    /// Waits for the answer to `correlation`; fails when the connection has ended.
+    /// Registers a request. Fails if the connection is closed.
     pub(crate) fn add(
         &self,
         correlation: i32,
@@ -76,7 +76,7 @@ impl Pending {
         }
     }
 
-    /// Ends every call that waits; the first reason stands.
+    /// Fails all in-flight requests. The first close reason is kept.
     fn close(&self, reason: &CloseReason) {
         let mut state = self.0.lock();
         if let Waiting::Open(waiting) = &mut *state {
@@ -84,14 +84,14 @@ impl Pending {
             *state = Waiting::Closed(reason.clone());
             drop(state);
             for (_, answer) in waiting {
-                // A call that was given up does not listen any more.
+                // The caller may have dropped its future.
                 let _ = answer.send(Err(CallError::Closed(reason.clone())));
             }
         }
     }
 }
 
-/// Cuts what a writer wrote into the pieces of a vectored write.
+/// Splits an encoded request into the buffers of a vectored write.
 pub(crate) fn pieces(bytes: Vec<u8>, gathered: Vec<Gathered>) -> Outgoing {
     let bytes = Bytes::from(bytes);
     let mut pieces = VecDeque::with_capacity(1 + 2 * gathered.len());
@@ -99,7 +99,7 @@ pub(crate) fn pieces(bytes: Vec<u8>, gathered: Vec<Gathered>) -> Outgoing {
     for part in gathered {
         pieces.push_back(bytes.slice(from..part.at));
         from = part.at;
-        let records = part.records.as_bytes().expect("CLIENT-1 record data of a request lies in memory");
+        let records = part.records.as_bytes().expect("CLIENT-1 the record data of a request is in memory");
         pieces.push_back(records.clone());
     }
     pieces.push_back(bytes.slice(from..));
@@ -107,16 +107,17 @@ pub(crate) fn pieces(bytes: Vec<u8>, gathered: Vec<Gathered>) -> Outgoing {
     pieces
 }
 
-/// What ends a connection, and who hears of it.
+/// The state that the I/O task uses to close a connection and notify its users.
 pub(crate) struct Life {
     pub(crate) pending: Arc<Pending>,
     pub(crate) ended: watch::Sender<Option<CloseReason>>,
     pub(crate) close: Arc<tokio::sync::Notify>,
-    /// How long its login counts; 0 for ever.
+    /// The SASL session lifetime; 0 means unlimited.
     pub(crate) lifetime_ms: i64,
 }
 
-/// Runs a connection until it ends: the last sender of `outgoing` is gone, it is told to, or the socket fails.
+/// Runs a connection until all senders of `outgoing` are dropped, it is closed explicitly, or the socket
+/// fails.
 pub(crate) async fn run<I: AsyncRead + Unpin, O: AsyncWrite + Unpin>(
     (input, output): (I, O),
     outgoing: mpsc::Receiver<Outgoing>,
@@ -127,7 +128,8 @@ pub(crate) async fn run<I: AsyncRead + Unpin, O: AsyncWrite + Unpin>(
         reason = read(input, &pending, max_frame_bytes) => reason,
         reason = write(output, outgoing) => reason,
         () = close.notified() => CloseReason::Local,
-        // A server ends a connection whose login is over at its next request: whoever needs one makes a new one.
+        // The server would close an expired SASL session at its next request. Close it earlier; callers
+        // reconnect.
         () = tokio::time::sleep(Duration::from_millis(lifetime_ms.unsigned_abs() / 10 * 9)), if lifetime_ms > 0 => {
             CloseReason::Ended
         }
@@ -165,17 +167,17 @@ async fn read<I: AsyncRead + Unpin>(input: I, pending: &Pending, max_frame_bytes
     }
 }
 
-/// A socket's bytes, cut into frames.
+/// Reads response frames from a socket.
 struct Input<I> {
     input: I,
-    /// What has come of the next frames.
+    /// Received bytes that are not yet returned as a frame.
     held: BytesMut,
-    /// Bytes that the next read has room for.
+    /// The capacity to reserve for the next read.
     room: usize,
 }
 
 impl<I: AsyncRead + Unpin> Input<I> {
-    /// Reads one frame. What is allocated follows the bytes that came, not the length that was claimed.
+    /// Reads one frame. Allocation follows the bytes received, not the declared length.
     async fn frame(&mut self, max_frame_bytes: usize) -> io::Result<Result<(i32, Bytes), CloseReason>> {
         while self.held.len() < LENGTH_BYTES {
             self.held.reserve(self.room);
@@ -186,7 +188,7 @@ impl<I: AsyncRead + Unpin> Input<I> {
             Ok(size) if (CORRELATION_BYTES..=max_frame_bytes).contains(&size) => size,
             _ => return Ok(Err(CloseReason::FrameLength(length.into()))),
         };
-        // One more than the frame, so that its end shows that the socket is empty.
+        // One spare byte makes the read short, which shows that the socket is drained.
         self.room = (LENGTH_BYTES + size + 1).clamp(*ROOM_BYTES.start(), *ROOM_BYTES.end());
         while self.held.len() < size {
             let left = size - self.held.len();
@@ -206,7 +208,7 @@ impl<I: AsyncRead + Unpin> Input<I> {
     }
 }
 
-/// Pieces of requests as one buffer.
+/// The buffers of several requests as one `Buf`.
 struct Pieces(VecDeque<Bytes>);
 
 impl Buf for Pieces {

@@ -1,4 +1,5 @@
-//! One connection per peer, made when it is needed; a pause after a failure; word when one broke.
+//! A connection pool: one connection per peer, opened on demand, with reconnect backoff and change
+//! notifications.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -10,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::{CloseReason, ConnectError, Connection, Options, Security};
 
-/// Whom to speak to.
+/// The id and address of a remote node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Peer {
     /// Node id; negative for a bootstrap server, whose id is not known.
@@ -21,31 +22,31 @@ pub struct Peer {
     pub port: u16,
 }
 
-/// What became of a peer's connection.
+/// A change in the state of a peer's connection.
 #[derive(Debug, Clone)]
 pub enum PeerEvent {
-    /// It stands.
+    /// The connection was established.
     Connected,
-    /// It ended; not told when this side closed it.
+    /// The connection was lost. A local close is not reported.
     Broken(CloseReason),
-    /// It could not be made.
+    /// The connection attempt failed.
     Failed(ConnectError),
 }
 
-/// The pause after a failure: twice as long each time, from `first` to `most`, and a random part of it on top.
+/// Exponential backoff from `first` to `most`, plus up to 20% jitter.
 #[derive(Debug, Clone, Copy)]
 pub struct Backoff {
-    /// After the first failure.
+    /// The backoff after the first failure.
     pub first: Duration,
-    /// The longest.
+    /// The maximum backoff, before jitter.
     pub most: Duration,
 }
 
 impl Backoff {
-    /// No pause: whoever asks has one of their own.
+    /// No backoff, for callers that apply their own.
     pub const NONE: Backoff = Backoff { first: Duration::ZERO, most: Duration::ZERO };
 
-    /// The pause after `failures` failures in a row; `share` in 0..=255 is the random part, up to a fifth.
+    /// Returns the backoff after `failures` consecutive failures. `share` scales the jitter from 0 to 20%.
     pub(crate) fn pause(&self, failures: u32, share: u8) -> Duration {
         let pause = self.first.saturating_mul(1 << failures.saturating_sub(1).min(16)).min(self.most);
         pause + pause.mul_f64(f64::from(share) / 255.0 / 5.0)
@@ -55,7 +56,10 @@ impl Backoff {
 type Listener = Box<dyn Fn(&Peer, &PeerEvent) + Send + Sync>;
 type Random = Box<dyn Fn() -> u8 + Send + Sync>;
 
-/// The connections of a node to its peers. Clones share them.
+/// A pool with one [`Connection`] per peer.
+///
+/// Clones share the pool. Call [`Peers::connection`] before each request: it reconnects if needed, and
+/// concurrent callers share one connection. The pool never retries requests. It needs a Tokio runtime.
 #[derive(Clone)]
 pub struct Peers(Arc<Shared>);
 
@@ -68,7 +72,7 @@ struct Shared {
     slots: Mutex<HashMap<Peer, Arc<Slot>>>,
 }
 
-/// One peer's connection. The lock is held while one is made: whoever else wants it waits for the same.
+/// One peer's connection. The lock is held while connecting, so concurrent callers wait for the same attempt.
 #[derive(Default)]
 struct Slot(tokio::sync::Mutex<State>);
 
@@ -86,7 +90,8 @@ impl fmt::Debug for Peers {
 }
 
 impl Peers {
-    /// `random` gives the random part of a pause; `listener` is told of every change, and must not block.
+    /// Creates a pool of plaintext connections. `random` provides the backoff jitter. `listener` is called on
+    /// every change and must not block.
     pub fn new(
         options: Options,
         backoff: Backoff,
@@ -96,7 +101,7 @@ impl Peers {
         Peers::secured((options, Security::default()), backoff, random, listener)
     }
 
-    /// [`Peers::new`] with TLS and a login for every connection.
+    /// Like [`Peers::new`], with TLS and SASL settings for every connection.
     pub fn secured(
         (options, security): (Options, Security),
         backoff: Backoff,
@@ -113,10 +118,11 @@ impl Peers {
         }))
     }
 
-    /// The peer's connection: the one there is, or a new one, after the pause that an earlier failure asks for.
+    /// Returns the open connection to a peer, or waits out the reconnect backoff and makes one attempt to
+    /// connect.
     ///
     /// # Errors
-    /// [`ConnectError`] of this one attempt.
+    /// The [`ConnectError`] of that attempt.
     pub async fn connection(&self, peer: &Peer) -> Result<Connection, ConnectError> {
         let slot = self.0.slots.lock().entry(peer.clone()).or_default().clone();
         let mut state = slot.0.lock().await;
@@ -147,11 +153,11 @@ impl Peers {
         }
     }
 
-    /// Closes the connection to a peer (one that did not answer in time: what comes later is not wanted) and forgets
-    /// its failures.
+    /// Closes the connection to a peer and resets its backoff. Use it after a request timeout, to discard
+    /// late responses.
     pub fn forget(&self, peer: &Peer) {
         let slot = self.0.slots.lock().remove(peer);
-        // While one is being made nobody needs to close it: it goes with the last who waits for it.
+        // If the slot is locked, a connection is being opened. It closes when its last user drops it.
         if let Some(slot) = slot
             && let Ok(state) = slot.0.try_lock()
             && let Some(connection) = &state.connection
@@ -160,7 +166,7 @@ impl Peers {
         }
     }
 
-    /// Keeps the connections to these peers only.
+    /// Closes the connections to all peers for which `keep` returns false.
     pub fn retain(&self, keep: impl Fn(&Peer) -> bool) {
         let gone: Vec<Peer> = self.0.slots.lock().keys().filter(|peer| !keep(peer)).cloned().collect();
         for peer in gone {

@@ -1,4 +1,4 @@
-//! A request that was sent, and the wait for its answer.
+//! A handle to the response of an in-flight request.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::connection::{api_of, body_of};
 use crate::io::RawResponse;
 use crate::{CallError, CloseReason, Connection};
 
-/// A request that was sent; forgotten when nobody waits any more.
+/// An in-flight request. Dropping it discards the response.
 pub(crate) struct Posted {
     connection: Connection,
     correlation: i32,
@@ -26,13 +26,13 @@ impl Posted {
         Posted { connection, correlation, answer }
     }
 
-    /// The answer's bytes, its correlation id cut off.
+    /// Waits for the response frame, without its correlation id.
     pub(crate) async fn answer(mut self) -> Result<Bytes, CallError> {
         let gone = || CallError::Closed(self.connection.close_reason().unwrap_or(CloseReason::Local));
         (&mut self.answer).await.unwrap_or_else(|_| Err(gone()))
     }
 
-    /// The answer to a request that was sent in `version`, waited for at most `within`.
+    /// Waits up to `within` for the response and decodes it in `version`.
     pub(crate) async fn finish<R: Request>(
         self,
         version: i16,

@@ -1,4 +1,4 @@
-//! How a connection is protected: by TLS, by a login, by both, or not at all.
+//! TLS and SASL for client connections.
 
 use std::fmt;
 use std::io;
@@ -29,13 +29,18 @@ use crate::gate::Gate;
 use crate::properties::PropertiesError;
 use crate::tokens::Tokens;
 
-/// The version of SaslAuthenticate that tells how long a login counts; every server that knows the API speaks it.
+/// The first version of SaslAuthenticate with the session lifetime. Every server that has the API supports
+/// it.
 const AUTHENTICATE: i16 = 1;
 const HANDSHAKE: i16 = 1;
-/// An answer to a login is no longer.
+/// The maximum size of a SASL response.
 const ANSWER_BYTES: usize = 512 << 10;
 
-/// How a connection is protected. The default is not at all.
+/// The TLS and SASL settings of connections. The default is plaintext without authentication.
+///
+/// Get one from [`Properties::security`](crate::Properties::security) or [`Security::load`], which read the
+/// key stores with blocking I/O. Clones share the TLS configuration and the cached OAuth token. `Debug` shows
+/// no secrets.
 #[derive(Clone, Default)]
 pub struct Security {
     protection: Option<Arc<Protection>>,
@@ -43,7 +48,7 @@ pub struct Security {
 }
 
 struct Protection {
-    /// As the key stores are now.
+    /// Replaced when the key stores are reloaded.
     tls: Option<RwLock<TlsConnector>>,
     login: Option<Login>,
 }
@@ -53,7 +58,7 @@ enum Login {
         mechanism: Mechanism,
         user: String,
         password: String,
-        /// These are the id of a delegation token and its HMAC.
+        /// Whether `user` and `password` are a delegation token's id and HMAC.
         by_token: bool,
     },
     Token(Box<Tokens>),
@@ -68,7 +73,7 @@ impl Login {
     }
 }
 
-/// A name and a password as HTTP takes them.
+/// Builds the value of an HTTP Basic `Authorization` header.
 pub(crate) fn basic(user: &str, password: &str) -> String {
     format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
 }
@@ -81,7 +86,7 @@ impl fmt::Debug for Security {
     }
 }
 
-/// A connection that is protected as it was asked for.
+/// A stream on which the TLS and SASL handshakes, if any, have completed.
 pub(crate) enum Protected {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
@@ -96,10 +101,10 @@ fn connector(get: Settings<'_>) -> Result<TlsConnector, PropertiesError> {
 }
 
 impl Security {
-    /// Reads key stores and the login as a client's keys say: `ssl.*`, `sasl.mechanism` and `sasl.jaas.config`.
+    /// Loads the key stores and credentials from `ssl.*`, `sasl.mechanism` and `sasl.jaas.config`.
     ///
     /// # Errors
-    /// [`PropertiesError::Conflict`] for what cannot be used; no secret is in it.
+    /// [`PropertiesError::Conflict`] for invalid settings. The message contains no secrets.
     pub fn load(protocol: SecurityProtocol, get: Settings<'_>) -> Result<Security, PropertiesError> {
         if protocol == SecurityProtocol::Plaintext {
             return Ok(Security::default());
@@ -109,10 +114,11 @@ impl Security {
         Ok(Security { protection: Some(Arc::new(Protection { tls, login })), gate: None })
     }
 
-    /// Reads the key stores anew, for connections that are made from now on, by this value and its clones.
+    /// Reloads the key stores for certificate rotation. It affects new connections of this value and its
+    /// clones.
     ///
     /// # Errors
-    /// [`PropertiesError::Conflict`] for what cannot be used; then everything is as before.
+    /// [`PropertiesError::Conflict`] for invalid settings. The previous key stores stay in use.
     pub fn renew(&self, get: Settings<'_>) -> Result<(), PropertiesError> {
         if let Some(tls) = self.protection.as_ref().and_then(|protection| protection.tls.as_ref()) {
             let renewed = connector(get)?;
@@ -121,18 +127,17 @@ impl Security {
         Ok(())
     }
 
-    /// The same for connections that go through `gate`.
+    /// Makes connections subject to `gate`, for tests of network partitions.
     #[must_use]
     pub fn behind(self, gate: Gate) -> Security {
         Security { gate: Some(gate), ..self }
     }
 
-    /// What connections go through, if anything is in their way.
     pub(crate) fn gate(&self) -> Option<&Gate> {
         self.gate.as_ref()
     }
 
-    /// The user that it logs in as, if it does so by a password.
+    /// Returns the user name for PLAIN or SCRAM.
     pub fn user(&self) -> Option<&str> {
         match self.protection.as_ref()?.login.as_ref()? {
             Login::Password { user, .. } => Some(user),
@@ -156,8 +161,8 @@ impl Security {
         Some(Security { protection: Some(Arc::new(Protection { tls, login })), gate: self.gate.clone() })
     }
 
-    /// Shakes hands and logs in. The second value is for how many milliseconds the login counts, 0 for as long as the
-    /// connection lives.
+    /// Runs the TLS handshake and SASL authentication. Also returns the session lifetime in milliseconds; 0
+    /// means unlimited.
     pub(crate) async fn enter(
         &self,
         stream: TcpStream,
@@ -171,10 +176,7 @@ impl Security {
             return Ok((Protected::Plain(stream), lifetime_ms));
         };
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
-            io::Error::new(
-                io::ErrorKind::InvalidInput,
-                format!("{host} is no name that a certificate can have"),
-            )
+            io::Error::new(io::ErrorKind::InvalidInput, format!("{host} is not a valid TLS server name"))
         })?;
         let shaken = tls.connect(name, stream).await;
         let mut stream =
@@ -189,7 +191,7 @@ impl Login {
         let name = get("sasl.mechanism").unwrap_or_default();
         let mechanism = Mechanism::of_name(&name).ok_or_else(|| {
             let known: Vec<&str> = Mechanism::ALL.iter().map(|mechanism| mechanism.name()).collect();
-            wrong(format!("sasl.mechanism={name} is not served by this release: {} are", known.join(", ")))
+            wrong(format!("sasl.mechanism={name} is not supported: use one of {}", known.join(", ")))
         })?;
         let text = get("sasl.jaas.config").filter(|text| !text.is_empty()).ok_or_else(|| {
             wrong(format!("{mechanism} needs a user: set sasl.jaas.config=... required username=\"...\" password=\"...\";"))
@@ -205,14 +207,15 @@ impl Login {
         let by_token = entry.option("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
         if by_token && mechanism == Mechanism::Plain {
             return Err(wrong(
-                "sasl.jaas.config: tokenauth=true goes with SCRAM: set sasl.mechanism=SCRAM-SHA-256 or SCRAM-SHA-512",
+                "sasl.jaas.config: tokenauth=true requires SCRAM: set sasl.mechanism=SCRAM-SHA-256 or SCRAM-SHA-512",
             ));
         }
         Ok(Login::Password { mechanism, user: option("username")?, password: option("password")?, by_token })
     }
 }
 
-/// What a server says to a login that it refuses. The system denies permission, too: of addresses that it keeps us from.
+/// An authentication failure. This type distinguishes it from a `PermissionDenied` error of the operating
+/// system.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Denial(String);
@@ -228,7 +231,7 @@ fn denied(text: impl Into<String>) -> io::Error {
 }
 
 fn odd(error: impl fmt::Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("no answer to a login: {error}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("invalid SASL exchange: {error}"))
 }
 
 impl Protection {
@@ -274,7 +277,7 @@ impl Protection {
     }
 }
 
-/// Questions one after the other, before the connection is anybody's.
+/// Sequential SASL requests on a stream that has no I/O task yet.
 struct Talk<'a, S> {
     stream: &'a mut S,
     client_id: &'a str,
@@ -282,7 +285,7 @@ struct Talk<'a, S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Talk<'_, S> {
-    /// One message of the mechanism, and how long the login counts if it was the last.
+    /// Sends one SASL token. Returns the server's token and, after the last step, the session lifetime.
     async fn token(&mut self, token: Vec<u8>) -> io::Result<(Bytes, i64)> {
         let request = SaslAuthenticateRequest { auth_bytes: token.into() };
         let answer = self.ask(AUTHENTICATE, &request).await?;
@@ -292,7 +295,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Talk<'_, S> {
         Err(denied(answer.error_message.unwrap_or_else(|| "SASL Authentication failed.".to_owned())))
     }
 
-    /// Shows a token. What is wrong with it the server says in its first answer, and then once more as an error.
+    /// Authenticates with OAUTHBEARER. On failure the server sends the reason as a challenge, and an error
+    /// after the client acknowledges it.
     async fn bearer(&mut self, tokens: &Tokens) -> io::Result<i64> {
         let (answer, lifetime_ms) = self.token(tokens.message().await?).await?;
         if answer.is_empty() {
@@ -321,11 +325,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Talk<'_, S> {
         self.stream.flush().await?;
         let length = self.stream.read_i32().await?;
         let length = usize::try_from(length).ok().filter(|length| *length <= ANSWER_BYTES);
-        let mut answer = vec![0; length.ok_or_else(|| odd("its length is none"))?];
+        let mut answer = vec![0; length.ok_or_else(|| odd("the response length is out of range"))?];
         self.stream.read_exact(&mut answer).await?;
         let mut r = Reader::new(&answer, version, false);
         if r.i32().map_err(odd)? != self.correlation_id {
-            return Err(odd("it is for another question"));
+            return Err(odd("the response has the wrong correlation id"));
         }
         R::Response::decode(r.rest(), version).map_err(odd)
     }

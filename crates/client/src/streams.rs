@@ -1,4 +1,4 @@
-//! What tasks of Kafka Streams read.
+//! The input partitions of Kafka Streams tasks.
 
 use std::collections::BTreeSet;
 
@@ -6,14 +6,35 @@ use ottla_protocol::messages::streams_group_describe_response::{TaskIds, Topolog
 
 use crate::TopicPartition;
 
-/// The partitions that tasks read, by the topology that their group's coordinator tells. A task of a part that is not in
-/// it is an error: the name of that part.
+/// A task refers to a subtopology that is not in the group's topology.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("subtopology {id} is not in the topology of the streams group")]
+#[non_exhaustive]
+pub struct UnknownSubtopology {
+    /// The subtopology id.
+    pub id: String,
+}
+
+/// Like [`source_partitions`], with the id of the unknown subtopology as the error.
+#[deprecated(note = "use `source_partitions`, which returns a typed error")]
 pub fn read_by(topology: Option<&Topology>, tasks: &[TaskIds]) -> Result<BTreeSet<TopicPartition>, String> {
+    source_partitions(topology, tasks).map_err(|error| error.id)
+}
+
+/// Returns the source and repartition partitions that `tasks` read, according to the topology from
+/// StreamsGroupDescribe.
+///
+/// # Errors
+/// [`UnknownSubtopology`] if a task's subtopology is not in `topology`.
+pub fn source_partitions(
+    topology: Option<&Topology>,
+    tasks: &[TaskIds],
+) -> Result<BTreeSet<TopicPartition>, UnknownSubtopology> {
     let parts = topology.and_then(|topology| topology.subtopologies.as_deref()).unwrap_or_default();
     let mut partitions = BTreeSet::new();
     for task in tasks {
         let part = parts.iter().find(|part| part.subtopology_id == task.subtopology_id);
-        let part = part.ok_or_else(|| task.subtopology_id.clone())?;
+        let part = part.ok_or_else(|| UnknownSubtopology { id: task.subtopology_id.clone() })?;
         let between = part.repartition_source_topics.iter().map(|topic| &topic.name);
         for topic in part.source_topics.iter().chain(between) {
             partitions.extend(task.partitions.iter().map(|at| TopicPartition::new(topic.as_str(), *at)));

@@ -1,4 +1,5 @@
-//! Tokens for OAUTHBEARER: from an issuer that knows this client, from a file, given as they are, or, for tests, made here and signed by nobody.
+//! OAUTHBEARER tokens: fetched from a token endpoint, read from a file, given in the configuration, or
+//! generated unsigned for tests.
 
 use std::io;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -13,14 +14,14 @@ use tokio::time::Instant;
 use crate::http::Site;
 
 const ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
-/// The option of the login module that is a token itself.
+/// The JAAS option that holds a fixed token.
 pub(crate) const GIVEN: &str = "accessToken";
-/// A token is used for this share of its life.
+/// A token is refreshed after this fraction of its lifetime.
 const SHARE: f64 = 0.8;
-/// A token that does not say how long it counts is fetched again after this.
+/// The lifetime assumed for a token without `expires_in`.
 const UNSAID: Duration = Duration::from_secs(60);
 
-/// Where tokens come from, and the last one.
+/// A token source and its cached token.
 pub(crate) struct Tokens {
     source: Source,
     extensions: Vec<(String, String)>,
@@ -35,10 +36,10 @@ enum Source {
 }
 
 impl Tokens {
-    /// What a client's keys and the options of its login module say.
+    /// Reads the token source from the client configuration and the JAAS options.
     ///
     /// # Errors
-    /// What is missing, as a sentence without a secret.
+    /// A message that names the missing or invalid setting and contains no secrets.
     pub(crate) fn load(entry: Entry, get: Settings<'_>) -> Result<Tokens, String> {
         let extensions = entry.beginning("extension_").chain(entry.beginning("unsecuredLoginExtension_"));
         let extensions = extensions.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
@@ -77,7 +78,7 @@ impl Tokens {
         Ok(Tokens { source, extensions, held: Mutex::default() })
     }
 
-    /// What a client sends first: a token that counts for a while yet.
+    /// Builds the initial client response, refreshing the token if needed.
     pub(crate) async fn message(&self) -> io::Result<Vec<u8>> {
         let mut held = self.held.lock().await;
         let token = match &*held {
@@ -92,7 +93,7 @@ impl Tokens {
         Ok(oauthbearer::message(&token, extensions))
     }
 
-    /// The next login begins with a new token: this one was refused.
+    /// Discards the cached token after the server has rejected it.
     pub(crate) async fn forget(&self) {
         *self.held.lock().await = None;
     }
@@ -102,11 +103,12 @@ impl Tokens {
             Source::Unsigned(entry) => {
                 let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
                 let made = oauthbearer::unsecured(entry, i64::try_from(now.as_millis()).unwrap_or(i64::MAX));
-                let (token, ms) = made.ok_or("the options of the login module make no token")?;
+                let (token, ms) =
+                    made.ok_or("failed to create an unsecured token from the options in sasl.jaas.config")?;
                 Ok((token, Duration::from_millis(ms.max(0).unsigned_abs())))
             }
             Source::Given(token) => Ok((token.clone(), Duration::ZERO)),
-            // Whoever writes the file renews it.
+            // Another process refreshes the file, so it is read for every authentication.
             Source::File(place) => {
                 let token = oauthbearer::read_file(place).map_err(|error| format!("{place}: {error}"))?;
                 let token = token.trim();
@@ -118,13 +120,13 @@ impl Tokens {
             }
             Source::Issuer { site, authorization, form } => {
                 let answer = site.post(authorization, form.clone()).await?;
-                told(&answer).ok_or_else(|| format!("{site:?} answers without an access_token"))
+                told(&answer).ok_or_else(|| format!("the response of {site:?} has no access_token"))
             }
         }
     }
 }
 
-/// The token in an issuer's answer, and how long it counts.
+/// Extracts the token and its lifetime from a token endpoint's response.
 fn told(answer: &str) -> Option<(String, Duration)> {
     let answer: Value = serde_json::from_str(answer).ok()?;
     let token = answer["access_token"].as_str().map(str::trim).filter(|token| !token.is_empty())?;
@@ -134,7 +136,7 @@ fn told(answer: &str) -> Option<(String, Duration)> {
     Some((token.to_owned(), life))
 }
 
-/// `text` as a part of a form.
+/// Encodes `text` as `application/x-www-form-urlencoded`.
 fn encoded(text: &str) -> String {
     let mut out = String::new();
     for byte in text.bytes() {

@@ -1,4 +1,4 @@
-//! Clusters of scripted listeners: ways in that fail, calls that are made again, addresses that move.
+//! Tests of bootstrap failures, retries and routing against scripted listeners.
 
 mod script;
 
@@ -59,7 +59,7 @@ fn brokers(ports: &[u16]) -> MetadataResponse {
     }
 }
 
-/// A broker that knows itself alone, and answers the rest by `more`.
+/// Starts a single-broker cluster that handles other requests with `more`.
 async fn broker(
     more: impl Fn(&RequestHead<'_>, MetadataResponse) -> Option<Vec<Vec<u8>>> + Send + Sync + 'static,
 ) -> u16 {
@@ -77,7 +77,7 @@ async fn broker(
     listening
 }
 
-/// A port that nobody listens on.
+/// Returns a port that refuses connections.
 async fn nobody() -> u16 {
     tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port()
 }
@@ -126,7 +126,7 @@ async fn a_server_that_does_not_serve_yet_says_why_and_others_are_used() {
             error_message: Some(WHY.to_owned()),
             ..Default::default()
         };
-        // Everything else ends the connection.
+        // Any other request closes the connection.
         (head.api == ApiKey::DescribeCluster).then(|| vec![frame(head, &answer)])
     })
     .await;
@@ -171,7 +171,7 @@ async fn a_controller_is_not_taken_for_a_broker_nor_the_reverse() {
     assert!(matches!(error, ClusterError::WrongListener { is_controller: false, .. }), "{error}");
 }
 
-/// What a broker says to CreateTopics the n-th time.
+/// Starts a broker whose n-th CreateTopics response has the n-th code.
 async fn creating(codes: &'static [i16]) -> (Cluster, Arc<AtomicU32>) {
     let asked = Arc::new(AtomicU32::new(0));
     let count = asked.clone();
@@ -180,7 +180,7 @@ async fn creating(codes: &'static [i16]) -> (Cluster, Arc<AtomicU32>) {
             let n = count.fetch_add(1, Ordering::SeqCst) as usize;
             let code = codes[n.min(codes.len() - 1)];
             if code == -999 {
-                return None; // the connection ends without an answer
+                return None; // close the connection without a response
             }
             let topic = CreatableTopicResult { error_code: code, ..Default::default() };
             Some(vec![frame(head, &CreateTopicsResponse { topics: vec![topic], ..Default::default() })])
@@ -243,7 +243,7 @@ async fn attempts_end_with_the_time_and_with_kafkas_words() {
     assert_eq!(asked.load(Ordering::SeqCst), 0);
 }
 
-/// A coordinator that answers everything but the first request of each kind well; how many came.
+/// Starts a coordinator that fails the first request of each type. Also returns a request counter.
 async fn coordinator(first: ErrorCode) -> (Cluster, Arc<AtomicU32>) {
     let asked = Arc::new(AtomicU32::new(0));
     let count = asked.clone();
@@ -288,7 +288,7 @@ async fn a_new_producer_waits_for_the_end_of_the_old_ones_transaction() {
     let request = InitProducerIdRequest { transactional_id: Some("g".into()), ..Default::default() };
     let answer = cluster.coordinator(CoordinatorKind::Transaction, "g", &request).await.unwrap();
     assert_eq!((answer.error_code, answer.producer_id, asked.load(Ordering::SeqCst)), (0, 7, 2));
-    // To others it is an answer like any other.
+    // Other APIs do not retry this error.
     let (cluster, asked) = coordinator(ErrorCode::ConcurrentTransactions).await;
     let request = HeartbeatRequest { group_id: "g".into(), ..Default::default() };
     let answer = cluster.coordinator(CoordinatorKind::Group, "g", &request).await.unwrap();

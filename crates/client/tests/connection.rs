@@ -1,4 +1,4 @@
-//! The connection and the peers against a small listener that answers by script.
+//! Tests of `Connection` and `Peers` against a scripted listener.
 
 mod script;
 
@@ -130,7 +130,7 @@ async fn a_frame_that_is_too_large_is_not_taken() {
     assert!(!connection.is_closed());
 }
 
-/// Answers as a socket may give them: several in one piece, one in several, a byte alone, and a large one among small ones.
+/// Responses may be coalesced, fragmented down to single bytes, and of very different sizes.
 #[tokio::test]
 async fn frames_are_cut_wherever_the_bytes_are_split() {
     const CALLS: usize = 5;
@@ -143,7 +143,7 @@ async fn frames_are_cut_wherever_the_bytes_are_split() {
             }
             let (mut held, mut calls) = (held.lock(), calls.lock());
             *calls += 1;
-            // The third one is larger than the room for it, when it does not come byte by byte.
+            // The third response exceeds the read buffer, unless it arrives byte by byte.
             let cluster_id = "x".repeat(if *calls == 3 && step > 7 { 30_000 } else { 3 });
             let answer = MetadataResponse { cluster_id: Some(cluster_id), ..metadata(head.correlation_id) };
             held.extend(frame(head, &answer));
@@ -245,7 +245,7 @@ async fn peers_share_a_connection_and_tell_when_it_breaks() {
 
 #[tokio::test]
 async fn whoever_cannot_be_reached_gets_more_time() {
-    // Takes connections and says nothing.
+    // This listener accepts connections but never responds.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let (first, most) = (Duration::from_millis(10), Duration::from_millis(25));

@@ -27,7 +27,7 @@ use ottla_records::{BatchBuilder, NewRecord};
 use parking_lot::Mutex;
 use script::{frame, listen};
 
-/// The log begins here and has ten records.
+/// The log start offset. The log has ten records.
 const BEGIN: i64 = 100;
 const END: i64 = 110;
 
@@ -196,7 +196,7 @@ async fn broker() -> (Cluster, Arc<Mutex<Told>>) {
     (Cluster::connect(&format!("127.0.0.1:{listening}"), &Properties::new()).await.unwrap(), told)
 }
 
-/// Polls until there are records; their offsets.
+/// Polls until records arrive and returns their offsets.
 async fn offsets(consumer: &mut Consumer) -> Vec<i64> {
     loop {
         if let Polled::Records(mut fetched) = consumer.poll(Duration::from_secs(5)).await.unwrap() {
@@ -223,7 +223,7 @@ async fn an_assigned_partition_is_read_sought_and_reset() {
     assert_eq!(consumer.position(&partition), Some(END));
     consumer.seek(&partition, Start::Offset(107)).unwrap();
     assert_eq!(offsets(&mut consumer).await, [107, 108, 109]);
-    // An offset that is not there any more: the beginning, as the configuration says.
+    // An out-of-range offset resets to the log start, as configured.
     consumer.seek(&partition, Start::Offset(3)).unwrap();
     assert_eq!(offsets(&mut consumer).await[0], BEGIN);
     assert!(matches!(consumer.poll(Duration::from_millis(50)).await.unwrap(), Polled::Idle));
@@ -251,7 +251,7 @@ async fn what_was_not_looked_at_is_not_committed_and_comes_again() {
     consumer.commit().await.unwrap();
     assert_eq!(told.lock().commits, [(1, 107)]);
     assert_eq!(offsets(&mut consumer).await, [107, 108, 109]);
-    // Nothing of it was looked at.
+    // No record was processed.
     consumer.give_back(&fetched, &Seen::default()).unwrap();
     assert_eq!(consumer.position(&TopicPartition::new("t", 0)), Some(105));
     consumer.close().await.unwrap();
@@ -270,7 +270,7 @@ async fn a_member_joins_reads_from_its_offset_rebalances_and_leaves() {
     }
     assert_eq!((consumer.member_id(), consumer.generation()), ("m-1", 1));
     assert_eq!(offsets(&mut consumer).await, [105, 106, 107, 108, 109]);
-    // The second heartbeat asks for a rebalance: what was read is committed, then everything is given up.
+    // The second heartbeat starts a rebalance: the consumer commits, then revokes all partitions.
     let revoked = loop {
         match consumer.poll(Duration::from_secs(5)).await.unwrap() {
             Polled::Revoked(partitions) => break partitions,

@@ -1,4 +1,4 @@
-//! A producer against a scripted leader: what is sent again, in which order, under which sequence.
+//! Tests of producer retries, ordering and sequence numbers against a scripted leader.
 
 mod script;
 
@@ -22,8 +22,7 @@ use ottla_records::Batch;
 use parking_lot::Mutex;
 use script::{frame, listen};
 
-/// What the leader does with a request: an error code for its batch, or the end of the connection, after or before
-/// the batch is written.
+/// The leader's reaction to a request: an error code, or a disconnect before or after the batch is written.
 #[derive(Clone, Copy, PartialEq)]
 enum Then {
     Code(ErrorCode),
@@ -38,7 +37,7 @@ async fn leader(then: &'static [Then]) -> (Cluster, Arc<Mutex<Vec<Seen>>>) {
     leader_known_after(0, then).await
 }
 
-/// The first answers about the topic name an address at which nobody listens.
+/// The first Metadata responses advertise an address that refuses connections.
 async fn leader_known_after(wrong_answers: u32, then: &'static [Then]) -> (Cluster, Arc<Mutex<Vec<Seen>>>) {
     let told = AtomicU32::new(0);
     let seen: Arc<Mutex<Vec<Seen>>> = Arc::default();
@@ -136,7 +135,7 @@ async fn a_batch_is_sent_again_under_its_sequence() {
     let producer = Producer::new(cluster, &quick()).await.unwrap();
     let first = producer.send(&record("a")).await.unwrap();
     producer.send(&record("b")).await.unwrap();
-    // It was written the first time, and the broker has forgotten where.
+    // The first attempt wrote the batch, and the broker no longer knows its offset.
     assert_eq!(first.await.unwrap().offset, -1);
     let next = producer.send(&record("c")).await.unwrap();
     assert_eq!(next.await.unwrap().offset, 40);

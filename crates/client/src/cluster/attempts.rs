@@ -1,4 +1,4 @@
-//! When a request is sent again, and what is said when it is not: as Kafka's admin client does.
+//! Retry rules and timeout errors of admin calls, as in `KafkaAdminClient`.
 
 use ottla_protocol::{ApiKey, ErrorCode};
 use tokio::time::{Duration, Instant};
@@ -8,16 +8,16 @@ use super::error::UNASSIGNED;
 use crate::CallError;
 use crate::ConnectError;
 
-/// Shows every error code of an answer.
+/// Visits every error code of a response.
 type Codes<'a> = dyn Fn(&mut dyn FnMut(i16)) + 'a;
 
-/// The attempts at one call.
+/// The retry state of one call.
 pub(super) struct Attempts {
     api: i16,
     name: &'static str,
     began: Instant,
     pub(super) until: Instant,
-    /// Since when no node could be connected to.
+    /// The time since which every connection attempt has failed.
     pub(super) unreachable_since: Option<Instant>,
     pub(super) made: u32,
 }
@@ -28,12 +28,13 @@ impl Attempts {
         Attempts { api, name, began, until: began + within, unreachable_since: None, made: 1 }
     }
 
-    /// The answer as an error, when everything in it says: not here, not now, and there is time for another attempt. Of
-    /// an answer that is good in part the caller decides.
+    /// Returns an error to retry on if all error codes of the response are retriable and the deadline has not
+    /// passed. A partly successful response is left to the caller.
     pub(super) fn refusal(&self, codes: &Codes<'_>) -> Option<ClusterError> {
-        // Of topics' leaders whoever asks has a picture of its own; the quorum's is found like the controller.
+        // Callers track partition leaders themselves. The quorum leader is found like the controller, so it
+        // is retried here.
         let of_quorum = self.api == ApiKey::DescribeQuorum as i16;
-        // The transaction before this one is being ended.
+        // CONCURRENT_TRANSACTIONS means that the previous transaction is still completing.
         let of_transaction = self.api == ApiKey::InitProducerId as i16 || self.api == ApiKey::EndTxn as i16;
         let (mut first, mut all) = (None, true);
         codes(&mut |code| {
@@ -49,7 +50,7 @@ impl Attempts {
         Some(ClusterError::of_code(self.name, first, None))
     }
 
-    /// The request's name as Java's admin client names the call.
+    /// Returns the call name that the Java admin client uses for this request.
     fn call_name(&self) -> String {
         let api = ApiKey::from_i16(self.api).map_or(self.name, ApiKey::name);
         let mut letters = api.chars();
@@ -69,7 +70,7 @@ impl Attempts {
     }
 }
 
-/// Whether another attempt may end differently.
+/// Returns whether a retry may succeed.
 pub(super) fn passes(error: &ClusterError) -> bool {
     match error {
         ClusterError::Call { why: CallError::Closed(_) | CallError::Timeout(_), .. } => true,

@@ -1,4 +1,4 @@
-//! The way into a cluster: every bootstrap address is tried side by side, the first that answers is used.
+//! Bootstrap: connects to all bootstrap servers concurrently and uses the first that responds.
 
 use std::time::Duration;
 
@@ -10,27 +10,27 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::{ClusterError, Settings};
 use crate::{CallError, ConnectError, Connection, Options, Peer, Security};
 
-/// How long a resolver may think about a name.
+/// The timeout of a DNS lookup.
 const RESOLVE_WITHIN: Duration = Duration::from_secs(4);
-/// Addresses that all refuse are tried again this long: a server may be about to listen.
+/// How long to retry addresses that refuse connections, because a server may be starting.
 const REFUSED_WITHIN: Duration = Duration::from_secs(3);
-/// The pause between two rounds.
+/// The backoff between rounds of connection attempts.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How long the other addresses are waited for once one has answered.
+/// How long to wait for the other addresses after one has responded.
 const OTHERS_WITHIN: Duration = Duration::from_millis(15);
 
-/// An address that did not answer: its number in the list (-1 is the first, -2 the next, as Kafka's clients count), the
-/// address as it was given, and the cause.
+/// A failed bootstrap server: its node id (-1 for the first in the list, -2 for the next, as in Kafka's
+/// clients), its configured address and the cause.
 pub(super) type Failure = (i32, String, ConnectError);
 
-/// A connection to the first address that answered, and those that did not.
+/// The connection to the first bootstrap server that responded, and the failures of the others.
 pub(super) struct Found {
     pub(super) at: String,
     pub(super) connection: Connection,
     pub(super) failures: Vec<Failure>,
 }
 
-/// The addresses of a list, as Kafka's `ClientUtils` reads one.
+/// Parses a list of bootstrap servers, like Kafka's `ClientUtils`.
 pub(super) fn parse(list: &str, key: &str) -> Result<Vec<Peer>, ClusterError> {
     let mut peers = Vec::new();
     for url in list.split(',').map(str::trim).filter(|url| !url.is_empty()) {
@@ -58,12 +58,12 @@ fn split(url: &str) -> Option<(&str, &str)> {
     (right && !port.is_empty()).then_some((host, port))
 }
 
-/// `host:port` of a peer, an IPv6 address in brackets.
+/// Formats `host:port`, with an IPv6 address in brackets.
 pub(super) fn address(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// Tries all of `peers` at once, and all of them again while every one refuses.
+/// Connects to all `peers` concurrently. If all fail, retries briefly as long as one of them may be starting.
 pub(super) async fn first(peers: &[Peer], settings: &Settings) -> Result<Found, ClusterError> {
     let until = Instant::now() + REFUSED_WITHIN;
     loop {
@@ -118,10 +118,10 @@ async fn round(peers: &[Peer], settings: &Settings) -> Result<Found, Vec<Failure
 }
 
 async fn connect(peer: &Peer, options: &Options, security: &Security) -> Result<Connection, ConnectError> {
-    // A resolver whose servers are silent thinks longer than anybody waits.
+    // An unreachable DNS server can block a lookup for a very long time.
     let known = timeout(RESOLVE_WITHIN, tokio::net::lookup_host((peer.host.as_str(), peer.port)));
     if known.await.is_err() {
-        let why = Some(format!("no word from the resolver within {} ms", RESOLVE_WITHIN.as_millis()));
+        let why = Some(format!("DNS lookup timed out after {} ms", RESOLVE_WITHIN.as_millis()));
         return Err(ConnectError::Unresolved { host: peer.host.clone(), why });
     }
     let connection = Connection::secured(&peer.host, peer.port, options, security).await?;
@@ -129,10 +129,11 @@ async fn connect(peer: &Peer, options: &Options, security: &Security) -> Result<
     Ok(connection)
 }
 
-/// A broker that waits for its controllers says so when it is asked for the cluster; others may serve meanwhile.
+/// Fails if the broker is still waiting for the controller quorum, which it reports in DescribeCluster.
+/// Another bootstrap server may be ready.
 async fn serves(connection: &Connection, peer: &Peer) -> Result<(), ConnectError> {
     let versions = connection.versions();
-    // Controllers are asked in another way, and old brokers not at all.
+    // Controllers need a different request, and old brokers do not support this one.
     if versions.of(ApiKey::Metadata).is_none() || connection.version_of::<DescribeClusterRequest>().is_err() {
         return Ok(());
     }
@@ -144,12 +145,12 @@ async fn serves(connection: &Connection, peer: &Peer) -> Result<(), ConnectError
         Err(why @ (CallError::Closed(_) | CallError::Timeout(_))) => {
             Err(ConnectError::Handshake { host, port, why })
         }
-        // Whatever else it says of the cluster is not this question.
+        // Other errors say nothing about readiness.
         Ok(_) | Err(_) => Ok(()),
     }
 }
 
-/// Whether the other side is what was asked for: controllers do not serve Metadata, brokers do.
+/// Checks that the listener is of the expected type. Brokers serve Metadata; controllers do not.
 pub(super) fn right_listener(found: &Found, controllers: bool) -> Result<(), ClusterError> {
     let is_controller = found.connection.versions().of(ApiKey::Metadata).is_none();
     if is_controller == controllers {

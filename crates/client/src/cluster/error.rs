@@ -1,4 +1,4 @@
-//! Why a cluster did not answer, in Kafka's words and with the address and the cause.
+//! Errors of cluster calls, with the address, the cause and the matching Java exception.
 
 use std::fmt::Write as _;
 
@@ -9,82 +9,82 @@ use super::Node;
 use crate::properties::PropertiesError;
 use crate::{CallError, ConnectError, exception};
 
-/// What Java's client says when it could give a call to no node.
+/// The Java client's message for a call that could not be assigned to any node.
 pub const UNASSIGNED: &str = "Timed out waiting for a node assignment.";
 
-/// Why a call to a cluster has no answer.
+/// The error of a [`Cluster`](super::Cluster) call, returned after any retries.
 #[derive(Debug, Clone, Error)]
 #[non_exhaustive]
 pub enum ClusterError {
-    /// The client's configuration will not do.
+    /// The client configuration is invalid.
     #[error(transparent)]
     Properties(#[from] PropertiesError),
-    /// The bootstrap list is none, in the words of Kafka's `ClientUtils`.
+    /// The list of bootstrap servers is malformed. The message is that of Kafka's `ClientUtils`.
     #[error("{0}")]
     BadBootstrap(String),
-    /// None of the bootstrap addresses answered.
+    /// No bootstrap server could be reached.
     #[error("{}", bootstrap_lines(.attempts))]
     Bootstrap {
-        /// Every address as it was given, with its own cause.
+        /// Each configured address with the cause of its failure.
         attempts: Vec<(String, ConnectError)>,
     },
-    /// A controller's listener was given for a broker's, or the reverse.
+    /// A controller listener was given where a broker listener is needed, or the reverse.
     #[error("{}", wrong_listener(.at, *.is_controller))]
     WrongListener {
-        /// The address as it was given.
+        /// The configured address.
         at: String,
-        /// Whether a controller listens there.
+        /// Whether the address belongs to a controller listener.
         is_controller: bool,
     },
-    /// The call was tried until its time was over.
+    /// The call was retried until its deadline.
     #[error("{text}: {cause}")]
     Timeout {
-        /// What Kafka's admin client says.
+        /// The message of Kafka's admin client.
         text: String,
-        /// What stood in the way the last time.
+        /// The error of the last attempt.
         cause: Box<ClusterError>,
     },
-    /// The cluster has no live node of this id.
+    /// The cluster metadata has no unfenced node with this id.
     #[error("the cluster has no live node {0}")]
     UnknownNode(i32),
-    /// No connection to a node that the cluster names.
+    /// Connecting to a node's advertised listener failed.
     #[error("{}", unreachable(.node, .why))]
     Connect {
         /// The node as the cluster advertises it.
         node: Box<Node>,
-        /// Why.
+        /// The cause.
         why: ConnectError,
     },
-    /// A node did not answer a request, or not in a way that can be read.
+    /// A request got no valid response.
     #[error("{at}: {api}: {why}")]
     Call {
         /// `host:port` of the node.
         at: String,
         /// The request's name.
         api: &'static str,
-        /// Why.
+        /// The cause.
         why: CallError,
     },
-    /// An answer that is an error as a whole.
+    /// The response has a top-level error code.
     #[error("{}", .message.as_deref().unwrap_or_else(|| exception::message(*.code)))]
     Code {
         /// The request's name.
         api: &'static str,
         /// The error.
         code: ErrorCode,
-        /// What the server said to it.
+        /// The server's error message.
         message: Option<String>,
     },
-    /// Something that this release does not do.
+    /// The operation is not supported.
     #[error("{0}")]
     NotServed(String),
-    /// Why no node could be given a call that then ran out of time: the cause of such a [`ClusterError::Timeout`].
+    /// No node was available for the call. Appears as the cause of a [`ClusterError::Timeout`].
     #[error("{0}")]
     Unassigned(Box<ClusterError>),
 }
 
 impl ClusterError {
-    /// The Java exception that stands for it, and that exception's message.
+    /// Returns the class and message of the corresponding Java exception.
     pub fn exception(&self) -> (&'static str, String) {
         const TIMEOUT: &str = "org.apache.kafka.common.errors.TimeoutException";
         match self {
@@ -125,7 +125,7 @@ impl ClusterError {
         }
     }
 
-    /// Whether no node could be given the call, which Java's client calls a time-out by the name of the call.
+    /// Returns whether no node was available for the call. The Java client reports this as [`UNASSIGNED`].
     pub fn is_unassigned(&self) -> bool {
         match self {
             ClusterError::Timeout { cause, .. } => matches!(**cause, ClusterError::Unassigned(_)),
@@ -139,7 +139,7 @@ impl ClusterError {
         }
     }
 
-    /// Kafka's error code, where one is behind it.
+    /// Returns the underlying Kafka error code, if any.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             ClusterError::Code { code, .. } => Some(*code),
@@ -151,7 +151,7 @@ impl ClusterError {
         }
     }
 
-    /// The bootstrap addresses, each with its own cause; empty for every other error.
+    /// Returns each failed bootstrap address with its cause. Empty unless bootstrapping failed.
     pub fn attempts(&self) -> &[(String, ConnectError)] {
         match self {
             ClusterError::Bootstrap { attempts } => attempts,
@@ -166,7 +166,7 @@ impl ClusterError {
     }
 }
 
-/// Whether the name was the trouble.
+/// Returns whether DNS resolution failed.
 pub(super) fn unresolved(why: &ConnectError) -> bool {
     matches!(why, ConnectError::Unresolved { .. })
 }
@@ -185,8 +185,8 @@ fn upper(name: &str) -> String {
 
 fn bootstrap_lines(attempts: &[(String, ConnectError)]) -> String {
     let mut text = match attempts {
-        [_] => "the bootstrap server did not answer:".to_owned(),
-        several => format!("none of the {} bootstrap servers answered:", several.len()),
+        [_] => "failed to connect to the bootstrap server:".to_owned(),
+        several => format!("failed to connect to any of the {} bootstrap servers:", several.len()),
     };
     for (address, why) in attempts {
         write!(text, "\n  {address}: {}", cause(why)).expect("writing to a String cannot fail");
@@ -194,21 +194,21 @@ fn bootstrap_lines(attempts: &[(String, ConnectError)]) -> String {
     text
 }
 
-/// The cause without the address, which stands before it.
+/// Describes the cause without the address, which the caller prints first.
 fn cause(why: &ConnectError) -> String {
     match why {
-        ConnectError::Refused { at } => format!("connection refused ({at}): nobody listens there"),
+        ConnectError::Refused { at } => format!("connection refused ({at}): no server is listening there"),
         ConnectError::Unresolved { why, .. } => match why {
             Some(why) => format!("the host name does not resolve: {why}"),
             None => "the host name has no address".to_owned(),
         },
-        ConnectError::Timeout { after, .. } => format!("no answer within {} ms", after.as_millis()),
-        why if let Some(denial) = why.denial() => format!("the login is refused: {denial}"),
+        ConnectError::Timeout { after, .. } => format!("timed out after {} ms", after.as_millis()),
+        why if let Some(denial) = why.denial() => format!("authentication failed: {denial}"),
         ConnectError::Io { kind, message, .. } => format!("{kind}: {message}"),
-        ConnectError::NotYet { why, .. } => format!("it does not serve yet: {why}"),
+        ConnectError::NotYet { why, .. } => format!("the server is not ready yet: {why}"),
         ConnectError::Handshake { why, .. } => {
             format!(
-                "connected, but it did not tell its API versions ({why}): is it a Kafka listener, and security.protocol what it speaks?"
+                "connected, but the ApiVersions request failed ({why}): check that it is a Kafka listener and that security.protocol matches it"
             )
         }
     }
@@ -232,14 +232,14 @@ fn unreachable(node: &Node, why: &ConnectError) -> String {
     let (id, host, port) = (node.id, &node.host, node.port);
     if unresolved(why) {
         format!(
-            "the bootstrap server answers, but node {id} advertises {host}:{port}, and that name does not \
-             resolve here: add it to DNS or /etc/hosts, or change advertised.listeners of node {id} ({})",
+            "the bootstrap server is reachable, but node {id} advertises {host}:{port}, and that name does not \
+resolve here: add it to DNS or /etc/hosts, or change advertised.listeners of node {id} ({})",
             cause(why)
         )
     } else {
         format!(
-            "node {id} at {host}:{port}, as it advertises itself: {}; if it runs, change its advertised.listeners to an \
-             address that is reached from here",
+            "failed to connect to node {id} at its advertised address {host}:{port}: {}; if the node is running, change its \
+advertised.listeners to an address that this client can reach",
             cause(why)
         )
     }

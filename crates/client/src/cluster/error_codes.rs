@@ -1,11 +1,11 @@
-//! The error codes of an answer, wherever they stand in it: what decides whether a call is made again.
+//! Uniform access to the error codes of responses, used to decide on retries.
 
 use ottla_protocol::messages::*;
 use ottla_protocol::wire::Message;
 
-/// A response whose error codes can be seen without knowing its shape.
+/// A response whose error codes can be listed without knowing its structure.
 pub trait ErrorCodes: Message {
-    /// Shows every error code: the whole answer's, if it is not 0, then those of its parts, 0 included.
+    /// Visits the top-level error code unless it is 0, then every nested error code, including 0.
     fn codes(&self, see: &mut dyn FnMut(i16));
 }
 

@@ -1,4 +1,4 @@
-//! A cluster as a client sees it: the way in, its nodes, where a request belongs, and calls that are made again.
+//! The client's view of a cluster: bootstrap, node metadata, request routing and retries.
 
 mod attempts;
 mod bootstrap;
@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 pub use error::{ClusterError, UNASSIGNED};
 pub use error_codes::ErrorCodes;
-/// Its former name.
+#[deprecated(note = "renamed to `ErrorCodes`")]
 pub use error_codes::ErrorCodes as Answer;
 pub use offsets::{Isolation, OffsetAndTimestamp, OffsetSpec};
 
@@ -28,7 +28,7 @@ use crate::properties::{Properties, PropertiesError};
 use crate::{Backoff, ConnectError, Connection, Options, Peers, Security};
 use view::View;
 
-/// A partition of a topic. Its text is Kafka's: `topic-0`.
+/// A topic partition. It is displayed as in Kafka: `topic-0`.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TopicPartition {
     /// The topic's name; clones share it.
@@ -38,7 +38,7 @@ pub struct TopicPartition {
 }
 
 impl TopicPartition {
-    /// The partition of a topic.
+    /// Creates a topic partition.
     pub fn new(topic: impl Into<Arc<str>>, partition: i32) -> TopicPartition {
         TopicPartition { topic: topic.into(), partition }
     }
@@ -59,19 +59,19 @@ impl fmt::Debug for TopicPartition {
 /// A node of the cluster, at the address that it advertises.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// Its id.
+    /// The node id.
     pub id: i32,
-    /// Its host.
+    /// The advertised host.
     pub host: String,
-    /// Its port.
+    /// The advertised port.
     pub port: u16,
-    /// Its rack, if it has one.
+    /// The node's `broker.rack`, if set.
     pub rack: Option<String>,
-    /// Whether the controller has fenced it: it is registered and not alive.
+    /// Whether the node is registered but fenced by the controller.
     pub fenced: bool,
 }
 
-/// What a coordinator coordinates (FindCoordinator's key type).
+/// The coordinator type: the key type of FindCoordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(i8)]
 pub enum CoordinatorKind {
@@ -83,7 +83,18 @@ pub enum CoordinatorKind {
     Share = 2,
 }
 
-/// A cluster. Clones share connections and what is known; they are closed with the last clone.
+/// A handle to a Kafka cluster that routes and retries requests, like the core of Kafka's `AdminClient`.
+///
+/// Create one with [`Cluster::connect`] inside a Tokio runtime that has I/O and timers enabled. Clones are
+/// cheap, may be used concurrently, and share connections and metadata. Connections are opened on demand and
+/// closed when the last clone is dropped.
+///
+/// [`any`](Cluster::any), [`controller`](Cluster::controller), [`node`](Cluster::node) and
+/// [`coordinator`](Cluster::coordinator) retry after disconnects, request timeouts and errors such as
+/// `NOT_CONTROLLER` or `NOT_COORDINATOR` until `default.api.timeout.ms` has passed, so a request may be
+/// executed more than once. They give up after about five seconds if the target cannot be connected to.
+/// **`Ok` only means that a response arrived**: the caller must check its error codes. Dropping a future
+/// stops the retries, but a request that was already sent may still be executed.
 #[derive(Clone)]
 pub struct Cluster(Arc<Inner>);
 
@@ -94,14 +105,14 @@ struct Inner {
     peers: Peers,
     bootstrap: Vec<crate::Peer>,
     failures: Vec<bootstrap::Failure>,
-    /// The connection that the way in was found by: it serves whatever any node serves.
+    /// The bootstrap connection and its address. It is used for requests that any node can serve.
     first: Mutex<Option<(String, Connection)>>,
     view: RwLock<View>,
     coordinators: Mutex<HashMap<(CoordinatorKind, String), i32>>,
     turn: AtomicUsize,
 }
 
-/// What of the configuration every call needs.
+/// The settings that every call needs.
 pub(super) struct Settings {
     pub(super) options: Options,
     pub(super) security: Security,
@@ -116,16 +127,18 @@ impl fmt::Debug for Cluster {
 }
 
 impl Cluster {
-    /// Finds a cluster by the listeners of its brokers: `host:port,host:port`, tried side by side.
+    /// Connects to a cluster through its brokers and fetches the node list. `bootstrap` is
+    /// `host:port,host:port`; the addresses are tried concurrently.
     ///
     /// # Errors
-    /// [`ClusterError::Bootstrap`] names every address with its own cause; when all of them refuse or do not resolve
-    /// it comes within five seconds.
+    /// [`ClusterError::Bootstrap`] lists each address with its cause. It is returned within five seconds if
+    /// all addresses refuse connections or do not resolve. Also fails for an invalid configuration or a
+    /// controller listener.
     pub async fn connect(bootstrap: &str, properties: &Properties) -> Result<Cluster, ClusterError> {
         Cluster::enter(bootstrap, properties, false).await
     }
 
-    /// Finds a cluster by the listeners of its controllers (`--bootstrap-controller`, KIP-919).
+    /// Connects to a cluster through its controllers (`--bootstrap-controller`, KIP-919).
     ///
     /// # Errors
     /// As [`Cluster::connect`].
@@ -148,7 +161,14 @@ impl Cluster {
         };
         let ways = (settings.options.clone(), settings.security.clone());
         let peers = Peers::secured(ways, backoff, random, |peer, event| {
-            tracing::debug!("node {} ({}:{}): {event:?}", peer.id, peer.host, peer.port);
+            let (id, host, port) = (peer.id, &peer.host, peer.port);
+            match event {
+                crate::PeerEvent::Connected => tracing::debug!("connected to node {id} ({host}:{port})"),
+                crate::PeerEvent::Broken(reason) => {
+                    tracing::debug!("lost the connection to node {id} ({host}:{port}): {reason}");
+                }
+                crate::PeerEvent::Failed(error) => tracing::debug!("failed to connect to node {id}: {error}"),
+            }
         });
         let cluster = Cluster(Arc::new(Inner {
             properties: properties.clone(),
@@ -166,38 +186,39 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Bootstrap addresses that did not answer although another one did: the number in the list (-1 is the first, -2
-    /// the next, as Kafka's clients count), the address as it was given, the cause.
+    /// Returns the bootstrap servers that failed although another one responded: the node id (-1 for the
+    /// first in the list, -2 for the next, as in Kafka's clients), the configured address and the cause.
     pub fn bootstrap_failures(&self) -> Vec<(i32, String, ConnectError)> {
         self.0.failures.clone()
     }
 
-    /// The configuration.
+    /// Returns the client configuration.
     pub fn properties(&self) -> &Properties {
         &self.0.properties
     }
 
-    /// Whether it was found by its controllers, which serve less.
+    /// Returns whether this handle was bootstrapped from controllers, which serve fewer APIs than brokers.
     pub fn of_controllers(&self) -> bool {
         self.0.controllers
     }
 
-    /// The cluster's id.
+    /// Returns the cluster id.
     pub fn cluster_id(&self) -> String {
         self.0.view.read().cluster_id.clone()
     }
 
-    /// The active controller as it was told last: to brokers' clients any broker that passes requests on; −1: none.
+    /// Returns the cached controller id, or -1 if there is none. Brokers report an arbitrary broker here,
+    /// which forwards requests to the active controller.
     pub fn controller_id(&self) -> i32 {
         self.0.view.read().controller_id
     }
 
-    /// The nodes that were told last, sorted by id.
+    /// Returns the cached nodes, sorted by id. [`Cluster::refresh`] updates them.
     pub fn nodes(&self) -> Vec<Node> {
         self.0.view.read().nodes.clone()
     }
 
-    /// Closes every connection, for every clone.
+    /// Closes the connections of all clones. A later call reconnects.
     pub fn close(&self) {
         if let Some((_, connection)) = self.0.first.lock().take() {
             connection.close();
@@ -205,7 +226,7 @@ impl Cluster {
         self.0.peers.retain(|_| false);
     }
 
-    /// The pause before attempt `failures` + 1: `retry.backoff.ms`, twice as long each time.
+    /// Returns the exponential backoff, starting at `retry.backoff.ms`, after `failures` failed attempts.
     pub(crate) fn pause(&self, failures: u32) -> Duration {
         self.0.settings.retry.pause(failures, random())
     }
@@ -233,14 +254,15 @@ impl Settings {
     }
 }
 
-/// `receive.buffer.bytes` where somebody has set it: Kafka's default would only keep the system from a larger one.
+/// Returns `receive.buffer.bytes` only if it is set explicitly. Kafka's default would disable the kernel's
+/// buffer autotuning.
 fn receive_buffer(properties: &Properties) -> Result<Option<u32>, PropertiesError> {
     const KEY: &str = "receive.buffer.bytes";
     let bytes = properties.int(KEY)?;
     Ok(properties.optional(KEY).and(u32::try_from(bytes).ok()))
 }
 
-/// A byte without a pattern, for pauses and first choices.
+/// Returns a random byte, for jitter and for the first choice of a node.
 pub(crate) fn random() -> u8 {
     Uuid::new_v4().as_bytes()[0]
 }

@@ -1,4 +1,4 @@
-//! Offsets by place or by time, asked of the partitions' leaders (ListOffsets).
+//! Offset lookup by position or timestamp (ListOffsets).
 
 use std::collections::BTreeMap;
 
@@ -10,27 +10,27 @@ use tokio::time::{Instant, sleep};
 
 use super::{Cluster, ClusterError, TopicPartition};
 
-/// Which offset.
+/// The offset to look up, like Kafka's `OffsetSpec`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetSpec {
-    /// The first one that is kept.
+    /// The log start offset.
     Earliest,
-    /// The one that comes next: the high watermark, or the last stable offset for committed readers.
+    /// The high watermark, or the last stable offset with `read_committed`.
     Latest,
-    /// That of the record with the largest timestamp (KIP-734).
+    /// The offset of the record with the largest timestamp (KIP-734).
     MaxTimestamp,
-    /// The first one on the broker's own disk (KIP-405).
+    /// The local log start offset (KIP-405).
     EarliestLocal,
-    /// The last one in remote storage (KIP-1005).
+    /// The last offset in remote storage (KIP-1005).
     LatestTiered,
-    /// The first one that is not in remote storage yet (KIP-1023).
+    /// The first offset not yet uploaded to remote storage (KIP-1023).
     EarliestPendingUpload,
-    /// The first one whose timestamp is at or after this, in milliseconds since the epoch.
+    /// The first offset whose timestamp is at least this many milliseconds since the Unix epoch.
     Timestamp(i64),
 }
 
 impl OffsetSpec {
-    /// The number that stands for it in a request, and the first version that knows it.
+    /// Returns the `timestamp` field for this spec and the first ListOffsets version that supports it.
     fn wire(self) -> (i64, i16) {
         match self {
             OffsetSpec::Latest => (-1, 1),
@@ -44,23 +44,23 @@ impl OffsetSpec {
     }
 }
 
-/// Which records are seen.
+/// The `isolation.level` of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[repr(i8)]
 pub enum Isolation {
-    /// All of them.
+    /// All records, including those of open and aborted transactions.
     #[default]
     ReadUncommitted = 0,
-    /// Those of transactions that were committed, and those of none.
+    /// Only non-transactional records and records of committed transactions.
     ReadCommitted = 1,
 }
 
-/// An offset that was asked for.
+/// The result of an offset lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OffsetAndTimestamp {
-    /// The offset; −1 when no record answers the question.
+    /// The offset, or -1 if no record matches.
     pub offset: i64,
-    /// The timestamp of the record found; −1 when places, not times, were asked for.
+    /// The timestamp of the matching record, or -1 if the lookup was not by timestamp.
     pub timestamp: i64,
     /// The epoch of the leader that wrote the record; −1 when it is not known.
     pub leader_epoch: i32,
@@ -69,12 +69,12 @@ pub struct OffsetAndTimestamp {
 type Told = Vec<(TopicPartition, Result<OffsetAndTimestamp, ErrorCode>)>;
 
 impl Cluster {
-    /// Offsets of partitions, from their leaders. Leaders that have moved are followed until
-    /// `default.api.timeout.ms` is over.
+    /// Looks up offsets at the partition leaders. Retries after leader changes until `default.api.timeout.ms`
+    /// has passed.
     ///
     /// # Errors
-    /// [`ClusterError`] when nobody answers. A partition that is not there, or stays without a leader, has an error
-    /// of its own.
+    /// [`ClusterError`] if the metadata request fails. An unknown or leaderless partition gets its own error
+    /// in the map.
     pub async fn list_offsets(
         &self,
         wanted: &[(TopicPartition, OffsetSpec)],
@@ -100,7 +100,7 @@ impl Cluster {
             }
             let (unknown_wait, now) = (failures > 3, Instant::now());
             left.retain(|(partition, _)| match found.get(partition) {
-                // A topic that is not there may be news that has not spread; not for a minute, though.
+                // The metadata of a new topic may still be propagating, so retry, but only a few times.
                 Some(Err(ErrorCode::UnknownTopicOrPartition)) => !unknown_wait,
                 Some(Err(code)) => crate::exception::retriable(*code),
                 _ => false,
@@ -113,7 +113,7 @@ impl Cluster {
         Ok(found)
     }
 
-    /// One request to every leader, side by side.
+    /// Sends one ListOffsets request to each leader concurrently.
     async fn offsets_once(
         &self,
         left: &[(TopicPartition, OffsetSpec)],

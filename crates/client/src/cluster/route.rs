@@ -1,4 +1,4 @@
-//! Where a request belongs: as Kafka's admin client sends it (`KafkaAdminClient.Call`).
+//! Request routing and retries, as in `KafkaAdminClient.Call`.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +12,12 @@ use super::view::Line;
 use super::{Cluster, ClusterError, CoordinatorKind, ErrorCodes, Node, bootstrap};
 use crate::{CallError, exception};
 
-/// How long nodes that cannot be connected to are tried: whoever sits before a terminal waits no longer.
+/// How long to retry a node that cannot be connected to. It is short because command-line users are waiting.
 const CONNECT_WITHIN: Duration = Duration::from_millis(4500);
-/// FindCoordinator asks for several keys at once from this version on (KIP-699).
+/// The first version of FindCoordinator with batched keys (KIP-699).
 const SEVERAL_KEYS_FROM: i16 = 4;
 
-/// Who is to answer.
+/// The destination of a request.
 #[derive(Clone, Copy)]
 enum Target<'a> {
     Any,
@@ -27,10 +27,10 @@ enum Target<'a> {
 }
 
 impl Cluster {
-    /// Asks whoever is there.
+    /// Sends a request to any available node, with retries.
     ///
     /// # Errors
-    /// [`ClusterError`]; errors within the answer are the caller's.
+    /// [`ClusterError`] if the call fails. The caller must check the error codes in the response.
     pub async fn any<R: Request>(&self, request: &R) -> Result<R::Response, ClusterError>
     where
         R::Response: ErrorCodes,
@@ -38,10 +38,11 @@ impl Cluster {
         self.routed(Target::Any, i16::MAX, request).await
     }
 
-    /// Asks the controller: over any broker, which passes the request on, or the active one itself.
+    /// Sends a request to the active controller, with retries: through any broker, or directly if
+    /// bootstrapped from controllers.
     ///
     /// # Errors
-    /// [`ClusterError`]; errors within the answer are the caller's.
+    /// As [`Cluster::any`].
     pub async fn controller<R: Request>(&self, request: &R) -> Result<R::Response, ClusterError>
     where
         R::Response: ErrorCodes,
@@ -49,10 +50,10 @@ impl Cluster {
         self.routed(Target::Controller, i16::MAX, request).await
     }
 
-    /// Asks one node.
+    /// Sends a request to the given node, with retries.
     ///
     /// # Errors
-    /// [`ClusterError`]; errors within the answer are the caller's.
+    /// As [`Cluster::any`].
     pub async fn node<R: Request>(&self, id: i32, request: &R) -> Result<R::Response, ClusterError>
     where
         R::Response: ErrorCodes,
@@ -60,10 +61,10 @@ impl Cluster {
         self.routed(Target::Node(id), i16::MAX, request).await
     }
 
-    /// Asks the coordinator of a group, a transactional id or share-group state.
+    /// Sends a request to the group, transaction or share coordinator of `key`, with retries.
     ///
     /// # Errors
-    /// [`ClusterError`]; errors within the answer are the caller's.
+    /// As [`Cluster::any`].
     pub async fn coordinator<R: Request>(
         &self,
         kind: CoordinatorKind,
@@ -76,7 +77,7 @@ impl Cluster {
         self.routed(Target::Coordinator(kind, key), i16::MAX, request).await
     }
 
-    /// As [`Cluster::coordinator`], in no later version than `most`.
+    /// Like [`Cluster::coordinator`], but limits the request version to `most`.
     pub(crate) async fn coordinator_at<R: Request>(
         &self,
         kind: CoordinatorKind,
@@ -90,7 +91,7 @@ impl Cluster {
         self.routed(Target::Coordinator(kind, key), most, request).await
     }
 
-    /// Asks the coordinator once; what follows from the answer, or from none, is the caller's.
+    /// Sends a request to the coordinator without retries.
     pub(crate) async fn ask_coordinator<R: Request>(
         &self,
         kind: CoordinatorKind,
@@ -104,7 +105,7 @@ impl Cluster {
         answer.map_err(|why| failed(&line, R::NAME, why))
     }
 
-    /// Asks every live node, side by side; in the order of their ids.
+    /// Sends a request to every unfenced node concurrently. The results are sorted by node id.
     pub async fn each<R>(&self, request: &R) -> Vec<(Node, Result<R::Response, ClusterError>)>
     where
         R: Request + Clone + Send + Sync + 'static,
@@ -127,10 +128,10 @@ impl Cluster {
         each.map(|(node, answer)| (node, answer.expect("CLIENT-13 every call has ended"))).collect()
     }
 
-    /// The coordinators of several keys, in one request where the servers can (KIP-699).
+    /// Finds the coordinators of several keys, in one request if the broker supports batching (KIP-699).
     ///
     /// # Errors
-    /// [`ClusterError`] when nobody answers; a key without a coordinator has an error of its own.
+    /// [`ClusterError`] if the request fails. A key without a coordinator gets its own error in the map.
     pub async fn find_coordinators(
         &self,
         kind: CoordinatorKind,
@@ -155,7 +156,7 @@ impl Cluster {
         Ok(found)
     }
 
-    /// One FindCoordinator for all keys, or one each.
+    /// Sends one batched FindCoordinator request, or one per key to an old broker.
     async fn ask_coordinators(
         &self,
         kind: CoordinatorKind,
@@ -192,7 +193,7 @@ impl Cluster {
         Ok(answers)
     }
 
-    /// The coordinator's id: the one that is known, or asked for.
+    /// Returns the coordinator's node id from the cache, or looks it up.
     pub(crate) async fn coordinator_id(&self, kind: CoordinatorKind, key: &str) -> Result<i32, ClusterError> {
         let known = self.0.coordinators.lock().get(&(kind, key.to_owned())).copied();
         if let Some(id) = known {
@@ -208,7 +209,7 @@ impl Cluster {
         Ok(node.id)
     }
 
-    /// The coordinator is not there any more.
+    /// Removes a coordinator from the cache.
     pub(crate) fn forget_coordinator(&self, kind: CoordinatorKind, key: &str) {
         self.0.coordinators.lock().remove(&(kind, key.to_owned()));
     }
@@ -216,7 +217,8 @@ impl Cluster {
     async fn line_to(&self, target: Target<'_>) -> Result<Line, ClusterError> {
         match target {
             Target::Any => self.any_line().await,
-            // Before the first answer nobody knows who leads; whoever is asked tells.
+            // Until the active controller is known, any controller is used; its response identifies the
+            // active one.
             Target::Controller if self.0.controllers && self.controller_id() >= 0 => {
                 self.line(self.controller_id()).await
             }
@@ -229,8 +231,8 @@ impl Cluster {
         }
     }
 
-    /// Sends until there is an answer that does not ask for another attempt, or time is over. What does not depend on
-    /// the request is apart: it is compiled once, and not for each of them.
+    /// Retries until the response is not retriable or the deadline passes. The non-generic parts are separate
+    /// functions, so that they are compiled only once.
     async fn routed<R: Request>(
         &self,
         target: Target<'_>,
@@ -262,7 +264,7 @@ impl Cluster {
         }
     }
 
-    /// Waits for the next attempt, and looks at the cluster anew; an error when there is to be none.
+    /// Backs off and refreshes the metadata before a retry. Returns an error if the call must not be retried.
     async fn prepare_next(
         &self,
         target: Target<'_>,
@@ -273,7 +275,7 @@ impl Cluster {
             return Err(error);
         }
         let now = Instant::now();
-        // No node can be reached, and the bootstrap servers were tried already.
+        // No node is reachable, and rebootstrapping has already failed.
         if let (Target::Any | Target::Controller, ClusterError::Bootstrap { .. }) = (target, &error) {
             return Err(error);
         }
@@ -285,7 +287,7 @@ impl Cluster {
         }
         let pause = self.pause(attempts.made);
         if now + pause >= attempts.until {
-            // A call that no node could be given was not tried: so Java's client says, too.
+            // Like the Java client, distinguish a call that never got a node from one that timed out.
             return Err(match attempts.unreachable_since {
                 Some(_) => attempts.no_node(error),
                 None => attempts.out_of_time(now, error),
@@ -296,7 +298,7 @@ impl Cluster {
         if let Target::Coordinator(kind, key) = target {
             self.forget_coordinator(kind, key);
         }
-        // Whatever went wrong, the picture of the cluster may be old. An answer that does not come is no news.
+        // Any failure may be caused by stale metadata. If the refresh fails, the cached metadata is kept.
         if !matches!(target, Target::Any) {
             let _ = Box::pin(self.refresh()).await;
         }
@@ -333,9 +335,8 @@ fn found_node(
     Ok(Node { id, host, port: port as u16, rack: None, fenced: false })
 }
 
-/// `host:port` of a node.
 impl Node {
-    /// `host:port`, an IPv6 address in brackets.
+    /// Returns `host:port`, with an IPv6 address in brackets.
     pub fn address(&self) -> String {
         bootstrap::address(&self.host, self.port)
     }

@@ -10,15 +10,16 @@ use tokio::time::{Instant, sleep};
 use super::{Cluster, ClusterError, TopicPartition};
 
 impl Cluster {
-    /// Metadata of some topics, or of all; sorted by name and partition. Topics are not made by asking.
+    /// Fetches the metadata of the given topics, or of all for `None`, sorted by name and partition. Never
+    /// auto-creates topics.
     ///
     /// # Errors
-    /// [`ClusterError`]; a topic that is not there has an error code of its own.
+    /// [`ClusterError`] if the request fails. An unknown topic has its own error code in the response.
     pub async fn metadata(&self, topics: Option<&[&str]>) -> Result<MetadataResponse, ClusterError> {
         self.ask_topics(topics, false).await
     }
 
-    /// As [`Cluster::metadata`]; `create` lets brokers make the topics that they do not have.
+    /// Like [`Cluster::metadata`]; `create` allows automatic topic creation.
     pub(crate) async fn ask_topics(
         &self,
         topics: Option<&[&str]>,
@@ -42,11 +43,11 @@ impl Cluster {
         Ok(answer)
     }
 
-    /// The leaders of partitions. A partition that has none is waited for; one that the cluster does not have is left
-    /// out.
+    /// Returns the leader of each partition. Waits up to `default.api.timeout.ms` for leaderless partitions
+    /// and omits unknown ones.
     ///
     /// # Errors
-    /// [`ClusterError::Code`] with LEADER_NOT_AVAILABLE when a partition stays without a leader.
+    /// [`ClusterError::Code`] with `LEADER_NOT_AVAILABLE` if a partition remains leaderless.
     pub async fn leaders(
         &self,
         partitions: &[TopicPartition],
@@ -68,7 +69,7 @@ impl Cluster {
         unreachable!("CLIENT-14 attempts do not run out")
     }
 
-    /// The leaders as they are told now, and the partitions that have none.
+    /// Fetches the current leaders without waiting for elections. Also returns the leaderless partitions.
     pub(crate) async fn leaders_now(
         &self,
         partitions: &[TopicPartition],
@@ -80,7 +81,7 @@ impl Cluster {
         for partition in partitions {
             let topic = answer.topics.iter().find(|topic| topic.name.as_deref() == Some(&partition.topic));
             let Some(topic) = topic else { continue };
-            // A broker that is about to know the topic says so in the topic's code.
+            // A topic that is being created has this topic-level error.
             if topic.error_code == ErrorCode::LeaderNotAvailable.code() {
                 without.push(partition.clone());
                 continue;

@@ -1,4 +1,4 @@
-//! Who the nodes are: asked of any of them, kept until the next answer.
+//! Cached node metadata, and the choice of a connection.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::{Connection, Peer};
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-/// What was told last.
+/// The cluster metadata from the latest response.
 #[derive(Default)]
 pub(super) struct View {
     pub(super) cluster_id: String,
@@ -24,7 +24,7 @@ pub(super) struct View {
     pub(super) nodes: Vec<Node>,
 }
 
-/// A connection, and what it is called in messages.
+/// A connection and its address for error messages.
 #[derive(Clone)]
 pub(super) struct Line {
     pub(super) at: String,
@@ -32,15 +32,15 @@ pub(super) struct Line {
 }
 
 impl Cluster {
-    /// Asks for nodes, cluster id and controller anew.
+    /// Refreshes the cached nodes, cluster id and controller id.
     ///
     /// # Errors
-    /// [`ClusterError`] when nobody answers in time.
+    /// [`ClusterError`] if no node responds in time.
     pub async fn refresh(&self) -> Result<(), ClusterError> {
         if self.0.controllers {
             self.describe(false, false).await?;
         } else {
-            // No topics: an empty list, where null stands for all of them.
+            // An empty list requests no topics; null would request all.
             let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
             let answer = self.any(&request).await?;
             self.learn(&answer);
@@ -48,11 +48,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// DescribeCluster: brokers, or controllers if the cluster was found by them. Fenced brokers where the servers
-    /// can tell them (version 2).
+    /// Sends DescribeCluster and updates the cached nodes. It lists brokers, or controllers if bootstrapped
+    /// from controllers. `include_fenced` needs version 2.
     ///
     /// # Errors
-    /// [`ClusterError`].
+    /// [`ClusterError`] if the request fails or the response has an error code.
     pub async fn describe(
         &self,
         include_fenced: bool,
@@ -86,7 +86,7 @@ impl Cluster {
         Ok(answer)
     }
 
-    /// Takes over what a Metadata answer says of the nodes.
+    /// Updates the cached nodes from a Metadata response.
     pub(crate) fn learn(&self, answer: &MetadataResponse) {
         let nodes = answer.brokers.iter().map(|broker| Node {
             id: broker.node_id,
@@ -99,12 +99,12 @@ impl Cluster {
         self.see(cluster_id, answer.controller_id, nodes.collect());
     }
 
-    /// Whether the cluster has named this node.
+    /// Returns whether the node is in the cached metadata.
     pub(crate) fn knows(&self, id: i32) -> bool {
         self.0.view.read().nodes.iter().any(|node| node.id == id)
     }
 
-    /// A node that an answer names beside a new leader (KIP-951).
+    /// Caches a node endpoint that came with a new leader in a Produce or Fetch response (KIP-951).
     pub(crate) fn learn_node(&self, id: i32, host: &str, port: i32, rack: Option<String>) {
         let node = Node { id, host: host.to_owned(), port: port as u16, rack, fenced: false };
         let mut view = self.0.view.write();
@@ -118,7 +118,7 @@ impl Cluster {
     }
 
     fn see(&self, cluster_id: String, controller_id: i32, mut nodes: Vec<Node>) {
-        // A node that knows no other, not even itself, has not heard of the cluster yet.
+        // An empty list comes from a node that has not loaded the cluster metadata yet.
         if nodes.is_empty() {
             return;
         }
@@ -138,7 +138,7 @@ impl Cluster {
         }
     }
 
-    /// The node's connection: the one there is, or one attempt at a new one.
+    /// Returns the open connection to a node, or makes one attempt to connect.
     ///
     /// # Errors
     /// [`ClusterError::UnknownNode`], [`ClusterError::Connect`].
@@ -156,8 +156,8 @@ impl Cluster {
         }
     }
 
-    /// A connection to whoever is there: the first one while it stands, then the nodes in turn, and when none of
-    /// them can be reached the bootstrap addresses (KIP-1102).
+    /// Returns a connection to any node. Prefers the bootstrap connection, then tries the known nodes
+    /// round-robin, and finally rebootstraps (KIP-1102).
     pub(super) async fn any_line(&self) -> Result<Line, ClusterError> {
         let standing = self.0.first.lock().clone().filter(|(_, connection)| !connection.is_closed());
         if let Some((at, connection)) = standing {
@@ -168,7 +168,7 @@ impl Cluster {
         let mut last = None;
         for offset in 0..nodes.len() {
             let node = &nodes[(turn + offset) % nodes.len()];
-            // A silent node is not waited for while others are there.
+            // Give up quickly on an unresponsive node if there are others.
             let patience = if nodes.len() > 1 { Duration::from_secs(2) } else { Duration::from_secs(30) };
             match timeout(patience, self.line(node.id)).await {
                 Ok(Ok(line)) => return Ok(line),
@@ -185,7 +185,7 @@ impl Cluster {
         }
     }
 
-    /// Does not use this connection as the first one any more.
+    /// Stops preferring `connection` if it is the bootstrap connection.
     pub(super) fn leave_first(&self, connection: &Connection) {
         let mut first = self.0.first.lock();
         if first.as_ref().is_some_and(|(_, first)| first.is_same(connection)) {

@@ -1,4 +1,4 @@
-//! Offsets: committed, looked up, at the ends, by time.
+//! Offset commits and offset lookups.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,20 +17,22 @@ use crate::{
     Cluster, ClusterError, CoordinatorKind, Isolation, OffsetAndTimestamp, OffsetSpec, TopicPartition,
 };
 
-/// Longer than a coordinator has its members wait between two heartbeats.
+/// How long to wait for a new member epoch. Longer than the coordinator's heartbeat interval.
 const EPOCH_WITHIN: Duration = Duration::from_secs(20);
 
 impl Consumer {
-    /// Commits the positions of everything that polls have handed out.
+    /// Commits the current positions, which cover all records that `poll` has returned, and waits for the
+    /// result (`commitSync`).
     ///
     /// # Errors
-    /// [`ConsumerError::CommitFailed`] when the partitions belong to others by now.
+    /// [`ConsumerError::CommitFailed`] if the consumer is no longer a member of the group,
+    /// [`ConsumerError::NoGroup`] without a `group.id`, or the coordinator's error.
     pub async fn commit(&mut self) -> Result<(), ConsumerError> {
         let offsets = self.consumed();
         self.commit_offsets(&offsets).await
     }
 
-    /// Commits these offsets: the next ones to read.
+    /// Commits the given offsets. Each is the offset of the next record to read.
     ///
     /// # Errors
     /// As [`Consumer::commit`].
@@ -45,7 +47,7 @@ impl Consumer {
         commit(&self.cluster, &group, request, self.epochs()).await
     }
 
-    /// The epoch of a consumer group's member, as it changes.
+    /// Returns a watch on the member epoch, with `group.protocol=consumer`.
     fn epochs(&self) -> Option<watch::Receiver<i32>> {
         Some(self.membership.as_ref()?.heart.as_ref()?.epoch.clone())
     }
@@ -96,7 +98,7 @@ impl Consumer {
         Ok((group, request))
     }
 
-    /// Every `auto.commit.interval.ms` the positions are committed, beside everything else.
+    /// Starts an asynchronous auto-commit if `auto.commit.interval.ms` has passed.
     pub(super) fn commit_now_and_then(&mut self) {
         let Some(interval) = self.settings.auto_commit else { return };
         let now = Instant::now();
@@ -112,16 +114,16 @@ impl Consumer {
             let (cluster, epochs) = (self.cluster.clone(), self.epochs());
             tokio::spawn(async move {
                 if let Err(error) = commit(&cluster, &group, request, epochs).await {
-                    tracing::warn!("group {group}: offsets are not committed: {error}");
+                    tracing::warn!("auto-commit of offsets failed for group {group}: {error}");
                 }
             });
         }
     }
 
-    /// What the group has committed; `None` for partitions without.
+    /// Fetches the group's committed offsets. A partition without one maps to `None`.
     ///
     /// # Errors
-    /// [`ConsumerError`].
+    /// [`ConsumerError::NoGroup`] without a `group.id`, or the coordinator's error.
     pub async fn committed(
         &mut self,
         partitions: &[TopicPartition],
@@ -132,10 +134,10 @@ impl Consumer {
         Ok(partitions.iter().map(|partition| (partition.clone(), found.remove(partition))).collect())
     }
 
-    /// The first offsets that are kept.
+    /// Fetches the log start offsets (`beginningOffsets`).
     ///
     /// # Errors
-    /// [`ConsumerError::Partition`] for one that is not there.
+    /// [`ConsumerError::Partition`] for an unknown partition.
     pub async fn begin_offsets(
         &self,
         partitions: &[TopicPartition],
@@ -143,10 +145,10 @@ impl Consumer {
         self.ends(partitions, OffsetSpec::Earliest).await
     }
 
-    /// The offsets that come next.
+    /// Fetches the high watermarks, or the last stable offsets with `read_committed`.
     ///
     /// # Errors
-    /// [`ConsumerError::Partition`] for one that is not there.
+    /// [`ConsumerError::Partition`] for an unknown partition.
     pub async fn end_offsets(
         &self,
         partitions: &[TopicPartition],
@@ -164,11 +166,11 @@ impl Consumer {
         Ok(found.into_iter().map(|(partition, found)| (partition, found.offset)).collect())
     }
 
-    /// The first records that are not older than these times, in milliseconds since the epoch; `None` where there is
-    /// none.
+    /// Finds the first record at or after each timestamp, in milliseconds since the Unix epoch. A partition
+    /// without one maps to `None`.
     ///
     /// # Errors
-    /// [`ConsumerError::Partition`] for one that is not there.
+    /// [`ConsumerError::Partition`] for an unknown partition.
     pub async fn offsets_for_times(
         &self,
         partitions: &[(TopicPartition, i64)],
@@ -194,7 +196,7 @@ impl Consumer {
     }
 }
 
-/// A member's epoch may have risen while its commit was under way: then it commits again, once a heartbeat has told it.
+/// Commits offsets. After `STALE_MEMBER_EPOCH`, waits for a heartbeat to deliver the new epoch and retries.
 async fn commit(
     cluster: &Cluster,
     group: &str,

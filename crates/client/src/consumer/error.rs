@@ -1,4 +1,4 @@
-//! Why a consumer has nothing to give, in Kafka's words.
+//! Consumer errors, with the messages of the Java consumer.
 
 use ottla_protocol::ErrorCode;
 use ottla_records::{BatchError, DecompressError, RecordError};
@@ -15,57 +15,57 @@ fn refused(partition: &TopicPartition, code: ErrorCode) -> String {
     }
 }
 
-/// What went wrong with a consumer.
+/// An error of a [`Consumer`](super::Consumer) or a [`ShareConsumer`](crate::ShareConsumer).
 #[derive(Debug, Clone, Error)]
 #[non_exhaustive]
 pub enum ConsumerError {
-    /// The configuration will not do.
+    /// The configuration is invalid.
     #[error(transparent)]
     Properties(#[from] PropertiesError),
-    /// The cluster did not answer.
+    /// A request to the cluster failed.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// Something needs a group, and there is no `group.id`.
+    /// The operation needs a `group.id`.
     #[error(
         "To use the group management or offset commit APIs, you must provide a valid group.id in the consumer \
          configuration."
     )]
     NoGroup,
-    /// The consumer was given neither topics nor partitions.
+    /// `poll` was called before `subscribe` or `assign`.
     #[error("Consumer is not subscribed to any topics or assigned any partitions")]
     NothingToRead,
-    /// The consumer does not have this partition.
+    /// The partition is not assigned to this consumer.
     #[error("No current assignment for partition {0}")]
     NotAssigned(TopicPartition),
-    /// The names of topics are none.
+    /// These topic names are invalid.
     #[error("Invalid topics: [{}]", .0.join(", "))]
     InvalidTopics(Vec<String>),
-    /// The group's coordinator does not take this member.
+    /// The group coordinator rejected the member or its request.
     #[error("{}", .message.as_deref().unwrap_or_else(|| exception::message(*.code)))]
     Group {
-        /// Why.
+        /// The error code.
         code: ErrorCode,
-        /// Words of our own.
+        /// A message that replaces the code's default message.
         message: Option<String>,
     },
-    /// A commit that came too late: the partitions belong to others by now.
+    /// The commit was rejected because the consumer is no longer a member of the group.
     #[error(
         "Offset commit cannot be completed since the consumer is not part of an active group for auto partition \
          assignment; it is likely that the consumer was kicked out of the group."
     )]
     CommitFailed,
-    /// The broker refuses a partition.
+    /// The broker returned an error for a partition.
     #[error("{}", refused(.partition, *.code))]
     Partition {
-        /// Which.
+        /// The partition.
         partition: TopicPartition,
-        /// Why.
+        /// The error code.
         code: ErrorCode,
     },
-    /// There is no offset to begin at, and `auto.offset.reset` is `none`.
+    /// There is no committed offset, and `auto.offset.reset` is `none`.
     #[error("Undefined offset with no reset policy for partitions: [{0}]")]
     NoOffset(TopicPartition),
-    /// The offset is not there, and `auto.offset.reset` is `none`.
+    /// The fetch position is out of range, and `auto.offset.reset` is `none`.
     #[error(
         "Fetch position {offset} is out of range for partition {partition}, and no reset policy is configured"
     )]
@@ -75,43 +75,43 @@ pub enum ConsumerError {
         /// The offset.
         offset: i64,
     },
-    /// A batch that is damaged.
-    #[error("{partition}: a batch behind offset {offset}: {why}")]
+    /// A record batch is corrupt.
+    #[error("corrupt batch in {partition} at or after offset {offset}: {why}")]
     Batch {
         /// The partition.
         partition: TopicPartition,
-        /// Where reading began.
+        /// The offset at which reading began.
         offset: i64,
-        /// What is wrong.
+        /// The cause.
         why: BatchError,
     },
     /// A batch that cannot be decompressed.
-    #[error("{partition}: batch at offset {offset}: {why}")]
+    #[error("failed to decompress the batch at offset {offset} of {partition}: {why}")]
     Compressed {
         /// The partition.
         partition: TopicPartition,
-        /// Its first offset.
+        /// The batch's base offset.
         offset: i64,
-        /// What is wrong.
+        /// The cause.
         why: DecompressError,
     },
-    /// A record that is damaged.
-    #[error("{partition}: batch at offset {offset}: {why}")]
+    /// A record is corrupt.
+    #[error("corrupt record in the batch at offset {offset} of {partition}: {why}")]
     Record {
         /// The partition.
         partition: TopicPartition,
-        /// The batch's first offset.
+        /// The batch's base offset.
         offset: i64,
-        /// What is wrong.
+        /// The cause.
         why: RecordError,
     },
-    /// Something that this release does not do.
+    /// The operation is not supported.
     #[error("{0}")]
     NotServed(String),
 }
 
 impl ConsumerError {
-    /// The Java exception that stands for it, and that exception's message.
+    /// Returns the class and message of the corresponding Java exception.
     pub fn exception(&self) -> (&'static str, String) {
         let class = match self {
             ConsumerError::Properties(_) => exception::CONFIG_EXCEPTION,
@@ -133,7 +133,7 @@ impl ConsumerError {
         (class, self.to_string())
     }
 
-    /// Kafka's error code, where one is behind it.
+    /// Returns the underlying Kafka error code, if any.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             ConsumerError::Group { code, .. } | ConsumerError::Partition { code, .. } => Some(*code),

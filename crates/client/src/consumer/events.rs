@@ -1,4 +1,4 @@
-//! What a consumer makes of what its tasks tell.
+//! Handles the results of the consumer's background tasks: fetches, offset lookups and metadata refreshes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,9 +17,9 @@ use super::tasks::{self, Event};
 use super::{Consumer, ConsumerError, Mode, Start};
 use crate::{ClusterError, Isolation, TopicPartition, exception};
 
-/// The shortest time between two looks at topics.
+/// The minimum time between two metadata refreshes.
 const BREATH: Duration = Duration::from_millis(20);
-/// The pause before something that failed is tried again.
+/// The backoff after a failure.
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl Consumer {
@@ -28,15 +28,15 @@ impl Consumer {
             Event::Fetch { node, version, answer } => match answer {
                 Ok(answer) => self.fetched(node, version, answer),
                 Err(error) => {
-                    tracing::debug!("fetch from node {node}: {error}");
+                    tracing::debug!("fetch from node {node} failed: {error}");
                     self.gave_nothing(node);
                     Ok(())
                 }
             },
             Event::Unreachable { node, error } => {
-                tracing::debug!("fetch from node {node}: {error}");
+                tracing::debug!("fetch from node {node} failed: {error}");
                 self.gave_nothing(node);
-                // A name that does not resolve here will not tomorrow.
+                // A DNS failure is unlikely to be transient, so report it.
                 match error {
                     ClusterError::Connect { why: crate::ConnectError::Unresolved { .. }, .. } => {
                         Err(error.into())
@@ -67,7 +67,8 @@ impl Consumer {
         }
     }
 
-    /// A node did not answer: it may not be the leader any more.
+    /// Resets the fetch session and requests a metadata refresh, because the node may no longer be the
+    /// leader.
     fn gave_nothing(&mut self, node: i32) {
         let session = self.sessions.entry(node).or_default();
         session.forget();
@@ -88,7 +89,7 @@ impl Consumer {
             if !exception::retriable(code) {
                 return Err(ClusterError::of_code("Fetch", answer.error_code, None).into());
             }
-            // Ids that the node does not know are of topics that were made anew.
+            // An unknown topic id means that the topic was recreated.
             self.news.stale |= code == ErrorCode::FetchSessionTopicIdError;
             return Ok(());
         }
@@ -115,7 +116,7 @@ impl Consumer {
         first_error
     }
 
-    /// The answer for one partition, which was asked for `offset`.
+    /// Handles the fetch response for one partition, which was fetched at `offset`.
     fn data(
         &mut self,
         partition: TopicPartition,
@@ -132,7 +133,7 @@ impl Consumer {
             ErrorCode::None => {}
             ErrorCode::OffsetOutOfRange => {
                 if place.nearer.take().is_some() {
-                    return Ok(()); // a follower is behind; the leader knows
+                    return Ok(()); // the follower may be lagging; retry at the leader
                 }
                 if self.settings.reset == Reset::None {
                     return Err(ConsumerError::OutOfRange { partition, offset });
@@ -185,7 +186,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Where a partition begins whose offset is not there.
+    /// Returns the start position that `auto.offset.reset` selects.
     fn reset_start(&self) -> Start {
         match self.settings.reset {
             Reset::Earliest => Start::Earliest,
@@ -209,7 +210,7 @@ impl Consumer {
                     (place.fetch, place.position, place.start) = (offset, offset, None);
                 }
                 Err(error) if passes(&error) => {
-                    tracing::debug!("{partition}: {error}");
+                    tracing::debug!("failed to look up the start position of {partition}: {error}");
                     place.not_before = Some(Instant::now() + PAUSE);
                     self.news.stale = true;
                 }
@@ -219,7 +220,7 @@ impl Consumer {
         first_error
     }
 
-    /// Looks up where partitions begin, beside everything else.
+    /// Starts a background lookup for the partitions that have no position yet.
     pub(super) fn look_for_places(&mut self) {
         let now = Instant::now();
         let mut wanted = Vec::new();
@@ -242,7 +243,7 @@ impl Consumer {
         });
     }
 
-    /// Asks for the topics when what is known is old or wrong.
+    /// Starts a metadata refresh if the cached metadata is stale or older than `metadata.max.age.ms`.
     pub(super) fn look_for_news(&mut self, now: Instant) {
         let news = &mut self.news;
         let old = news.at.is_none_or(|at| now >= at + self.settings.metadata_max_age);
@@ -277,7 +278,7 @@ impl Consumer {
         let answer = match answer {
             Ok(answer) => answer,
             Err(error) => {
-                tracing::warn!("no news of topics: {error}");
+                tracing::warn!("failed to refresh topic metadata: {error}");
                 (self.news.stale, self.news.not_before) = (true, Some(now + PAUSE));
                 return Ok(());
             }
@@ -294,7 +295,7 @@ impl Consumer {
                     continue;
                 }
                 code if exception::retriable(code) => {
-                    // It may be there soon, made by this very question.
+                    // This request may have auto-created the topic.
                     self.news.stale = true;
                     continue;
                 }
@@ -322,7 +323,7 @@ impl Consumer {
         if invalid.is_empty() { Ok(()) } else { Err(ConsumerError::InvalidTopics(invalid)) }
     }
 
-    /// When something is to be tried again that nothing else wakes for.
+    /// Returns when the next backoff ends or the next metadata refresh is due.
     pub(super) fn next_look(&self, now: Instant) -> Option<Instant> {
         let places = self.places.values().filter_map(|place| place.not_before);
         let sessions = self.sessions.values().filter_map(|session| session.not_before);
@@ -332,7 +333,7 @@ impl Consumer {
     }
 }
 
-/// Whether another look may find something.
+/// Returns whether a retry may succeed.
 fn passes(error: &ConsumerError) -> bool {
     match error.code() {
         Some(code) => exception::retriable(code),

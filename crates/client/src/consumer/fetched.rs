@@ -1,4 +1,4 @@
-//! What a poll brings: batches as they came from the broker, and records borrowed from them.
+//! The records that a poll returns: batches as fetched from the broker, and records that borrow from them.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::ConsumerError;
 use crate::TopicPartition;
 
-/// No batch becomes larger than a message may be.
+/// The default limit on a decompressed batch: the largest size that the protocol allows.
 const DECOMPRESSED_MOST: usize = i32::MAX as usize;
 
 /// One record, borrowed from the batch it came in.
@@ -24,19 +24,21 @@ pub struct ConsumerRecord<'a> {
     pub partition: i32,
     /// The epoch of the leader that wrote it.
     pub leader_epoch: i32,
-    /// Whose the timestamp is.
+    /// Whether the timestamp is the create time or the log append time.
     pub timestamp_type: TimestampType,
     /// Offset, timestamp, key, value and headers.
     pub record: Record<'a>,
 }
 
-/// How far the records of one poll were looked at, for those who may stop in the middle of them; what was not looked at
-/// goes back with [`Consumer::give_back`](super::Consumer::give_back).
+/// Tracks which records of one poll have been processed.
+///
+/// A caller that may stop in the middle of a [`Fetched`] notes each record here, then rewinds over the rest
+/// with [`Consumer::give_back`](super::Consumer::give_back).
 #[derive(Debug, Default)]
 pub struct Seen(Vec<(TopicPartition, i64)>);
 
 impl Seen {
-    /// This record counts as consumed.
+    /// Marks this record and the earlier records of its partition as consumed.
     pub fn note(&mut self, record: &ConsumerRecord<'_>) {
         let next = record.record.offset + 1;
         match self.0.last_mut() {
@@ -50,20 +52,24 @@ impl Seen {
         }
     }
 
-    /// The offset behind the last record of a partition that was looked at.
+    /// Returns the offset after the partition's last consumed record.
     pub(super) fn behind(&self, partition: &TopicPartition) -> Option<i64> {
         self.0.iter().rev().find(|(seen, _)| seen == partition).map(|(_, behind)| *behind)
     }
 }
 
-/// Batches of some partitions, in the order in which they were fetched.
+/// The record batches of one poll, in fetch order, like Kafka's `ConsumerRecords`.
+///
+/// Read them with [`Fetched::for_each`], which verifies and decompresses each batch on the calling thread.
+/// The consumer's position is already past these records; see
+/// [`Consumer::give_back`](super::Consumer::give_back).
 #[derive(Debug)]
 pub struct Fetched {
     pub(crate) parts: Vec<Part>,
     pub(crate) decompressors: Arc<Spare>,
 }
 
-/// Decompressors that nobody uses at the moment.
+/// A pool of idle decompressors.
 #[derive(Debug, Default)]
 pub(crate) struct Spare(Mutex<Vec<Decompressor>>);
 
@@ -73,25 +79,27 @@ pub(crate) struct Part {
     pub(crate) partition: TopicPartition,
     /// Whole batches.
     pub(crate) bytes: Bytes,
-    /// Records before this one were not asked for.
+    /// The fetch offset. Earlier records in the first batch are skipped.
     pub(crate) from: i64,
-    /// The offset behind the last batch.
+    /// The offset after the last batch.
     pub(crate) next: i64,
-    /// The epoch of the last batch.
+    /// The leader epoch of the last batch.
     pub(crate) leader_epoch: i32,
-    /// Transactions that were given up, for those who read committed records only.
+    /// The aborted transactions, with `read_committed`.
     pub(crate) aborted: Option<Vec<AbortedTransaction>>,
     pub(crate) check_crcs: bool,
-    /// How often the partition's place has been changed by hand.
+    /// The partition's position version when this was fetched. A seek or reassignment makes the data
+    /// obsolete.
     pub(crate) era: u32,
 }
 
 impl Fetched {
-    /// Shows every record, in order within a partition, control records and those of transactions that are not seen
-    /// left out. Ends with the first error of `see`, which is given back inside.
+    /// Calls `see` for each record, in offset order within a partition. Skips control records and, with
+    /// `read_committed`, aborted records. Stops at the first error of `see` and returns it as the inner
+    /// result.
     ///
     /// # Errors
-    /// [`ConsumerError`] for a batch or record that is damaged.
+    /// [`ConsumerError`] for a corrupt batch or record.
     pub fn for_each<E>(
         &mut self,
         see: impl FnMut(&ConsumerRecord<'_>) -> Result<(), E>,
@@ -99,8 +107,8 @@ impl Fetched {
         self.for_each_within(DECOMPRESSED_MOST, see)
     }
 
-    /// As [`Fetched::for_each`], for those who must not need the memory that a batch asks for: one that becomes larger
-    /// than `most` bytes is an error.
+    /// Like [`Fetched::for_each`], with bounded memory: a batch that decompresses to more than `most` bytes
+    /// is an error.
     ///
     /// # Errors
     /// As [`Fetched::for_each`].
@@ -122,19 +130,19 @@ impl Fetched {
         end
     }
 
-    /// The partitions in it: each with the first offset that was asked for and the one behind its last batch.
+    /// Returns each partition with its fetch offset and the offset after its last batch.
     pub fn partitions(&self) -> impl Iterator<Item = (&TopicPartition, i64, i64)> {
         self.parts.iter().map(|part| (&part.partition, part.from, part.next))
     }
 
-    /// Bytes as they were fetched.
+    /// Returns the size of the batches as fetched, before decompression.
     pub fn bytes(&self) -> usize {
         self.parts.iter().map(|part| part.bytes.len()).sum()
     }
 }
 
 impl Part {
-    /// Looks at the heads of the batches: cuts off one that is not whole, and finds the offset behind the last.
+    /// Parses the batch headers, drops a partial batch at the end, and sets the next offset.
     pub(crate) fn whole(mut self) -> Result<Part, ConsumerError> {
         let mut at = 0;
         while at < self.bytes.len() {
@@ -144,7 +152,7 @@ impl Part {
                     self.next = self.next.max(batch.last_offset() + 1);
                     self.leader_epoch = batch.partition_leader_epoch;
                 }
-                // A broker cuts what it sends at the limit that was asked for.
+                // The broker may cut the last batch at the fetch size limit.
                 Err(error) if error.is_torn() && at > 0 => break,
                 Err(why) => return Err(self.damaged(why)),
             }
@@ -153,17 +161,16 @@ impl Part {
         Ok(self)
     }
 
-    /// Splits off batches with at least `records` records; the rest stays. How many there are in it.
+    /// Splits off whole batches with at least `records` records, and returns them with their record count.
     pub(super) fn split(&mut self, records: i64) -> (Part, i64) {
         let (mut at, mut count, mut next) = (0, 0, self.from);
         while at < self.bytes.len() && count < records {
-            let batch =
-                Batch::parse(&self.bytes[at..]).expect("CLIENT-40 the heads of batches were looked at");
+            let batch = Batch::parse(&self.bytes[at..]).expect("CLIENT-40 the batch headers were validated");
             at += batch.size_in_bytes();
             count += i64::from(batch.count);
             next = next.max(batch.last_offset() + 1);
         }
-        // Which transactions were given up is known only from the beginning on.
+        // Aborted transactions can only be tracked from the start of the fetched data, so it is not split.
         if at == self.bytes.len() || self.aborted.is_some() {
             let rest = Part { bytes: Bytes::new(), from: self.next, aborted: None, ..self.clone() };
             return (std::mem::replace(self, rest), count);
@@ -226,7 +233,7 @@ impl Part {
         Ok(Ok(()))
     }
 
-    /// A marker ends its producer's transaction.
+    /// Processes a control batch. An abort marker ends its producer's aborted transaction.
     fn control(
         &self,
         batch: &Batch<'_>,
@@ -248,8 +255,8 @@ impl Part {
     }
 }
 
-/// Follows which producers' records are not seen (`CompletedFetch`): from the first offset of a transaction that was
-/// given up to its marker.
+/// Tracks the producers whose records are skipped, from the first offset of an aborted transaction to its
+/// marker (as in `CompletedFetch`).
 struct GivenUp<'a> {
     to_come: Vec<&'a AbortedTransaction>,
     producers: HashSet<i64>,

@@ -23,10 +23,10 @@ use super::tasks::Event;
 use crate::{CallError, Cluster, ClusterError, CoordinatorKind, TopicPartition, exception};
 
 const CONSUMER: &str = "consumer";
-/// LeaveGroup tells several members, and their reasons, from this version on.
+/// The first version of LeaveGroup with a list of members.
 const LEAVE_SEVERAL_FROM: i16 = 3;
 
-/// Who this member is, and in which generation of the group.
+/// The member id and generation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Identity {
     pub(super) member: String,
@@ -39,31 +39,31 @@ impl Identity {
     }
 }
 
-/// What came of joining.
+/// The result of a completed rebalance.
 #[derive(Debug)]
 pub(super) struct Joined {
     pub(super) identity: Identity,
     pub(super) assignment: Vec<TopicPartition>,
-    /// For the leader: the topics that the group reads, with the partitions that were shared out.
+    /// On the group leader: the subscribed topics and the partition counts used for the assignment.
     pub(super) shared_out: Option<BTreeMap<Arc<str>, i32>>,
-    /// Whether the group had forgotten this member on the way: what it had belongs to others.
+    /// Whether the member id was reset while joining, so that its previous partitions are lost.
     pub(super) forgotten: bool,
 }
 
-/// Why an attempt did not end in a generation.
+/// The failure of a JoinGroup, SyncGroup or Heartbeat request.
 enum Setback {
-    /// Another attempt, after a pause or at once.
+    /// Retry, after a backoff or immediately.
     Again {
         pause: bool,
     },
-    /// The coordinator is another one.
+    /// The coordinator must be rediscovered.
     Moved,
-    /// The group does not know this member any more.
+    /// The member id or generation is no longer valid.
     Forgotten,
     Fatal(ConsumerError),
 }
 
-/// Joins until there is a generation with an assignment.
+/// Runs JoinGroup and SyncGroup until the member has an assignment.
 pub(super) async fn join(
     cluster: Cluster,
     settings: GroupSettings,
@@ -113,7 +113,7 @@ async fn attempt(
         protocols: settings.strategies.iter().map(protocol).collect(),
         reason: None,
     };
-    // The coordinator holds the answer back until everybody has joined.
+    // The coordinator delays the response until all members have joined.
     let patience = settings.max_poll + Duration::from_secs(5);
     let joined = call(cluster, &settings.id, &request, patience).await?;
     if joined.error_code == ErrorCode::MemberIdRequired.code() {
@@ -140,13 +140,13 @@ async fn attempt(
     let synced = call(cluster, &settings.id, &request, patience).await?;
     judged(synced.error_code, &settings.id)?;
     let assignment = assignor::read_assignment(&synced.assignment).map_err(|error| {
-        tracing::warn!("group {}: an assignment that cannot be read: {error}", settings.id);
+        tracing::warn!("failed to decode the assignment from group {}, rejoining: {error}", settings.id);
         Setback::Again { pause: true }
     })?;
     Ok((assignment, shared_out.map(|(_, topics)| topics)))
 }
 
-/// The leader's work: everybody's share, and the topics that it came from.
+/// Computes the assignment on the group leader. Also returns the partition counts that it used.
 async fn share_out(
     cluster: &Cluster,
     joined: &JoinGroupResponse,
@@ -172,7 +172,7 @@ async fn share_out(
     let answer = match cluster.metadata(Some(&names)).await {
         Ok(answer) => answer,
         Err(error) => {
-            tracing::debug!("the leader has no metadata: {error}");
+            tracing::debug!("the group leader failed to fetch topic metadata: {error}");
             return Err(Setback::Again { pause: true });
         }
     };
@@ -197,7 +197,7 @@ async fn call<R: Request>(
             Err(Setback::Fatal(error.into()))
         }
         Err(error) => {
-            tracing::debug!("group {group}: {error}");
+            tracing::debug!("request to the coordinator of group {group} failed: {error}");
             Err(Setback::Moved)
         }
     }
@@ -218,8 +218,8 @@ fn judged(code: i16, group: &str) -> Result<(), Setback> {
     })
 }
 
-/// Keeps a member alive until the group wants something, or the task is ended. `polled` holds the milliseconds from
-/// `began` to the last poll: a consumer that does not poll leaves (KIP-62).
+/// Sends heartbeats until the member is fenced or the task is aborted. `polled` holds the milliseconds from
+/// `began` to the last poll; the member leaves the group if `max.poll.interval.ms` is exceeded (KIP-62).
 pub(super) async fn beat(
     cluster: Cluster,
     settings: GroupSettings,
@@ -242,7 +242,7 @@ pub(super) async fn beat(
         let idle = began.elapsed().saturating_sub(Duration::from_millis(polled.load(Ordering::Relaxed)));
         if idle > settings.max_poll {
             tracing::warn!(
-                "group {}: no poll for {} ms, longer than max.poll.interval.ms: this member leaves",
+                "leaving group {}: poll was not called for {} ms, longer than max.poll.interval.ms",
                 settings.id,
                 idle.as_millis()
             );
@@ -260,7 +260,7 @@ pub(super) async fn beat(
         match judged(code, &settings.id) {
             Ok(()) => {}
             Err(Setback::Again { pause: false }) => {
-                // Told once; the coordinator hears heartbeats on until the member joins.
+                // Report the rebalance once, and keep sending heartbeats until the member rejoins.
                 if !told {
                     let _ = events.send(Event::Rejoin { generation });
                     told = true;
@@ -283,7 +283,7 @@ pub(super) async fn beat(
     }
 }
 
-/// Leaves the group; a static member stays on the books (KIP-345). What the coordinator says changes nothing.
+/// Sends LeaveGroup and ignores the result. A static member does not leave (KIP-345).
 pub(super) async fn leave(cluster: &Cluster, settings: &GroupSettings, identity: &Identity, reason: &str) {
     if identity.member.is_empty() || settings.instance.is_some() {
         return;
@@ -301,6 +301,6 @@ pub(super) async fn leave(cluster: &Cluster, settings: &GroupSettings, identity:
         request.member_id.clone_from(&identity.member);
     }
     if let Err(error) = connection.call_at(version, &request).await {
-        tracing::debug!("group {group}: leaving: {error}");
+        tracing::debug!("failed to leave group {group}: {error}");
     }
 }

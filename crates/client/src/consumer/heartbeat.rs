@@ -1,5 +1,5 @@
-//! Membership in a consumer group (KIP-848): heartbeats are all there is, and their answers say what the member reads
-//! (`ConsumerHeartbeatRequestManager`).
+//! The heartbeat task of the consumer group protocol (KIP-848), like `ConsumerHeartbeatRequestManager`.
+//! Heartbeat responses carry the assignment.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -20,55 +20,56 @@ use crate::{CallError, Cluster, ClusterError, CoordinatorKind, TopicPartition, e
 
 const JOINS: i32 = 0;
 const LEAVES: i32 = -1;
-/// A static member that keeps its partitions until it is back, or its session ends.
+/// The epoch with which a static member leaves temporarily. It keeps its partitions until its session
+/// expires.
 const PAUSES: i32 = -2;
 
 type Partitions = BTreeSet<(Uuid, i32)>;
 
-/// What the consumer has to say to its group.
+/// The consumer state that heartbeats report to the coordinator.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Wish {
     pub(super) topics: Vec<Arc<str>>,
-    /// The last [`Target`] that it has reached.
+    /// The number of the last [`Target`] that the consumer has reconciled.
     pub(super) reached: u64,
 }
 
-/// What the consumer is to read.
+/// A target assignment.
 #[derive(Debug)]
 pub(super) struct Target {
-    /// From 1.
+    /// A sequence number, starting at 1.
     pub(super) number: u64,
     pub(super) partitions: BTreeSet<TopicPartition>,
 }
 
-/// A member from its joining until the group does not have it any more.
+/// The state of the heartbeat task, which runs from joining until the member leaves or is fenced.
 pub(super) struct Member {
     pub(super) cluster: Cluster,
     pub(super) settings: GroupSettings,
     pub(super) id: String,
     pub(super) wish: watch::Receiver<Wish>,
     pub(super) epoch: watch::Sender<i32>,
-    /// Milliseconds from `began` to the last poll: a consumer that does not poll leaves (KIP-62).
+    /// Milliseconds from `began` to the last poll, for `max.poll.interval.ms` (KIP-62).
     pub(super) polled: Arc<AtomicU64>,
     pub(super) began: Instant,
     pub(super) tell: mpsc::UnboundedSender<Event>,
 }
 
-/// What a member was given.
+/// The assignment as tracked by the heartbeat task.
 #[derive(Default)]
 struct Held {
-    /// What the group said last; nothing before it has.
+    /// The coordinator's latest assignment, if any.
     given: Option<Partitions>,
     names: HashMap<Uuid, Arc<str>>,
-    /// What the consumer was told last, and the number of that.
+    /// The last target passed to the consumer; `number` is its sequence number.
     told: Partitions,
     number: u64,
-    /// What it may be reading: all that it was told since the last target that it has reached.
+    /// The partitions reported as owned: the last reconciled target and all later targets.
     claimed: Partitions,
 }
 
 impl Member {
-    /// Is a member until the task is ended, or tells why it is none any more.
+    /// Sends heartbeats until the task is aborted or membership ends, which it reports to the consumer.
     pub(super) async fn live(mut self) {
         let error = self.beat().await.err();
         // The consumer may be gone.
@@ -81,7 +82,7 @@ impl Member {
             let last_poll = Duration::from_millis(self.polled.load(Ordering::Relaxed));
             if self.began.elapsed().saturating_sub(last_poll) > self.settings.max_poll {
                 tracing::warn!(
-                    "group {}: no poll within max.poll.interval.ms: this member leaves",
+                    "leaving group {}: poll was not called within max.poll.interval.ms",
                     self.settings.id
                 );
                 leave(&self.cluster, &self.settings, &self.id).await;
@@ -93,9 +94,11 @@ impl Member {
             }
             let answer = match ask(&self.cluster, &self.settings, &self.request(&wish, &held.claimed)).await {
                 Err(error) if is_final(&error) => return Err(error.into()),
-                answer => {
-                    answer.inspect_err(|error| tracing::debug!("group {}: {error}", self.settings.id)).ok()
-                }
+                answer => answer
+                    .inspect_err(|error| {
+                        tracing::debug!("heartbeat to group {} failed: {error}", self.settings.id)
+                    })
+                    .ok(),
             };
             let code = answer
                 .as_ref()
@@ -127,7 +130,7 @@ impl Member {
         }
     }
 
-    /// Says everything each time: so an answer that is lost takes nothing with it.
+    /// Builds a heartbeat with all fields set, so that a lost response needs no recovery.
     fn request(&self, wish: &Wish, claimed: &Partitions) -> ConsumerGroupHeartbeatRequest {
         let mut by_topic: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
         claimed.iter().for_each(|(topic, index)| by_topic.entry(*topic).or_default().push(*index));
@@ -143,7 +146,8 @@ impl Member {
         }
     }
 
-    /// Tells the consumer what has changed. Returns whether the names of all topics are known that it was given.
+    /// Passes a changed assignment to the consumer. Returns whether all assigned topic ids could be resolved
+    /// to names.
     async fn hear(&self, answer: ConsumerGroupHeartbeatResponse, wish: &Wish, held: &mut Held) -> bool {
         self.epoch
             .send_if_modified(|epoch| std::mem::replace(epoch, answer.member_epoch) != answer.member_epoch);
@@ -155,7 +159,7 @@ impl Member {
         let Some(given) = &held.given else { return true };
         if given.iter().any(|(topic, _)| !held.names.contains_key(topic)) {
             let names: Vec<&str> = wish.topics.iter().map(|name| &**name).collect();
-            // What is not told now is asked for again.
+            // Unresolved topic ids are looked up again after the next heartbeat.
             let topics =
                 self.cluster.metadata(Some(&names)).await.map(|answer| answer.topics).unwrap_or_default();
             held.names
@@ -175,7 +179,7 @@ impl Member {
     }
 }
 
-/// Members make their own.
+/// Generates a member id on the client (KIP-1082).
 pub(crate) fn member_id() -> String {
     ottla_records::uuid_text::encode(&Uuid::new_v4())
 }
@@ -198,7 +202,8 @@ async fn ask(
     cluster.ask_coordinator(CoordinatorKind::Group, &settings.id, request, settings.session).await
 }
 
-/// Whether asking again is no use: the cluster has no groups of this kind, or not for this client.
+/// Returns whether the error is fatal, for example because the group protocol is unsupported or access is
+/// denied.
 pub(crate) fn is_final(error: &ClusterError) -> bool {
     match error {
         ClusterError::Call { why: CallError::Unsupported { .. }, .. } => true,
@@ -206,10 +211,10 @@ pub(crate) fn is_final(error: &ClusterError) -> bool {
     }
 }
 
-/// Leaves the group. What the coordinator says changes nothing.
+/// Sends the leave heartbeat and ignores the result.
 pub(super) async fn leave(cluster: &Cluster, settings: &GroupSettings, member: &str) {
     let epoch = if settings.instance.is_some() { PAUSES } else { LEAVES };
     if let Err(error) = ask(cluster, settings, &bare(settings, member, epoch)).await {
-        tracing::debug!("group {}: leaving: {error}", settings.id);
+        tracing::debug!("failed to leave group {}: {error}", settings.id);
     }
 }

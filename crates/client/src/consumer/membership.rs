@@ -1,4 +1,4 @@
-//! The member's side of a group's life: when it joins, what it gives up, what it is given.
+//! Group membership inside `poll`: joining, revoking and assigning partitions, and closing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use super::tasks::Event;
 use super::{Consumer, ConsumerError, Mode, Polled, Start, heartbeat};
 use crate::TopicPartition;
 
-/// How long a commit may hold up a change of the assignment.
+/// How long an auto-commit may delay a rebalance.
 const COMMIT_WITHIN: Duration = Duration::from_secs(5);
 
-/// Where a member stands.
+/// The state of a classic group member.
 #[derive(Debug)]
 enum Stage {
-    /// In no generation: it joins as soon as it can.
+    /// Not in a generation; the next poll joins.
     Out,
     Joining(JoinHandle<()>),
     In,
@@ -36,11 +36,11 @@ pub(super) struct Membership {
     pub(super) identity: Identity,
     stage: Stage,
     beat: Option<JoinHandle<()>>,
-    /// In a consumer group, in place of the stage and the beat.
+    /// Replaces `stage` and `beat` with `group.protocol=consumer`.
     pub(super) heart: Option<Heart>,
     pub(super) began: Instant,
     pub(super) polled: Arc<AtomicU64>,
-    /// What the leader shared out: when topics grow it is shared out anew.
+    /// On the group leader: the partition counts of the last assignment. A change triggers a rebalance.
     shared_out: Option<BTreeMap<Arc<str>, i32>>,
 }
 
@@ -63,12 +63,12 @@ impl Membership {
         self.heart.as_ref().map_or(self.identity.generation, |heart| *heart.epoch.borrow())
     }
 
-    /// The owner has polled.
+    /// Resets the `max.poll.interval.ms` timer.
     pub(super) fn polled(&self) {
         self.polled.store(self.began.elapsed().as_millis() as u64, Ordering::Relaxed);
     }
 
-    /// Joins anew with the next step, unless it is joining already.
+    /// Requests a rejoin unless one is in progress.
     pub(super) fn rejoin(&mut self) {
         if matches!(self.stage, Stage::In) {
             self.stage = Stage::Out;
@@ -92,25 +92,26 @@ impl Drop for Membership {
 }
 
 impl Consumer {
-    /// This member's id in its group; empty before it has joined.
+    /// Returns the member id, which is empty before the consumer has joined.
     pub fn member_id(&self) -> &str {
         self.membership.as_ref().map_or("", |membership| &membership.identity.member)
     }
 
-    /// The generation of the group that it is in, or its epoch in a consumer group; −1 for none.
+    /// Returns the classic group's generation, or the member epoch with `group.protocol=consumer`; -1 if
+    /// there is none.
     pub fn generation(&self) -> i32 {
         self.membership.as_ref().map_or(-1, Membership::generation)
     }
 
-    /// Gives up what has to be given up before joining, and joins.
+    /// Advances a rebalance: revokes partitions if needed, then starts to join.
     pub(super) async fn step_group(&mut self) {
-        // First the owner hears of the changes before.
+        // Pending assignment changes must be returned to the application first.
         if !self.told.is_empty() {
             return;
         }
         let topics: Vec<Arc<str>> = match &self.mode {
             Mode::Topics(topics) => topics.iter().cloned().collect(),
-            // What matches is known with the first news.
+            // A pattern cannot be matched before the first metadata response.
             Mode::Matching { .. } if self.news.at.is_none() => return,
             Mode::Matching { topics, .. } => topics.iter().cloned().collect(),
             Mode::Nothing | Mode::Assigned => return,
@@ -127,7 +128,7 @@ impl Consumer {
             self.told.push_back((Polled::Revoked(all.clone()), all));
             return;
         }
-        // Topics that are not wanted any more are not claimed.
+        // Do not claim partitions of unsubscribed topics.
         let mut owned = self.assignment();
         owned.retain(|partition| topics.contains(&partition.topic));
         let Some(membership) = self.membership.as_mut() else { return };
@@ -144,7 +145,7 @@ impl Consumer {
         }));
     }
 
-    /// A new generation.
+    /// Applies the assignment of a new generation and starts heartbeats.
     pub(super) async fn joined(&mut self, joined: Joined) {
         let Some(membership) = self.membership.as_mut() else { return };
         if joined.forgotten && !self.places.is_empty() {
@@ -178,7 +179,7 @@ impl Consumer {
         if !gone.is_empty() {
             self.commit_before_change().await;
             self.told.push_back((Polled::Revoked(gone.clone()), gone));
-            // What was given up is free now: the others get it in the next generation (KIP-429).
+            // Rejoin, so that the next generation assigns the revoked partitions to other members (KIP-429).
             if let Some(membership) = self.membership.as_mut() {
                 membership.rejoin();
             }
@@ -187,7 +188,7 @@ impl Consumer {
         self.told.push_back((Polled::Assigned(added), Vec::new()));
     }
 
-    /// The group wants everybody to join again.
+    /// Handles a rebalance of `generation` that a heartbeat reported.
     pub(super) fn rejoin(&mut self, generation: i32) {
         if let Some(membership) = self.membership.as_mut()
             && membership.identity.generation == generation
@@ -196,7 +197,7 @@ impl Consumer {
         }
     }
 
-    /// This member is none any more: everything is lost.
+    /// Handles the loss of membership: all partitions are lost.
     pub(super) fn lost(
         &mut self,
         generation: i32,
@@ -213,7 +214,7 @@ impl Consumer {
         error.map_or(Ok(()), Err)
     }
 
-    /// Others have all that it had.
+    /// Drops all partitions and reports them as lost.
     pub(super) fn lose_all(&mut self) {
         let all: Vec<TopicPartition> = std::mem::take(&mut self.places).into_keys().collect();
         if !all.is_empty() {
@@ -221,7 +222,7 @@ impl Consumer {
         }
     }
 
-    /// Joining has failed for good; the next poll tries again from the beginning.
+    /// Resets the membership after a fatal join error. The next poll starts over.
     pub(super) fn not_joined(&mut self) {
         if let Some(membership) = self.membership.as_mut() {
             membership.identity = Identity::nobody();
@@ -229,7 +230,8 @@ impl Consumer {
         }
     }
 
-    /// Topics have grown, or others match: the leader shares out anew, a member subscribes anew.
+    /// Rejoins if the topics matching the pattern have changed or, on the group leader, a partition count has
+    /// changed.
     pub(super) fn topics_changed(&mut self, counts: &BTreeMap<Arc<str>, i32>) {
         let mut changed = false;
         if let Mode::Matching { matches, internal, topics } = &mut self.mode {
@@ -252,21 +254,21 @@ impl Consumer {
         }
     }
 
-    /// Commits what was consumed before partitions go, if commits are made for the owner.
+    /// Commits the positions before partitions are revoked, if auto-commit is enabled.
     pub(super) async fn commit_before_change(&mut self) {
         if self.settings.auto_commit.is_some() {
             match timeout(COMMIT_WITHIN, self.commit()).await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::warn!("offsets are not committed before the change: {error}"),
-                Err(_) => tracing::warn!("offsets are not committed before the change: no answer in time"),
+                Ok(Err(error)) => tracing::warn!("auto-commit before the rebalance failed: {error}"),
+                Err(_) => tracing::warn!("auto-commit before the rebalance timed out"),
             }
         }
     }
 
-    /// Commits if commits are made for the owner, and leaves the group.
+    /// Commits the positions if auto-commit is enabled, then leaves the group.
     ///
     /// # Errors
-    /// [`ConsumerError`] of the commit; the group is left all the same.
+    /// The error of the commit. The consumer leaves the group regardless.
     pub async fn close(mut self) -> Result<(), ConsumerError> {
         for partition in std::mem::take(&mut self.going) {
             self.places.remove(&partition);
@@ -295,7 +297,7 @@ impl Consumer {
     }
 }
 
-/// Kafka's own topics.
+/// Returns whether this is one of Kafka's internal topics.
 fn is_internal(topic: &str) -> bool {
     matches!(topic, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
 }

@@ -1,8 +1,8 @@
-//! A consumer: partitions that are given to it or that a group gives it, fetched ahead, and handed out as whole
-//! batches whose records are borrowed. No copy and no allocation per record.
+//! The consumer. It prefetches from manually assigned or group-assigned partitions and returns whole batches
+//! whose records are borrowed, with no copy or allocation per record.
 //!
-//! Everything happens in [`Consumer::poll`] and in a few tasks that it starts: fetches (one per node at a time, in a
-//! session), joining, heartbeats, lookups.
+//! [`Consumer::poll`] drives all work. It starts background tasks for fetches (one at a time per node, in a
+//! fetch session), joining, heartbeats and offset lookups.
 
 mod assignor;
 mod commit;
@@ -40,65 +40,68 @@ use partition_state::{PartitionState, Session};
 use settings::Settings;
 use tasks::Event;
 
-/// Where to begin in a partition.
+/// The position at which to start reading a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Start {
     /// At this offset.
     Offset(i64),
-    /// At the first one that is kept.
+    /// At the log start offset.
     Earliest,
     /// At the end.
     Latest,
-    /// At the first record that is not older, in milliseconds since the epoch; at the end when there is none.
+    /// At the first record at or after this time, in milliseconds since the Unix epoch; at the end if there
+    /// is none.
     Timestamp(i64),
-    /// Where the group was, or where `auto.offset.reset` says.
+    /// At the group's committed offset, or according to `auto.offset.reset` if there is none.
     Committed,
 }
 
-/// An offset that a group has committed.
+/// A committed offset, like Kafka's `OffsetAndMetadata`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Committed {
-    /// The next one to read.
+    /// The offset of the next record to read.
     pub offset: i64,
-    /// The epoch of the record before it; −1 when it is not known.
+    /// The leader epoch of the last consumed record, or -1 if unknown.
     pub leader_epoch: i32,
-    /// Whatever the member wrote to it.
+    /// Application-defined metadata.
     pub metadata: String,
 }
 
-/// The partitions that a member of a classic group was given, in the bytes that its coordinator tells of it. Bytes that
-/// are nothing of Kafka's consumer protocol say nothing.
+/// Decodes the assignment of a classic group member, as returned by DescribeGroups. Returns no partitions if
+/// the bytes are not in the consumer protocol's format.
 pub fn assigned(bytes: &Bytes) -> Vec<TopicPartition> {
     assignor::read_assignment(bytes).unwrap_or_default()
 }
 
-/// What a poll brings.
+/// The result of [`Consumer::poll`]. Rebalance events are returned here instead of through a
+/// `ConsumerRebalanceListener`.
 #[derive(Debug)]
 pub enum Polled {
-    /// Nothing within the time.
+    /// The timeout expired.
     Idle,
-    /// Records. They count as consumed from the next poll on.
+    /// Records. The position is already past them, so the next commit, automatic or manual, includes them.
     Records(Fetched),
-    /// Partitions that are this member's from now on: all of them, or in a cooperative group those that are new.
+    /// Newly assigned partitions: the whole assignment after an eager rebalance, otherwise only the
+    /// additions.
     Assigned(Vec<TopicPartition>),
-    /// Partitions that are given up with the next poll: what is to be committed is committed now.
+    /// Partitions that the next poll gives up. Commit their offsets before polling again.
     Revoked(Vec<TopicPartition>),
-    /// Partitions that others have already.
+    /// Partitions that may already belong to other members. It is too late to commit their offsets.
     Lost(Vec<TopicPartition>),
 }
 
-/// What a consumer has done so far.
+/// Cumulative consumer statistics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ConsumerStats {
-    /// Fetches that were answered.
+    /// The number of fetch responses.
     pub fetches: u64,
-    /// Bytes of batches that were handed out.
+    /// The size of the batches that `poll` has returned.
     pub bytes: u64,
-    /// Generations of the group that this member joined; in a consumer group, the assignments that it took.
+    /// The number of generations joined or, with `group.protocol=consumer`, of assignments reconciled.
     pub joins: u64,
 }
 
-/// Where the assignment comes from.
+/// The subscription type.
 enum Mode {
     Nothing,
     Assigned,
@@ -106,7 +109,7 @@ enum Mode {
     Matching { matches: Box<dyn Fn(&str) -> bool + Send>, internal: bool, topics: BTreeSet<Arc<str>> },
 }
 
-/// What is known of topics, and how old it is.
+/// The state of topic metadata refreshes.
 #[derive(Default)]
 struct News {
     running: bool,
@@ -115,7 +118,24 @@ struct News {
     not_before: Option<Instant>,
 }
 
-/// A consumer; see the module.
+/// A Kafka consumer, like the Java `KafkaConsumer`.
+///
+/// # Order of calls
+/// 1. Create it with [`Consumer::new`].
+/// 2. Call [`subscribe`](Consumer::subscribe), which needs a `group.id`, or [`assign`](Consumer::assign).
+/// 3. Call [`poll`](Consumer::poll) in a loop on a Tokio runtime. A group member must poll within
+///    `max.poll.interval.ms`, or it leaves the group. Heartbeats run in a background task, so do not block
+///    the runtime.
+/// 4. Call [`close`](Consumer::close). A consumer that is only dropped neither commits nor leaves: its
+///    partitions are reassigned after the session timeout.
+///
+/// # Offsets
+/// The position advances when `poll` returns records. With `enable.auto.commit` (the default in a group),
+/// later polls, rebalances and `close` commit it. For at-least-once processing, finish the records before the
+/// next call, or rewind with [`give_back`](Consumer::give_back). Without auto-commit, call
+/// [`commit`](Consumer::commit), at the latest on [`Polled::Revoked`].
+///
+/// `poll` is not cancel-safe: dropping its future can skip records. Use its timeout instead of `select!`.
 pub struct Consumer {
     cluster: Cluster,
     settings: Settings,
@@ -128,15 +148,15 @@ pub struct Consumer {
     decompressors: Arc<Spare>,
     tell: mpsc::UnboundedSender<Event>,
     events: mpsc::UnboundedReceiver<Event>,
-    /// Changes of the assignment that are to be told, with the partitions that go once they were.
+    /// Assignment changes that `poll` has yet to return, each with the partitions to remove afterwards.
     told: VecDeque<(Polled, Vec<TopicPartition>)>,
     going: Vec<TopicPartition>,
     news: News,
     membership: Option<Membership>,
-    /// A generation that was joined and not entered yet.
+    /// A completed join that has not been applied yet.
     waiting: Option<group::Joined>,
     commit_at: Instant,
-    /// Counts places and what was done to them by hand.
+    /// Incremented on each assignment and seek, to give each position a unique version.
     eras: u32,
     stats: ConsumerStats,
 }
@@ -148,10 +168,11 @@ impl fmt::Debug for Consumer {
 }
 
 impl Consumer {
-    /// A consumer of a cluster, with Kafka's keys and defaults.
+    /// Creates a consumer, using the configuration keys and defaults of the Java consumer. It performs no
+    /// I/O.
     ///
     /// # Errors
-    /// [`ConsumerError`] for a configuration that will not do.
+    /// [`ConsumerError::Properties`] for an invalid configuration.
     pub fn new(cluster: Cluster, properties: &Properties) -> Result<Consumer, ConsumerError> {
         let settings = Settings::new(properties)?;
         let (tell, events) = mpsc::unbounded_channel();
@@ -180,10 +201,10 @@ impl Consumer {
         })
     }
 
-    /// Reads these partitions, and no others.
+    /// Replaces the assignment with these partitions, without group management.
     ///
     /// # Errors
-    /// None so far.
+    /// Currently never fails.
     pub async fn assign(&mut self, partitions: Vec<(TopicPartition, Start)>) -> Result<(), ConsumerError> {
         self.mode = Mode::Assigned;
         self.places.clear();
@@ -198,7 +219,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Reads what the group gives this member of these topics.
+    /// Subscribes to these topics. The next poll joins the group.
     ///
     /// # Errors
     /// [`ConsumerError::NoGroup`].
@@ -207,7 +228,7 @@ impl Consumer {
         self.enter(Mode::Topics(names))
     }
 
-    /// Reads what the group gives this member of all topics whose names match, now and later.
+    /// Subscribes to all current and future topics whose names satisfy `matches`.
     ///
     /// # Errors
     /// [`ConsumerError::NoGroup`].
@@ -228,11 +249,11 @@ impl Consumer {
         Ok(())
     }
 
-    /// Waits for records, or for a change of the assignment, at most `within`. Within a group it is to be called more
-    /// often than `max.poll.interval.ms`.
+    /// Waits up to `within` for records or an assignment change. An auto-commit during a rebalance can make
+    /// it take longer.
     ///
     /// # Errors
-    /// [`ConsumerError`]; the next poll goes on where this one ended.
+    /// [`ConsumerError`]. The consumer remains usable, and the next poll continues.
     pub async fn poll(&mut self, within: Duration) -> Result<Polled, ConsumerError> {
         if matches!(self.mode, Mode::Nothing) {
             return Err(ConsumerError::NothingToRead);
@@ -262,7 +283,7 @@ impl Consumer {
             self.look_for_places();
             self.fetch(now);
             if let Some(fetched) = self.hand_out() {
-                // The next fetch is under way while the owner reads.
+                // Prefetch while the application processes these records.
                 self.fetch(now);
                 tokio::task::yield_now().await;
                 return Ok(Polled::Records(fetched));
@@ -282,12 +303,13 @@ impl Consumer {
         }
     }
 
-    /// The offset that the next poll hands out first; `None` while that is not known.
+    /// Returns the offset of the next record to return, or `None` if the partition is unassigned or has no
+    /// position yet.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
         self.places.get(partition).filter(|place| place.start.is_none()).map(|place| place.position)
     }
 
-    /// Goes elsewhere in a partition.
+    /// Changes the position of a partition and discards its prefetched records.
     ///
     /// # Errors
     /// [`ConsumerError::NotAssigned`].
@@ -299,10 +321,11 @@ impl Consumer {
         Ok(())
     }
 
-    /// Takes back what was not looked at: the next poll hands it out again, and no commit goes beyond it.
+    /// Rewinds over the records of `fetched` that are not marked in `seen`. Later polls return them again,
+    /// and commits exclude them until then.
     ///
     /// # Errors
-    /// [`ConsumerError::NotAssigned`] where a partition has become somebody else's.
+    /// [`ConsumerError::NotAssigned`] if a partition is no longer assigned.
     pub fn give_back(&mut self, fetched: &Fetched, seen: &Seen) -> Result<(), ConsumerError> {
         for (partition, first, _) in fetched.partitions() {
             let next = seen.behind(partition).unwrap_or(first);
@@ -311,12 +334,13 @@ impl Consumer {
         Ok(())
     }
 
-    /// Hands out no more of these partitions, until they are resumed.
+    /// Stops fetching and returning records of these partitions until they are resumed. Ignores unassigned
+    /// partitions.
     pub fn pause(&mut self, partitions: &[TopicPartition]) {
         self.set_paused(partitions, true);
     }
 
-    /// Hands them out again.
+    /// Resumes paused partitions.
     pub fn resume(&mut self, partitions: &[TopicPartition]) {
         self.set_paused(partitions, false);
     }
@@ -329,17 +353,17 @@ impl Consumer {
         }
     }
 
-    /// The partitions that are read.
+    /// Returns the assigned partitions.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.places.keys().cloned().collect()
     }
 
-    /// What was done so far.
+    /// Returns the cumulative statistics.
     pub fn stats(&self) -> ConsumerStats {
         self.stats
     }
 
-    /// Batches with `max.poll.records` records or a few more, if there are any.
+    /// Takes about `max.poll.records` records from the buffer, rounded up to whole batches.
     fn hand_out(&mut self) -> Option<Fetched> {
         let (mut parts, mut records) = (Vec::new(), 0);
         let mut at = 0;
@@ -371,7 +395,7 @@ impl Consumer {
         Some(Fetched { parts, decompressors: self.decompressors.clone() })
     }
 
-    /// Starts a fetch at every node that has none under way and something to give.
+    /// Starts a fetch at each node that has fetchable partitions and no fetch in flight.
     fn fetch(&mut self, now: Instant) {
         for (node, wanted) in partition_state::by_node(&self.places, &self.settings, now) {
             let session = self.sessions.entry(node).or_default();

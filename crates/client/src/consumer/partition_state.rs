@@ -1,4 +1,4 @@
-//! Where a consumer stands in each of its partitions, and what it asks of which node (fetch sessions, KIP-227).
+//! Per-partition consumer state and incremental fetch sessions (KIP-227).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,20 +19,20 @@ pub(super) const TOPIC_IDS_FROM: i16 = 13;
 /// One partition of the assignment.
 #[derive(Debug)]
 pub(super) struct PartitionState {
-    /// New with every assignment and every change by hand: what was asked for in another one is not wanted any more.
+    /// Changes on each assignment and seek. Responses to requests made under another value are discarded.
     pub(super) era: u32,
-    /// Where to begin, until that is known.
+    /// The start position, until it is resolved to an offset.
     pub(super) start: Option<Start>,
     pub(super) resolving: bool,
-    /// What is asked for next.
+    /// The next fetch offset.
     pub(super) fetch: i64,
-    /// What is given to the owner next.
+    /// The offset of the next record to return to the application.
     pub(super) position: i64,
-    /// The epoch of the last batch that was given; −1 for none.
+    /// The leader epoch of the last returned batch, or -1.
     pub(super) position_epoch: i32,
     pub(super) leader: i32,
     pub(super) leader_epoch: i32,
-    /// A replica nearer than the leader (KIP-392).
+    /// The preferred read replica (KIP-392).
     pub(super) nearer: Option<i32>,
     pub(super) paused: bool,
     pub(super) buffered: usize,
@@ -57,7 +57,6 @@ impl PartitionState {
         }
     }
 
-    /// Goes elsewhere.
     pub(super) fn seek(&mut self, to: Start, era: u32) {
         self.era = era;
         (self.start, self.resolving, self.buffered, self.position_epoch) = (Some(to), false, 0, -1);
@@ -76,21 +75,21 @@ impl PartitionState {
     }
 }
 
-/// What was asked for a partition: the offset, the leader's epoch, the era.
+/// The fetch parameters of a partition: offset, leader epoch and position version.
 type Asked = (i64, i32, u32);
 
-/// What a node knows of this consumer.
+/// The fetch session with one node.
 #[derive(Debug, Default)]
 pub(super) struct Session {
     id: i32,
     epoch: i32,
-    /// What the node has in its session.
+    /// The partitions in the broker's session cache.
     kept: HashMap<TopicPartition, Asked>,
     pub(super) busy: bool,
     pub(super) not_before: Option<Instant>,
 }
 
-/// A fetch that is to be made.
+/// The contents of the next fetch request.
 #[derive(Debug)]
 pub(super) struct Plan {
     session: (i32, i32),
@@ -98,7 +97,7 @@ pub(super) struct Plan {
     forgotten: Vec<(TopicPartition, Uuid)>,
 }
 
-/// What there is to fetch, by node. Topics without an id have not been seen yet.
+/// Groups the fetchable partitions by node.
 pub(super) fn by_node(
     places: &BTreeMap<TopicPartition, PartitionState>,
     settings: &Settings,
@@ -115,7 +114,7 @@ pub(super) fn by_node(
 }
 
 impl Session {
-    /// The next fetch of these partitions: all of them, or what has changed.
+    /// Plans the next fetch: full for a new session, otherwise incremental.
     pub(super) fn plan(
         &mut self,
         wanted: Vec<(TopicPartition, Asked)>,
@@ -143,12 +142,12 @@ impl Session {
         plan
     }
 
-    /// What was asked for a partition in the fetch that has just ended.
+    /// Returns the partition's parameters in the latest fetch.
     pub(super) fn asked(&self, partition: &TopicPartition) -> Option<Asked> {
         self.kept.get(partition).copied()
     }
 
-    /// The fetch was answered: the session goes on.
+    /// Advances the session epoch after a successful response.
     pub(super) fn goes_on(&mut self, id: i32) {
         self.epoch = match (id, self.epoch) {
             (0, _) => 0,
@@ -158,7 +157,7 @@ impl Session {
         self.id = id;
     }
 
-    /// The node does not know the session, or it is not known what it knows.
+    /// Resets the session, so that the next fetch is a full one.
     pub(super) fn forget(&mut self) {
         (self.id, self.epoch) = (0, 0);
         self.kept.clear();

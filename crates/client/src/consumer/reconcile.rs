@@ -1,5 +1,5 @@
-//! The member's side of a consumer group (KIP-848): first it gives up what it is not to read any more, then it takes what is new,
-//! then the group hears of it (`ConsumerMembershipManager`).
+//! Reconciliation in the consumer group protocol (KIP-848), like `ConsumerMembershipManager`: revoke
+//! partitions, add the new ones, then acknowledge the assignment.
 
 use std::sync::Arc;
 
@@ -12,14 +12,14 @@ use super::partition_state::PartitionState;
 use super::{Consumer, ConsumerError, Polled, Start};
 use crate::TopicPartition;
 
-/// The task that sends a member's heartbeats; it ends with this.
+/// A handle to the heartbeat task. Dropping it aborts the task.
 #[derive(Debug)]
 pub(super) struct Heart {
     task: JoinHandle<()>,
     wish: watch::Sender<Wish>,
-    /// −1 until it has joined.
+    /// The member epoch; -1 until the member has joined.
     pub(super) epoch: watch::Receiver<i32>,
-    /// What it is still to reach.
+    /// The target assignment that is not reconciled yet.
     pub(super) target: Option<Target>,
 }
 
@@ -30,7 +30,8 @@ impl Drop for Heart {
 }
 
 impl Consumer {
-    /// Takes the next step to what the group wants. The owner has heard of all changes before.
+    /// Takes one step towards the target assignment. All earlier changes must have been returned to the
+    /// application.
     pub(super) async fn reconcile(&mut self, topics: Vec<Arc<str>>) {
         let Some(membership) = self.membership.as_mut() else { return };
         let Some(heart) = &mut membership.heart else { return self.begin_beating(topics) };
@@ -65,7 +66,7 @@ impl Consumer {
     fn begin_beating(&mut self, topics: Vec<Arc<str>>) {
         let Some(membership) = self.membership.as_mut() else { return };
         if membership.identity.member.is_empty() {
-            // It keeps its id for life (KIP-1082).
+            // The member id is kept across rejoins (KIP-1082).
             membership.identity.member = super::heartbeat::member_id();
         }
         membership.polled();
@@ -84,14 +85,14 @@ impl Consumer {
         membership.heart = Some(Heart { task: tokio::spawn(member.live()), wish, epoch, target: None });
     }
 
-    /// The group wants something else.
+    /// Sets a new target assignment.
     pub(super) fn aim_at(&mut self, target: Target) {
         if let Some(heart) = self.membership.as_mut().and_then(|membership| membership.heart.as_mut()) {
             heart.target = Some(target);
         }
     }
 
-    /// This member is none any more: everything is lost, and then it joins again.
+    /// Handles the loss of membership: all partitions are lost, and the next poll rejoins.
     pub(super) fn expelled(&mut self, error: Option<ConsumerError>) -> Result<(), ConsumerError> {
         if let Some(membership) = self.membership.as_mut() {
             membership.heart = None;

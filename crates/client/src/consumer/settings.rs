@@ -7,7 +7,7 @@ use super::assignor::Strategy;
 use crate::Isolation;
 use crate::properties::{Properties, PropertiesError, Role};
 
-/// Where to begin when there is no offset (`auto.offset.reset`).
+/// The `auto.offset.reset` policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reset {
     Earliest,
@@ -35,7 +35,7 @@ pub(super) struct Settings {
     pub(super) request_timeout: Duration,
 }
 
-/// What of it a group's member needs.
+/// The settings for group membership.
 #[derive(Debug, Clone)]
 pub(super) struct GroupSettings {
     pub(super) id: String,
@@ -44,14 +44,15 @@ pub(super) struct GroupSettings {
     pub(super) heartbeat: Duration,
     pub(super) max_poll: Duration,
     pub(super) strategies: Vec<Strategy>,
-    /// `group.protocol=consumer`: the coordinator assigns, by `remote_assignor` if it is named, and says when to beat.
+    /// `group.protocol=consumer`: the coordinator sets the heartbeat interval and assigns partitions, with
+    /// `remote_assignor` if set.
     pub(super) is_assigned_remotely: bool,
     pub(super) remote_assignor: Option<String>,
     pub(super) rack: Option<String>,
 }
 
 impl GroupSettings {
-    /// Partitions are given up one by one only when every strategy can do that.
+    /// Returns whether rebalances are cooperative, which requires every configured assignor to support it.
     pub(super) fn cooperative(&self) -> bool {
         self.strategies.iter().all(|strategy| *strategy == Strategy::CooperativeSticky)
     }
@@ -93,7 +94,7 @@ fn is_assigned_remotely(properties: &Properties) -> bool {
     properties.text("group.protocol").eq_ignore_ascii_case("consumer")
 }
 
-/// What the coordinator of a consumer group decides is refused, as Java's consumer does.
+/// Rejects classic-protocol settings with `group.protocol=consumer`, as the Java consumer does.
 fn check_protocol(properties: &Properties) -> Result<(), PropertiesError> {
     let classic = ["partition.assignment.strategy", "heartbeat.interval.ms", "session.timeout.ms"];
     let set: Vec<&str> = classic.into_iter().filter(|key| properties.optional(key).is_some()).collect();
@@ -116,7 +117,7 @@ fn group(properties: &Properties) -> Result<Option<GroupSettings>, ConsumerError
     for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
         strategies.push(Strategy::named(name).ok_or_else(|| {
             PropertiesError::Conflict(format!(
-                "{name}: this client has range, roundrobin, sticky and cooperative-sticky (Kafka's class names work too)"
+                "unknown partition.assignment.strategy {name}: use range, roundrobin, sticky or cooperative-sticky (or their Java class names)"
             ))
         })?);
     }

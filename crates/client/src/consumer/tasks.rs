@@ -1,4 +1,4 @@
-//! What runs beside a consumer's owner, and what it tells: fetches, joins, offsets, metadata.
+//! The events of the consumer's background tasks, and the tasks that look up offsets.
 
 use std::collections::BTreeMap;
 
@@ -12,33 +12,33 @@ use super::settings::Reset;
 use super::{Committed, ConsumerError, Start};
 use crate::{CallError, Cluster, ClusterError, CoordinatorKind, Isolation, OffsetSpec, TopicPartition};
 
-/// Something that a task tells.
+/// A message from a background task to the consumer.
 #[derive(Debug)]
 pub(super) enum Event {
     /// A fetch has ended.
     Fetch { node: i32, version: i16, answer: Result<FetchResponse, CallError> },
     /// A node could not be connected to.
     Unreachable { node: i32, error: ClusterError },
-    /// Where partitions begin.
+    /// Start positions were resolved.
     Places(Vec<(TopicPartition, u32, Result<i64, ConsumerError>)>),
-    /// The topics.
+    /// A metadata refresh has completed.
     Metadata(Result<MetadataResponse, ClusterError>),
-    /// The end of joining.
+    /// A join has completed.
     Joined(Result<Joined, ConsumerError>),
-    /// The group is joined anew.
+    /// The classic group is rebalancing.
     Rejoin { generation: i32 },
-    /// This member is none any more.
+    /// Membership in the classic group has ended.
     Lost { generation: i32, error: Option<ConsumerError> },
-    /// A consumer group says what this member reads.
+    /// The coordinator sent a new target assignment (KIP-848).
     Target(Target),
-    /// It does not have this member any more.
+    /// Membership in the consumer group has ended (KIP-848).
     Expelled(Option<ConsumerError>),
 }
 
-/// Offsets of groups are asked for by the topics' names up to this version.
+/// The last version of OffsetFetch and OffsetCommit that identifies topics by name.
 pub(super) const BY_NAME_UP_TO: i16 = 9;
 
-/// The offsets that a group has committed; partitions without one are left out.
+/// Fetches a group's committed offsets, omitting partitions that have none.
 pub(super) async fn committed(
     cluster: &Cluster,
     group: &str,
@@ -91,7 +91,7 @@ fn refused(api: &'static str, code: i16) -> Result<(), ConsumerError> {
     if code == 0 { Ok(()) } else { Err(ClusterError::of_code(api, code, None).into()) }
 }
 
-/// Finds where partitions begin. `now_ms` is the time from which durations count back.
+/// Resolves start positions to offsets. `by_duration` resets count back from `now_ms`.
 pub(super) async fn places(
     cluster: Cluster,
     group: Option<String>,
@@ -158,7 +158,7 @@ pub(super) async fn places(
             return done;
         }
     };
-    // A time behind the last record is the end.
+    // A timestamp after the last record resolves to the end of the log.
     let late = |offset: &Result<_, _>| matches!(offset, Ok(crate::OffsetAndTimestamp { offset: -1, .. }));
     let late: Vec<_> = found.iter().filter(|(_, offset)| late(offset)).map(|(at, _)| at.clone()).collect();
     if !late.is_empty() {

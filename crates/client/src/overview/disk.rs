@@ -1,4 +1,4 @@
-//! The disks of the brokers: how full they are.
+//! Disk usage of the brokers' log directories.
 
 use ottla_protocol::messages::DescribeLogDirsRequest;
 use tokio::task::JoinSet;
@@ -7,23 +7,23 @@ use tokio::time::timeout;
 use super::{ANSWER, Broker, Health};
 use crate::Cluster;
 
-/// A log directory of a broker, and the disk that it lies on.
+/// A broker's log directory and the usage of its disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Disk {
     /// Node id.
     pub broker: i32,
     /// The directory.
     pub dir: String,
-    /// Whether it has failed: what lies there is offline.
+    /// Whether the log directory has failed, which takes its replicas offline.
     pub failed: bool,
-    /// Bytes of the disk; -1 unknown.
+    /// The disk size in bytes, or -1 if unknown.
     pub total: i64,
-    /// Bytes that may still be written; -1 unknown.
+    /// The usable bytes, or -1 if unknown.
     pub free: i64,
 }
 
 impl Disk {
-    /// What is wrong with it, by what nodes go by unless they are set otherwise (`ottla.disk.*`).
+    /// Reports an offline, full or nearly full disk, using the default `ottla.disk.*` thresholds.
     pub fn complaint(&self) -> Option<(Health, String)> {
         let Disk { broker, dir, total, free, .. } = self;
         if self.failed {
@@ -40,19 +40,20 @@ impl Disk {
                 ),
             ));
         }
-        // Worth a word, and no reason to wake anybody.
+        // This is only a notice and must not trigger an alert.
         below(10, 10 << 30)
             .then(|| (Health::Healthy, format!("broker {broker}: the disk of {dir} is nearly full: {left}")))
     }
 }
 
-/// Asks every broker that serves. Who does not answer soon is missed elsewhere.
+/// Sends DescribeLogDirs to every unfenced broker. Unresponsive brokers are skipped; other checks report
+/// them.
 pub(super) async fn ask(cluster: &Cluster, brokers: &[Broker]) -> Vec<Disk> {
     let mut asked = JoinSet::new();
     for broker in brokers.iter().filter(|broker| !broker.fenced) {
         let (cluster, id) = (cluster.clone(), broker.id);
         asked.spawn(async move {
-            // About the directories themselves, and no topic.
+            // An empty topic list returns only the directories.
             let request = DescribeLogDirsRequest { topics: Some(Vec::new()) };
             let answer = timeout(ANSWER, cluster.node(id, &request)).await.ok()?.ok()?;
             Some(answer.results.into_iter().map(move |dir| Disk {

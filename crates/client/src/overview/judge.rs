@@ -1,28 +1,28 @@
-//! How well a cluster is: the one place where it is decided, for everybody who tells it.
+//! Cluster health rules, shared by the command-line tools and the console.
 
 use super::{Broker, Member, Quorum, Trouble, View};
 
-/// A voter that had everything longer ago than this, by the leader's own clock, is away: it asks every half second, and
-/// a leader that hears of no majority for as long gives up.
+/// A voter counts as unavailable if it last caught up longer ago than this, by the leader's clock. Voters
+/// fetch every 500 ms, and a leader resigns after this long without a majority.
 const AWAY_MS: i64 = 3_000;
-/// The same for a broker that is asked itself before anything is said of it.
+/// A broker that lags the metadata log by more than this is probed directly.
 const DOUBT_MS: i64 = 1_000;
 
-/// How well a cluster is, as an exit code of `ottla health`.
+/// The health of a cluster. The discriminant is the exit status of `ottla health`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
-    /// Everything serves and is replicated.
+    /// All partitions are available and fully replicated.
     Healthy = 0,
-    /// Everything serves; the next failure may hurt.
+    /// All partitions are available, but another failure may cause an outage.
     Degraded = 1,
     /// Something cannot be read or written.
     Down = 2,
-    /// Nobody answers.
+    /// No node responds.
     Unreachable = 3,
 }
 
 impl Health {
-    /// The word for it.
+    /// Returns the name in lower case.
     pub fn word(self) -> &'static str {
         match self {
             Health::Healthy => "healthy",
@@ -34,7 +34,7 @@ impl Health {
 }
 
 impl Quorum {
-    /// How long before the leader's clock a member had everything.
+    /// Returns how long ago the member last caught up, by the leader's clock.
     fn behind_ms(&self, member: &Member) -> i64 {
         let leader = self.members.iter().find(|member| member.id == self.leader);
         leader.map_or(0, |leader| leader.caught_up_ms - member.caught_up_ms)
@@ -42,12 +42,12 @@ impl Quorum {
 }
 
 impl View {
-    /// How many partitions have this trouble as their worst.
+    /// Counts the partitions whose most severe problem is this one.
     pub fn count(&self, trouble: Trouble) -> usize {
         self.troubles.values().filter(|worst| **worst == trouble).count()
     }
 
-    /// What is wrong, the worst first, one sentence each; nothing when all is well.
+    /// Returns one message per problem, most severe first. Empty if the cluster is healthy.
     pub fn complaints(&self) -> Vec<(Health, String)> {
         let mut out = Vec::new();
         if let Some(quorum) = &self.quorum
@@ -101,8 +101,8 @@ impl View {
         out
     }
 
-    /// How a broker is, in a word: `up`, `fenced` (its controller says so), `down` (it does not answer, and there is no
-    /// controller to say more).
+    /// Returns `up`, `fenced` (according to the controller) or `down` (unresponsive while there is no active
+    /// controller).
     pub fn state_of(&self, broker: &Broker) -> &'static str {
         match (broker.fenced, &self.no_quorum) {
             (false, _) => "up",
@@ -111,7 +111,7 @@ impl View {
         }
     }
 
-    /// Voters that the leader has not heard of lately, or whose broker is fenced.
+    /// Returns the voters that have not caught up recently or whose broker is fenced.
     pub fn voters_away(&self) -> Vec<i32> {
         let Some(quorum) = &self.quorum else { return Vec::new() };
         let is_fenced = |id| self.brokers.iter().any(|broker| broker.id == id && broker.fenced);
@@ -120,8 +120,8 @@ impl View {
         voters.filter(is_away).map(|member| member.id).collect()
     }
 
-    /// Brokers that nobody has fenced and that may be gone all the same: controllers keep a lost one in their lists until
-    /// its session ends, and without a controller nobody takes it out.
+    /// Returns the unfenced brokers that may be down. A crashed broker is fenced only when its session
+    /// expires, and never without an active controller.
     pub(super) fn doubtful(&self) -> Vec<i32> {
         let is_doubtful = |broker: &&Broker| match &self.quorum {
             None => self.no_quorum.is_some(),
@@ -135,8 +135,8 @@ impl View {
         unfenced.filter(is_doubtful).map(|broker| broker.id).collect()
     }
 
-    /// How many more controllers may fail before the metadata quorum has no majority, counted from the voters that live
-    /// now; nothing where it has none.
+    /// Returns how many more controller failures the metadata quorum tolerates, or `None` if it has no
+    /// majority.
     pub fn survives(&self) -> Option<usize> {
         let quorum = self.quorum.as_ref().filter(|quorum| quorum.leader >= 0)?;
         let voters = quorum.members.iter().filter(|member| member.votes).count();
@@ -144,7 +144,7 @@ impl View {
         living.checked_sub(voters / 2 + 1)
     }
 
-    /// The worst of the complaints.
+    /// Returns the severity of the worst problem.
     pub fn health(&self) -> Health {
         self.complaints().iter().map(|(health, _)| *health).max().unwrap_or(Health::Healthy)
     }

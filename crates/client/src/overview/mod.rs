@@ -1,5 +1,5 @@
-//! A cluster at one moment as `ottla status`, `health` and `doctor` and a node's console tell it: asked once, judged
-//! without a socket.
+//! A snapshot of cluster health for `ottla status`, `health`, `doctor` and the console. The cluster is
+//! queried once; evaluating the snapshot needs no I/O.
 
 mod disk;
 mod judge;
@@ -27,26 +27,26 @@ use crate::{CallError, Cluster, ClusterError};
 
 const TOPIC: i8 = 2;
 const MIN_ISR: &str = "min.insync.replicas";
-/// How long a broker is waited for that nobody vouches for.
+/// The timeout for probing a broker.
 const ANSWER: Duration = Duration::from_secs(1);
 
-/// A broker with what it carries.
+/// A broker and its replica counts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Broker {
     /// Node id.
     pub id: i32,
-    /// `host:port` that clients are told.
+    /// The advertised `host:port`.
     pub address: String,
     /// `broker.rack`
     pub rack: Option<String>,
-    /// Registered, but not serving: stopped, lost, or just starting. The controller says so, or the broker was doubted and
-    /// did not answer.
+    /// Whether the broker is registered but not serving (stopped, crashed or starting): the controller has
+    /// fenced it, or it failed a probe.
     pub fenced: bool,
     /// Partitions it leads.
     pub leads: usize,
     /// Partitions it has a replica of.
     pub replicas: usize,
-    /// Of these, how many are not in sync.
+    /// The number of its replicas that are not in the ISR.
     pub behind: usize,
 }
 
@@ -55,11 +55,11 @@ pub struct Broker {
 pub struct Member {
     /// Node id.
     pub id: i32,
-    /// Whether it votes.
+    /// Whether it is a voter.
     pub votes: bool,
-    /// Records it is behind the leader.
+    /// Its lag behind the leader in records, or -1 if unknown.
     pub lag: i64,
-    /// When it last had everything, ms since the epoch; -1 unknown.
+    /// When it last caught up, in milliseconds since the Unix epoch, or -1 if unknown.
     pub caught_up_ms: i64,
 }
 
@@ -68,61 +68,62 @@ pub struct Member {
 pub struct Quorum {
     /// Node id of the leader; -1 none.
     pub leader: i32,
-    /// Its epoch.
+    /// The leader epoch.
     pub epoch: i32,
-    /// Records that a majority has.
+    /// The high watermark of the metadata log.
     pub high_watermark: i64,
     /// Voters first, then observers, by id.
     pub members: Vec<Member>,
 }
 
-/// A partition that needs somebody's eyes.
+/// The state of an unhealthy partition, most severe first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Trouble {
-    /// Nobody leads it: it can neither be read nor written.
+    /// The partition has no leader and can be neither read nor written.
     Offline,
-    /// Fewer replicas in sync than acks=all asks for: it cannot be written with acks=all.
+    /// The ISR is smaller than `min.insync.replicas`, so writes with `acks=all` fail.
     UnderMinIsr,
-    /// A replica is missing or behind.
+    /// The ISR is smaller than the replica set.
     UnderReplicated,
 }
 
-/// A cluster at one moment.
+/// A snapshot of a cluster's brokers, metadata quorum and partition health.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct View {
-    /// Its id.
+    /// The cluster id.
     pub cluster_id: String,
     /// Brokers by id, fenced ones included.
     pub brokers: Vec<Broker>,
-    /// The quorum, unless the cluster does not tell.
+    /// The metadata quorum, if the cluster describes it.
     pub quorum: Option<Quorum>,
-    /// Why it does not tell, where that is trouble: there is no active controller.
+    /// The error message if there is no active controller.
     pub no_quorum: Option<String>,
-    /// Topics, internal ones included.
+    /// The number of topics, including internal ones.
     pub topics: usize,
-    /// Partitions of all of them.
+    /// The total number of partitions.
     pub partitions: usize,
-    /// The worst of each partition that is not well.
+    /// The most severe problem of each unhealthy partition.
     pub troubles: BTreeMap<(String, i32), Trouble>,
 }
 
 impl View {
-    /// Asks the cluster.
+    /// Queries the cluster.
     ///
     /// # Errors
-    /// What keeps it from telling its nodes, topics or configurations. A quorum that it does not tell of is none.
+    /// [`ClusterError`] if the nodes, topics or topic configurations cannot be fetched. A failed
+    /// DescribeQuorum only leaves `quorum` empty.
     pub async fn ask(cluster: &Cluster) -> Result<View, ClusterError> {
         View::ask_of(cluster, true).await
     }
 
-    /// As [`View::ask`]; without asking for the `quorum` where it is known that there is no controller: the question would
-    /// wait for one.
+    /// Like [`View::ask`]. Pass `quorum = false` if there is known to be no active controller, to skip
+    /// DescribeQuorum, which would wait for one.
     ///
     /// # Errors
     /// As [`View::ask`].
     pub async fn ask_of(cluster: &Cluster, quorum: bool) -> Result<View, ClusterError> {
         let mut nodes = cluster.describe(true, false).await?;
-        // Controllers know of topics, but do not tell.
+        // Controllers do not serve Metadata.
         let metadata = match cluster.of_controllers() {
             true => MetadataResponse::default(),
             false => cluster.metadata(None).await?,
@@ -133,7 +134,8 @@ impl View {
                 partitions: vec![describe_quorum_request::PartitionData { partition_index: 0 }],
             }],
         };
-        // A cluster that is not KRaft cannot tell about its quorum: shown as unknown. Of the controllers the active one knows.
+        // A non-KRaft cluster does not support DescribeQuorum; its quorum is shown as unknown. Among
+        // controllers, only the active one serves it.
         let answer = match (quorum, cluster.of_controllers()) {
             (false, _) => None,
             (true, true) => Some(cluster.controller(&request).await),
@@ -171,7 +173,7 @@ impl View {
         Ok(view)
     }
 
-    /// Puts the answers together.
+    /// Builds a snapshot from the responses.
     pub fn of(
         nodes: &DescribeClusterResponse,
         metadata: &MetadataResponse,
@@ -210,7 +212,7 @@ impl View {
             let least = least.get(name).copied().unwrap_or(1);
             for partition in &topic.partitions {
                 partitions += 1;
-                // More than there are replicas cannot be asked for: the leader takes all of them as enough.
+                // The leader caps `min.insync.replicas` at the replication factor.
                 let least = least.min(partition.replica_nodes.len());
                 let is_led = partition.leader_id >= 0
                     && brokers.get(&partition.leader_id).is_none_or(|leader| !leader.fenced);
@@ -223,7 +225,7 @@ impl View {
                         broker.behind += usize::from(!partition.isr_nodes.contains(replica));
                     }
                 }
-                // Who is gone leaves the list with the next controller.
+                // A dead broker stays in the ISR until a controller removes it, so do not count it.
                 let is_up = |id: &&i32| brokers.get(id).is_none_or(|broker| !broker.fenced);
                 let in_sync = partition.isr_nodes.iter().filter(is_up).count();
                 let trouble = if !is_led {
@@ -250,7 +252,7 @@ impl View {
     }
 }
 
-/// Those of the brokers that do not answer.
+/// Probes the given brokers and returns those that do not respond.
 async fn silent(cluster: &Cluster, doubtful: Vec<i32>) -> Vec<i32> {
     let mut asked = JoinSet::new();
     for id in doubtful {
@@ -265,7 +267,7 @@ async fn silent(cluster: &Cluster, doubtful: Vec<i32>) -> Vec<i32> {
     answers.into_iter().filter(|(_, answers)| !answers).map(|(id, _)| id).collect()
 }
 
-/// Why there is no word from an active controller.
+/// Returns an error message if DescribeQuorum shows that there is no active controller.
 fn no_quorum(answer: &Result<DescribeQuorumResponse, ClusterError>) -> Option<String> {
     let code = match answer {
         Ok(answer) if answer.error_code == ErrorCode::ClusterAuthorizationFailed.code() => return None,
@@ -280,7 +282,7 @@ fn no_quorum(answer: &Result<DescribeQuorumResponse, ClusterError>) -> Option<St
         Ok(answer) => answer.topics.first()?.partitions.first()?.error_code,
         Err(error) => return Some(format!("no controller answers: {error}")),
     };
-    // Who may not know of the quorum knows nothing against it.
+    // An authorization failure says nothing about the quorum's health.
     (code != 0 && code != ErrorCode::ClusterAuthorizationFailed.code()).then(|| {
         let name = ErrorCode::from_i16(code).map_or("an unknown error", ErrorCode::name);
         format!("no controller answers: {name}")

@@ -1,4 +1,4 @@
-//! A cluster with its disks.
+//! A cluster snapshot that includes disk usage.
 
 use std::cmp::Reverse;
 use std::ops::Deref;
@@ -6,18 +6,18 @@ use std::ops::Deref;
 use super::{Disk, Health, View, disk};
 use crate::{Cluster, ClusterError};
 
-/// A [`View`], and what the brokers tell of themselves. It dereferences to the view.
+/// A [`View`] plus the state of the log directories. It dereferences to the view.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Survey {
     /// Nodes, quorum and partitions.
     pub view: View,
-    /// The log directories of the brokers that told of them.
+    /// The log directories of the brokers that responded.
     pub disks: Vec<Disk>,
 }
 
 impl Survey {
-    /// Asks the cluster.
+    /// Queries the cluster.
     ///
     /// # Errors
     /// As [`View::ask`].
@@ -37,7 +37,7 @@ impl Survey {
         Ok(survey)
     }
 
-    /// Those of the view and of the disks, the worst first.
+    /// Returns the problems of the view and of the disks, most severe first.
     pub fn complaints(&self) -> Vec<(Health, String)> {
         let mut all = self.view.complaints();
         all.extend(self.disks.iter().filter_map(Disk::complaint));
@@ -45,14 +45,14 @@ impl Survey {
         all
     }
 
-    /// The worst of the complaints.
+    /// Returns the severity of the worst problem.
     pub fn health(&self) -> Health {
         self.complaints().first().map_or(Health::Healthy, |(health, _)| *health)
     }
 }
 
 impl From<View> for Survey {
-    /// With no disk that is known.
+    /// Creates a survey without disk information.
     fn from(view: View) -> Survey {
         Survey { view, disks: Vec::new() }
     }

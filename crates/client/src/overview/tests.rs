@@ -1,4 +1,4 @@
-//! Clusters put together from answers, and judged.
+//! Tests of the health rules on snapshots built from responses.
 
 use super::*;
 use ottla_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -53,7 +53,7 @@ fn the_worst_of_a_partition_counts() {
 
 #[test]
 fn min_insync_replicas_above_the_replicas_is_all_of_them() {
-    // As the leader counts: one replica of one takes writes, however many the configuration asks for.
+    // As on the leader, a partition with one replica accepts writes whatever `min.insync.replicas` is.
     let mut view = view(1, &[1, 2, 3], "5", false);
     assert_eq!(view.health(), Health::Healthy);
     view = self::view(1, &[1, 2], "5", false);
@@ -68,23 +68,23 @@ fn the_quorum_survives_what_its_living_voters_survive() {
     assert_eq!(view.survives(), None);
     view.quorum = Some(quorum(vec![member(1, 100_000), member(2, 99_600), member(3, 99_000)]));
     assert_eq!((view.survives(), view.health()), (Some(1), Health::Healthy));
-    // One is silent.
+    // One voter is unresponsive.
     view.quorum = Some(quorum(vec![member(1, 100_000), member(2, 99_600), member(3, 90_000)]));
     assert_eq!((view.survives(), view.voters_away()), (Some(0), vec![3]));
     let what = "controller 3 is away: the metadata quorum survives no further failure".to_owned();
     assert_eq!(view.complaints(), [(Health::Degraded, what)]);
-    // Two are: the leader does not know yet that it is alone.
+    // Two are unresponsive, and the leader has not resigned yet.
     view.quorum = Some(quorum(vec![member(1, 100_000), member(2, 95_000), member(3, 90_000)]));
     assert_eq!((view.survives(), view.health()), (None, Health::Down));
     assert!(
         view.complaints()[0].1.starts_with("controllers 2, 3 are away: the metadata quorum has no majority")
     );
-    // Of five one may be silent; that its broker is fenced says so at once.
+    // Five voters. A voter whose broker is fenced counts as unavailable immediately.
     let five = (1..=5).map(|id| member(id, 100_000));
     view.quorum = Some(quorum(five.collect()));
     view.brokers[2].fenced = true;
     assert_eq!((view.survives(), view.voters_away()), (Some(1), vec![3]));
-    // A single one is what it is.
+    // A single voter.
     view.quorum = Some(quorum(vec![member(1, 100_000)]));
     assert_eq!(view.survives(), Some(0));
 }

@@ -1,4 +1,4 @@
-//! A batch from its first record to its answer.
+//! Producer batches and the futures of their records (`ProducerBatch`).
 
 use std::future::Future;
 use std::pin::Pin;
@@ -13,18 +13,21 @@ use parking_lot::Mutex;
 
 use super::ProducerError;
 
-/// Where a record is.
+/// The metadata of a delivered record, like Kafka's `RecordMetadata`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Delivered {
     /// The partition.
     pub partition: i32,
-    /// The offset; −1 when the broker was not asked for it (`acks=0`), or has it for a retried batch no more.
+    /// The offset; -1 with `acks=0`, or if the broker no longer knows it for a duplicate batch.
     pub offset: i64,
-    /// The record's timestamp: the broker's append time where the topic wants that, the producer's otherwise.
+    /// The log append time if the topic uses `LogAppendTime`, otherwise the create time.
     pub timestamp: i64,
 }
 
-/// A record on its way. Waiting for it is optional: dropped, the record is sent all the same.
+/// A future that resolves when a record is acknowledged or has failed for good.
+///
+/// Dropping it does not cancel the send, but discards any error. After a timeout the record may still have
+/// been written.
 #[derive(Debug)]
 pub struct Sent {
     pub(super) done: Arc<Done>,
@@ -39,12 +42,12 @@ impl Sent {
         self.partition
     }
 
-    /// What became of it, if that is known.
+    /// Returns the result without waiting, or `None` while the record is pending.
     pub fn poll_now(&self) -> Option<Result<Delivered, ProducerError>> {
         self.done.0.lock().ended.as_ref().map(|(_, end)| self.of(end))
     }
 
-    /// When its answer came.
+    /// Returns when the record was acknowledged or failed.
     pub fn done_at(&self) -> Option<Instant> {
         self.done.0.lock().ended.as_ref().map(|(at, _)| *at)
     }
@@ -74,7 +77,7 @@ impl Future for Sent {
     }
 }
 
-/// Where a batch lies: base offset and append time, −1 for unknown.
+/// The base offset and log append time of an acknowledged batch; -1 if unknown.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Acknowledged {
     pub(super) base_offset: i64,
@@ -83,7 +86,7 @@ pub(super) struct Acknowledged {
 
 type End = Result<Acknowledged, ProducerError>;
 
-/// The end of a batch, which its records wait for.
+/// The result of a batch, shared by the futures of its records.
 #[derive(Debug, Default)]
 pub(super) struct Done(Mutex<Waiting>);
 
@@ -123,7 +126,7 @@ impl Done {
     }
 }
 
-/// The fields of an idempotent producer in a batch.
+/// The producer id, epoch and base sequence of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Stamp {
     pub(super) id: i64,
@@ -136,10 +139,10 @@ impl Stamp {
         Stamp { id: NO_PRODUCER_ID, epoch: NO_PRODUCER_EPOCH, sequence: NO_SEQUENCE };
 }
 
-/// A batch.
+/// A batch that is queued or in flight.
 #[derive(Debug)]
 pub(super) struct Batch {
-    /// Its place among the batches of its partition.
+    /// Its position in the order of the partition's batches.
     pub(super) number: u64,
     pub(super) created: Instant,
     /// Bytes of `buffer.memory` that it takes.
@@ -148,19 +151,19 @@ pub(super) struct Batch {
     pub(super) records: i32,
     pub(super) body: Body,
     pub(super) attempts: u32,
-    /// Those of the attempts for which there was no connection.
+    /// The attempts that failed to connect. They do not count towards `retries`.
     pub(super) unsent: u32,
-    /// Not before this, after a failure.
+    /// The end of the retry backoff.
     pub(super) not_before: Option<Instant>,
-    /// What went wrong the last time.
+    /// The error of the last attempt.
     pub(super) last: Option<String>,
 }
 
 #[derive(Debug)]
 pub(super) enum Body {
-    /// Takes records, or has taken its last.
+    /// Not sent yet; it may still accept records.
     Open(Box<BatchBuilder>),
-    /// As it goes out.
+    /// Encoded for sending.
     Sealed { bytes: Bytes, stamp: Stamp },
 }
 
@@ -172,7 +175,8 @@ impl Batch {
         }
     }
 
-    /// Compresses and stamps it; a batch that was sealed keeps its bytes, and its stamp too unless it is another one.
+    /// Compresses and encodes the batch with `stamp`. A sealed batch is only rewritten if the stamp has
+    /// changed.
     pub(super) fn seal(&mut self, stamp: Stamp, compressor: &mut Compressor) -> Bytes {
         match &mut self.body {
             Body::Open(builder) => {
@@ -192,7 +196,7 @@ impl Batch {
         }
     }
 
-    /// Forgets the stamp it was sent with.
+    /// Clears the stamp, so that a retry gets a new sequence.
     pub(super) fn renew(&mut self) {
         if let Body::Sealed { stamp, .. } = &mut self.body {
             *stamp = Stamp::NONE;
@@ -208,9 +212,9 @@ impl Batch {
     }
 }
 
-/// The same batch with other producer fields, and a CRC that fits them.
+/// Copies a batch with new producer fields and a matching CRC.
 fn restamp(bytes: &Bytes, stamp: Stamp) -> Bytes {
-    // Where the fields lie: the table at the head of `ottla_records::batch`.
+    // Field positions, from the layout documented in `ottla_records::batch`.
     const CRC_AT: usize = 17;
     const ATTRIBUTES_AT: usize = 21;
     const PRODUCER_AT: usize = 43;

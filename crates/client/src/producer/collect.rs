@@ -1,4 +1,5 @@
-//! What is sent next: batches that are full or have lingered long enough, one of each partition in a request.
+//! Drains batches that are full or past `linger.ms` into requests, with at most one batch per partition in
+//! each (`RecordAccumulator.drain`).
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -9,10 +10,11 @@ use super::settings::Settings;
 use super::state::{Partition, State};
 use crate::TopicPartition;
 
-/// Batches of one partition that a broker remembers for an idempotent producer, and so the most in flight.
+/// The number of batches per partition that a broker keeps for deduplication, which limits the batches in
+/// flight.
 const REMEMBERED: usize = 5;
 
-/// A batch that leaves, with the stamp it is to carry.
+/// A drained batch and the stamp to send it with.
 pub(super) struct Leaving {
     pub(super) topic: usize,
     pub(super) partition: usize,
@@ -20,20 +22,20 @@ pub(super) struct Leaving {
     pub(super) stamp: Stamp,
 }
 
-/// What there is to do now.
+/// The result of one drain.
 pub(super) struct Work {
     /// Requests, with the nodes they go to.
     pub(super) requests: Vec<(i32, Vec<Leaving>)>,
-    /// When to look again if nothing else happens.
+    /// The next linger, backoff or expiry deadline.
     pub(super) next: Option<Instant>,
     /// Whether batches wait for a leader that is not known.
     pub(super) leaderless: bool,
 }
 
-/// Why the first batch of a partition stays.
+/// The reason why a partition's first batch cannot be sent yet.
 enum Stays {
     Until(Instant),
-    /// For an answer, which wakes the sender.
+    /// It waits for a response, which wakes the sender.
     ForAnswer,
     Leaderless,
 }
@@ -66,7 +68,7 @@ impl State {
             }
         }
         for node in ready {
-            // The first request takes what there is, those behind it only what is full.
+            // The first request takes any batch; further requests take only full ones.
             let mut only_full = false;
             while self.in_flight.get(&node).copied().unwrap_or(0) < settings.in_flight
                 && self.fill(node, settings, now, only_full, &mut work)
@@ -77,8 +79,8 @@ impl State {
         work
     }
 
-    /// One request to a node: the first batch of every partition that it leads, as far as they fit. Whether there was
-    /// one.
+    /// Builds one request from the first batch of each partition that `node` leads, up to `max.request.size`.
+    /// Returns whether there was anything to send.
     fn fill(
         &mut self,
         node: i32,
@@ -99,13 +101,13 @@ impl State {
             }
             let size = slot.queue.front().map_or(0, Batch::size);
             if !leaving.is_empty() && bytes + size > settings.max_request_size {
-                // Whoever did not fit is the first next time.
+                // Start with this partition next time, to avoid starvation.
                 self.active.rotate_left(turn);
                 break;
             }
             bytes += size;
             let batch = slot.queue.pop_front().expect("CLIENT-22 the queue has a first batch");
-            // With a transaction's end comes another epoch, and sequences that begin anew.
+            // Each transaction has a new producer epoch, so sequences restart at 0.
             if settings.transactional_id.is_some() && slot.identity != self.identity {
                 slot.identity = None;
             }
@@ -121,7 +123,7 @@ impl State {
         true
     }
 
-    /// Fails every batch that is too old; whether there was one.
+    /// Fails all expired batches and returns whether there were any.
     pub(super) fn expire_all(&mut self, settings: &Settings, now: Instant) -> bool {
         let mut work = Work { requests: Vec::new(), next: None, leaderless: false };
         let before = self.stats.errors;
@@ -186,12 +188,12 @@ impl Partition {
         if (one && !self.in_flight.is_empty()) || self.in_flight.len() >= most {
             return Some(Stays::ForAnswer);
         }
-        // A batch that is sent again waits for those before it: their answers decide over its sequence.
+        // A retry waits for earlier batches, because their responses determine its sequence.
         let again = first.attempts > 0 && self.in_flight.iter().any(|(number, _)| *number < first.number);
         again.then_some(Stays::ForAnswer)
     }
 
-    /// The stamp of the batch that leaves: its old one, or the next sequence.
+    /// Returns the batch's previous stamp if it is still valid, or assigns the next sequence.
     fn stamp(&mut self, batch: &Batch, identity: Option<super::state::Identity>) -> Stamp {
         if self.restart || self.identity.is_none() {
             self.restart = false;
@@ -205,7 +207,7 @@ impl Partition {
         }
         let identity = self.identity.expect("CLIENT-23 nothing is sent before the producer has its id");
         let sequence = self.next_sequence;
-        // Sequences go round at 2^31.
+        // Sequences wrap around at 2^31.
         self.next_sequence = sequence.wrapping_add(batch.records) & i32::MAX;
         Stamp { id: identity.id, epoch: identity.epoch, sequence }
     }

@@ -1,4 +1,4 @@
-//! Why a record was not delivered, in Kafka's words.
+//! Producer errors, with the messages of the Java producer.
 
 use std::time::Duration;
 
@@ -9,28 +9,28 @@ use crate::exception;
 use crate::properties::PropertiesError;
 use crate::{ClusterError, TopicPartition};
 
-/// Why a record was not taken, or not delivered.
+/// The reason why a record was not accepted or not delivered, or a transactional call failed.
 #[derive(Debug, Clone, Error)]
 #[non_exhaustive]
 pub enum ProducerError {
-    /// The configuration will not do.
+    /// The configuration is invalid.
     #[error(transparent)]
     Properties(#[from] PropertiesError),
-    /// The cluster did not answer.
+    /// A request to the cluster failed.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// The topic's name is none.
+    /// The topic name is invalid.
     #[error("Invalid topics: [{0}]")]
     InvalidTopic(String),
-    /// Nobody knows the topic.
+    /// The topic did not appear in the metadata within `max.block.ms`.
     #[error("Topic {topic} not present in metadata after {} ms.", .after.as_millis())]
     NoTopic {
-        /// Its name.
+        /// The topic.
         topic: String,
-        /// How long it was waited for.
+        /// The time waited.
         after: Duration,
     },
-    /// The topic has fewer partitions.
+    /// The partition did not appear in the metadata within `max.block.ms`.
     #[error(
         "Partition {partition} of topic {topic} with partition count {count} is not present in metadata after {} ms.",
         .after.as_millis()
@@ -38,14 +38,14 @@ pub enum ProducerError {
     NoPartition {
         /// The topic.
         topic: String,
-        /// The partition that was asked for.
+        /// The requested partition.
         partition: i32,
-        /// How many it has.
+        /// The topic's partition count.
         count: i32,
-        /// How long it was waited for.
+        /// The time waited.
         after: Duration,
     },
-    /// The record is larger than a request may be.
+    /// The record exceeds `max.request.size`.
     #[error(
         "The message is {size} bytes when serialized which is larger than {max}, which is the value of the \
          max.request.size configuration."
@@ -56,67 +56,67 @@ pub enum ProducerError {
         /// The limit.
         max: usize,
     },
-    /// The record is larger than all of the memory.
+    /// The record exceeds `buffer.memory`.
     #[error(
         "The message is {0} bytes when serialized which is larger than the total memory buffer you have configured \
          with the buffer.memory configuration."
     )]
     LargerThanMemory(usize),
-    /// There was no room within `max.block.ms`.
+    /// No buffer memory became available within `max.block.ms`.
     #[error(
         "Failed to allocate {wanted} bytes within the configured max blocking time {} ms. Total memory: {total} \
          bytes. Available memory: {free} bytes. Poolable size: {wanted} bytes",
         .after.as_millis()
     )]
     NoMemory {
-        /// What was asked for.
+        /// The requested bytes.
         wanted: usize,
         /// `buffer.memory`.
         total: usize,
-        /// What of it was free.
+        /// The available bytes.
         free: usize,
         /// `max.block.ms`.
         after: Duration,
     },
-    /// `delivery.timeout.ms` is over.
+    /// `delivery.timeout.ms` has passed or `retries` is exhausted. The record may have been written.
     #[error(
         "Expiring {records} record(s) for {partition}:{} ms has passed since batch creation. The request has not \
          been sent, or no server response has been received yet.{}",
         .after.as_millis(), .why.as_deref().map(|why| format!(" Last: {why}")).unwrap_or_default()
     )]
     Expired {
-        /// Where it was to go.
+        /// The destination partition.
         partition: TopicPartition,
         /// Records in the batch.
         records: i32,
         /// The batch's age.
         after: Duration,
-        /// What stood in the way the last time.
+        /// The error of the last attempt.
         why: Option<String>,
     },
-    /// The broker refused it.
+    /// The broker rejected the batch with a non-retriable error.
     #[error("{}", .message.as_deref().unwrap_or_else(|| exception::message(*.code)))]
     Rejected {
-        /// Where it was to go.
+        /// The destination partition.
         partition: TopicPartition,
-        /// Why.
+        /// The error code.
         code: ErrorCode,
-        /// The broker's words.
+        /// The broker's error message.
         message: Option<String>,
     },
     /// The producer was closed before the record was delivered.
     #[error("Producer is closed forcefully.")]
     Closed,
-    /// Transactions come in their order: the producer is made the one of its id, then each begins and ends.
+    /// The call is invalid in the current transaction state, for example `send` before `begin_transaction`.
     #[error("{0}")]
     NoTransaction(&'static str),
-    /// Something that this release does not do.
+    /// The operation is not supported by this client or by the cluster.
     #[error("{0}")]
     NotServed(String),
 }
 
 impl ProducerError {
-    /// The Java exception that stands for it, and that exception's message.
+    /// Returns the class and message of the corresponding Java exception.
     pub fn exception(&self) -> (&'static str, String) {
         let class = match self {
             ProducerError::Properties(_) => exception::CONFIG_EXCEPTION,
@@ -137,7 +137,7 @@ impl ProducerError {
         (class, self.to_string())
     }
 
-    /// Kafka's error code, where one is behind it.
+    /// Returns the underlying Kafka error code, if any.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             ProducerError::Rejected { code, .. } => Some(*code),

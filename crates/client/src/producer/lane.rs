@@ -1,4 +1,4 @@
-//! Requests to one node, in order; what the answers mean for the batches in them.
+//! Sends Produce requests to one node in order and handles their responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,12 +20,12 @@ use crate::{CallError, ClusterError, Connection, TopicPartition, exception};
 /// The first version of Produce that names topics by their ids (KIP-516).
 const TOPIC_IDS_FROM: i16 = 13;
 
-/// A request's batches on their way.
+/// The batches of one Produce request.
 pub(super) struct Going {
     pub(super) batches: Vec<(Leaving, Bytes)>,
 }
 
-/// Starts the lane to a node: requests are written in the order in which they are handed over.
+/// Starts the task that writes requests to a node in the order in which they are queued.
 pub(super) fn start(shared: Arc<Shared>, node: i32) -> mpsc::UnboundedSender<Going> {
     let (lane, mut requests) = mpsc::unbounded_channel::<Going>();
     tokio::spawn(async move {
@@ -37,14 +37,14 @@ pub(super) fn start(shared: Arc<Shared>, node: i32) -> mpsc::UnboundedSender<Goi
 }
 
 impl Shared {
-    /// Writes one request; its answer is waited for aside.
+    /// Writes one request. A separate task waits for the response.
     async fn write(self: Arc<Shared>, node: i32, going: Going) {
         let within = self.settings.request_timeout;
         let connection = tokio::time::timeout(within, self.cluster.connection(node)).await;
         let connection = match connection {
             Ok(Ok(connection)) => connection,
             Ok(Err(error)) => return self.unsent(node, going, &error.to_string()),
-            Err(_) => return self.unsent(node, going, "no connection in time"),
+            Err(_) => return self.unsent(node, going, "timed out while connecting"),
         };
         let version = match connection.version_of::<ProduceRequest>() {
             Ok(version) => version,
@@ -92,15 +92,15 @@ impl Shared {
         }
     }
 
-    /// The connection ended, or was silent for too long: whether the batches were written is not known.
+    /// Handles a failed request. After a disconnect or timeout, the batches may have been written.
     fn broken(&self, node: i32, going: Going, connection: &Connection, why: CallError) {
         match &why {
             CallError::Closed(_) | CallError::Timeout(_) => {
-                // An answer that comes after its time is not wanted any more, and those behind it come late too.
+                // Close the connection: the requests after a timed-out one would be late too.
                 connection.close();
                 self.lost(node, going, &format!("node {node}: {why}"));
             }
-            // Another attempt would not be understood either.
+            // Version, size and codec errors are not retriable.
             _ => {
                 let at = connection.address().to_string();
                 let error = ProducerError::Cluster(ClusterError::Call { at, api: "Produce", why });
@@ -109,7 +109,7 @@ impl Shared {
         }
     }
 
-    /// There is no connection: `delivery.timeout.ms` alone ends this, `retries` counts what was sent.
+    /// Handles a connection failure. It counts towards `delivery.timeout.ms` but not towards `retries`.
     fn unsent(&self, node: i32, mut going: Going, why: &str) {
         for (leaving, _) in &mut going.batches {
             leaving.batch.unsent += 1;
@@ -151,24 +151,24 @@ impl Shared {
             match told {
                 Some((_, told)) => shared.verdict(leaving, told),
                 None => {
-                    let why = "the answer leaves the partition out".to_owned();
+                    let why = "the response omits the partition".to_owned();
                     Err(Failure::Again { why, stale: true, at_once: false })
                 }
             }
         });
     }
 
-    /// What a partition's answer means for its batch.
+    /// Maps a partition response to success, a retry or a fatal error.
     fn verdict(&self, leaving: &Leaving, told: &PartitionProduceResponse) -> Result<Acknowledged, Failure> {
         let place = Acknowledged { base_offset: told.base_offset, append_time: told.log_append_time_ms };
         let code = ErrorCode::from_i16(told.error_code).unwrap_or(ErrorCode::UnknownServerError);
         let (topic, partition) = (leaving.topic, leaving.partition);
-        // In a transaction nothing is mended: it is aborted.
+        // A transactional producer cannot recover by bumping its epoch; it must abort.
         let mends = self.settings.idempotent && self.settings.transactional_id.is_none();
         let again = |stale, at_once| Failure::Again { why: code.name().to_owned(), stale, at_once };
         match code {
             ErrorCode::None => Ok(place),
-            // It was written by an attempt whose answer was lost.
+            // An earlier attempt wrote the batch, but its response was lost.
             ErrorCode::DuplicateSequenceNumber => Ok(Acknowledged { base_offset: -1, append_time: -1 }),
             ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId if mends => {
                 let mut state = self.state.lock();
@@ -209,7 +209,7 @@ impl Shared {
         }
     }
 
-    /// Ends the batches of a request, or puts them back.
+    /// Completes or re-enqueues each batch of a request.
     fn each(
         &self,
         node: i32,
@@ -260,7 +260,7 @@ impl Shared {
             state.free(&batch);
             state.stats.errors += records;
             if self.settings.idempotent {
-                // The sequence of a batch that was not written is missing from now on.
+                // A failed batch leaves a gap in the sequence numbers.
                 state.restart(topic, partition);
             }
             drop(state);
@@ -277,10 +277,10 @@ impl Shared {
     }
 }
 
-/// What follows from an answer that is none, or not a good one.
+/// The failure of one attempt to send a batch.
 enum Failure {
-    /// The batch is sent again: after a pause, or at once; `stale`: the leader may be another one.
+    /// Retry, immediately or after a backoff. `stale` requests a metadata refresh.
     Again { why: String, stale: bool, at_once: bool },
-    /// It is not.
+    /// Do not retry.
     Final(ProducerError),
 }

@@ -1,8 +1,8 @@
-//! A producer: records are put into batches by partition, and sent to the partitions' leaders. Idempotent by default:
-//! what is sent again is not written twice (KIP-98, KIP-679).
+//! The producer. It batches records by partition and sends them to the partition leaders. It is idempotent by
+//! default, so retries do not create duplicates (KIP-98, KIP-679).
 //!
-//! Bytes of a record are copied once, into its batch; there is no allocation per record. One task per producer
-//! decides what is due, one per node writes requests in order.
+//! Each record is copied once, into its batch, with no allocation per record. One sender task drains the
+//! batches, and one task per node writes the requests in order.
 
 mod batch;
 mod collect;
@@ -31,12 +31,13 @@ use batch::Done;
 use settings::Settings;
 use state::{State, Taken};
 
-/// A record that is to be sent, borrowed from its owner.
+/// A record to send, like Kafka's `ProducerRecord`. It borrows its data, which [`Producer::send`] copies.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ToSend<'a> {
     /// The topic.
     pub topic: &'a str,
-    /// The partition; `None`: by the key, or the one that is convenient.
+    /// The partition. With `None` it is chosen by the key's hash, or by the sticky partitioner if there is no
+    /// key.
     pub partition: Option<i32>,
     /// Milliseconds since the epoch; `None`: now.
     pub timestamp: Option<i64>,
@@ -48,10 +49,10 @@ pub struct ToSend<'a> {
     pub headers: &'a [Header<'a>],
 }
 
-/// What a producer has done so far.
+/// Cumulative producer statistics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ProducerStats {
-    /// Records that were taken.
+    /// Records accepted by `send`.
     pub records: u64,
     /// Records that were acknowledged.
     pub delivered: u64,
@@ -59,15 +60,33 @@ pub struct ProducerStats {
     pub errors: u64,
     /// Batches that were acknowledged.
     pub batches: u64,
-    /// Their bytes as they were sent.
+    /// The size of the acknowledged batches, after compression.
     pub bytes: u64,
-    /// Requests that ended, in whatever way.
+    /// Requests that completed or failed.
     pub requests: u64,
     /// Batches that were sent again.
     pub retries: u64,
 }
 
-/// A producer. Clones share it; it is closed with the last one, and what was taken until then is still sent.
+/// A Kafka producer, like the Java `KafkaProducer`.
+///
+/// Create it inside a Tokio runtime; a background task sends the batches. Clones share the producer and may
+/// send concurrently.
+///
+/// # Delivery
+/// [`send`](Producer::send) only buffers a record. Await the returned [`Sent`] to learn whether it was
+/// acknowledged according to `acks` (default `all`). Retriable errors are retried until
+/// `delivery.timeout.ms`. With idempotence, retries neither duplicate nor reorder the records of a partition.
+///
+/// # Shutdown
+/// Call [`flush`](Producer::flush) or [`close`](Producer::close) before the program exits. After the last
+/// clone is dropped, buffered records are still sent, but only while the runtime is running.
+///
+/// # Transactions
+/// Set `transactional.id` and call [`init_transactions`](Producer::init_transactions) once. Then enclose the
+/// sends in [`begin_transaction`](Producer::begin_transaction) and
+/// [`commit_transaction`](Producer::commit_transaction) or
+/// [`abort_transaction`](Producer::abort_transaction).
 #[derive(Clone)]
 pub struct Producer(Arc<Handle>);
 
@@ -101,10 +120,11 @@ impl Drop for Handle {
 }
 
 impl Producer {
-    /// A producer for a cluster, with Kafka's keys and defaults.
+    /// Creates a producer, using the configuration keys and defaults of the Java producer. Connection and
+    /// security settings come from `cluster`.
     ///
     /// # Errors
-    /// [`ProducerError::Properties`] for values that will not do or do not go together.
+    /// [`ProducerError::Properties`] for invalid or conflicting values.
     pub async fn new(cluster: Cluster, properties: &Properties) -> Result<Producer, ProducerError> {
         let shared = Arc::new(Shared {
             cluster,
@@ -118,11 +138,11 @@ impl Producer {
         Ok(Producer(Arc::new(Handle(shared))))
     }
 
-    /// Takes a record: waits only for the topic to be known, and for memory, both at most `max.block.ms`. Lets the
-    /// sender have its turn whenever a batch is full.
+    /// Appends a record to its partition's batch. Waits only for topic metadata and for buffer memory, each
+    /// for up to `max.block.ms`. Yields to the runtime whenever a batch fills up.
     ///
     /// # Errors
-    /// [`ProducerError`] when the record cannot be taken; what becomes of it later is told by [`Sent`].
+    /// [`ProducerError`] if the record cannot be buffered. Delivery errors are reported by [`Sent`].
     pub async fn send(&self, record: &ToSend<'_>) -> Result<Sent, ProducerError> {
         loop {
             match self.take(record) {
@@ -139,8 +159,8 @@ impl Producer {
         }
     }
 
-    /// Takes a record without waiting; `None` when it would have to ([`Producer::send`] does). Whoever calls this in a
-    /// loop lets other tasks run now and then.
+    /// Like [`Producer::send`], but returns `None` instead of waiting. A caller that loops must yield
+    /// regularly, so that the sender task can run.
     pub fn try_send(&self, record: &ToSend<'_>) -> Option<Result<Sent, ProducerError>> {
         match self.take(record) {
             Taken::Yes { sent, .. } => Some(Ok(sent)),
@@ -159,7 +179,7 @@ impl Producer {
         taken
     }
 
-    /// Waits until as many bytes are free.
+    /// Waits until `wanted` bytes of `buffer.memory` are free.
     async fn wait_for_room(&self, wanted: usize) -> Result<(), ProducerError> {
         let (shared, settings) = (self.shared(), &self.shared().settings);
         let until = tokio::time::Instant::now() + settings.max_block;
@@ -178,7 +198,8 @@ impl Producer {
         }
     }
 
-    /// Sends what waits, and comes back when everything that was taken before is delivered or has failed.
+    /// Sends the buffered records without lingering, and waits until each has been acknowledged or has
+    /// failed. Errors are reported only by [`Sent`].
     pub async fn flush(&self) {
         let shared = self.shared();
         let waiting: Vec<Arc<Done>> = {
@@ -196,7 +217,8 @@ impl Producer {
         }
     }
 
-    /// Takes no more records, and sends what was taken for at most `within`; what is left then fails.
+    /// Stops accepting records on all clones and flushes for up to `within`. Records still pending then fail
+    /// with [`ProducerError::Closed`].
     pub async fn close(self, within: Duration) {
         let shared = self.shared().clone();
         shared.state.lock().closed = true;
@@ -211,10 +233,10 @@ impl Producer {
         }
     }
 
-    /// How many partitions a topic has; waits for it to be known, at most `max.block.ms`.
+    /// Returns a topic's partition count, waiting up to `max.block.ms` for its metadata.
     ///
     /// # Errors
-    /// [`ProducerError`] when it stays unknown.
+    /// [`ProducerError`] if the topic remains unknown.
     pub async fn partitions_of(&self, topic: &str) -> Result<i32, ProducerError> {
         loop {
             let known = self.shared().state.lock().topic(topic).map(|topic| topic.partitions.len());
@@ -225,7 +247,7 @@ impl Producer {
         }
     }
 
-    /// What was done so far.
+    /// Returns the cumulative statistics.
     pub fn stats(&self) -> ProducerStats {
         self.shared().state.lock().stats
     }
@@ -235,7 +257,7 @@ impl Producer {
     }
 }
 
-/// While one exists nothing lingers.
+/// A guard that disables `linger.ms` while it exists.
 struct Hurry<'a>(&'a Shared);
 
 impl Hurry<'_> {

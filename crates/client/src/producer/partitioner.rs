@@ -1,5 +1,5 @@
-//! Which partition a record goes to: by its key (murmur2, as every Kafka client), or to one partition for a batch's
-//! worth of bytes and then to another (KIP-794).
+//! Partition selection: by the murmur2 hash of the key, like the Java producer, or sticky for about one batch
+//! (KIP-794).
 
 /// Kafka's murmur2 of 32 bits (`Utils.murmur2`).
 pub(super) fn murmur2(data: &[u8]) -> u32 {
@@ -29,7 +29,7 @@ pub(super) fn of_key(key: &[u8], count: usize) -> i32 {
     ((murmur2(key) & 0x7fff_ffff) % count as u32) as i32
 }
 
-/// The partition that records without a key go to for the time being.
+/// The sticky partition for records without a key.
 #[derive(Debug, Default)]
 pub(super) struct Sticky {
     current: Option<i32>,
@@ -37,27 +37,28 @@ pub(super) struct Sticky {
 }
 
 impl Sticky {
-    /// The current one; `next` chooses when there is none.
+    /// Returns the sticky partition, calling `next` to choose one if needed.
     pub(super) fn partition(&mut self, next: impl FnOnce() -> i32) -> i32 {
         *self.current.get_or_insert_with(next)
     }
 
-    /// `bytes` went there; after a batch's worth, or with the end of a batch that has grown so far, it is another's turn.
+    /// Counts appended bytes, and switches partitions at the first batch boundary after `batch_size` bytes.
     pub(super) fn took(&mut self, bytes: usize, batch_ended: bool, batch_size: usize) {
         self.bytes += bytes;
-        // Going on until the batch ends keeps batches whole; twice the size ends the stay in any case.
+        // Waiting for the boundary avoids small batches. Twice the batch size forces a switch.
         if (self.bytes >= batch_size && batch_ended) || self.bytes >= 2 * batch_size {
             self.leave();
         }
     }
 
-    /// The next record goes elsewhere.
+    /// Makes the next record choose a new partition.
     pub(super) fn leave(&mut self) {
         (self.current, self.bytes) = (None, 0);
     }
 }
 
-/// Chooses among `available` partitions given as (number, batches that wait): the fewer wait, the likelier.
+/// Picks a random partition from (partition, queue length) pairs. If `adaptive`, shorter queues are more
+/// likely.
 pub(super) fn choose(
     available: impl Iterator<Item = (i32, usize)> + Clone,
     adaptive: bool,

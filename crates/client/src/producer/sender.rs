@@ -1,4 +1,4 @@
-//! The task that sends: looks what is due, hands it to the lane of its node, keeps leaders and ids up to date.
+//! The sender task: drains batches, dispatches them per node, and maintains the metadata and the producer id.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use super::state::Identity;
 use super::{ProducerError, Shared};
 use crate::{ClusterError, exception};
 
-/// The pause between two looks at leaders that are not known.
+/// The minimum time between metadata refreshes while a leader is unknown.
 const LEADERS_AGAIN: Duration = Duration::from_millis(50);
 
 /// Runs until the producer is closed and nothing is left.
@@ -46,7 +46,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 })
                 .collect();
             let lane = lanes.entry(node).or_insert_with(|| lane::start(shared.clone(), node));
-            // A lane ends with its sender only.
+            // The node's task runs until this channel is dropped.
             let _ = lane.send(Going { batches });
         }
         let mut next = shared.look_after_leaders(work.leaderless, now);
@@ -65,7 +65,7 @@ impl Shared {
         asks && state.identity.is_none() && !state.active.is_empty()
     }
 
-    /// Asks for a producer id until there is one (KIP-98). Batches grow old meanwhile.
+    /// Requests a producer id (KIP-98). On a retriable failure, expires old batches and backs off.
     async fn identify(self: &Arc<Shared>) {
         let request = InitProducerIdRequest {
             transactional_id: None,
@@ -83,7 +83,7 @@ impl Shared {
             Ok(answer) => ClusterError::of_code("InitProducerId", answer.error_code, None),
             Err(error) => error,
         };
-        tracing::debug!("no producer id: {error}");
+        tracing::debug!("InitProducerId failed: {error}");
         let fatal = match &error {
             ClusterError::Code { code, .. } => !exception::retriable(*code),
             ClusterError::Call { why: crate::CallError::Unsupported { .. }, .. } => true,
@@ -100,7 +100,7 @@ impl Shared {
         }
     }
 
-    /// Remembers why nothing can be sent; what is too old ends. Whether something did.
+    /// Records `why` as the last error and fails the expired batches. Returns whether there were any.
     fn grow_old(&self, why: &str) -> bool {
         let mut state = self.state.lock();
         let partitions = state.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
@@ -126,14 +126,14 @@ impl Shared {
         self.room.notify_waiters();
     }
 
-    /// Looks for leaders anew when some are missing or wrong, or what is known is old. When to look again.
+    /// Refreshes the metadata if it is stale or too old, or a leader is missing. Returns when to check again.
     fn look_after_leaders(self: &Arc<Shared>, leaderless: bool, now: Instant) -> Instant {
         let mut refresh = self.refresh.lock();
         let stale = self.state.lock().stale || leaderless;
         let due =
             if stale { refresh.last + LEADERS_AGAIN } else { refresh.last + self.settings.metadata_max_age };
         if refresh.running || now < due {
-            // The end of a running one wakes the sender.
+            // A running refresh wakes the sender when it completes.
             return if refresh.running { now + self.settings.metadata_max_age } else { due };
         }
         (refresh.running, refresh.last) = (true, now);
@@ -152,7 +152,7 @@ impl Shared {
                     shared.state.lock().learn(&answer);
                 }
                 Some(Err(error)) => {
-                    tracing::debug!("no news of topics: {error}");
+                    tracing::debug!("failed to refresh topic metadata: {error}");
                     shared.state.lock().stale = true;
                 }
                 None => {}
@@ -165,7 +165,7 @@ impl Shared {
         now + self.settings.metadata_max_age
     }
 
-    /// A topic that is asked for the first time, until it is there or `max.block.ms` is over.
+    /// Fetches metadata until the topic and partition exist or `max.block.ms` has passed.
     pub(super) async fn find_topic(&self, topic: &str, partition: Option<i32>) -> Result<(), ProducerError> {
         let until = tokio::time::Instant::now() + self.settings.max_block;
         for failures in 1.. {

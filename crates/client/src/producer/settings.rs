@@ -1,4 +1,4 @@
-//! A producer's configuration, with Kafka's rules for what goes together (`ProducerConfig`).
+//! The producer configuration and its validation (`ProducerConfig`).
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::ProducerError;
 use crate::Backoff;
 use crate::properties::{Properties, PropertiesError, Role};
 
-/// Batches of one partition that a broker remembers for an idempotent producer.
+/// The number of batches per partition that a broker keeps for deduplication.
 const IDEMPOTENT_IN_FLIGHT: i32 = 5;
 
 pub(super) struct Settings {
@@ -52,7 +52,7 @@ impl Settings {
             Some(class) if class.ends_with("RoundRobinPartitioner") => true,
             Some(class) => {
                 let text = format!(
-                    "partitioner.class={class}: this client has the default one and RoundRobinPartitioner"
+                    "partitioner.class={class} is not supported: use the default partitioner or RoundRobinPartitioner"
                 );
                 return Err(conflict(text));
             }
@@ -94,7 +94,8 @@ fn conflict(text: impl Into<String>) -> ProducerError {
     PropertiesError::Conflict(text.into()).into()
 }
 
-/// Idempotence is the default where the rest allows it; asked for by name it must be possible.
+/// Returns whether idempotence is enabled. Conflicting settings disable it, or are an error if it was enabled
+/// explicitly.
 fn idempotent(
     properties: &Properties,
     acks: i16,

@@ -1,4 +1,4 @@
-//! What a producer holds: topics, their partitions, the batches that wait, and the memory they take.
+//! The record accumulator: topics, partitions, queued batches and their memory.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::settings::Settings;
 use super::transaction::Stage;
 use super::{ProducerError, ToSend};
 
-/// Ids of a producer (KIP-98).
+/// The producer id and epoch (KIP-98).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Identity {
     pub(super) id: i64,
@@ -30,10 +30,11 @@ pub(super) struct State {
     pub(super) active: VecDeque<(usize, usize)>,
     pub(super) in_flight: HashMap<i32, usize>,
     pub(super) identity: Option<Identity>,
-    /// For producers with a transactional id.
+    /// The transaction state, if there is a `transactional.id`.
     pub(super) stage: Stage,
     pub(super) memory_used: usize,
-    /// Callers that wait for memory, or for everything to be sent: no batch lingers meanwhile.
+    /// The number of callers that are flushing or waiting for memory. `linger.ms` is ignored while there are
+    /// any.
     pub(super) hurried: usize,
     pub(super) closed: bool,
     pub(super) stale: bool,
@@ -56,19 +57,19 @@ pub(super) struct Partition {
     pub(super) in_flight: Vec<(u64, Arc<Done>)>,
     pub(super) identity: Option<Identity>,
     pub(super) next_sequence: i32,
-    /// The broker has lost count: once nothing is in flight, sequences begin anew under a new epoch (KIP-360).
+    /// The sequence has a gap: once nothing is in flight, it restarts at 0 with a bumped epoch (KIP-360).
     pub(super) restart: bool,
     pub(super) active: bool,
     next_number: u64,
 }
 
-/// What became of a record that was to be taken.
+/// The result of appending a record.
 pub(super) enum Taken {
-    /// It is in a batch; `ended` when that closed another one; `wake` when the sender should look.
+    /// The record was appended. `ended`: the previous batch is full. `wake`: the sender must be woken.
     Yes { sent: Sent, ended: bool, wake: bool },
-    /// The topic is not known yet, or has not that many partitions.
+    /// The topic or partition is not in the metadata yet.
     UnknownTopic,
-    /// This many bytes are not free.
+    /// This many bytes of buffer memory are needed.
     NoMemory(usize),
     /// It cannot be sent.
     No(ProducerError),
@@ -93,7 +94,7 @@ impl State {
     }
 
     fn random(&mut self) -> u32 {
-        // xorshift: spread, not secrecy.
+        // xorshift; it need not be cryptographically secure.
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;
         self.random ^= self.random << 17;
@@ -120,7 +121,7 @@ impl State {
             return Taken::No(ProducerError::Closed);
         }
         if settings.transactional_id.is_some() && !matches!(self.stage, Stage::Open { .. }) {
-            return Taken::No(ProducerError::NoTransaction("no transaction is open to send records in"));
+            return Taken::No(ProducerError::NoTransaction("cannot send a record: no transaction is open"));
         }
         let random = self.random();
         let Some(&at) = self.names.get(record.topic) else { return Taken::UnknownTopic };
@@ -135,7 +136,7 @@ impl State {
             Some(Batch { body: Body::Open(builder), records, .. }) => Some((builder.size(), *records)),
             _ => None,
         };
-        // An upper bound: deltas of time within a batch are seldom larger than this.
+        // An upper bound, unless the timestamp delta within the batch is unusually large.
         let size = new.size(1 << 20, open.map_or(0, |(_, records)| records));
         if HEADER_SIZE + size > settings.max_request_size {
             let (size, max) = (HEADER_SIZE + size, settings.max_request_size);
@@ -174,15 +175,15 @@ impl State {
         Taken::Yes { sent, ended, wake }
     }
 
-    /// Gives back the memory of a batch that has ended.
+    /// Releases the memory of a completed batch.
     pub(super) fn free(&mut self, batch: &Batch) {
         self.memory_used -= batch.memory;
     }
 
-    /// Asks for the partition's sequences to begin anew; the first to ask in an epoch ends it for everyone.
+    /// Schedules a sequence reset for the partition. The first reset in an epoch bumps the producer epoch.
     pub(super) fn restart(&mut self, topic: usize, partition: usize) {
         if let Stage::Open { is_doomed, .. } = &mut self.stage {
-            // Its coordinator gives epochs, with the transaction's end.
+            // In a transaction only the coordinator bumps the epoch, so the transaction must be aborted.
             *is_doomed = true;
             return;
         }
@@ -190,13 +191,13 @@ impl State {
         partition.restart = true;
         if partition.identity.is_some() && partition.identity == self.identity {
             self.identity = self.identity.and_then(|Identity { id, epoch }| {
-                // After the last epoch another id is asked for.
+                // When the epoch is exhausted, a new producer id is requested.
                 Some(Identity { id, epoch: epoch.checked_add(1)? })
             });
         }
     }
 
-    /// Takes over leaders and partitions; gives back the topics that have an error, with their codes.
+    /// Applies a Metadata response and returns the topics that have errors.
     pub(super) fn learn(&mut self, answer: &MetadataResponse) -> Vec<(String, ErrorCode)> {
         let mut errors = Vec::new();
         for told in &answer.topics {
@@ -220,7 +221,7 @@ impl State {
             topic.id = told.topic_id;
             for partition in &told.partitions {
                 let Ok(number) = usize::try_from(partition.partition_index) else { continue };
-                // Partitions are told whole, from 0 on.
+                // A valid response lists all partitions, numbered from 0.
                 if number >= told.partitions.len() {
                     continue;
                 }
@@ -235,7 +236,7 @@ impl State {
 }
 
 impl Topic {
-    /// The record's partition, and whether it was chosen for lack of a reason.
+    /// Returns the record's partition, and whether the sticky partitioner chose it.
     fn choose(&mut self, settings: &Settings, record: &ToSend<'_>, random: u32) -> Option<(i32, bool)> {
         let count = self.partitions.len();
         if let Some(partition) = record.partition {
@@ -274,7 +275,7 @@ impl Partition {
         }
     }
 
-    /// A leader of an older epoch is no news.
+    /// Updates the leader unless its epoch is older than the known one.
     pub(super) fn lead(&mut self, leader: i32, epoch: i32) {
         if epoch >= self.leader_epoch || epoch < 0 {
             (self.leader, self.leader_epoch) = (leader, epoch.max(self.leader_epoch));
@@ -301,7 +302,7 @@ impl Partition {
         self.next_number += 1;
     }
 
-    /// Puts a batch that failed back where it was among its like.
+    /// Re-enqueues a failed batch in its original order.
     pub(super) fn put_back(&mut self, batch: Batch) {
         let at = self.queue.iter().position(|other| other.number > batch.number).unwrap_or(self.queue.len());
         self.queue.insert(at, batch);

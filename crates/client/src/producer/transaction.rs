@@ -1,5 +1,5 @@
-//! Transactions of a producer (KIP-98), in the way of transaction version 2 (KIP-890): a partition takes part by being
-//! written to, and each end gives the producer another epoch.
+//! Producer transactions (KIP-98) with transaction version 2 (KIP-890): writing to a partition adds it to the
+//! transaction, and every commit or abort bumps the producer epoch.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{EndTxnRequest, InitProducerIdRequest};
@@ -8,27 +8,27 @@ use super::state::Identity;
 use super::{Producer, ProducerError, Shared};
 use crate::{ClusterError, CoordinatorKind};
 
-/// The finalized feature, and its level, that clusters need.
+/// The finalized feature level that the cluster must have.
 const FEATURE: (&str, i16) = ("transaction.version", 2);
 
-/// Where a producer with a transactional id stands.
+/// The state of a transactional producer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// Its coordinator has not been asked yet, or another producer has taken its id over.
+    /// Not initialized, or fenced by another producer with the same id.
     #[default]
     Unknown,
     /// A transaction may begin.
     Ready,
-    /// Records belong to a transaction; whether there are any, and whether one of them was lost.
+    /// A transaction is open. `is_doomed`: a record failed, so it can only be aborted.
     Open { has_records: bool, is_doomed: bool },
 }
 
 impl Producer {
-    /// Makes this producer the one of its `transactional.id`: a transaction that was left open under the id is aborted, and
-    /// whoever began it can go on with nothing.
+    /// Gets a producer id and epoch for the `transactional.id`. This fences earlier producers with that id
+    /// and aborts their open transaction.
     ///
     /// # Errors
-    /// [`ProducerError::NotServed`] for clusters without `transaction.version` 2; else the coordinator's.
+    /// [`ProducerError::NotServed`] if the cluster lacks `transaction.version` 2, or the coordinator's error.
     pub async fn init_transactions(&self) -> Result<(), ProducerError> {
         let shared = self.shared();
         let id = shared.transactional_id()?;
@@ -50,34 +50,38 @@ impl Producer {
         Ok(())
     }
 
-    /// Begins a transaction: the records from here on belong to it.
+    /// Begins a transaction, which includes all records sent until it ends.
     ///
     /// # Errors
-    /// [`ProducerError::NoTransaction`] before [`Producer::init_transactions`], and while one is open.
+    /// [`ProducerError::NoTransaction`] before [`Producer::init_transactions`], and while a transaction is
+    /// open.
     pub fn begin_transaction(&self) -> Result<(), ProducerError> {
         self.shared().transactional_id()?;
         let mut state = self.shared().state.lock();
         if state.stage != Stage::Ready {
-            return Err(ProducerError::NoTransaction("a transaction cannot begin here"));
+            return Err(ProducerError::NoTransaction(
+                "cannot begin a transaction: one is already open, or init_transactions has not succeeded",
+            ));
         }
         state.stage = Stage::Open { has_records: false, is_doomed: false };
         Ok(())
     }
 
-    /// Sends what waits and commits: all of the transaction's records are there for readers of committed ones, or none.
+    /// Flushes and commits the transaction, which makes its records visible to `read_committed` consumers
+    /// atomically.
     ///
     /// # Errors
-    /// When a record was not delivered: then the transaction is still open, and can only be aborted. Else the
-    /// coordinator's; what became of the transaction is not known after a timeout.
+    /// [`ProducerError::NoTransaction`] if a record was not delivered; the transaction stays open and must be
+    /// aborted. Otherwise the coordinator's error. After a timeout the outcome is unknown.
     pub async fn commit_transaction(&self) -> Result<(), ProducerError> {
         self.flush().await;
         self.end_transaction(true).await
     }
 
-    /// Drops the transaction: no reader of committed records sees its records.
+    /// Flushes and aborts the transaction. `read_committed` consumers never see its records.
     ///
     /// # Errors
-    /// The coordinator's; it aborts transactions by itself when they are open for too long.
+    /// The coordinator's error. The coordinator itself aborts a transaction after `transaction.timeout.ms`.
     pub async fn abort_transaction(&self) -> Result<(), ProducerError> {
         self.flush().await;
         self.end_transaction(false).await
@@ -99,7 +103,7 @@ impl Producer {
             }
         };
         if !has_records {
-            // The coordinator has not heard of it.
+            // The coordinator does not know about an empty transaction.
             shared.state.lock().stage = Stage::Ready;
             return Ok(());
         }
@@ -127,7 +131,8 @@ impl Shared {
         id.ok_or(ProducerError::NoTransaction("the producer has no transactional.id"))
     }
 
-    /// Clusters of older Kafka end transactions in a way in which a late word may end another one (KAFKA-17754).
+    /// Requires transaction version 2. With older versions a delayed EndTxn can end the next transaction
+    /// (KAFKA-17754).
     async fn check_cluster(&self) -> Result<(), ProducerError> {
         let nodes = self.cluster.nodes();
         let Some(node) = nodes.first() else {
@@ -142,7 +147,7 @@ impl Shared {
             return Ok(());
         }
         let text = format!(
-            "transactional.id: the cluster has no {} {}, which Kafka 4.0 brought",
+            "transactional.id requires {} {} (Kafka 4.0 or later), which the cluster has not enabled",
             FEATURE.0, FEATURE.1
         );
         Err(ProducerError::NotServed(text))

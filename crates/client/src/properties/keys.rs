@@ -1,28 +1,28 @@
-//! The keys of Kafka's clients: who has them, their types and their defaults (Kafka 4.3's `AdminClientConfig`,
-//! `ProducerConfig`, `ConsumerConfig`).
+//! The client configuration keys with their types and defaults (Kafka 4.3's `AdminClientConfig`,
+//! `ProducerConfig` and `ConsumerConfig`).
 
 use super::Role;
 
-/// What a value must be.
+/// The type and valid range of a value.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Kind {
-    /// A whole number of 32 bits (Kafka's INT) of at least this.
+    /// An INT with a minimum.
     Int(i32),
-    /// A whole number of 32 bits within a range.
+    /// An INT within an inclusive range.
     IntRange(i32, i32),
-    /// A whole number of 64 bits (Kafka's LONG) of at least this.
+    /// A LONG with a minimum.
     Long(i64),
     /// `true` or `false`.
     Bool,
-    /// One of these words, as it stands.
+    /// One of these strings, case-sensitive.
     OneOf(&'static [&'static str]),
-    /// One of these words, in whatever case.
+    /// One of these strings, case-insensitive.
     AnyCase(&'static [&'static str]),
-    /// Text that is looked at by whoever uses it.
+    /// A string that is validated where it is used.
     Text,
 }
 
-/// Who has a key: a sum of these.
+/// Bit flags for the clients that have a key: admin, producer, consumer.
 const A: u8 = 1;
 const P: u8 = 2;
 const C: u8 = 4;
@@ -33,7 +33,7 @@ pub(super) struct Key {
     pub(super) name: &'static str,
     roles: u8,
     pub(super) kind: Kind,
-    /// The default of everyone who has the key, unless [`default_of`] says otherwise; empty: none.
+    /// The default value; empty if there is none.
     pub(super) default: &'static str,
 }
 
@@ -52,10 +52,10 @@ const fn key(name: &'static str, roles: u8, kind: Kind, default: &'static str) -
     Key { name, roles, kind, default }
 }
 
-/// Prefixes whose keys are taken as they are: they belong to security and to plug-ins.
+/// Prefixes of security and plugin keys, which are accepted without validation.
 pub(super) const PREFIXES: &[&str] = &["ssl.", "sasl.", "security.", "metrics.context.", "config.providers"];
 
-/// The key's row.
+/// Looks up a key's definition.
 pub(super) fn find(name: &str) -> Option<&'static Key> {
     KEYS.iter().find(|key| key.name == name)
 }

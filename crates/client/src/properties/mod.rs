@@ -1,4 +1,5 @@
-//! A client's configuration: Kafka's keys, from a file and from `key=value` overrides, checked as Kafka checks it.
+//! Client configuration: Kafka's keys, read from a file and `key=value` overrides, and validated as Kafka
+//! does.
 
 mod keys;
 #[cfg(test)]
@@ -17,16 +18,19 @@ use crate::security::Security;
 
 use keys::{KEYS, Key, Kind, PREFIXES};
 
-/// A client's configuration. The last value of a key counts. `Debug` shows no secrets.
+/// A client configuration with the keys of Kafka's Java clients.
+///
+/// Setting a key replaces its value and validates nothing. Values are validated when a client is created or
+/// by [`Properties::check`], which also reports unknown keys. `Debug` hides secrets.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Properties {
     entries: Vec<(String, String)>,
 }
 
-/// Whose configuration it is: keys that the others have are unknown to it.
+/// The type of client, which determines the known keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// A tool that asks and changes.
+    /// An admin client.
     Admin,
     /// A producer.
     Producer,
@@ -34,12 +38,12 @@ pub enum Role {
     Consumer,
 }
 
-/// A key that nobody knows, which is warned about and otherwise ignored, as Kafka does.
+/// An unknown configuration key. As in Kafka, it deserves a warning and is otherwise ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unknown {
     /// The key.
     pub key: String,
-    /// The known key that was perhaps meant.
+    /// The most similar known key, if any.
     pub nearest: Option<&'static str>,
 }
 
@@ -50,26 +54,26 @@ impl fmt::Display for Unknown {
     }
 }
 
-/// A configuration that cannot be used. The wording is that of Kafka's `ConfigException`.
+/// An invalid configuration. The messages follow Kafka's `ConfigException`.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum PropertiesError {
-    /// The file is not one of properties.
+    /// The properties file is malformed.
     #[error("{0}")]
     File(String),
     /// `key=value` without `=`.
     #[error("'{0}' is not of the form key=value")]
     Pair(String),
-    /// A value that is not what the key wants.
+    /// A value has the wrong type or is out of range.
     #[error("Invalid value {value} for configuration {key}: {why}")]
     Value {
         /// The key.
         key: &'static str,
         /// The value.
         value: String,
-        /// What is wrong with it.
+        /// The reason.
         why: String,
     },
-    /// Values that do not go together, or something that is not served yet.
+    /// Settings conflict, are unsupported, or refer to something that cannot be loaded.
     #[error("{0}")]
     Conflict(String),
 }
@@ -87,7 +91,7 @@ impl fmt::Debug for Properties {
 }
 
 impl Properties {
-    /// None at all: everything has its default.
+    /// Creates an empty configuration, in which every key has its default.
     pub fn new() -> Properties {
         Properties::default()
     }
@@ -106,11 +110,11 @@ impl Properties {
         Ok(properties)
     }
 
-    /// The same with what providers put in the place of `${file:path:key}`, `${dir:path:key}` and `${env:NAME}`, if
-    /// `config.providers` names them.
+    /// Resolves `${file:path:key}`, `${dir:path:key}` and `${env:NAME}` with the providers in
+    /// `config.providers`.
     ///
     /// # Errors
-    /// [`PropertiesError::Conflict`] for a provider that is not known here, and a file that cannot be read.
+    /// [`PropertiesError::Conflict`] for an unknown provider or an unreadable file.
     pub fn provided(mut self, outside: &dyn Outside) -> Result<Properties, PropertiesError> {
         let wrong = |error: &dyn fmt::Display| PropertiesError::Conflict(error.to_string());
         let providers = Providers::declared(|key| self.get(key)).map_err(|error| wrong(&error))?;
@@ -123,7 +127,7 @@ impl Properties {
         Ok(self)
     }
 
-    /// Sets a key, whether it was there or not.
+    /// Sets a key, replacing any previous value.
     pub fn set(&mut self, key: &str, value: &str) {
         match self.entries.iter_mut().find(|(name, _)| name == key) {
             Some(entry) => value.clone_into(&mut entry.1),
@@ -131,14 +135,14 @@ impl Properties {
         }
     }
 
-    /// The same with one more key.
+    /// Sets a key and returns the configuration.
     #[must_use]
     pub fn with(mut self, key: &str, value: &str) -> Properties {
         self.set(key, value);
         self
     }
 
-    /// The same for a client that logs in by a name and a password: PLAIN, or a mechanism of SCRAM.
+    /// Sets `sasl.mechanism` and `sasl.jaas.config` for PLAIN or SCRAM. It does not set `security.protocol`.
     #[must_use]
     pub fn with_login(self, mechanism: &str, user: &str, password: &str) -> Properties {
         let module = if mechanism == "PLAIN" { jaas::PLAIN_MODULE } else { jaas::SCRAM_MODULE };
@@ -147,7 +151,8 @@ impl Properties {
         self.with("sasl.mechanism", mechanism).with("sasl.jaas.config", &line)
     }
 
-    /// With a login by OAUTHBEARER, with a token that somebody has already. Nothing renews it.
+    /// Sets `sasl.mechanism` and `sasl.jaas.config` for OAUTHBEARER with a fixed token, which is never
+    /// refreshed.
     #[must_use]
     pub fn with_token(self, token: &str) -> Properties {
         let (module, option) = (jaas::OAUTHBEARER_MODULE, crate::tokens::GIVEN);
@@ -155,14 +160,14 @@ impl Properties {
         self.with("sasl.mechanism", "OAUTHBEARER").with("sasl.jaas.config", &line)
     }
 
-    /// Sets a key that is not there.
+    /// Sets a key unless it is already set.
     pub fn set_default(&mut self, key: &str, value: &str) {
         if self.get(key).is_none() {
             self.set(key, value);
         }
     }
 
-    /// Sets what `key=value` says; the value may be empty, and have a `=` of its own.
+    /// Sets a key from `key=value`. The value may be empty or contain `=`.
     ///
     /// # Errors
     /// [`PropertiesError::Pair`].
@@ -176,35 +181,37 @@ impl Properties {
         }
     }
 
-    /// Takes over every key of `other`.
+    /// Copies every key of `other`, replacing existing values.
     pub fn extend(&mut self, other: &Properties) {
         for (key, value) in other.iter() {
             self.set(key, value);
         }
     }
 
-    /// The value that was set. Blanks around it count only for keys that are none of Kafka's clients.
+    /// Returns the value that was set, not the default. Values of known client keys are trimmed.
     pub fn get(&self, key: &str) -> Option<&str> {
         let value = self.entries.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str())?;
         Some(if keys::find(key).is_some() { java_trim(value) } else { value })
     }
 
-    /// Everything that was set, in the order in which it was first set.
+    /// Iterates over the entries in insertion order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.entries.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
-    /// Texts that were taken as they are, and were probably not meant so: each key with what is odd about its value.
+    /// Returns the string values that look mistyped, for example because they are quoted: each key with a
+    /// warning.
     pub fn odd_texts(&self) -> impl Iterator<Item = (&str, String)> {
         let texts =
             self.iter().filter(|(key, _)| keys::find(key).is_some_and(|key| matches!(key.kind, Kind::Text)));
         texts.filter_map(|(key, value)| Some((key, ottla_config::odd_spelling(value)?)))
     }
 
-    /// Checks every value that is set, and names the keys that `role` does not have.
+    /// Validates every value and returns the keys that are unknown for `role`. It also loads the security
+    /// settings.
     ///
     /// # Errors
-    /// [`PropertiesError`] for the first value that will not do.
+    /// [`PropertiesError`] for the first invalid value.
     pub fn check(&self, role: Role) -> Result<Vec<Unknown>, PropertiesError> {
         let mut unknown = Vec::new();
         for (name, value) in self.iter() {
@@ -222,11 +229,11 @@ impl Properties {
         Ok(unknown)
     }
 
-    /// How connections are protected. Whoever asks for encryption or a login must not talk without: every way to a
-    /// cluster comes by here.
+    /// Loads the TLS and SASL settings. Every [`Cluster`](crate::Cluster) is created through this, so an
+    /// invalid setting never falls back to plaintext.
     ///
     /// # Errors
-    /// [`PropertiesError`] for a key store or a login that cannot be used.
+    /// [`PropertiesError`] for an unusable key store or SASL configuration.
     pub fn security(&self) -> Result<Security, PropertiesError> {
         let protocol = SecurityProtocol::of_name(self.checked("security.protocol")?);
         let protocol = protocol.expect("CLIENT-14 a checked protocol has a name that is known");
@@ -282,7 +289,7 @@ impl Properties {
 }
 
 fn row(name: &str) -> &'static Key {
-    keys::find(name).expect("CLIENT-12 only known keys are asked for")
+    keys::find(name).expect("CLIENT-12 only known keys are read")
 }
 
 fn check(key: &'static Key, value: &str) -> Result<(), PropertiesError> {

@@ -1,4 +1,4 @@
-//! Values, defaults and complaints of a client's configuration.
+//! Tests of client configuration values, defaults and errors.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Heartbeats: a member joins its group, hears what it reads, and leaves.
+//! The heartbeat task of a share group member: joins, receives assignments and leaves.
 
 use std::time::Duration;
 
@@ -11,9 +11,10 @@ use super::{Event, PAUSE};
 use crate::consumer::heartbeat::is_final;
 use crate::{Cluster, ConsumerError, CoordinatorKind, exception};
 
-/// So often a member asks while nothing was given to it: the coordinator gives partitions soon after they are asked for.
+/// The heartbeat interval while the member has no partitions. The coordinator usually assigns them shortly
+/// after it joins.
 const EAGER: Duration = Duration::from_millis(250);
-/// For so long after joining.
+/// The number of heartbeats after joining for which the short interval applies.
 const EAGER_BEATS: u32 = 20;
 
 pub(super) struct Member {
@@ -26,7 +27,7 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// Is a member until it is told to stop, or refused.
+    /// Sends heartbeats until `stop` fires or a fatal error occurs.
     pub(super) async fn live(self, mut stop: oneshot::Receiver<()>, tell: mpsc::UnboundedSender<Event>) {
         let (mut epoch, mut reads, mut beats) = (0, false, 0);
         loop {
@@ -72,7 +73,7 @@ impl Member {
                     return;
                 }
                 Err(error) => {
-                    tracing::debug!("heartbeat of share group {}: {error}", self.group);
+                    tracing::debug!("heartbeat to share group {} failed: {error}", self.group);
                     self.cluster.forget_coordinator(CoordinatorKind::Group, &self.group);
                     PAUSE
                 }

@@ -1,7 +1,7 @@
-//! A member of a share group (KIP-932): records that are its own until it says what came of them.
+//! The share consumer (KIP-932), which acquires records and acknowledges them individually.
 //!
-//! Everything happens in [`ShareConsumer::poll`] and in the tasks that it starts: heartbeats, and one request at a time to each
-//! node that leads partitions. What a member says of its records goes with the next request for others.
+//! [`ShareConsumer::poll`] drives the work. Background tasks send heartbeats and one request at a time to
+//! each leader. Acknowledgements are piggybacked on the next ShareFetch.
 
 mod membership;
 mod records;
@@ -26,16 +26,16 @@ use session::{At, Session, ShareResponse};
 use crate::properties::{Properties, Role};
 use crate::{Cluster, ClusterError, ConsumerError, TopicPartition};
 
-/// The pause before something that failed is tried again, and the shortest time between two looks at topics.
+/// The retry backoff, and the minimum time between metadata refreshes.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Something that a task tells.
+/// A message from a background task to the consumer.
 enum Event {
-    /// The partitions that this member reads.
+    /// A new assignment.
     Assigned(Vec<(Uuid, i32)>),
-    /// The group does not take this member.
+    /// A heartbeat failed with a fatal error.
     Refused(ConsumerError),
-    /// What a node said.
+    /// The result of a ShareFetch or ShareAcknowledge request.
     Answer {
         node: i32,
         answer: Result<ShareResponse, ClusterError>,
@@ -43,14 +43,14 @@ enum Event {
     Metadata(Result<MetadataResponse, ClusterError>),
 }
 
-/// What became of what was said of records: which they were, and whether it counts.
+/// The broker's result for the acknowledgements of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AcknowledgeOutcome {
     /// The partition.
     pub partition: TopicPartition,
-    /// First and last offsets.
+    /// The acknowledged offsets, as inclusive ranges.
     pub offsets: Vec<(i64, i64)>,
-    /// Whether it counts.
+    /// Whether the broker accepted the acknowledgements. After an error the records may be redelivered.
     pub outcome: Result<(), ErrorCode>,
 }
 
@@ -61,21 +61,33 @@ struct Settings {
     min_bytes: i32,
     max_bytes: i32,
     max_records: i32,
-    /// `share.acquire.mode`: whether there are never more records than asked for.
+    /// `share.acquire.mode=record_limit`: never acquire more than `max.poll.records`.
     is_exact: bool,
     request_timeout: Duration,
     check_crcs: bool,
     rack: Option<String>,
 }
 
-/// A member of a share group; see the module.
+/// A member of a share group (KIP-932), like the Java `KafkaShareConsumer` with explicit acknowledgement.
+///
+/// # Order of calls
+/// 1. Create it with [`ShareConsumer::new`] and call [`subscribe`](ShareConsumer::subscribe) inside a Tokio
+///    runtime.
+/// 2. Call [`poll`](ShareConsumer::poll), process the records with [`SharedRecords::for_each`], and pass them
+///    to [`acknowledge`](ShareConsumer::acknowledge).
+/// 3. Call [`commit`](ShareConsumer::commit) regularly. It returns the results of the acknowledgements, which
+///    accumulate until then.
+/// 4. Call [`close`](ShareConsumer::close). Dropping the consumer only stops its heartbeats.
+///
+/// Delivery is at least once: a record is redelivered if it is not acknowledged before its acquisition lock
+/// expires (`share.record.lock.duration.ms`).
 pub struct ShareConsumer {
     cluster: Cluster,
     settings: Settings,
     member: String,
     topics: Vec<String>,
     assigned: Vec<(Uuid, i32)>,
-    /// Names of topics, and who leads their partitions.
+    /// Topic names by id.
     names: HashMap<Uuid, Arc<str>>,
     leaders: HashMap<(Uuid, i32), i32>,
     sessions: BTreeMap<i32, Session>,
@@ -96,10 +108,10 @@ impl fmt::Debug for ShareConsumer {
 }
 
 impl ShareConsumer {
-    /// A member-to-be of the group that `group.id` names.
+    /// Creates a consumer for the share group in `group.id`. It does not join yet.
     ///
     /// # Errors
-    /// [`ConsumerError`] for a configuration that will not do.
+    /// [`ConsumerError`] for an invalid configuration or a missing `group.id`.
     pub fn new(cluster: Cluster, properties: &Properties) -> Result<ShareConsumer, ConsumerError> {
         properties.check(Role::Consumer)?;
         let group = properties.optional("group.id").ok_or(ConsumerError::NoGroup)?.to_owned();
@@ -135,19 +147,23 @@ impl ShareConsumer {
         })
     }
 
-    /// Asks for the next records while the owner reads the last ones. They are this member's from then on.
+    /// Enables prefetching while the application processes records. The acquisition locks of prefetched
+    /// records start when they are fetched.
     #[must_use]
     pub fn reading_ahead(mut self) -> ShareConsumer {
         self.reads_ahead = true;
         self
     }
 
-    /// This member's id in its group.
+    /// Returns the member id.
     pub fn member_id(&self) -> &str {
         &self.member
     }
 
-    /// Joins the group, and reads what it gives this member of these topics.
+    /// Subscribes to these topics and joins the group in the background.
+    ///
+    /// # Panics
+    /// Panics outside a Tokio runtime.
     pub fn subscribe(&mut self, topics: &[&str]) {
         self.topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
         if let Some((_, task)) = self.heart.take() {
@@ -166,10 +182,10 @@ impl ShareConsumer {
         self.heart = Some((stop, tokio::spawn(member.live(stopped, tell))));
     }
 
-    /// Waits for records, at most `within`; `None` when there were none.
+    /// Waits up to `within` for records. Returns `None` on timeout.
     ///
     /// # Errors
-    /// [`ConsumerError`]; the next poll goes on where this one ended.
+    /// [`ConsumerError`]. The next poll continues; after a fatal heartbeat error, subscribe again first.
     pub async fn poll(&mut self, within: Duration) -> Result<Option<SharedRecords>, ConsumerError> {
         if self.heart.is_none() {
             return Err(ConsumerError::NothingToRead);
@@ -202,17 +218,19 @@ impl ShareConsumer {
         }
     }
 
-    /// Takes in what was said of records. It is told with the next poll, or by [`ShareConsumer::commit`].
+    /// Queues the acknowledgements of `records`. The next fetch or [`ShareConsumer::commit`] sends them.
     pub fn acknowledge(&mut self, records: SharedRecords) {
         for Judged { node, at, ranges } in records.judged() {
             self.sessions.entry(node).or_default().say(at, ranges);
         }
     }
 
-    /// Tells what was said of records so far, and what became of all since the last time.
+    /// Sends the queued acknowledgements, waits up to `request.timeout.ms`, and returns all results received
+    /// since the last commit.
     ///
     /// # Errors
-    /// [`ConsumerError`].
+    /// [`ConsumerError`] for a fatal heartbeat or fetch error. Rejected acknowledgements are reported in the
+    /// results.
     pub async fn commit(&mut self) -> Result<Vec<AcknowledgeOutcome>, ConsumerError> {
         let until = Instant::now() + self.settings.request_timeout;
         while self.sessions.values().any(|session| session.is_busy() || session.has_to_say()) {
@@ -229,10 +247,10 @@ impl ShareConsumer {
         Ok(std::mem::take(&mut self.outcomes))
     }
 
-    /// Says what is left to say, gives the other records back, and leaves the group.
+    /// Commits, closes the share sessions, which releases the unacknowledged records, and leaves the group.
     ///
     /// # Errors
-    /// [`ConsumerError`]; the member is gone all the same.
+    /// As [`ShareConsumer::commit`]. The member leaves regardless.
     pub async fn close(mut self) -> Result<Vec<AcknowledgeOutcome>, ConsumerError> {
         let said = self.commit().await;
         let open: Vec<i32> = self.sessions.iter().filter(|(_, it)| it.is_open()).map(|(id, _)| *id).collect();
@@ -264,7 +282,7 @@ impl ShareConsumer {
                 self.is_looking = false;
                 match answer {
                     Ok(answer) => self.hear(answer),
-                    Err(error) => tracing::debug!("metadata of a share group's topics: {error}"),
+                    Err(error) => tracing::debug!("failed to refresh topic metadata: {error}"),
                 }
                 Ok(())
             }
@@ -292,7 +310,7 @@ impl ShareConsumer {
         let answer = match answer {
             Ok(answer) => answer,
             Err(error) => {
-                tracing::debug!("share fetch from node {node}: {error}");
+                tracing::debug!("share fetch from node {node} failed: {error}");
                 session.forget(Some(Instant::now() + PAUSE));
                 self.leaders.retain(|_, leader| *leader != node);
                 self.note(said, |_| Err(ErrorCode::NetworkException));
@@ -329,7 +347,10 @@ impl ShareConsumer {
                     });
                 }
                 Some(error) => {
-                    tracing::debug!("share fetch of partition {} from node {node}: {error}", data.at.1);
+                    tracing::debug!(
+                        "share fetch of partition {} from node {node} failed: {error}",
+                        data.at.1
+                    );
                     match data.leader {
                         Some(leader) => drop(self.leaders.insert(data.at, leader)),
                         None => drop(self.leaders.remove(&data.at)),
@@ -348,7 +369,7 @@ impl ShareConsumer {
         Ok(())
     }
 
-    /// What became of what was said to a node.
+    /// Records the results of the acknowledgements sent to a node.
     fn note(
         &mut self,
         said: Vec<(At, Vec<(i64, i64)>)>,
@@ -361,7 +382,7 @@ impl ShareConsumer {
         }
     }
 
-    /// Asks every node for records that leads something and has no request of this member.
+    /// Sends a ShareFetch to each leader that has no request in flight.
     fn ask(&mut self) {
         let mut wanted: BTreeMap<i32, Vec<(Uuid, i32)>> = BTreeMap::new();
         for at in &self.assigned {
@@ -369,7 +390,7 @@ impl ShareConsumer {
                 wanted.entry(*leader).or_default().push(*at);
             }
         }
-        // Where nothing is read any more there may still be something to say.
+        // A node without assigned partitions may still have pending acknowledgements.
         for node in self.sessions.keys() {
             wanted.entry(*node).or_default();
         }
@@ -395,14 +416,14 @@ impl ShareConsumer {
         }
     }
 
-    /// Says what there is to say without asking for records; with `is_last` the session ends.
+    /// Sends the pending acknowledgements with ShareAcknowledge. `is_last` closes the session.
     fn tell_node(&mut self, node: i32, is_last: bool) {
         let Some(session) = self.sessions.get_mut(&node) else { return };
         if session.is_busy() || !(is_last || session.has_to_say()) {
             return;
         }
         if !session.is_open() {
-            // What was said belongs to a session that is gone.
+            // The acknowledgements belong to a session that no longer exists.
             let said = session.give_up();
             return self.note(said, |_| Err(ErrorCode::ShareSessionNotFound));
         }
@@ -420,7 +441,7 @@ impl ShareConsumer {
         self.assigned.iter().any(|at| self.leaders.get(at).is_none_or(|leader| *leader < 0))
     }
 
-    /// Asks who leads partitions where that is not known.
+    /// Starts a metadata refresh if an assigned partition has no known leader.
     fn look_for_leaders(&mut self) {
         let now = Instant::now();
         if !self.is_lost() || self.is_looking || self.looks_at.is_some_and(|then| then > now) {
@@ -434,7 +455,7 @@ impl ShareConsumer {
         });
     }
 
-    /// When there is something to do although nobody has said anything.
+    /// Returns when the next backoff ends.
     fn next_look(&self) -> Option<Instant> {
         let looks = self.looks_at.filter(|_| self.is_lost() && !self.is_looking);
         self.sessions.values().filter_map(Session::rests_until).chain(looks).min()

@@ -1,4 +1,4 @@
-//! Records that are this member's, and what it says of each.
+//! Acquired records and their acknowledgements.
 
 use uuid::Uuid;
 
@@ -6,19 +6,19 @@ use super::session::{Data, Range};
 use crate::consumer::fetched::{self, Fetched};
 use crate::{ConsumerError, ConsumerRecord, TopicPartition};
 
-/// What came of a record.
+/// The outcome of processing a record, like Kafka's `AcknowledgeType`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i8)]
 pub enum AcknowledgeType {
-    /// It is processed.
+    /// The record was processed.
     Accept = 1,
-    /// It was not: another member may try, or this one later.
+    /// The record was not processed and may be redelivered to any member.
     Release = 2,
-    /// Nobody can process it.
+    /// The record cannot be processed and must not be redelivered.
     Reject = 3,
 }
 
-/// There is no record at this offset.
+/// The acknowledge type for an offset without a record.
 const GAP: i8 = 0;
 
 /// Records of one partition.
@@ -31,7 +31,7 @@ pub(super) struct Part {
 }
 
 impl Part {
-    /// What a node gave of a partition; nothing if nothing of it is this member's.
+    /// Wraps the fetched data of a partition. Returns `None` if no records were acquired.
     pub(super) fn new(
         node: i32,
         partition: TopicPartition,
@@ -54,20 +54,22 @@ impl Part {
     }
 }
 
-/// What was said of a partition's records.
+/// The acknowledgements for one partition.
 pub(super) struct Judged {
     pub(super) node: i32,
     pub(super) at: (Uuid, i32),
     pub(super) ranges: Vec<Range>,
 }
 
-/// Records that a member got together. What it says of them counts once they are given to
-/// [`ShareConsumer::acknowledge`](super::ShareConsumer::acknowledge); until then they are its own, for as long as the group's
-/// configuration says.
+/// The records acquired by one poll.
+///
+/// Process them with [`SharedRecords::for_each`], then pass them to
+/// [`ShareConsumer::acknowledge`](super::ShareConsumer::acknowledge). If they are dropped instead, they stay
+/// locked until `share.record.lock.duration.ms` has passed.
 #[derive(Debug)]
 pub struct SharedRecords {
     parts: Vec<Part>,
-    /// For each part, what was said of its offsets, in order; what is missing at the end was not looked at.
+    /// The acknowledge type of each processed offset, in order, for each part.
     said: Vec<Vec<(i64, i8)>>,
     is_over: bool,
 }
@@ -77,11 +79,11 @@ impl SharedRecords {
         SharedRecords { parts, said: Vec::new(), is_over: false }
     }
 
-    /// Shows every record with how often it was handed out, and takes in what came of it. The first error of `see` ends it: that
-    /// record and those behind it are released.
+    /// Calls `see` with each record and its delivery count, and stores the acknowledge type that it returns.
+    /// Stops at the first error of `see`; that record and the remaining ones are released when acknowledged.
     ///
     /// # Errors
-    /// [`ConsumerError`] for a batch or record that is damaged.
+    /// [`ConsumerError`] for a corrupt batch or record.
     pub fn for_each<E>(
         &mut self,
         mut see: impl FnMut(&ConsumerRecord<'_>, i16) -> Result<AcknowledgeType, E>,
@@ -110,7 +112,7 @@ impl SharedRecords {
         Ok(Ok(()))
     }
 
-    /// What was said, as ranges. Of what nobody looked at: it is for others.
+    /// Converts the acknowledgements to ranges. Unprocessed records are released.
     pub(super) fn judged(self) -> impl Iterator<Item = Judged> {
         let (is_over, parts) = (self.is_over, self.said.len());
         let mut said = self.said.into_iter();
@@ -124,8 +126,8 @@ impl SharedRecords {
     }
 }
 
-/// Ranges of one type each. Offsets before the last one that something was said of have no record if nothing was said of them;
-/// those behind it are `rest`.
+/// Builds ranges of one acknowledge type each. Unacknowledged offsets before the last acknowledged one are
+/// gaps; later ones get the type `rest`.
 fn ranges(acquired: impl Iterator<Item = (i64, i64)>, said: &[(i64, i8)], rest: i8) -> Vec<Range> {
     let behind = said.last().map_or(i64::MIN, |(offset, _)| *offset);
     let mut ranges: Vec<Range> = Vec::new();

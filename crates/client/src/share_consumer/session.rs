@@ -1,4 +1,4 @@
-//! The share session with one node: its requests come one after the other, and carry what was said of records.
+//! The share session with one node. Its requests are sequential and carry the acknowledgements.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,21 +23,21 @@ pub(super) type At = (Uuid, i32);
 /// First and last offset, and one type for all of them or one for each.
 pub(super) type Range = (i64, i64, Vec<i8>);
 
-/// What a node said of one partition.
+/// The response data of one partition.
 pub(super) struct Data {
     pub(super) at: At,
     pub(super) error: Option<ErrorCode>,
-    /// Who leads it instead.
+    /// The new leader, if the response names one.
     pub(super) leader: Option<i32>,
     pub(super) records: Bytes,
-    /// First and last offset, and how often they were handed out.
+    /// The acquired ranges: first offset, last offset and delivery count.
     pub(super) acquired: Vec<(i64, i64, i16)>,
 }
 
-/// What a node said.
+/// A ShareFetch or ShareAcknowledge response.
 pub(super) struct ShareResponse {
     pub(super) error: Option<ErrorCode>,
-    /// Partitions where what was said of records does not count.
+    /// The partitions whose acknowledgements were rejected.
     pub(super) refused: Vec<(At, ErrorCode)>,
     pub(super) partitions: Vec<Data>,
     pub(super) nodes: Vec<(i32, String, i32, Option<String>)>,
@@ -93,7 +93,7 @@ impl ShareResponse {
     }
 }
 
-/// Asks a node once.
+/// Sends a request without retries.
 pub(super) async fn ask<R: Request>(
     cluster: &Cluster,
     node: i32,
@@ -112,14 +112,14 @@ pub(super) async fn ask<R: Request>(
 
 #[derive(Debug, Default)]
 pub(super) struct Session {
-    /// Of the next request; 0 opens a session.
+    /// The session epoch of the next request; 0 opens a session.
     epoch: i32,
     is_busy: bool,
-    /// What the node reads for this member.
+    /// The partitions in the broker's session.
     known: BTreeSet<At>,
-    /// What is to be said of records.
+    /// Acknowledgements that have not been sent yet.
     to_say: BTreeMap<At, Vec<Range>>,
-    /// What was said with the request that is on its way.
+    /// The acknowledgements of the request in flight.
     said: BTreeMap<At, Vec<Range>>,
     rests_until: Option<Instant>,
 }
@@ -149,25 +149,25 @@ impl Session {
         self.to_say.entry(at).or_default().extend(ranges);
     }
 
-    /// The node does not know the session any more.
+    /// Resets the session, so that the next fetch opens a new one.
     pub(super) fn forget(&mut self, rests_until: Option<Instant>) {
         self.epoch = 0;
         self.known.clear();
         self.rests_until = rests_until;
     }
 
-    /// An answer has come; gives what it is about.
+    /// Completes the request in flight and returns the offsets that it acknowledged.
     pub(super) fn answered(&mut self) -> Vec<(At, Vec<(i64, i64)>)> {
         self.is_busy = false;
         offsets(std::mem::take(&mut self.said))
     }
 
-    /// What is not to be said any more.
+    /// Discards the pending acknowledgements and returns their offsets.
     pub(super) fn give_up(&mut self) -> Vec<(At, Vec<(i64, i64)>)> {
         offsets(std::mem::take(&mut self.to_say))
     }
 
-    /// The epoch of this request, and the next one.
+    /// Returns the session epoch for this request and advances it.
     fn step(&mut self, is_last: bool) -> i32 {
         self.is_busy = true;
         self.rests_until = None;
@@ -181,7 +181,8 @@ impl Session {
         epoch
     }
 
-    /// Asks for records of these partitions, and no others. The first request of a session says nothing of records.
+    /// Builds a ShareFetch for exactly these partitions. The first request of a session cannot carry
+    /// acknowledgements.
     pub(super) fn fetch(
         &mut self,
         settings: &Settings,
@@ -232,7 +233,7 @@ impl Session {
         }
     }
 
-    /// Says what there is to say.
+    /// Builds a ShareAcknowledge with the pending acknowledgements.
     pub(super) fn acknowledge(
         &mut self,
         settings: &Settings,

@@ -1,4 +1,4 @@
-//! A small listener that answers by script.
+//! A scripted Kafka listener.
 
 use std::sync::Arc;
 
@@ -7,10 +7,10 @@ use ottla_protocol::wire::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// What the listener does with a request: the frames to send, or the end.
+/// Maps a request to the frames to send, or to a disconnect.
 pub(crate) type Script = Arc<dyn Fn(&RequestHead<'_>, &[u8]) -> Option<Vec<Vec<u8>>> + Send + Sync>;
 
-/// The frame of an answer to `head`.
+/// Encodes the response frame for `head`.
 pub(crate) fn frame<M: Message>(head: &RequestHead<'_>, body: &M) -> Vec<u8> {
     let frame = ResponseFrame::new(Vec::new(), head.api, head.version, head.correlation_id, body).unwrap();
     let mut bytes = Vec::new();
@@ -37,7 +37,7 @@ pub(crate) async fn serve(mut stream: TcpStream, script: Script) {
     }
 }
 
-/// Listens on a port of its own; every connection is answered by the script.
+/// Listens on a free port and serves every connection with the script.
 pub(crate) async fn listen(
     script: impl Fn(&RequestHead<'_>, &[u8]) -> Option<Vec<Vec<u8>>> + Send + Sync + 'static,
 ) -> u16 {

@@ -1,5 +1,4 @@
-//! Strategies without a memory: ranges of each topic, and all partitions in turn (`RangeAssignor`,
-//! `RoundRobinAssignor`). Racks are not looked at.
+//! Kafka's `RangeAssignor` and `RoundRobinAssignor`, without rack awareness.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,8 +6,8 @@ use std::sync::Arc;
 use super::{Assignment, Member, in_order, nobody, wanted};
 use crate::TopicPartition;
 
-/// Every topic is cut into runs, one for each of its members; the first ones are longer by one where it does not
-/// come out even.
+/// Divides each topic into one contiguous range per subscriber. The first subscribers get one extra partition
+/// if there is a remainder.
 pub(super) fn range(members: &[Member], topics: &BTreeMap<Arc<str>, i32>) -> Assignment {
     let mut assignment = nobody(members);
     let order = in_order(members);
@@ -19,14 +18,17 @@ pub(super) fn range(members: &[Member], topics: &BTreeMap<Arc<str>, i32>) -> Ass
         for (at, member) in takers.iter().enumerate() {
             let length = each + i32::from((at as i32) < longer);
             let run = (first..first + length).map(|partition| TopicPartition::new(topic.clone(), partition));
-            assignment.get_mut(&member.id).expect("CLIENT-30 every member has a place").extend(run);
+            assignment
+                .get_mut(&member.id)
+                .expect("CLIENT-30 every member has an assignment entry")
+                .extend(run);
             first += length;
         }
     }
     assignment
 }
 
-/// All partitions of all topics are dealt out like cards, past those who do not want the topic.
+/// Assigns all partitions round-robin, skipping members that do not subscribe to the topic.
 pub(super) fn round_robin(members: &[Member], topics: &BTreeMap<Arc<str>, i32>) -> Assignment {
     let mut assignment = nobody(members);
     let order = in_order(members);
@@ -38,7 +40,8 @@ pub(super) fn round_robin(members: &[Member], topics: &BTreeMap<Arc<str>, i32>) 
             }
             let member = order[turn % order.len()];
             turn += 1;
-            let place = assignment.get_mut(&member.id).expect("CLIENT-30 every member has a place");
+            let place =
+                assignment.get_mut(&member.id).expect("CLIENT-30 every member has an assignment entry");
             place.push(TopicPartition::new(topic.clone(), partition));
         }
     }

@@ -1,4 +1,4 @@
-//! Who reads which partitions: the strategies of Kafka's classic groups, computed by the group's leader.
+//! Client-side partition assignors of the classic group protocol, run by the group leader.
 
 mod even;
 mod protocol;
@@ -15,7 +15,7 @@ pub(super) use protocol::{
 
 use crate::TopicPartition;
 
-/// How partitions are shared out.
+/// A `partition.assignment.strategy`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Strategy {
     Range,
@@ -24,7 +24,7 @@ pub(super) enum Strategy {
     CooperativeSticky,
 }
 
-/// A member as its leader sees it.
+/// A group member as listed in the leader's JoinGroup response.
 #[derive(Debug, Clone)]
 pub(super) struct Member {
     pub(super) id: String,
@@ -36,7 +36,7 @@ pub(super) struct Member {
 pub(super) type Assignment = BTreeMap<String, Vec<TopicPartition>>;
 
 impl Strategy {
-    /// The strategy of a Java class, or of the name that stands in the protocol.
+    /// Parses a Java class name or a protocol name.
     pub(super) fn named(name: &str) -> Option<Strategy> {
         Some(match name.rsplit('.').next()? {
             "RangeAssignor" | "range" => Strategy::Range,
@@ -47,7 +47,7 @@ impl Strategy {
         })
     }
 
-    /// Its name in the protocol.
+    /// Returns the protocol name used in JoinGroup.
     pub(super) fn name(self) -> &'static str {
         match self {
             Strategy::Range => "range",
@@ -57,7 +57,7 @@ impl Strategy {
         }
     }
 
-    /// Shares out the partitions of `topics` (name and number of partitions) among `members`.
+    /// Assigns the partitions of `topics` (name and partition count) to `members`.
     pub(super) fn assign(self, members: &[Member], topics: &BTreeMap<Arc<str>, i32>) -> Assignment {
         match self {
             Strategy::Range => even::range(members, topics),
@@ -74,7 +74,7 @@ impl Member {
     }
 }
 
-/// Members in the order in which they are served: static ones by instance id first (`MemberInfo.compareTo`).
+/// Sorts members for assignment: static members first, by instance id (`MemberInfo.compareTo`).
 fn in_order(members: &[Member]) -> Vec<&Member> {
     let mut order: Vec<&Member> = members.iter().collect();
     order.sort_by(|a, b| match (&a.instance, &b.instance) {
@@ -90,7 +90,7 @@ fn nobody(members: &[Member]) -> Assignment {
     members.iter().map(|member| (member.id.clone(), Vec::new())).collect()
 }
 
-/// Topics that somebody wants, and that are there.
+/// Returns the existing topics that at least one member subscribes to.
 fn wanted<'a>(members: &[Member], topics: &'a BTreeMap<Arc<str>, i32>) -> Vec<(&'a Arc<str>, i32)> {
     let names: BTreeSet<&str> =
         members.iter().flat_map(|member| &member.subscription.topics).map(|name| &**name).collect();

@@ -1,4 +1,4 @@
-//! What members and leader write to each other (`ConsumerProtocol`): a version, then the message.
+//! Encoding of subscriptions and assignments (`ConsumerProtocol`): a version followed by the message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use ottla_protocol::wire::{DecodeError, Message};
 use super::Strategy;
 use crate::TopicPartition;
 
-/// What a member wants, and what it has.
+/// A member's subscribed topics and owned partitions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(in crate::consumer) struct Subscription {
     pub(in crate::consumer) topics: Vec<Arc<str>>,
     pub(in crate::consumer) owned: Vec<TopicPartition>,
-    /// The generation in which it got what it has; −1 for none.
+    /// The generation in which `owned` was assigned, or -1.
     pub(in crate::consumer) generation: i32,
     pub(in crate::consumer) rack: Option<String>,
 }
@@ -32,11 +32,11 @@ fn by_topic(partitions: &[TopicPartition]) -> BTreeMap<&Arc<str>, Vec<i32>> {
 
 fn with_version<M: Message>(message: &M) -> Bytes {
     let mut bytes = M::MAX_VERSION.to_be_bytes().to_vec();
-    message.encode(&mut bytes, M::MAX_VERSION).expect("CLIENT-31 a message of our own can be written");
+    message.encode(&mut bytes, M::MAX_VERSION).expect("CLIENT-31 a consumer protocol message can be encoded");
     bytes.into()
 }
 
-/// A message of whatever version: later ones only add to what is known.
+/// Decodes a message of any version. Newer versions only append fields.
 fn of_version<M: Message>(bytes: &Bytes) -> Result<M, DecodeError> {
     let Some((version, rest)) = bytes.split_first_chunk::<2>() else {
         return M::decode(bytes, M::MIN_VERSION);
@@ -45,8 +45,8 @@ fn of_version<M: Message>(bytes: &Bytes) -> Result<M, DecodeError> {
     M::decode_front(rest, version)
 }
 
-/// A subscription for one strategy. The cooperative one repeats the generation as user data, for leaders that read
-/// older versions.
+/// Encodes a subscription for one assignor. The cooperative assignor repeats the generation in the user data
+/// for leaders that read older versions.
 pub(in crate::consumer) fn write_subscription(subscription: &Subscription, strategy: Strategy) -> Bytes {
     let user_data = match strategy {
         Strategy::CooperativeSticky => Some(Bytes::copy_from_slice(&subscription.generation.to_be_bytes())),
@@ -101,7 +101,7 @@ fn read_sticky_data(mut bytes: &[u8]) -> Option<(Vec<TopicPartition>, i32)> {
     Some((owned, int(&mut bytes).unwrap_or(-1)))
 }
 
-/// A member's subscription.
+/// Decodes a member's subscription.
 pub(in crate::consumer) fn read_subscription(
     bytes: &Bytes,
     strategy: Strategy,
@@ -124,7 +124,7 @@ pub(in crate::consumer) fn read_subscription(
                 subscription.generation = i32::from_be_bytes(*generation);
             }
         }
-        // What is written there is the member's own memory: nonsense means that it has none.
+        // Malformed user data counts as no previous assignment.
         Strategy::Sticky => {
             let (owned, generation) = read_sticky_data(&user_data).unwrap_or((Vec::new(), -1));
             (subscription.owned, subscription.generation) = (owned, generation);
@@ -134,7 +134,7 @@ pub(in crate::consumer) fn read_subscription(
     Ok(subscription)
 }
 
-/// What a member is given.
+/// Encodes a member's assignment.
 pub(in crate::consumer) fn write_assignment(partitions: &[TopicPartition]) -> Bytes {
     let assigned = by_topic(partitions)
         .into_iter()
@@ -142,7 +142,7 @@ pub(in crate::consumer) fn write_assignment(partitions: &[TopicPartition]) -> By
     with_version(&ConsumerProtocolAssignment { assigned_partitions: assigned.collect(), user_data: None })
 }
 
-/// The partitions that a member is given; an empty message gives none.
+/// Decodes a member's assignment. An empty message means no partitions.
 pub(in crate::consumer) fn read_assignment(bytes: &Bytes) -> Result<Vec<TopicPartition>, DecodeError> {
     if bytes.is_empty() {
         return Ok(Vec::new());

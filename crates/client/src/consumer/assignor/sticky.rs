@@ -1,5 +1,5 @@
-//! The strategy with a memory (KIP-54): members keep what they have as far as shares stay even, and its cooperative
-//! form (KIP-429), in which a partition is free before it is given to another.
+//! The sticky assignor (KIP-54), which keeps partitions with their owners as far as balance allows, and the
+//! cooperative sticky assignor (KIP-429), which revokes a partition before it reassigns it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::{Assignment, Member, in_order, nobody, wanted};
 use crate::TopicPartition;
 
-/// Shares that differ by at most one where subscriptions allow, with as few moves as that takes.
+/// Balances the members to within one partition where subscriptions allow, with as few moves as possible.
 pub(super) fn assign(members: &[Member], topics: &BTreeMap<Arc<str>, i32>) -> Assignment {
     let mut assignment = nobody(members);
     let order = in_order(members);
@@ -22,7 +22,7 @@ pub(super) fn assign(members: &[Member], topics: &BTreeMap<Arc<str>, i32>) -> As
             place(&mut assignment, &owner).push(partition);
         }
     }
-    // Topics that fewer members can take go first: their choice is smallest.
+    // Assign topics with fewer subscribers first, because they are the most constrained.
     let takers = |topic: &str| order.iter().filter(|member| member.wants(topic)).count();
     let choices: HashMap<Arc<str>, usize> =
         wanted(members, topics).into_iter().map(|(topic, _)| (topic.clone(), takers(topic))).collect();
@@ -41,11 +41,11 @@ pub(super) fn assign(members: &[Member], topics: &BTreeMap<Arc<str>, i32>) -> As
 }
 
 fn place<'a>(assignment: &'a mut Assignment, member: &str) -> &'a mut Vec<TopicPartition> {
-    assignment.get_mut(member).expect("CLIENT-30 every member has a place")
+    assignment.get_mut(member).expect("CLIENT-30 every member has an assignment entry")
 }
 
-/// Who has which partition now. Of two that claim the same the one of the later generation is right; of two in one
-/// generation neither is.
+/// Returns the current owner of each partition. Of two claims, the later generation wins; two claims from the
+/// same generation cancel out.
 fn owners(members: &[Member]) -> BTreeMap<TopicPartition, String> {
     let mut claims: BTreeMap<TopicPartition, (i32, Option<&str>)> = BTreeMap::new();
     for member in members {
@@ -65,8 +65,8 @@ fn owners(members: &[Member]) -> BTreeMap<TopicPartition, String> {
     claims.into_iter().filter_map(|(partition, (_, owner))| Some((partition, owner?.to_owned()))).collect()
 }
 
-/// Moves single partitions from the fullest to the emptiest member that can take one, until none has two more than
-/// another that wants one of them.
+/// Moves partitions one at a time from the most to the least loaded eligible member, until no move reduces
+/// the imbalance.
 fn even_out(order: &[&Member], assignment: &mut Assignment) {
     loop {
         let mut by_load: Vec<&&Member> = order.iter().collect();
@@ -86,7 +86,8 @@ fn even_out(order: &[&Member], assignment: &mut Assignment) {
     }
 }
 
-/// A partition that moves is given to nobody this time: its owner sees that it is gone, gives it up and joins again.
+/// Leaves moving partitions unassigned in this generation. Their owners revoke them and rejoin, which
+/// triggers a second rebalance.
 pub(super) fn hold_back(members: &[Member], mut assignment: Assignment) -> Assignment {
     let owners = owners(members);
     for (member, partitions) in &mut assignment {

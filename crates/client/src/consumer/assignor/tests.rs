@@ -1,4 +1,4 @@
-//! Shares, and what members and leaders write to each other.
+//! Tests of the assignors and the consumer protocol encoding.
 
 use super::*;
 
@@ -56,7 +56,8 @@ fn the_sticky_one_moves_no_more_than_it_must() {
     ];
     let assigned = Strategy::Sticky.assign(&members, &topics(&[("t", 6)]));
     assert_eq!(text(&assigned), "a: [t-0, t-1, t-2]; b: [t-3, t-4, t-5]");
-    // Subscriptions that differ: whoever has the choice leaves to the others what only they can take.
+    // With different subscriptions, a member that has a choice leaves the constrained partitions to the
+    // others.
     let members = [member("a", &["t"], &[], -1), member("b", &["t", "u"], &[], -1)];
     let assigned = Strategy::Sticky.assign(&members, &topics(&[("t", 2), ("u", 2)]));
     assert_eq!(text(&assigned), "a: [t-0, t-1]; b: [u-0, u-1]");
