@@ -168,7 +168,7 @@ mod tests {
         let text = said("clientId=\"me\"", &[issuer]);
         assert!(text.contains("client.secret, or clientSecret"), "{text}");
         assert!(tokens("clientId=\"me\" clientSecret=\"s\"", &[issuer]).is_ok());
-        assert!(said("clientId=\"me\" clientSecret=\"s\"", &[(ENDPOINT, "ftp://x")]).contains("no http"));
+        assert!(said("clientId=\"me\" clientSecret=\"s\"", &[(ENDPOINT, "ftp://x")]).contains("not an http"));
     }
 
     #[test]

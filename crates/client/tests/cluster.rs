@@ -133,7 +133,7 @@ async fn a_server_that_does_not_serve_yet_says_why_and_others_are_used() {
     let began = Instant::now();
     let error = Cluster::connect(&format!("127.0.0.1:{waiting}"), &quick()).await.unwrap_err();
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
-    assert!(error.to_string().contains(&format!("it does not serve yet: {WHY}")), "{error}");
+    assert!(error.to_string().contains(&format!("the server is not ready yet: {WHY}")), "{error}");
 
     let alive = broker(|head, this| Some(vec![frame(head, &this)])).await;
     let list = format!("127.0.0.1:{waiting},127.0.0.1:{alive}");

@@ -1,5 +1,4 @@
-//! What the tools that read and write records share: a producer or a consumer for the cluster that was named, and the
-//! end that a signal asks for.
+//! Client creation and signal handling for the tools that produce and consume.
 
 use ottla_client::{
     Cluster, Consumer, ConsumerError, Producer, ProducerError, Properties, Role, ShareConsumer,
@@ -29,7 +28,7 @@ fn said((class, message): (&'static str, String)) -> Stop {
     Stop::error(format!("{class}: {message}"))
 }
 
-/// Connects, and warns of keys that nobody knows.
+/// Connects to the cluster and warns about unknown configuration keys.
 pub async fn cluster(bootstrap: &str, properties: &Properties, role: Role) -> Result<Cluster, Stop> {
     let unknown = properties
         .check(role)
@@ -40,36 +39,36 @@ pub async fn cluster(bootstrap: &str, properties: &Properties, role: Role) -> Re
     Ok(Cluster::connect(bootstrap, properties).await?)
 }
 
-/// A producer for the cluster.
+/// Connects and creates a producer.
 pub async fn producer(bootstrap: &str, properties: &Properties) -> Result<Producer, Stop> {
     let cluster = cluster(bootstrap, properties, Role::Producer).await?;
     Ok(Producer::new(cluster, properties).await?)
 }
 
-/// A consumer for the cluster.
+/// Connects and creates a consumer.
 pub async fn consumer(bootstrap: &str, properties: &Properties) -> Result<(Cluster, Consumer), Stop> {
     let cluster = cluster(bootstrap, properties, Role::Consumer).await?;
     let consumer = Consumer::new(cluster.clone(), properties)?;
     Ok((cluster, consumer))
 }
 
-/// A member-to-be of a share group.
+/// Connects and creates a share consumer.
 pub async fn share_consumer(bootstrap: &str, properties: &Properties) -> Result<ShareConsumer, Stop> {
     let cluster = cluster(bootstrap, properties, Role::Consumer).await?;
     Ok(ShareConsumer::new(cluster, properties)?)
 }
 
-/// The exit code of a process that Ctrl-C ended.
+/// The exit status after SIGINT.
 pub const INTERRUPTED: u8 = 130;
 
-/// The signals that end a tool in its own time: Ctrl-C and a plain `kill`.
+/// Handlers for SIGINT and SIGTERM, so that a tool can shut down cleanly.
 pub struct Signals {
     interrupt: tokio::signal::unix::Signal,
     terminate: tokio::signal::unix::Signal,
 }
 
 impl Signals {
-    /// From here on the two signals no longer end the process by themselves.
+    /// Installs the handlers. The two signals then no longer terminate the process.
     pub fn listen() -> Result<Signals, Stop> {
         use tokio::signal::unix::{SignalKind, signal};
         Ok(Signals {
@@ -78,7 +77,7 @@ impl Signals {
         })
     }
 
-    /// The next signal, as the exit code that a shell gives a process which it ended.
+    /// Waits for a signal and returns the conventional exit status for it (130 or 143).
     pub async fn next(&mut self) -> u8 {
         tokio::select! {
             _ = self.interrupt.recv() => INTERRUPTED,
@@ -87,7 +86,7 @@ impl Signals {
     }
 }
 
-/// Subscribes to every topic whose whole name the pattern means, as Java's `Pattern` does.
+/// Subscribes to all non-internal topics whose whole name matches a Java regular expression.
 pub fn subscribe_matching(consumer: &mut Consumer, pattern: &str) -> Result<(), Stop> {
     let regex = ottla_pattern::JavaPattern::new(pattern).map_err(|error| {
         Stop::error(format!("java.util.regex.PatternSyntaxException: {error}\n{pattern}"))

@@ -1,4 +1,4 @@
-//! `kafka-console-share-consumer`: records that a member of a share group is given, as lines on standard output.
+//! `kafka-console-share-consumer`: prints the records acquired from a share group to standard output.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -21,7 +21,7 @@ pub fn run(args: &[OsString]) -> ExitCode {
 }
 
 const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleShareConsumer";
-/// The group of those who name none.
+/// The default group id.
 const GROUP: &str = "console-share-consumer";
 
 options! {
@@ -126,7 +126,7 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
     };
     let mut properties = properties(&p, &found)?;
     if let Some(most) = console.most.filter(|_| properties.get("max.poll.records").is_none()) {
-        // What is not shown would count as handed out.
+        // Acquiring more records than are printed would increase their delivery count.
         properties.set("max.poll.records", &most.clamp(1, 500).to_string());
         properties.set_default("share.acquire.mode", "record_limit");
     }
@@ -188,11 +188,11 @@ fn properties(p: &Parser, found: &Found) -> Result<Properties, Stop> {
 
 struct Console {
     topic: String,
-    /// End after this many; `None` for never.
+    /// `--max-messages`; `None` is unlimited.
     most: Option<u64>,
-    /// End when nothing came for this long.
+    /// Exit after this long without a record.
     timeout: Option<Duration>,
-    /// What is said of each record that was shown.
+    /// The acknowledgement for each printed record.
     meant: AcknowledgeType,
     rejects_unreadable: bool,
     formatter: Formatter,
@@ -201,11 +201,11 @@ struct Console {
     lines: Vec<u8>,
 }
 
-/// Why records are no longer looked at.
+/// The reason to stop processing records.
 enum Enough {
-    /// As many as were asked for.
+    /// `--max-messages` was reached.
     Counted,
-    /// One cannot be shown.
+    /// A record cannot be formatted.
     Unreadable(String),
 }
 
@@ -221,7 +221,7 @@ impl Console {
             match consumer.poll(patience).await {
                 Ok(Some(mut records)) => {
                     let ended = self.show(&mut records);
-                    // What is said of records counts once they are written.
+                    // Acknowledge the records only after they have been written.
                     let written = out.write_all(&self.lines).and_then(|()| out.flush());
                     self.lines.clear();
                     match written {

@@ -1,4 +1,4 @@
-//! `kafka-e2e-latency`: a record is sent, acknowledged and read before the next one, and the time in between is told.
+//! `kafka-e2e-latency`: measures the time to produce and consume one record at a time.
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -47,10 +47,10 @@ fn parser() -> Parser {
 }
 
 const REQUIRED: [&str; 5] = ["bootstrap-server", "topic", "num-records", "producer-acks", "record-size"];
-/// How long a record may take.
+/// The timeout of one round trip.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The old form, five or six arguments without names, as the new one.
+/// Converts the deprecated five or six positional arguments to named options.
 fn named(args: &[String]) -> Result<Vec<String>, Stop> {
     let is_named = |arg: &String| REQUIRED.iter().any(|name| arg.strip_prefix("--") == Some(name));
     let wants_help = |arg: &String| arg == "--help" || arg == "--version";
@@ -73,7 +73,7 @@ fn named(args: &[String]) -> Result<Vec<String>, Stop> {
     Ok(names.zip(args).flat_map(|(name, value)| [format!("--{name}"), value.clone()]).collect())
 }
 
-/// What was asked for.
+/// The parsed command line.
 struct Options {
     bootstrap: String,
     topic: String,
@@ -195,7 +195,7 @@ async fn round_trips(options: &Options, out: &mut Out) -> Result<(), Stop> {
     let all: Vec<TopicPartition> = (0..partitions as i32)
         .map(|partition| TopicPartition::new(options.topic.as_str(), partition))
         .collect();
-    // The end as it is now: what was there before is not this tool's.
+    // Start at the current end offsets, to skip existing records.
     let ends = consumer.end_offsets(&all).await?;
     consumer.assign(ends.into_iter().map(|(tp, end)| (tp, Start::Offset(end))).collect()).await?;
     let mut latencies = Vec::with_capacity(options.records.min(1 << 20));
@@ -237,7 +237,7 @@ async fn create(cluster: &ottla_client::Cluster, topic: &str, out: &mut Out) -> 
     Ok(())
 }
 
-/// Pieces of one letter each, a different one every time.
+/// Generates payloads that repeat one pseudo-random letter.
 struct Letters(u64);
 
 impl Letters {
@@ -247,7 +247,7 @@ impl Letters {
     }
 }
 
-/// One record there and back.
+/// Measures one round trip.
 async fn one(
     options: &Options,
     random: &mut Letters,
@@ -315,7 +315,7 @@ async fn one(
     Ok(took)
 }
 
-/// The last two lines.
+/// Formats the average and the percentiles.
 fn results(latencies: &mut [Duration]) -> String {
     let total: u128 = latencies.iter().map(Duration::as_nanos).sum();
     latencies.sort_unstable();

@@ -1,18 +1,18 @@
-//! Files that people write for the tools, as spreadsheets, editors and shells save them: plans in JSON, offsets in CSV,
-//! payloads. Each is taken as generously as Apache Kafka's own reader of it takes it.
+//! Reads user-supplied files (JSON plans, CSV offsets, payloads) as spreadsheets, editors and shells save
+//! them. Each reader is as lenient as Apache Kafka's.
 
 use ottla_config::text::{self, NotText};
 use serde_json::{Deserializer, Value};
 
 use crate::runtime::Thrown;
 
-/// The text of a file.
+/// Reads a text file.
 pub fn read(path: &str) -> Result<String, Thrown> {
     let bytes = bytes(path)?;
     text::decode(&bytes).map(|text| text.into_owned()).map_err(|error| no_text(path, &error))
 }
 
-/// The text of a file in JSON. What stands behind its first value need not be text.
+/// Reads a JSON file. Invalid text after the first JSON value is ignored.
 pub fn read_json(path: &str) -> Result<String, Thrown> {
     let bytes = bytes(path)?;
     text::decode(&bytes).map(|text| text.into_owned()).or_else(|error| {
@@ -24,14 +24,14 @@ pub fn read_json(path: &str) -> Result<String, Thrown> {
     })
 }
 
-/// The first value of a text; the rest is not looked at, as Jackson does not.
+/// Parses the first JSON value and ignores the rest, as Jackson does.
 pub fn first_json(text: &str) -> serde_json::Result<Value> {
-    // Without any value the error is that of an empty text.
+    // If there is no value, return the error for empty input.
     Deserializer::from_str(text).into_iter().next().unwrap_or_else(|| serde_json::from_str(text))
 }
 
-/// The lines of a CSV file that say something, with their numbers (from 1): spreadsheets leave lines of commas alone and say
-/// how columns are parted, old editors leave a Ctrl-Z. A line break inside a quoted field does not end the line.
+/// Returns the non-empty lines of a CSV file with their 1-based numbers. Skips a leading `sep=` line and
+/// lines with only separators or Ctrl-Z. A line break inside a quoted field does not end the line.
 pub fn csv_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let ends = if text.contains('\n') { '\n' } else { '\r' };
     let (mut is_quoted, mut may_open) = (false, true);
@@ -53,30 +53,30 @@ pub fn csv_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
         .map(|(at, line)| (at + 1, line))
 }
 
-/// What parts the columns of a line: commas, or what spreadsheets write in their place. Topics have none of them.
+/// Detects the column separator of a line: comma, semicolon or tab. Topic names contain none of them.
 pub fn separator(line: &str) -> char {
     let parts = |other: &char| !line.contains(',') && line.matches(*other).count() > 1;
     [';', '\t'].into_iter().find(parts).unwrap_or(',')
 }
 
-/// What a stream of lines begins with.
+/// The byte-order mark at the start of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Beginning {
-    /// Its first line.
+    /// No byte-order mark.
     Text,
-    /// The mark of UTF-8, which Notepad puts before the first line.
+    /// A UTF-8 byte-order mark, as written by Notepad.
     Marked,
-    /// The mark of UTF-16: no line of it is what its author sees.
+    /// A UTF-16 byte-order mark. The lines cannot be used as they are.
     Wide,
-    /// Too little has been read.
+    /// More bytes are needed to decide.
     Unknown,
 }
 
-/// The bytes of the mark of UTF-8.
+/// The UTF-8 byte-order mark.
 pub const MARK: &[u8] = b"\xef\xbb\xbf";
 
 impl Beginning {
-    /// What the first bytes of a file say.
+    /// Detects the byte-order mark from the first bytes.
     pub fn of(bytes: &[u8]) -> Beginning {
         match bytes {
             [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Beginning::Wide,

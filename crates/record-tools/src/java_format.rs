@@ -3,7 +3,7 @@
 
 use time::{OffsetDateTime, UtcOffset};
 
-/// `%.Nf` of `java.util.Formatter`: the shortest decimal that means the number, its halves rounded up.
+/// Formats like Java's `%.Nf`: rounds the shortest decimal representation half up.
 pub fn fixed(value: f64, digits: usize) -> String {
     if value.is_nan() {
         return "NaN".to_owned();
@@ -65,7 +65,7 @@ const MONTHS: [&str; 12] = [
 ];
 
 impl DateFormat {
-    /// Reads a pattern; the error is Java's sentence.
+    /// Parses a pattern. Errors use Java's messages.
     pub fn new(pattern: &str) -> Result<DateFormat, String> {
         let offset = UtcOffset::current_local_offset().unwrap_or(UtcOffset::UTC);
         let mut pieces: Vec<Piece> = Vec::new();
@@ -100,7 +100,7 @@ impl DateFormat {
         Ok(DateFormat { pieces, offset })
     }
 
-    /// Milliseconds since the epoch in this form.
+    /// Formats a time in milliseconds since the Unix epoch.
     pub fn format(&self, ms: i64) -> String {
         let at = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000)
             .unwrap_or(OffsetDateTime::UNIX_EPOCH)

@@ -1,6 +1,6 @@
-//! Standard output and error as every command writes them. Whoever reads may go away before the end
-//! (`ottla topic list | head -n 1`): that is no error, and never a panic. In this crate and in the server's `print!`,
-//! `println!` and `eprintln!` are the ones from here.
+//! Standard output and error for all commands. A reader that exits early (`ottla topic list | head -n 1`)
+//! causes neither an error nor a panic. This crate and the server use the `print!`, `println!` and
+//! `eprintln!` defined here.
 
 use std::borrow::Cow;
 use std::ffi::OsStr;
@@ -17,27 +17,27 @@ pub fn without_controls(text: &str) -> Cow<'_, str> {
     if text.contains(is_control) { text.replace(is_control, "\u{fffd}").into() } else { text.into() }
 }
 
-/// As std's, but nobody need read it.
+/// Like `std::print!`, but ignores a closed pipe.
 #[macro_export]
 macro_rules! print {
     ($($text:tt)*) => { $crate::stdio::out(::std::format_args!($($text)*)) };
 }
 
-/// As std's, but nobody need read it.
+/// Like `std::println!`, but ignores a closed pipe.
 #[macro_export]
 macro_rules! println {
     () => { $crate::stdio::out(::std::format_args!("\n")) };
     ($($text:tt)*) => { $crate::stdio::out(::std::format_args!("{}\n", ::std::format_args!($($text)*))) };
 }
 
-/// As std's, but nobody need read it.
+/// Like `std::eprintln!`, but ignores write errors.
 #[macro_export]
 macro_rules! eprintln {
     ($($text:tt)*) => { $crate::stdio::err(::std::format_args!("{}\n", ::std::format_args!($($text)*))) };
 }
 
-/// Writes to standard output. What cannot be written there for another reason than a reader who left, such as a full
-/// disk, ends the process with code 1: half an answer is none.
+/// Writes to standard output. Any error other than a closed pipe, such as a full disk, exits with status 1,
+/// because the output is incomplete.
 pub fn out(text: Arguments<'_>) {
     let written = io::stdout().lock().write_fmt(text);
     if let Err(error) = written.and_then(|()| io::stdout().flush())
@@ -53,8 +53,8 @@ pub fn err(text: Arguments<'_>) {
     let _ = io::stderr().lock().write_fmt(text);
 }
 
-/// Whether somebody may still read standard output. A pipe tells when its reader has left, also while nothing is written:
-/// what goes on until Ctrl-C ends then, too.
+/// Returns whether standard output still has a reader. It detects a closed pipe without writing, so that
+/// commands that run until Ctrl-C can exit.
 #[must_use]
 pub fn is_read() -> bool {
     let stdout = io::stdout();
@@ -66,18 +66,18 @@ pub fn is_read() -> bool {
     }
 }
 
-/// How a word stands out on a terminal; the numbers are the terminal's.
+/// A terminal colour. The discriminant is its ANSI code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Colour {
-    /// Something is wrong.
+    /// An error.
     Red = 31,
-    /// All is well.
+    /// Success.
     Green = 32,
-    /// Worth a look.
+    /// A warning.
     Yellow = 33,
 }
 
-/// The text in a colour, on a terminal alone.
+/// Colours the text if standard output is a terminal that allows colours.
 pub fn coloured(text: &str, colour: Colour) -> String {
     let no_color = std::env::var_os("NO_COLOR");
     let term = std::env::var_os("TERM");
@@ -88,12 +88,12 @@ pub fn coloured(text: &str, colour: Colour) -> String {
     }
 }
 
-/// A terminal shows colours unless `NO_COLOR` has a value (no-color.org), or it cannot.
+/// Colours need a terminal that is not `dumb`, and an unset or empty `NO_COLOR` (no-color.org).
 fn shows_colours(is_terminal: bool, no_color: Option<&OsStr>, term: Option<&OsStr>) -> bool {
     is_terminal && no_color.is_none_or(OsStr::is_empty) && term.is_none_or(|term| term != "dumb")
 }
 
-/// Draws a screen in place, where there is one: cleared, and from its first line on.
+/// Clears the screen and moves the cursor home, if standard output is a terminal.
 pub fn clear_screen() {
     if io::stdout().is_terminal() {
         print!("\x1b[H\x1b[2J");

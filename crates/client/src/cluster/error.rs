@@ -281,7 +281,7 @@ mod tests {
         let node = Box::new(Node { id: 1, host: "localhost".to_owned(), port: 9, rack: None, fenced: false });
         let why = ConnectError::Refused { at: "127.0.0.1:9".parse().unwrap() };
         let text = ClusterError::Connect { node, why }.to_string();
-        assert!(text.contains("localhost:9, as it advertises itself: connection refused"), "{text}");
+        assert!(text.contains("advertised address localhost:9: connection refused"), "{text}");
         assert!(text.contains("advertised.listeners"), "{text}");
     }
 

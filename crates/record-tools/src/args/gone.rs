@@ -1,10 +1,10 @@
-//! Flags that ended with ZooKeeper: what took their place, and the command to type instead.
+//! Migration hints for flags that were removed with ZooKeeper.
 
 use super::jopt::Parser;
 
-/// What to say of `--zookeeper`, with the command as it must be typed now.
+/// Returns the hint for `--zookeeper`, with the equivalent command line.
 ///
-/// The address given with it is ZooKeeper's and no help; everything else of the command line is kept.
+/// The ZooKeeper address is dropped; all other arguments are kept.
 pub(super) fn zookeeper(tool: &str, parser: &Parser, args: &[String]) -> Option<String> {
     let at = args.iter().position(|arg| arg == "--zookeeper" || arg.starts_with("--zookeeper="))?;
     let mut kept: Vec<&str> = Vec::new();
@@ -12,7 +12,7 @@ pub(super) fn zookeeper(tool: &str, parser: &Parser, args: &[String]) -> Option<
         kept.push(arg);
     }
     for (i, arg) in args[at + 1..].iter().enumerate() {
-        // `--zookeeper host:2181`: its value goes with it.
+        // Drop the value of `--zookeeper host:2181` too.
         if i == 0 && args[at] == "--zookeeper" && !arg.starts_with('-') {
             continue;
         }

@@ -1,7 +1,7 @@
-//! Where a line of help may break: the places that Java's line break iterator finds in English text.
+//! Line breaking for help text, matching Java's `BreakIterator` for English.
 //!
-//! A piece is opening marks, a word, closing marks, dashes and blanks, in this order; the next piece begins where the
-//! order would have to start over.
+//! An unbreakable piece consists of opening punctuation, a word, closing punctuation, dashes and spaces, in
+//! that order. A new piece starts where this order would restart.
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Part {
@@ -15,7 +15,7 @@ enum Part {
     Space,
 }
 
-/// The pieces of a line; together they are the line.
+/// Splits a line into unbreakable pieces.
 pub(crate) fn pieces(line: &str) -> Vec<&str> {
     let mut pieces = Vec::new();
     let (mut start, mut part) = (0, Part::Start);
@@ -31,7 +31,7 @@ pub(crate) fn pieces(line: &str) -> Vec<&str> {
             (Part::Space, c) if c.is_whitespace() => Some(Part::Space),
             (Part::Space, _) => None,
             (_, c) if c.is_whitespace() => Some(Part::Space),
-            // Marks that hang on to what is before and what is after them.
+            // These characters bind to both neighbours.
             (_, '\'' | '$') => Some(Part::Opening),
             (Part::Start | Part::Opening, '(' | '[' | '{' | '"') => Some(Part::Opening),
             // A minus before a number in brackets belongs to it.
@@ -68,7 +68,7 @@ pub(crate) fn pieces(line: &str) -> Vec<&str> {
     pieces
 }
 
-/// A text in lines of at most `width` characters, where its words allow; what goes on is indented by two blanks.
+/// Wraps text to `width` characters where possible. Continuation lines are indented by two spaces.
 pub(crate) fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines = Vec::new();
     let trimmed = text.trim();
@@ -97,7 +97,7 @@ mod tests {
         pieces(line).iter().map(|piece| format!("{piece}|")).collect()
     }
 
-    /// What Java 17 answers for the same lines.
+    /// The expected values are from Java 17.
     #[test]
     fn pieces_are_those_of_javas_break_iterator() {
         for expected in [

@@ -1,6 +1,8 @@
-//! How Kafka's tools read their arguments. Kafka has two dialects, and so have we: [`jopt`] is what most tools speak
-//! (joptsimple), [`argparse`] what the tools with subcommands speak (argparse4j). Flags, messages and help are the
-//! real tools' own; what is added is "did you mean" and an answer for flags that ended with ZooKeeper.
+//! Option parsers compatible with the two that Kafka's tools use: [`jopt`] (joptsimple) for most tools and
+//! [`argparse`] (argparse4j) for those with subcommands.
+//!
+//! Flags, messages and help match Kafka's. Ottla adds "did you mean" suggestions and hints for removed
+//! ZooKeeper flags.
 
 #[macro_use]
 pub mod table;

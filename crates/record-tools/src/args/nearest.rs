@@ -1,9 +1,9 @@
-//! "Did you mean": the known name that lies nearest to a mistyped one, of flags, commands, topics, groups and keys.
+//! "Did you mean" suggestions for mistyped flags, commands, topics, groups and keys.
 
 use ottla_config::edits;
 
-/// The name nearest to `typed`, if one is near enough to be what was meant: one edit per three letters, capitals aside, or
-/// the only name that begins with what was typed.
+/// Returns the only name that starts with `typed`, or else the nearest name within one edit per three
+/// letters, ignoring case.
 pub fn nearest<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let known: Vec<&str> = known.into_iter().collect();
     if typed.len() >= 2 {

@@ -1,21 +1,21 @@
-//! Options that several tools have in the same words, each once.
+//! Option tables that several tools share.
 
 options! {
-    /// Where the brokers are.
+    /// The `--bootstrap-server` option.
     pub SERVER
 
     Text "--bootstrap-server" <"server to connect to">, "REQUIRED: The server(s) to connect to.";
 }
 
 options! {
-    /// The topic of a consumer.
+    /// The `--topic` option of consumers.
     pub TOPIC
 
     Text "--topic" <"topic">, "The topic to consume from.";
 }
 
 options! {
-    /// Several topics of a consumer.
+    /// The `--include` option of consumers.
     pub TOPICS
 
     Text "--include" <"Java regex (String)">,
@@ -23,7 +23,7 @@ options! {
 }
 
 options! {
-    /// What the console consumers have, that of share groups as well.
+    /// The options shared by the console consumer and the console share consumer.
     pub CONSOLE
 
     Text "--consumer-property" <"consumer_prop">,
@@ -44,7 +44,7 @@ options! {
 }
 
 options! {
-    /// What the two tools have that measure consumers.
+    /// The options shared by the two consumer performance tools.
     pub MEASURED
 
     Integer "--socket-buffer-size" <"size"> = "2097152", "The size of the tcp RECV size.";

@@ -1,10 +1,10 @@
-//! A tool's options as data: a table with one row an option, in the notation of the tools' own help. Parsers of both
-//! dialects are made of such tables, and options that several tools have stand in a table of their own.
+//! Declarative option tables, with one row per option in the notation of the tools' help. Both parsers accept
+//! them.
 
-/// What the value of an option is.
+/// The type of an option's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Anything.
+    /// A string.
     Text,
     /// A Java `Short`.
     Short,
@@ -18,27 +18,27 @@ pub enum Kind {
     Boolean,
     /// A path.
     File,
-    /// A text that the help calls by this name.
+    /// A string that the help shows under this type name.
     Class(&'static str),
 }
 
-/// Whether an option takes a value, and what the help calls it (empty: nothing of its own).
+/// Whether an option takes a value, with the value's type and placeholder (empty for the default one).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Takes {
-    /// It is a flag.
+    /// A flag without a value.
     Nothing,
-    /// With or without.
+    /// An optional value.
     Maybe(Kind, &'static str),
-    /// It needs one.
+    /// A required value.
     Value(Kind, &'static str),
 }
 
-/// A text of the table.
+/// A description or default value in a table.
 #[derive(Debug, Clone, Copy)]
 pub enum Text {
-    /// As it stands.
+    /// A fixed string.
     Is(&'static str),
-    /// Put together when the tool runs.
+    /// A string computed at run time.
     Made(fn() -> String),
 }
 
@@ -68,7 +68,7 @@ pub struct OptionSpec {
 }
 
 impl OptionSpec {
-    /// An option that may be left out.
+    /// Creates an optional option.
     pub const fn new(
         flags: &'static [&'static str],
         takes: Takes,
@@ -89,17 +89,17 @@ impl OptionSpec {
         }
     }
 
-    /// The parser refuses to go on without it.
+    /// Makes the option required.
     pub const fn required(self) -> OptionSpec {
         OptionSpec { required: true, ..self }
     }
 
-    /// Taken, but not in the help.
+    /// Hides the option from the help.
     pub const fn hidden(self) -> OptionSpec {
         OptionSpec { hidden: true, ..self }
     }
 
-    /// The help calls its value by the name of a Java class, or what stands for one.
+    /// Sets the type name that the help shows for the value, usually a Java class.
     pub const fn class(self, name: &'static str) -> OptionSpec {
         let value = match self.takes {
             Takes::Value(_, value) | Takes::Maybe(_, value) => value,
@@ -108,22 +108,22 @@ impl OptionSpec {
         OptionSpec { takes: Takes::Value(Kind::Class(name), value), ..self }
     }
 
-    /// One argument is several values, separated by this (joptsimple).
+    /// Splits each argument into several values at `separator` (joptsimple).
     pub const fn separated_by(self, separator: char) -> OptionSpec {
         OptionSpec { separator: Some(separator), ..self }
     }
 
-    /// Every time it is given adds to a list (argparse4j).
+    /// Makes each occurrence append to a list (argparse4j).
     pub const fn append(self) -> OptionSpec {
         OptionSpec { append: true, ..self }
     }
 
-    /// It takes as many arguments as follow, one at least (argparse4j).
+    /// Takes one or more following arguments as values (argparse4j).
     pub const fn many(self) -> OptionSpec {
         OptionSpec { many: true, ..self }
     }
 
-    /// The values that are allowed (argparse4j).
+    /// Restricts the allowed values (argparse4j).
     pub const fn one_of(self, choices: &'static [&'static str]) -> OptionSpec {
         OptionSpec { choices, ..self }
     }

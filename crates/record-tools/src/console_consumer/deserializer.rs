@@ -16,7 +16,7 @@ pub(super) enum Deserializer {
 }
 
 impl Deserializer {
-    /// The one of this Java class.
+    /// Looks up a deserializer by its Java class name.
     pub(super) fn named(class: &str) -> Option<Deserializer> {
         Some(match class.strip_prefix("org.apache.kafka.common.serialization.")? {
             "StringDeserializer" => Deserializer::Text,
@@ -33,7 +33,7 @@ impl Deserializer {
         })
     }
 
-    /// The text of these bytes, appended; the error is Kafka's sentence.
+    /// Appends the deserialized text. Errors use Kafka's messages.
     pub(super) fn show(self, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
         let text = match self {
             Deserializer::Text => {
@@ -43,7 +43,7 @@ impl Deserializer {
                 }
                 return Ok(());
             }
-            // Java prints the array's identity here, which says nothing; the bytes do.
+            // Java prints the array's identity hash here; the bytes are more useful.
             Deserializer::Bytes => {
                 out.extend_from_slice(bytes);
                 return Ok(());

@@ -12,11 +12,11 @@ use crate::runtime;
 pub(crate) enum Formatter {
     /// Fields with separators.
     Default(Box<Fields>),
-    /// The same, and a line of the log beside each.
+    /// Like `Default`, and also logs each record.
     Logging(Box<Fields>),
     /// Nothing.
     NoOp,
-    /// JSON of an internal topic's records of some types; of every type if none is named.
+    /// Prints the given record types of an internal topic as JSON, or all types if the list is empty.
     Coordinator(Family, &'static [i16]),
 }
 
@@ -25,7 +25,7 @@ const OFFSETS: &[i16] = &[0, 1];
 const SHARE_GROUPS: &[i16] = &[10, 11, 12, 13, 14, 15];
 
 impl Formatter {
-    /// The formatters there are, in the order in which people look for them.
+    /// The supported formatters, most common first.
     pub(crate) const NAMES: [&str; 8] = [
         "DefaultMessageFormatter",
         "LoggingMessageFormatter",
@@ -37,7 +37,7 @@ impl Formatter {
         "ShareGroupStateMessageFormatter",
     ];
 
-    /// The formatter of this Java class, of today or of before 4.0.
+    /// Looks up a formatter by its current or pre-4.0 Java class name.
     pub(crate) fn new(class: &str, properties: &[(String, String)]) -> Option<Formatter> {
         let name = [
             "org.apache.kafka.tools.consumer.group.share.",
@@ -65,8 +65,7 @@ impl Formatter {
         })
     }
 
-    /// Appends what is printed for the record; the error is Kafka's sentence. Members of share groups know how often it was
-    /// handed out.
+    /// Appends the formatted record. `delivery_count` is set for share groups. Errors use Kafka's messages.
     pub(crate) fn show(
         &self,
         record: &ConsumerRecord<'_>,
@@ -129,7 +128,7 @@ fn coordinator(
     Ok(())
 }
 
-/// The fields that are printed, and what stands between them (Kafka's `DefaultMessageFormatter`).
+/// The printed fields and their separators (Kafka's `DefaultMessageFormatter`).
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Fields {
     timestamp: bool,
@@ -196,7 +195,7 @@ impl Fields {
         out: &mut Vec<u8>,
     ) -> Result<(), String> {
         let record = &r.record;
-        // Each field in its order: whether it is wanted. What stands behind a field depends on those that follow.
+        // Which fields are enabled, in output order. The last enabled one is followed by the line separator.
         let wanted = [
             self.timestamp,
             self.partition,
@@ -216,7 +215,7 @@ impl Fields {
                     Some(count) => push(out, format_args!("Delivery:{count}")),
                     None => out.extend_from_slice(b"Delivery:NOT_PRESENT"),
                 },
-                // The tool hands its records on without the epoch; so does Kafka's.
+                // Like Kafka's tool, this one does not pass the leader epoch to the formatter.
                 4 => out.extend_from_slice(b"Epoch:NOT_PRESENT"),
                 5 if record.headers.is_empty() => out.extend_from_slice(b"NO_HEADERS"),
                 5 => {

@@ -21,7 +21,7 @@ pub fn run(args: &[OsString]) -> ExitCode {
 }
 
 const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
-/// Lines are handed to standard output in pieces of about this size.
+/// Output is written in chunks of about this size.
 const PIECE: usize = 64 * 1024;
 
 fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
@@ -59,13 +59,13 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
     })
 }
 
-/// The end that a signal asks for. At a terminal Ctrl-C is the way to end this tool, and no failure; a script that sends
-/// a signal gets the exit code that a JVM gives, which is what Kafka's tool has for both.
+/// Chooses the exit status after a signal. Ctrl-C at a terminal is the normal way to stop and counts as
+/// success. Otherwise the status is the JVM's, which Kafka's tool uses in both cases.
 fn stopped(code: u8, at_terminal: bool) -> Result<(), Stop> {
     if at_terminal && code == clients::INTERRUPTED { Ok(()) } else { Err(Stop::quiet(code)) }
 }
 
-/// A closed pipe is a way to end, not an error.
+/// Treats a closed pipe as success.
 fn closed_pipe(error: io::Error) -> io::Result<()> {
     if error.kind() == io::ErrorKind::BrokenPipe { Ok(()) } else { Err(error) }
 }
@@ -78,13 +78,13 @@ struct Console {
     line: Vec<u8>,
 }
 
-/// Why records are no longer looked at.
+/// The reason to stop processing records.
 enum Enough {
-    /// As many as were asked for.
+    /// `--max-messages` was reached.
     Counted,
-    /// One cannot be shown.
+    /// A record cannot be formatted.
     Unreadable(String),
-    /// Nobody reads standard output any more, or it cannot be written.
+    /// Standard output is closed or failed.
     Output(io::Error),
 }
 
@@ -134,9 +134,9 @@ impl Console {
         Ok(())
     }
 
-    /// Shows what was fetched; true if that was the last.
+    /// Prints the fetched records. Returns true if the tool should stop.
     fn show(&mut self, consumer: &mut Consumer, fetched: &mut Fetched, out: &mut Out) -> Result<bool, Stop> {
-        // What is shown counts as read, nothing else does.
+        // Only printed records count as consumed.
         let mut shown = Seen::default();
         let seen = fetched.for_each(|record| {
             if self.options.max_messages.is_some_and(|most| self.count >= most) {
@@ -195,7 +195,7 @@ impl Console {
         written
     }
 
-    /// Everything so far reaches the reader.
+    /// Writes and flushes the buffered lines.
     fn write(&mut self, out: &mut Out) -> io::Result<()> {
         self.hand_over(out)?;
         out.flush()

@@ -1,4 +1,4 @@
-//! The options of `kafka-console-consumer`, and the properties they make.
+//! The options of `kafka-console-consumer` and the client configuration derived from them.
 
 use std::collections::BTreeSet;
 
@@ -66,16 +66,16 @@ fn parser() -> Parser {
     Parser::of(&[shared::SERVER, shared::TOPIC, shared::TOPICS, shared::CONSOLE, OPTIONS])
 }
 
-/// What was asked for.
+/// The parsed command line.
 pub(super) struct Options {
     pub(super) bootstrap: String,
     pub(super) topic: Option<String>,
     pub(super) include: Option<String>,
-    /// A partition, and where to begin; without it the group gives partitions.
+    /// A manually assigned partition and its start position; `None` subscribes through the group.
     pub(super) partition: Option<(i32, Start)>,
-    /// End after this many; `None` for never.
+    /// `--max-messages`; `None` is unlimited.
     pub(super) max_messages: Option<u64>,
-    /// End when nothing came for this long.
+    /// Exit after this long without a record.
     pub(super) timeout_ms: Option<u64>,
     pub(super) skip_on_error: bool,
     pub(super) system_test_events: bool,
@@ -216,12 +216,12 @@ fn offset(p: &Parser, found: &Found) -> Result<Start, Stop> {
     })
 }
 
-/// The formatter that was asked for.
+/// Creates the formatter that the options select.
 pub(crate) fn formatter(p: &Parser, found: &Found) -> Result<Formatter, Stop> {
     let class = found.value("formatter").unwrap_or(DEFAULT_FORMATTER);
     let mut pairs: Vec<(String, String)> = Vec::new();
     if let Some(file) = found.value("formatter-config") {
-        // What is wrong with the file is said above the help.
+        // A file error is printed above the help.
         let file = runtime::properties(Some(file)).map_err(|stop| p.usage(stop.err))?;
         pairs.extend(file.iter().map(|(k, v)| (k.to_owned(), v.to_owned())));
     }
@@ -242,7 +242,7 @@ pub(crate) fn formatter(p: &Parser, found: &Found) -> Result<Formatter, Stop> {
         );
     }
     pairs.extend(jopt::key_values(&found.either("formatter-property", "property")));
-    // Kafka says only the class's name here, and its whole help.
+    // Kafka prints only the class name and the help here.
     Formatter::new(class, &pairs).ok_or_else(|| {
         p.usage(class).and_err(format!(
             "    cause: there is no formatter {class} here, and no Java class can be loaded\n    next: use {}",

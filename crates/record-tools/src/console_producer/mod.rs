@@ -1,7 +1,7 @@
-//! `kafka-console-producer`: every line of standard input becomes a record.
+//! `kafka-console-producer`: sends each line of standard input as a record.
 //!
-//! What was read is sent or reported: at the end of the input, at Ctrl-C and when a line cannot be read, what was taken
-//! until then is flushed, and what could not be delivered is told, record by record.
+//! Every line that was read is either sent or reported. At the end of the input, on Ctrl-C and after a parse
+//! error, buffered records are flushed and each failed record is logged.
 
 mod options;
 mod reader;
@@ -30,9 +30,9 @@ pub fn run(args: &[OsString]) -> ExitCode {
 
 /// Bytes read at once.
 const CHUNK: usize = 128 * 1024;
-/// Records on their way after which those that have arrived are looked for.
+/// The number of pending records at which completed ones are collected.
 const MANY: usize = 1024;
-/// Lines after which others have their turn.
+/// The number of lines after which the task yields.
 const TURN: usize = 256;
 
 fn produce(args: &[String], out: &mut Out) -> Result<(), Stop> {
@@ -60,7 +60,7 @@ fn produce(args: &[String], out: &mut Out) -> Result<(), Stop> {
     })
 }
 
-/// A record on its way: its answer, and the sizes of key and value.
+/// A pending record with the sizes of its key and value.
 struct Waiting {
     sent: Sent,
     key: Option<usize>,
@@ -73,9 +73,9 @@ struct Console {
     reader: Reader,
     lines: Lines,
     waiting: VecDeque<Waiting>,
-    /// Whether a person types.
+    /// Whether to show a prompt.
     prompt: bool,
-    /// Whether the first bytes have been looked at.
+    /// Whether the input has been checked for a byte-order mark.
     begun: bool,
     failed: u64,
 }
@@ -108,7 +108,7 @@ impl Console {
         };
         let code = ended.as_ref().err().map_or(0, |stop| stop.code);
         if code >= 128 {
-            // What had been read when the signal came is still sent; another signal ends that.
+            // Lines read before the signal are still sent, unless a second signal arrives.
             let rest = tokio::select! {
                 rest = self.send_lines(out) => rest,
                 code = signals.next() => Err(Stop::quiet(code)),
@@ -145,7 +145,7 @@ impl Console {
         loop {
             let read = match self.waiting.front_mut() {
                 None => input.recv().await,
-                // Failures are told when they happen, not with the next line.
+                // Report failures immediately, not only when the next line arrives.
                 Some(front) => tokio::select! {
                     biased;
                     read = input.recv() => read,
@@ -176,7 +176,8 @@ impl Console {
         }
     }
 
-    /// Looks at how the input begins; whether that is known. Nothing is sent of what would arrive as something else.
+    /// Checks for a byte-order mark and rejects UTF-16 input. Returns false if more bytes are needed to
+    /// decide.
     fn begin(&mut self) -> Result<bool, Stop> {
         if self.begun {
             return Ok(true);
@@ -203,7 +204,7 @@ impl Console {
         out.flush()
     }
 
-    /// Sends every whole line. It may be given up at any moment: a line is either taken by the producer or still there.
+    /// Sends all complete lines. Cancel-safe: each line is either in the producer or still buffered.
     async fn send_lines(&mut self, out: &mut Out) -> Result<(), Stop> {
         let mut turn = 0;
         loop {
@@ -231,7 +232,8 @@ impl Console {
                 if let Some(sent) = producer.try_send(&record) {
                     break sent;
                 }
-                // Either the topic is not known yet, or there is no room: both are waited for without the record in hand.
+                // The topic is unknown or the buffer is full. Wait for both without `send`, to stay
+                // cancel-safe.
                 if let Err(error) = producer.partitions_of(&options.topic).await {
                     break Err(error);
                 }
@@ -282,7 +284,7 @@ impl Console {
     }
 }
 
-/// Takes away those at the front whose end is known; failures are told.
+/// Removes the completed records at the front of the queue and logs the failed ones.
 fn break_off(waiting: &mut VecDeque<Waiting>, topic: &str, failed: &mut u64) {
     while let Some(end) = waiting.front().and_then(|front| front.sent.poll_now()) {
         let Some(front) = waiting.pop_front() else { return };
@@ -293,7 +295,7 @@ fn break_off(waiting: &mut VecDeque<Waiting>, topic: &str, failed: &mut u64) {
     }
 }
 
-/// What Kafka's `ErrorLoggingCallback` logs, with the exception in one line.
+/// Logs a failure like Kafka's `ErrorLoggingCallback`, without the stack trace.
 fn tell(topic: &str, key: Option<usize>, value: Option<usize>, error: &ProducerError) {
     let size = |size: Option<usize>| size.map_or("null".to_owned(), |size| format!("{size} bytes"));
     let message = format!(

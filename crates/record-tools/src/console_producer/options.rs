@@ -1,11 +1,11 @@
-//! The options of `kafka-console-producer`, and the properties they make.
+//! The options of `kafka-console-producer` and the client configuration derived from them.
 
 use ottla_client::Properties;
 
 use crate::args::jopt::{self, Found, Parser};
 use crate::runtime::{self, Out, Stop};
 
-/// The one class that reads lines.
+/// The only supported `--line-reader`.
 const LINE_READER: &str = "org.apache.kafka.tools.LineMessageReader";
 
 options! {
@@ -95,7 +95,7 @@ fn parser() -> Parser {
     Parser::of(&[OPTIONS])
 }
 
-/// What was asked for.
+/// The parsed command line.
 #[derive(Debug)]
 pub(super) struct Options {
     pub(super) topic: String,
@@ -103,7 +103,7 @@ pub(super) struct Options {
     pub(super) sync: bool,
     /// The line reader's properties.
     pub(super) reader: Vec<(String, String)>,
-    /// The producer's.
+    /// The producer configuration.
     pub(super) producer: Properties,
 }
 
@@ -168,7 +168,7 @@ impl Options {
     }
 }
 
-/// Kafka's check of the list: every part has a port.
+/// Checks, as Kafka does, that every bootstrap address has a port.
 pub fn valid_bootstrap(list: &str) -> Result<(), &'static str> {
     if list.trim().is_empty() {
         return Err("Error while validating the bootstrap address");

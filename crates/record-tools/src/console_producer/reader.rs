@@ -1,23 +1,23 @@
-//! Lines of standard input as records: what separates lines, and what separates headers, key and value in a line.
+//! Splits standard input into lines, and lines into headers, key and value.
 
 use ottla_records::Header;
 
 use crate::files::{Beginning, MARK};
 
-/// Bytes that were read, and the lines in them: ended by `\n`, `\r` or `\r\n`, as Java's.
+/// An input buffer that yields lines ended by `\n`, `\r` or `\r\n`, as in Java.
 #[derive(Debug, Default)]
 pub(super) struct Lines {
     bytes: Vec<u8>,
-    /// Where the next line begins.
+    /// The start of the next line.
     start: usize,
-    /// Where to go on looking for its end.
+    /// The position at which the search for the line's end resumes.
     looked: usize,
     /// The last line ended with `\r`: a `\n` that follows belongs to it.
     after_return: bool,
 }
 
 impl Lines {
-    /// Takes what was read.
+    /// Appends input.
     pub(super) fn feed(&mut self, bytes: &[u8]) {
         self.bytes.drain(..self.start);
         self.looked -= self.start;
@@ -25,7 +25,7 @@ impl Lines {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// The next whole line, which stays the next one until [`Lines::done`].
+    /// Returns the next complete line, and keeps returning it until [`Lines::done`] is called.
     pub(super) fn next(&mut self) -> Option<&[u8]> {
         if self.after_return && self.bytes.get(self.start) == Some(&b'\n') {
             self.start += 1;
@@ -47,7 +47,7 @@ impl Lines {
         }
     }
 
-    /// How the input begins; asked before its first line is. A mark is taken away.
+    /// Detects the encoding and skips a UTF-8 byte-order mark. Call it before reading the first line.
     pub(super) fn begin(&mut self) -> Beginning {
         let beginning = Beginning::of(&self.bytes[self.start..]);
         if beginning == Beginning::Marked {
@@ -57,21 +57,21 @@ impl Lines {
         beginning
     }
 
-    /// The line of [`Lines::next`] is dealt with.
+    /// Consumes the line that [`Lines::next`] returned.
     pub(super) fn done(&mut self) {
         self.after_return = self.bytes.get(self.looked) == Some(&b'\r');
         self.start = (self.looked + 1).min(self.bytes.len());
         self.looked = self.start;
     }
 
-    /// At the end of the input: what is left, if anything, is a line too.
+    /// Treats any remaining bytes as the last line.
     pub(super) fn finish(&mut self) {
         if self.start < self.bytes.len() && !self.bytes.ends_with(b"\n") && !self.bytes.ends_with(b"\r") {
             self.bytes.push(b'\n');
         }
     }
 
-    /// How many whole lines have not been dealt with.
+    /// Counts the complete lines that have not been consumed.
     pub(super) fn waiting(&mut self) -> usize {
         let mut rest = Lines {
             bytes: self.bytes[self.start..].to_vec(),
@@ -87,7 +87,7 @@ impl Lines {
     }
 }
 
-/// How a line is taken apart (Kafka's `LineMessageReader`).
+/// A line parser (Kafka's `LineMessageReader`).
 #[derive(Debug)]
 pub(super) struct Reader {
     parse_key: bool,
@@ -101,7 +101,7 @@ pub(super) struct Reader {
     line: u64,
 }
 
-/// A line taken apart.
+/// A parsed line.
 #[derive(Debug, PartialEq)]
 pub(super) struct Parsed<'l> {
     pub(super) key: Option<&'l [u8]>,
@@ -110,7 +110,7 @@ pub(super) struct Parsed<'l> {
 }
 
 impl Reader {
-    /// A reader with these properties; the error is Kafka's sentence.
+    /// Creates a reader from its properties. Errors use Kafka's messages.
     pub(super) fn new(properties: &[(String, String)]) -> Result<Reader, String> {
         let get = |name: &str| properties.iter().rev().find(|(key, _)| key == name).map(|(_, v)| v.as_str());
         let truth = |name: &str| get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
@@ -149,7 +149,7 @@ impl Reader {
         Ok(reader)
     }
 
-    /// Takes the next line apart; the error is Kafka's sentence.
+    /// Parses the next line. Errors use Kafka's messages.
     pub(super) fn parse<'l>(&mut self, line: &'l [u8]) -> Result<Parsed<'l>, String> {
         self.line += 1;
         let mut rest = line;
@@ -170,7 +170,7 @@ impl Reader {
         })
     }
 
-    /// What lies before the separator, which `rest` is moved behind.
+    /// Returns the bytes before the separator and advances `rest` past it.
     fn cut<'l>(
         &self,
         line: &[u8],
@@ -197,7 +197,7 @@ impl Reader {
         let mut pairs = Vec::new();
         let mut rest = Some(headers);
         while let Some(bytes) = rest {
-            // An empty separator parts every character in Java; here it parts nothing.
+            // In Java an empty separator splits at every character; here it does not split.
             match find(bytes, &self.headers_separator).filter(|_| !self.headers_separator.is_empty()) {
                 Some(at) => {
                     pairs.push(&bytes[..at]);

@@ -17,7 +17,7 @@ use super::{Findings, Wanted, absolute, first_offset, thrown, unreadable};
 use crate::record_json;
 use crate::runtime::{Out, Stop};
 
-/// The most that one batch may decompress to.
+/// The maximum decompressed size of a batch.
 pub(super) const DECOMPRESSED_LIMIT: usize = i32::MAX as usize;
 /// The smallest length field of a batch, as Kafka checks it before anything else.
 const SMALLEST_LENGTH: i32 = 14;
@@ -26,9 +26,9 @@ const SMALLEST_LENGTH: i32 = 14;
 pub(super) struct Batches<'p> {
     path: &'p Path,
     file: File,
-    /// Where reading ends.
+    /// The position at which reading stops.
     pub(super) end: u64,
-    /// Where the next batch starts.
+    /// The position of the next batch.
     pub(super) position: u64,
     bytes: Vec<u8>,
 }
@@ -43,7 +43,9 @@ impl<'p> Batches<'p> {
                 "java.lang.IllegalArgumentException",
                 format!("Slice from position {start} exceeds end position of {}", path.display()),
             )
-            .and_err("    cause: the index points behind the end of the log; the broker rebuilds it when it starts"));
+            .and_err(
+                "    cause: the index points past the end of the log; the broker rebuilds it when it starts",
+            ));
         }
         let end = size.min(start.saturating_add(limit));
         Ok(Batches { path, file, end, position: start, bytes: Vec::new() })
@@ -202,7 +204,7 @@ fn legacy_crc(message: &LegacyMessage<'_>) -> u32 {
     u32::from_be_bytes([bytes[12], bytes[13], bytes[14], bytes[15]])
 }
 
-/// Checksum of every message of magic 0 or 1 in the entry, and whether it is right.
+/// Returns the checksum and validity of each magic 0 or 1 message in the entry.
 fn legacy_checks(entry: &Entry<'_>) -> Vec<(u32, bool)> {
     let Entry::Legacy(message) = entry else { return Vec::new() };
     let check = |message: &LegacyMessage<'_>| (legacy_crc(message), message.verify().is_ok());

@@ -1,4 +1,4 @@
-//! What keys and values say: text, numbers, or the records of an internal topic or of the metadata log.
+//! Decoders for keys and values: text, numbers, internal topic records and metadata records.
 
 use ottla_records::Record;
 
@@ -7,19 +7,19 @@ use crate::args::jopt::Found;
 use crate::record_json::{self, CoordinatorError, Family, Json};
 use crate::runtime::Stop;
 
-/// How bytes become text where no internal topic is named.
+/// A decoder for records of ordinary topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Plain {
-    /// UTF-8; what is none is replaced, as Java does.
+    /// UTF-8, with invalid sequences replaced as in Java.
     Text,
-    /// The bytes as they are. Kafka prints the Java array's identity here, which says nothing.
+    /// The raw bytes. Kafka prints the Java array's identity hash instead.
     Bytes,
     Integer,
     Long,
 }
 
 impl Plain {
-    /// Kafka's decoders by their classes' names, of today and of before 4.0.
+    /// Looks up a decoder by its current or pre-4.0 Java class name.
     fn named(class: &str) -> Option<Plain> {
         let name = class
             .strip_prefix("org.apache.kafka.tools.api.")
@@ -34,8 +34,7 @@ impl Plain {
     }
 
     fn show(self, bytes: &[u8]) -> Result<Vec<u8>, Stop> {
-        let short =
-            || thrown("java.nio.BufferUnderflowException", "the decoder wants more bytes than there are");
+        let short = || thrown("java.nio.BufferUnderflowException", "the data is too short for the decoder");
         Ok(match self {
             Plain::Text => String::from_utf8_lossy(bytes).into_owned().into_bytes(),
             Plain::Bytes => bytes.to_vec(),
@@ -49,13 +48,13 @@ impl Plain {
     }
 }
 
-/// How the records of the file are shown.
+/// The decoders selected by the options.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Decoders {
     Plain(PlainDecoders),
     Coordinator(Family),
     Metadata,
-    /// Records of the topic of tiered storage, which this release has no schema of.
+    /// Remote log metadata records, whose schema is not supported.
     Remote,
 }
 

@@ -1,4 +1,4 @@
-//! Offset index, time index and transaction index, checked against the log that lies beside them.
+//! Dumps the offset, time and transaction indexes, and verifies the first two against their log segment.
 
 use std::fs;
 use std::io::Write as _;

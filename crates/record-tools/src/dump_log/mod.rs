@@ -1,5 +1,5 @@
-//! `kafka-dump-log` (Kafka's `DumpLogSegments`): what is in a segment, its indexes, a producer snapshot or a metadata
-//! snapshot, without a running server.
+//! `kafka-dump-log` (Kafka's `DumpLogSegments`): prints log segments, indexes, producer snapshots and
+//! metadata snapshots without a running server.
 
 mod batches;
 mod decoders;
@@ -65,7 +65,7 @@ fn parser() -> Parser {
     Parser::of(&[OPTIONS])
 }
 
-/// What was asked for.
+/// The parsed command line.
 struct Wanted {
     print: bool,
     deep: bool,
@@ -74,7 +74,7 @@ struct Wanted {
     verify_only: bool,
     max_message_size: u64,
     max_bytes: i32,
-    /// Told only when a log is dumped.
+    /// An error here is reported only if a log segment is dumped.
     decoders: Result<Decoders, Stop>,
 }
 
@@ -106,7 +106,7 @@ impl Wanted {
     }
 }
 
-/// What is wrong with several files, told at the end.
+/// The inconsistencies found in all files, printed at the end.
 #[derive(Default)]
 struct Findings {
     index_mismatches: BTreeMap<String, BTreeMap<i64, i64>>,
@@ -203,7 +203,7 @@ fn absolute(path: &Path) -> String {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
 }
 
-/// Where Kafka ends with a Java stack trace: its first line.
+/// Builds the first line of the stack trace with which Kafka's tool would exit.
 fn thrown(class: &str, message: impl Display) -> Stop {
     Stop::error(format!("Exception in thread \"main\" {class}: {message}"))
 }
@@ -221,7 +221,7 @@ fn unreadable(path: &Path, error: &std::io::Error) -> Stop {
     }
 }
 
-/// The number that a segment's file name begins with.
+/// Parses the base offset from a segment's file name.
 fn first_offset(file_name: &str) -> Result<i64, Stop> {
     let text = file_name.split('.').next().unwrap_or_default();
     text.parse().map_err(|_| {

@@ -1,4 +1,4 @@
-//! `%020d.snapshot`: the producers as they were before an offset.
+//! Dumps a producer state snapshot (`%020d.snapshot`).
 
 use std::io::Write as _;
 use std::path::Path;
@@ -33,7 +33,7 @@ pub(super) fn dump(path: &Path, out: &mut Out) -> Result<(), Stop> {
                 writeln!(out, "{}", line(&producer))?;
             }
         }
-        // Kafka goes on with the next file.
+        // Kafka continues with the next file.
         Err(why) => {
             out.flush()?;
             eprintln!("{why}");
@@ -61,7 +61,7 @@ fn line(p: &Producer) -> String {
     line
 }
 
-/// Sequences count from 0 to the largest `i32` and begin again.
+/// Subtracts from a sequence number, which wraps around at `i32::MAX`.
 fn decremented(sequence: i32, by: i32) -> i32 {
     if sequence < by { i32::MAX - (by - sequence) + 1 } else { sequence - by }
 }

@@ -1,4 +1,4 @@
-//! What kafka-dump-log prints of files that were made here.
+//! Tests of `kafka-dump-log` on generated files.
 
 use ottla_records::builder::{BatchBuilder, NewRecord};
 use ottla_records::{Compression, Header};

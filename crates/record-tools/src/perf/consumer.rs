@@ -45,7 +45,7 @@ fn parser() -> Parser {
     Parser::of(&[shared::SERVER, shared::TOPIC, shared::TOPICS, shared::MEASURED, OPTIONS])
 }
 
-/// What was asked for.
+/// The parsed command line.
 struct Options {
     bootstrap: String,
     topic: Option<String>,
@@ -118,7 +118,7 @@ fn properties(found: &Found) -> Result<Properties, Stop> {
     Ok(properties)
 }
 
-/// What was read, and how long the group took to give partitions.
+/// The records and bytes consumed.
 #[derive(Debug, Default, Clone, Copy)]
 struct Read {
     records: i64,
@@ -257,7 +257,7 @@ fn mb(bytes: i64) -> f64 {
     bytes as f64 / (1024.0 * 1024.0)
 }
 
-/// The one line of a run without details.
+/// Formats the summary line.
 fn summary(dates: &DateFormat, read: Read, joined_ms: i64, start_ms: i64, end_ms: i64) -> String {
     let seconds = (end_ms - start_ms) as f64 / 1000.0;
     let fetch_ms = end_ms - start_ms - joined_ms;
@@ -275,7 +275,7 @@ fn summary(dates: &DateFormat, read: Read, joined_ms: i64, start_ms: i64, end_ms
     )
 }
 
-/// The line of an interval.
+/// Formats the line of one reporting interval.
 fn progress(
     dates: &DateFormat,
     read: Read,
@@ -300,7 +300,7 @@ fn progress(
     )
 }
 
-/// What is counted here, in the form of Kafka's table. Java's client has other metrics.
+/// Prints this client's metrics in Kafka's table format. The Java client has different metrics.
 fn metrics(consumer: &Consumer, read: Read, out: &mut Out) -> Result<(), Stop> {
     let rows = [
         ("consumer-coordinator-metrics:assigned-partitions", consumer.assignment().len() as i64),

@@ -1,5 +1,5 @@
-//! `kafka-producer-perf-test`, `kafka-consumer-perf-test` and `kafka-share-consumer-perf-test`: how fast records go in
-//! and come out. Their lines are read by many scripts, so they are Apache Kafka's to the byte.
+//! The throughput tools `kafka-producer-perf-test`, `kafka-consumer-perf-test` and
+//! `kafka-share-consumer-perf-test`. Scripts parse their output, so it matches Apache Kafka's byte for byte.
 
 pub mod consumer;
 pub mod producer;

@@ -19,7 +19,7 @@ use crate::clients::{self, Signals};
 use crate::files;
 use crate::runtime::{self, Out, Stop};
 
-/// How long a transaction is open if nothing is said, in milliseconds.
+/// The default of `--transaction-duration-ms`.
 const TRANSACTION_MS: i64 = 3_000;
 
 /// Runs the tool.
@@ -36,7 +36,7 @@ options! {
 }
 
 options! {
-    /// What is in the records.
+    /// The payload options.
     PAYLOAD
 
     Integer "--record-size" <"RECORD-SIZE">,
@@ -113,7 +113,7 @@ fn parser() -> Parser {
         .table(OPTIONS)
 }
 
-/// What was asked for.
+/// The parsed command line.
 struct Options {
     topic: String,
     records: u64,
@@ -124,11 +124,11 @@ struct Options {
     properties: Properties,
     bootstrap: String,
     metrics: bool,
-    /// How long a transaction is open, where records are sent in transactions.
+    /// The transaction duration, if transactions are enabled.
     transaction: Option<Duration>,
 }
 
-/// What is in the records.
+/// The source of record values.
 enum Payload {
     /// This many random capital letters.
     Random(usize),
@@ -251,7 +251,7 @@ fn properties(ns: &Namespace) -> Result<Properties, Stop> {
     Ok(properties)
 }
 
-/// The pieces of a file. Its delimiter is a text here; Java takes it as a regular expression.
+/// Splits a payload file. The delimiter is a literal here; Java treats it as a regular expression.
 fn payloads(file: &str, delimiter: &str, out: &mut Out) -> Result<Vec<Vec<u8>>, Stop> {
     let path = Path::new(file);
     writeln!(out, "Reading payloads from: {}", std::path::absolute(path)?.display())?;
@@ -294,7 +294,7 @@ impl Random {
     }
 }
 
-/// A record on its way.
+/// A pending record.
 struct Waiting {
     sent: Sent,
     bytes: usize,
@@ -302,7 +302,7 @@ struct Waiting {
     start: Instant,
 }
 
-/// The records on their way, and what was counted.
+/// The pending records and the statistics.
 struct Count {
     waiting: VecDeque<Waiting>,
     stats: Stats,
@@ -310,7 +310,7 @@ struct Count {
 }
 
 impl Count {
-    /// Counts those at the front that have arrived.
+    /// Counts the completed records at the front of the queue.
     fn arrived(&mut self, out: &mut Out) -> Result<(), Stop> {
         while let Some(end) = self.waiting.front().and_then(|front| front.sent.poll_now()) {
             let Some(front) = self.waiting.pop_front() else { break };
@@ -331,7 +331,7 @@ impl Count {
     }
 }
 
-/// What ends the run: a transaction that does not go on.
+/// Converts a fatal transaction error.
 fn of(error: &ProducerError) -> Stop {
     let (class, message) = error.exception();
     Stop::error(format!("{class}: {message}"))
@@ -413,7 +413,7 @@ async fn send(options: &Options, producer: &Producer, count: &mut Count, out: &m
                 &buffer
             }
         };
-        // One reading of the clock: the wall clock's time is where the run began, plus what has passed since.
+        // Read the clock only once per record, and derive the wall-clock time from the start time.
         let now = Instant::now();
         let sent_ms = start_ms + now.duration_since(start).as_millis() as i64;
         if options.warmup > 0 && i == options.warmup {
@@ -466,7 +466,7 @@ async fn send(options: &Options, producer: &Producer, count: &mut Count, out: &m
     Ok(())
 }
 
-/// What this producer counts, in the form of Kafka's table. Java's client has other metrics.
+/// Prints this client's metrics in Kafka's table format. The Java client has different metrics.
 fn metrics(producer: &Producer, out: &mut Out) -> Result<(), Stop> {
     let stats = producer.stats();
     let rows = [

@@ -106,7 +106,7 @@ fn properties(found: &Found) -> Result<Properties, Stop> {
     Ok(properties)
 }
 
-/// What a member has read.
+/// The totals of one member.
 #[derive(Debug, Default)]
 struct Read {
     records: AtomicI64,
@@ -119,11 +119,11 @@ impl Read {
     }
 }
 
-/// What all of them have.
+/// The totals of all members.
 #[derive(Debug)]
 struct All {
     members: Vec<Read>,
-    /// When a record came last.
+    /// The time of the last record.
     last_ms: AtomicI64,
 }
 
@@ -134,7 +134,7 @@ impl All {
     }
 }
 
-/// What was asked for.
+/// The parsed command line.
 struct Run {
     bootstrap: String,
     topic: String,
@@ -223,7 +223,7 @@ impl Run {
         })
     }
 
-    /// Between two moments: what was read in all, and how fast what was `new`.
+    /// Formats a report line: totals from `read`, rates from `new`.
     fn line(&self, start_ms: i64, end_ms: i64, read: (i64, i64), new: (i64, i64)) -> String {
         let mb = |bytes: i64| bytes as f64 / (1024.0 * 1024.0);
         let (ms, seconds) = (end_ms - start_ms, (end_ms - start_ms) as f64 / 1000.0);
@@ -239,7 +239,7 @@ impl Run {
     }
 }
 
-/// One member: reads until all together have read enough, or nothing comes any more.
+/// Runs one member until all members together have consumed `records`, or the timeout expires.
 async fn read(
     mut member: ShareConsumer,
     topic: &str,

@@ -1,13 +1,13 @@
-//! What `kafka-producer-perf-test` counts and prints.
+//! The statistics of `kafka-producer-perf-test`.
 
 use std::io::{self, Write};
 
 use crate::java_format::fixed;
 
-/// Latencies kept for the percentiles; beyond that only every so many is.
+/// The approximate number of latencies kept for percentiles. Longer runs are sampled.
 const KEPT: u64 = 500_000;
 
-/// The numbers of a whole run and of the last few seconds.
+/// The statistics of the whole run and of the current reporting window.
 #[derive(Debug)]
 pub(super) struct Stats {
     start_ms: i64,
@@ -17,7 +17,7 @@ pub(super) struct Stats {
     latencies: Vec<i32>,
     whole: Counts,
     window: Counts,
-    /// Whether these are the numbers behind a warm-up.
+    /// Whether these are the steady-state statistics after the warm-up.
     steady: bool,
     quiet: bool,
 }
@@ -107,7 +107,7 @@ impl Stats {
         )
     }
 
-    /// The last line.
+    /// Prints the summary line.
     pub(super) fn print_total(&mut self, now_ms: i64, out: &mut impl Write) -> io::Result<()> {
         let elapsed = now_ms - self.start_ms;
         self.latencies.sort_unstable();

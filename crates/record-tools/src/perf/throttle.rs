@@ -1,9 +1,9 @@
-//! Slows a loop down to so many records a second (Kafka's `ThroughputThrottler`): no more than what is behind the clock
-//! is slept, in pieces of at least two milliseconds.
+//! Limits a loop to a number of records per second (Kafka's `ThroughputThrottler`). It sleeps only while
+//! ahead of the target, and for at least two milliseconds at a time.
 
 use std::time::Duration;
 
-/// The least that is slept at once.
+/// The shortest sleep.
 const LEAST: Duration = Duration::from_millis(2);
 
 /// A limit of records a second.
@@ -16,14 +16,16 @@ pub(crate) struct Throttle {
 }
 
 impl Throttle {
-    /// At most `target` records a second, counted from `start_ms` on; below 0 for no limit, 0 for none at all.
+    /// Creates a limit of `target` records per second from `start_ms`. A negative target is unlimited; 0
+    /// blocks.
     pub(crate) fn new(target: f64, start_ms: i64) -> Throttle {
         let each =
             if target > 0.0 { Duration::from_secs_f64((1.0 / target).min(1e9)) } else { Duration::MAX };
         Throttle { target, start_ms, each, deficit: Duration::ZERO }
     }
 
-    /// How long to sleep after `so_far` records at `now_ms`: nothing, or at least two milliseconds. `None`: for ever.
+    /// Returns how long to sleep after `so_far` records: zero, at least two milliseconds, or `None` for
+    /// forever.
     pub(crate) fn pause(&mut self, so_far: i64, now_ms: i64) -> Option<Duration> {
         if self.target < 0.0 {
             return Some(Duration::ZERO);

@@ -7,7 +7,7 @@ mod walk;
 pub use schema::Family;
 pub use value::{Json, java_double};
 
-/// A coordinator's record: the type of its key, its data, and the value unless the record is a tombstone.
+/// A decoded record of a coordinator's internal topic.
 #[derive(Debug, PartialEq)]
 pub struct Coordinated {
     /// The record's type: the first two bytes of its key.
@@ -18,12 +18,12 @@ pub struct Coordinated {
     pub value: Option<(i16, Json)>,
 }
 
-/// Why a coordinator's record cannot be shown.
+/// The failure to decode a coordinator record.
 #[derive(Debug, PartialEq, Eq)]
 pub enum CoordinatorError {
-    /// A type that this release does not know.
+    /// The record type is unknown.
     UnknownType(i16),
-    /// Anything else, in one line.
+    /// The record is malformed.
     Broken(String),
 }
 
@@ -43,7 +43,7 @@ pub fn coordinator(
             "Could not read record with version {version} from {name}'s buffer due to: {cause}."
         ))
     };
-    // Every key has version 0; what is behind it is kept out of sight, as Kafka does.
+    // Keys are always version 0. Trailing bytes are ignored, as in Kafka.
     let (key, _) = walk::read(message, rest, 0).map_err(|cause| due(record_type, "key", cause))?;
     let Some(value) = value else { return Ok(Coordinated { record_type, key, value: None }) };
     let message =
@@ -66,8 +66,8 @@ fn prefix<'a>(bytes: &'a [u8], name: &str) -> Result<(i16, &'a [u8]), String> {
 /// The type of the record of a classic group's members in `__consumer_offsets`.
 pub const GROUP_METADATA: i16 = 2;
 
-/// Replaces the members' subscriptions and assignments of a classic consumer group by what they say; what cannot be
-/// read stays in base64.
+/// Decodes the subscriptions and assignments of a classic consumer group in place. Undecodable ones stay in
+/// base64.
 pub fn open_group_metadata(value: &mut Json) {
     if value.get("protocolType") != Some(&Json::text("consumer")) {
         return;
@@ -91,7 +91,8 @@ pub fn open_group_metadata(value: &mut Json) {
     }
 }
 
-/// A control record's value by its message's name (`LeaderChangeMessage` ...); the version is the value's first field.
+/// Decodes a control record's value by message name, such as `LeaderChangeMessage`. Its first field is the
+/// version.
 pub fn control(name: &str, value: &[u8]) -> Result<Json, String> {
     let message = Family::Control.named(name).ok_or_else(|| format!("no control record is called {name}"))?;
     let (version, _) = prefix(value, "value")?;
@@ -101,7 +102,7 @@ pub fn control(name: &str, value: &[u8]) -> Result<Json, String> {
     walk::read(message, value, version).map(|(json, _)| json)
 }
 
-/// A record of the metadata log: `{"type":...,"version":...,"data":{...}}`, or why not, in Kafka's words.
+/// Decodes a metadata record to `{"type":...,"version":...,"data":{...}}`. Errors use Kafka's messages.
 pub fn metadata(value: &[u8]) -> Result<Json, String> {
     let mut rest = value;
     let mut next = |entity: &str| -> Result<i16, String> {

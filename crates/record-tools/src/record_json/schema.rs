@@ -1,4 +1,4 @@
-//! The schema's text as a tree: which fields a message has in which version, by the names that Kafka's JSON uses.
+//! Parses the message schemas: the fields of each version, with the names that Kafka's JSON uses.
 
 use std::sync::LazyLock;
 
@@ -36,7 +36,7 @@ impl Versions {
 /// A field of a message or struct.
 #[derive(Debug)]
 pub struct Field {
-    /// Its name in JSON: the schema's, with a small first letter.
+    /// The JSON name: the schema name with a lower-case first letter.
     pub json: String,
     /// The element's type where [`Field::array`] is set: a primitive or a struct's name.
     pub kind: &'static str,
@@ -46,7 +46,7 @@ pub struct Field {
     pub versions: Versions,
     /// Versions in which it may be null.
     pub nullable: Versions,
-    /// Its tag, and the versions in which it rides in the tagged block.
+    /// The tag, and the versions in which the field is tagged.
     pub tag: Option<(u32, Versions)>,
     /// The schema's default, if it gives one.
     pub default: Option<&'static str>,
@@ -64,7 +64,7 @@ impl Field {
 pub struct Message {
     /// `metadata`, `coordinator-key`, `coordinator-value` or `data`.
     pub kind: &'static str,
-    /// Its name, as Kafka's classes are called.
+    /// The name of Kafka's generated class.
     pub name: &'static str,
     /// The record's type or id.
     pub key: Option<i16>,

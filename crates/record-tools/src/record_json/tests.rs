@@ -160,7 +160,7 @@ fn every_message_is_read_to_its_end() {
                 .find(|entry| entry.name == message.name)
                 .unwrap_or_else(|| panic!("{} is not in the registry", message.name));
             for version in message.versions.min..=message.versions.max {
-                // Zeros are a message of empty fields, but for what is left over behind it.
+                // Zeros decode as empty fields, possibly with bytes left over.
                 let zeros = [0; 512];
                 let Ok((_, left)) = walk::read(message, &zeros, version) else { continue };
                 let used = &zeros[..zeros.len() - left];

@@ -132,7 +132,7 @@ pub fn java_double(value: f64) -> String {
         return if text.contains('.') { text } else { text + ".0" };
     }
     let text = format!("{value:e}");
-    let (digits, exponent) = text.split_once('e').expect("an exponent was asked for");
+    let (digits, exponent) = text.split_once('e').expect("the exponent format has an exponent");
     if digits.contains('.') { format!("{digits}E{exponent}") } else { format!("{digits}.0E{exponent}") }
 }
 

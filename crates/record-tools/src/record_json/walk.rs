@@ -7,8 +7,7 @@ use ottla_records::uuid_text;
 use super::schema::{Field, Message};
 use super::value::Json;
 
-/// Reads `message` from the start of `bytes` in `version`; the number is of the bytes that are left over. The error is
-/// one line.
+/// Decodes `message` from the start of `bytes`. Also returns the number of bytes left over.
 pub(super) fn read(message: &Message, bytes: &[u8], version: i16) -> Result<(Json, usize), String> {
     let mut walk = Walk { message, version, r: Reader::new(bytes, version, message.flexible.has(version)) };
     let json = walk.fields(&message.fields)?;
@@ -69,7 +68,7 @@ impl Walk<'_> {
         }
         let is_struct = self.message.fields_of(field.kind).is_some();
         if is_struct && field.nullable.has(self.version) {
-            // A signed byte says whether it is there, in the tagged block a varint.
+            // Presence is a signed byte, or a varint in a tagged field.
             let present = if tagged { self.r.uvarint().map(|mark| mark > 0) } else { self.r.present() };
             if !present.map_err(text)? {
                 return Ok(Json::Null);
@@ -82,7 +81,7 @@ impl Walk<'_> {
         }
     }
 
-    /// One value that is no array; `None` for a null string or null bytes.
+    /// Decodes a non-array value. Returns `None` for a null string or null bytes.
     fn one(&mut self, kind: &str) -> Result<Option<Json>, String> {
         let r = &mut self.r;
         Ok(Some(match kind {
@@ -108,7 +107,7 @@ impl Walk<'_> {
         }))
     }
 
-    /// What a field is when it is not there.
+    /// Returns a field's default value.
     fn default(&self, field: &Field) -> Json {
         if field.default == Some("null") {
             return Json::Null;

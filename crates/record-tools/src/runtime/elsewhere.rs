@@ -1,5 +1,5 @@
-//! What configurations refer to and is not in them: files and environment variables that providers put in, and the JAAS
-//! file that `KAFKA_OPTS` names.
+//! Configuration from outside the properties file: files and environment variables for config providers, and
+//! the JAAS file named in `KAFKA_OPTS`.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -75,7 +75,7 @@ fn account_name() -> Option<String> {
 /// The file that `-Djava.security.auth.login.config=FILE` names.
 pub fn jaas_file() -> Option<String> {
     let properties = system_properties();
-    // Two equal signs mean this file alone; it may be a URL.
+    // The `==` form, which replaces all other files, is accepted. The path may be a `file:` URL.
     let path = properties.get(LOGINS)?.trim_start_matches('=');
     let path = path.strip_prefix("file:").map_or(path, |path| path.strip_prefix("//").unwrap_or(path));
     let expanded = jaas::expanded(path, &|name| property(&properties, name));
@@ -102,10 +102,11 @@ fn module(mechanism: &str) -> Option<&'static str> {
     }
 }
 
-/// What the JAAS file's `KafkaClient` says for a client that logs in and has no `sasl.jaas.config`.
+/// Returns `sasl.jaas.config` from the JAAS file's `KafkaClient` section, for a SASL client that does not set
+/// it.
 ///
 /// # Errors
-/// A file that cannot be read, as a sentence without a secret.
+/// The file cannot be read. The message quotes no secret.
 pub fn login_of_client(properties: &Properties) -> Result<Option<(&'static str, String)>, String> {
     let logs_in =
         properties.get("security.protocol").is_some_and(|name| name.to_uppercase().starts_with("SASL"));
@@ -118,10 +119,11 @@ pub fn login_of_client(properties: &Properties) -> Result<Option<(&'static str, 
     Ok(entry.map(|entry| (CONFIG, entry.line())))
 }
 
-/// What the JAAS file says for the listeners of a node, in the keys that say the same.
+/// Reads the JAAS file and returns a function that derives a node's per-listener `sasl.jaas.config` settings
+/// from it.
 ///
 /// # Errors
-/// A file that cannot be read, as a sentence without a secret.
+/// The file cannot be read. The message quotes no secret.
 pub fn logins_of_node() -> Result<impl Fn(&Settings) -> Vec<(String, String)>, String> {
     let file = sections()?;
     Ok(move |settings: &Settings| of_listeners(settings, &file))

@@ -1,8 +1,8 @@
-//! Errors of a cluster as a person reads them: Kafka's sentence, then the cause, then what to do.
+//! Formats cluster errors for users: Kafka's message, the cause, and the next step.
 
 use ottla_client::{ClusterError, ConnectError};
 
-/// Kafka's first line (`class: message`), the causes and the next command.
+/// Formats Kafka's `class: message` line, followed by [`causes`].
 pub fn failure(error: &ClusterError) -> String {
     let (class, message) = error.exception();
     let causes = causes(error);
@@ -10,8 +10,7 @@ pub fn failure(error: &ClusterError) -> String {
     format!("{class}: {message}{line_feed}{causes}")
 }
 
-/// What comes after the first line: each address with its own cause, and what to do next. Empty if there is nothing
-/// to add.
+/// Formats the cause for each address and the suggested next step. Empty if there is nothing to add.
 pub fn causes(error: &ClusterError) -> String {
     let (_, message) = error.exception();
     let cause = match error {
@@ -31,7 +30,7 @@ pub fn causes(error: &ClusterError) -> String {
     text
 }
 
-/// What to type or to look at now.
+/// Suggests the next step.
 fn next(error: &ClusterError) -> Option<String> {
     let attempts = error.attempts();
     let refused = |why: &ConnectError| why.is_refused();
@@ -43,7 +42,8 @@ fn next(error: &ClusterError) -> Option<String> {
     }
     if attempts.iter().any(|(_, why)| matches!(why, ConnectError::NotYet { .. })) {
         return Some(
-            "    next: start the controllers that are missing; it serves once a majority is there".into(),
+            "    next: start the missing controllers; the server becomes ready once a majority is running"
+                .into(),
         );
     }
     if attempts.iter().any(|(_, why)| matches!(why, ConnectError::Unresolved { .. })) {

@@ -1,16 +1,16 @@
-//! Orders and forms of Java that show in what its tools print.
+//! Java's iteration orders and number formats, where they affect tool output.
 
-/// The order in which a Java `HashMap` of these keys, filled one after the other, is gone through.
+/// Sorts items into the iteration order of a Java `HashMap` with these string keys, inserted in this order.
 pub fn hash_order<T>(items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> {
     in_buckets(items, 16, |item| string_hash(key(item)))
 }
 
-/// The same for keys of any class, by their `hashCode`.
+/// Like [`hash_order`], for keys with the given `hashCode`.
 pub fn hash_order_by<T>(items: Vec<T>, hash: impl Fn(&T) -> u32) -> Vec<T> {
     in_buckets(items, 16, hash)
 }
 
-/// The same for a map that was made for as many keys as it has.
+/// Like [`hash_order`], for a map whose initial capacity is its number of keys.
 pub fn sized_hash_order<T>(items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> {
     let capacity = items.len().next_power_of_two() as u32;
     in_buckets(items, capacity, |item| string_hash(key(item)))
@@ -20,7 +20,7 @@ fn in_buckets<T>(mut items: Vec<T>, mut capacity: u32, hash: impl Fn(&T) -> u32)
     while items.len() as u32 * 4 > capacity * 3 {
         capacity *= 2;
     }
-    // Within a bucket the order is that of the puts, and growing keeps it.
+    // A bucket keeps insertion order, also across resizes.
     items.sort_by_key(|item| {
         let hash = hash(item);
         (hash ^ (hash >> 16)) & (capacity - 1)

@@ -1,4 +1,4 @@
-//! Lines that many tools print the same way.
+//! Output formats that many tools share.
 
 use std::fmt::Display;
 use std::io::{self, Write};
@@ -24,13 +24,14 @@ pub fn warn(text: impl Display) {
     let _ = writeln!(io::stderr(), "WARN {text}");
 }
 
-/// A notice of something that still works but has a newer way. Kafka prints it on standard output; here it is on
-/// standard error, so that what a script reads stays clean.
+/// Prints a deprecation notice. Kafka uses standard output; this uses standard error, to keep the output
+/// parseable.
 pub fn deprecated(text: &str) {
     let _ = writeln!(io::stderr(), "{text}");
 }
 
-/// A table as `ToolsUtils.prettyPrintTable` prints it: columns as wide as their widest value, a tab behind each.
+/// Prints a table like `ToolsUtils.prettyPrintTable`: each column is padded to its widest value and followed
+/// by a tab.
 pub fn table(out: &mut Out, headers: &[&str], rows: &[Vec<String>]) -> io::Result<()> {
     let width = |column: usize| {
         let widest = rows.iter().filter_map(|row| row.get(column)).map(|value| value.chars().count()).max();

@@ -1,7 +1,7 @@
-//! How a tool runs: arguments in, an exit code out; standard output buffered, a closed pipe quiet, errors as text.
+//! The harness of every tool: arguments, buffered output, error reporting and the exit status.
 //!
-//! A tool is a plain function. What it asks of a cluster it asks in [`block_on`]: one current-thread runtime, made when
-//! it is needed, so that `--help` costs nothing.
+//! A tool is a plain function. It does network I/O inside [`block_on`], which creates a single-threaded
+//! runtime on demand, so `--help` does not pay for one.
 
 pub mod elsewhere;
 mod explain;
@@ -26,7 +26,7 @@ pub use reach::{connect, connect_controllers, connect_either, open, open_either,
 pub use starting::{start_of, start_of_stock};
 pub use thrown::{Reason, Thrown};
 
-/// The release of Apache Kafka whose tools these are.
+/// The Apache Kafka version whose tools these match.
 pub const KAFKA_VERSION: &str = "4.3.1";
 
 static TOOL: OnceLock<String> = OnceLock::new();
@@ -36,34 +36,34 @@ pub fn tool_name() -> String {
     TOOL.get().cloned().unwrap_or_else(|| "kafka-tool".into())
 }
 
-/// Why a tool ended before its end, or not well.
+/// An early exit or failure of a tool: the exit status and the final output.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stop {
     /// The exit code.
     pub code: u8,
-    /// What is still to be said on standard output.
+    /// The text to print to standard output.
     pub out: String,
-    /// What is still to be said on standard error.
+    /// The text to print to standard error.
     pub err: String,
 }
 
 impl Stop {
-    /// Everything has been said.
+    /// Exits with `code` and prints nothing.
     pub fn quiet(code: u8) -> Stop {
         Stop { code, out: String::new(), err: String::new() }
     }
 
-    /// A message on standard error, exit code 1.
+    /// Prints a message to standard error and exits with status 1.
     pub fn error(message: impl std::fmt::Display) -> Stop {
         Stop { code: 1, out: String::new(), err: message.to_string() }
     }
 
-    /// A message on standard output, exit code 1: some of Kafka's tools say their errors there.
+    /// Prints a message to standard output and exits with status 1, as some of Kafka's tools do for errors.
     pub fn said(message: impl std::fmt::Display) -> Stop {
         Stop { code: 1, out: message.to_string(), err: String::new() }
     }
 
-    /// One more line on standard error; an empty one is not said.
+    /// Appends a line to the standard error text, unless it is empty.
     pub fn and_err(mut self, more: impl std::fmt::Display) -> Stop {
         let more = more.to_string();
         if !more.is_empty() {
@@ -75,7 +75,7 @@ impl Stop {
         self
     }
 
-    /// With another exit code.
+    /// Sets the exit status.
     pub fn with_code(mut self, code: u8) -> Stop {
         self.code = code;
         self
@@ -83,7 +83,7 @@ impl Stop {
 }
 
 impl From<io::Error> for Stop {
-    /// A closed pipe ends a tool quietly and well, as in Java, whose standard output swallows it.
+    /// A closed pipe is a silent success, as in Java, where `System.out` ignores it.
     fn from(error: io::Error) -> Stop {
         match error.kind() {
             io::ErrorKind::BrokenPipe => Stop::quiet(0),
@@ -114,11 +114,13 @@ pub fn tool(
     out.end(ended)
 }
 
-/// Runs what waits for the network. Ctrl-C ends the process, unless the future listens for it.
+/// Runs a future on a new single-threaded runtime. Ctrl-C terminates the process unless the future handles
+/// it.
 pub fn block_on<F: Future>(future: F) -> F::Output {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.unwrap_or_else(|error| panic!("tool-1: no runtime for the network: {error}"));
-    // The runtime's part is compiled once, and not for each tool.
+    let runtime =
+        runtime.unwrap_or_else(|error| panic!("tool-1: failed to create the async runtime: {error}"));
+    // Erase the type, so that the runtime code is compiled once for all tools.
     let future: Pin<&mut dyn Future<Output = F::Output>> = pin!(future);
     runtime.block_on(future)
 }

@@ -1,4 +1,4 @@
-//! Standard output: locked once, written in large pieces, quiet when nobody reads it any more.
+//! Buffered standard output that is locked once and tolerates a closed pipe.
 
 use std::io::{self, BufWriter, IsTerminal as _, StdoutLock, Write};
 use std::process::ExitCode;
@@ -26,7 +26,7 @@ impl Out {
         }
     }
 
-    /// One that keeps what is written, for tests.
+    /// Creates an in-memory output for tests.
     pub fn new_for_test() -> Out {
         Out { to: To::Memory(Vec::new()), replaces_controls: false }
     }
@@ -36,7 +36,7 @@ impl Out {
         self.replaces_controls = false;
     }
 
-    /// What was written.
+    /// Returns the bytes written to an in-memory output.
     pub fn into_test(self) -> Vec<u8> {
         match self.to {
             To::Memory(bytes) => bytes,
@@ -44,7 +44,7 @@ impl Out {
         }
     }
 
-    /// The last words and the exit code.
+    /// Prints the final messages, flushes and returns the exit status.
     pub(super) fn end(mut self, ended: Result<(), Stop>) -> ExitCode {
         let stop = ended.err().unwrap_or_else(|| Stop::quiet(0));
         let mut said = Ok(());

@@ -1,4 +1,4 @@
-//! Reaching the cluster: the properties file, the bootstrap list, and what is said when either is not right.
+//! Loads `--command-config`, connects to the cluster and reports failures.
 
 use std::net::IpAddr;
 
@@ -16,7 +16,7 @@ impl From<ClusterError> for Stop {
     }
 }
 
-/// The client's configuration of `--command-config`; without a file an empty one.
+/// Loads the `--command-config` file, or returns an empty configuration for `None`.
 pub fn properties(file: Option<&str>) -> Result<Properties, Stop> {
     let Some(file) = file else { return Ok(Properties::new()) };
     let bytes = std::fs::read(file).map_err(|error| {
@@ -31,13 +31,14 @@ pub fn properties(file: Option<&str>) -> Result<Properties, Stop> {
     Ok(properties)
 }
 
-/// The cluster behind `--bootstrap-server`, for a tool that says errors its own way.
+/// Connects to `--bootstrap-server`. Errors are returned as exceptions, for tools that format them
+/// themselves.
 pub async fn open(bootstrap: &str, properties: &Properties) -> Result<Cluster, Thrown> {
     check(properties)?;
     Ok(told(Cluster::connect(bootstrap, properties).await?))
 }
 
-/// The same for whichever of the two lists was given.
+/// Like [`open`], for whichever of `--bootstrap-server` and `--bootstrap-controller` was given.
 pub async fn open_either(
     server: Option<&str>,
     controller: Option<&str>,
@@ -54,17 +55,17 @@ pub async fn open_either(
     }
 }
 
-/// The cluster behind `--bootstrap-server`.
+/// Connects to `--bootstrap-server`.
 pub async fn connect(bootstrap: &str, properties: &Properties) -> Result<Cluster, Stop> {
     Ok(open(bootstrap, properties).await?)
 }
 
-/// The controllers behind `--bootstrap-controller`.
+/// Connects to `--bootstrap-controller`.
 pub async fn connect_controllers(bootstrap: &str, properties: &Properties) -> Result<Cluster, Stop> {
     Ok(open_either(None, Some(bootstrap), properties).await?)
 }
 
-/// Whichever of the two was given; that it is exactly one is Kafka's own check.
+/// Connects to `--bootstrap-server` or `--bootstrap-controller`. As in Kafka, exactly one must be given.
 pub async fn connect_either(
     server: Option<&str>,
     controller: Option<&str>,
@@ -77,14 +78,14 @@ pub async fn connect_either(
     }
 }
 
-/// Warns of keys that nobody knows; a value that will not do is an error, as it is for a producer.
+/// Warns about unknown keys and rejects invalid values.
 fn check(properties: &Properties) -> Result<(), Thrown> {
     let unknown = properties.check(Role::Admin).map_err(ClusterError::from)?;
     unknown.into_iter().for_each(warn);
     Ok(())
 }
 
-/// Addresses that did not answer although another one did: one line each, in the words of Kafka's client.
+/// Logs each failed bootstrap address with the Java client's warning.
 fn told(cluster: Cluster) -> Cluster {
     for (node, address, why) in cluster.bootstrap_failures() {
         let at = java_address(&address, &why);

@@ -1,9 +1,9 @@
-//! How a node of this machine is started, for messages that name the next command: by systemd where the Debian package
-//! keeps its file, else by Kafka's script.
+//! The command that starts a local node, for hints in error messages: `systemctl` for the Debian package,
+//! otherwise Kafka's start script.
 
 use std::path::Path;
 
-/// Where the units `ottla` and `ottla@NAME` look for their nodes' files.
+/// The configuration directory of the systemd units `ottla` and `ottla@NAME`.
 const OF_UNITS: &str = "/etc/ottla";
 
 /// The command that starts the node of a configuration file.
@@ -11,7 +11,7 @@ pub fn start_of(config: &Path) -> String {
     command(config, has_systemd())
 }
 
-/// The command that starts the node that this installation comes with.
+/// Returns the command that starts a node with the installation's default configuration.
 pub fn start_of_stock() -> String {
     let packaged = Path::new(OF_UNITS).join("server.properties");
     match has_systemd() && packaged.exists() {

@@ -1,4 +1,4 @@
-//! An error as Kafka's tools throw it: the Java class, its message, and what we add.
+//! Errors in the form of the Java exceptions that Kafka's tools print.
 
 use ottla_client::cluster::UNASSIGNED;
 use ottla_client::{CallError, ClusterError, exception};
@@ -6,30 +6,30 @@ use ottla_protocol::{ApiKey, ErrorCode};
 
 use super::{Stop, causes};
 
-/// What tools look at in an exception, beyond saying it. Those that are thrown around it keep it.
+/// The category of an exception that tools branch on. Wrapping exceptions inherit it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Reason {
-    /// Nothing that any tool looks at.
+    /// Any other exception.
     #[default]
     Other,
-    /// No node could be given the call.
+    /// No node was available for the call.
     Unassigned,
-    /// The node that was asked does not serve this API.
+    /// The node does not support this API.
     Unsupported(ApiKey),
 }
 
-/// An exception of Kafka's tools, before the tool has decided how to say it.
+/// The equivalent of a Java exception in Kafka's tools. Each tool decides how to print it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Thrown {
     /// The Java class.
     pub class: &'static str,
     /// Its message.
     pub message: String,
-    /// What we know beyond it: addresses, causes, the next command. May be empty.
+    /// Additional lines that Kafka does not print: addresses, causes and the next step. May be empty.
     pub causes: String,
-    /// What tools go by.
+    /// The category that tools branch on.
     pub reason: Reason,
-    /// The exception that this one was thrown around.
+    /// The wrapped exception.
     pub cause: Option<Box<Thrown>>,
 }
 
@@ -39,12 +39,12 @@ impl Thrown {
         Thrown::new("java.lang.IllegalArgumentException", message)
     }
 
-    /// Any class.
+    /// Creates an exception of the given Java class.
     pub fn new(class: &'static str, message: impl Into<String>) -> Thrown {
         Thrown { class, message: message.into(), causes: String::new(), reason: Reason::Other, cause: None }
     }
 
-    /// Another exception around this one. Java makes its message of the class and the message of its cause.
+    /// Wraps this exception in one of `class`. As in Java, the new message is this one's `class: message`.
     #[must_use]
     pub fn within(self, class: &'static str) -> Thrown {
         let message = format!("{}: {}", self.class, self.message);
@@ -57,15 +57,15 @@ impl Thrown {
         }
     }
 
-    /// What was thrown first.
+    /// Returns the root cause.
     pub fn innermost(&self) -> &Thrown {
         self.cause.as_deref().map_or(self, Thrown::innermost)
     }
 
-    /// What an answer says of one of its items: nothing if the code is 0.
+    /// Checks the error code of one item in a response.
     ///
     /// # Errors
-    /// The exception that Java's client throws for the code.
+    /// The exception that the Java client throws for a non-zero code.
     pub fn of_item(code: i16, message: Option<&str>) -> Result<(), Thrown> {
         if code == 0 {
             return Ok(());
@@ -75,19 +75,19 @@ impl Thrown {
         Err(Thrown::new(exception::class(code), message))
     }
 
-    /// With what we know beyond its message.
+    /// Sets the additional lines printed after the message.
     pub fn caused(mut self, causes: &str) -> Thrown {
         self.causes = causes.to_owned();
         self
     }
 
-    /// As an uncaught exception is printed: `class: message`, then what we add.
+    /// Formats `class: message` like an uncaught exception, followed by the additional lines.
     pub fn text(&self) -> String {
         let line_feed = if self.causes.is_empty() { "" } else { "\n" };
         format!("{}: {}{line_feed}{}", self.class, self.message, self.causes)
     }
 
-    /// Names the call for which no node was found, as Kafka's admin client does.
+    /// Adds the call name to a node assignment timeout, as Kafka's admin client does.
     pub fn calling(mut self, call: &str) -> Thrown {
         if self.reason == Reason::Unassigned {
             self.message = format!("{UNASSIGNED} Call: {call}");

@@ -1,4 +1,4 @@
-//! `kafka-verifiable-consumer`: what a member of a group is given, reads and commits.
+//! `kafka-verifiable-consumer`: prints a group member's assignments, records and commits.
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -53,7 +53,7 @@ fn parser() -> Parser {
     super::connected(parser, super::SERVER).table(super::CONSUMED).table(OPTIONS).table(super::CONFIG)
 }
 
-/// What was asked for.
+/// The parsed command line.
 struct Options {
     topic: String,
     bootstrap: String,
@@ -199,7 +199,7 @@ async fn read(options: &Options, consumer: &mut Consumer, out: &mut Out) -> Resu
     Ok(())
 }
 
-/// What was read of one partition.
+/// The records consumed from one partition.
 #[derive(Debug, PartialEq, Eq)]
 struct Summary {
     partition: TopicPartition,

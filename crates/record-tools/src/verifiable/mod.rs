@@ -1,5 +1,5 @@
-//! `kafka-verifiable-producer`, `kafka-verifiable-consumer` and `kafka-verifiable-share-consumer`: what they do is told
-//! as one JSON object a line, for tests that look at it from outside.
+//! `kafka-verifiable-producer`, `kafka-verifiable-consumer` and `kafka-verifiable-share-consumer`, which
+//! print one JSON event per line for system tests.
 
 pub mod consumer;
 pub mod producer;
@@ -18,7 +18,7 @@ use crate::runtime::{self, Out, Stop};
 pub use share::run as run_share;
 
 options! {
-    /// Where the brokers are, for those who consume.
+    /// The `--bootstrap-server` option of the consumers.
     SERVER
 
     Text "--bootstrap-server" <"HOST1:PORT1[,HOST2:PORT2[...]]">.required(),
@@ -27,7 +27,7 @@ options! {
 }
 
 options! {
-    /// What is consumed.
+    /// The `--topic` option of the consumers.
     CONSUMED
 
     Text "--topic" <"TOPIC">.required(), "Consumes messages from this topic.";
@@ -41,13 +41,14 @@ options! {
         "Config properties file (config options shared with command line parameters will be overridden).";
 }
 
-/// With its server in the section that each of these tools has for it.
+/// Adds the "Connection Group" section with the server option.
 fn connected(parser: Parser, server: &[OptionSpec]) -> Parser {
     let about = "Group of arguments for connection to brokers";
     parser.exclusive_titled("Connection Group", about, true, Arg::all(server))
 }
 
-/// The client's configuration of a file. One that cannot be read is a misuse to these tools, told by its bare name.
+/// Loads a client configuration file. These tools report an unreadable file as a usage error with just its
+/// name.
 fn properties(p: &Parser, file: Option<&str>) -> Result<Properties, Stop> {
     runtime::properties(file).map_err(|stop| p.error(file.unwrap_or_default()).and_err(stop.err))
 }

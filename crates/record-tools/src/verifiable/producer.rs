@@ -1,4 +1,4 @@
-//! `kafka-verifiable-producer`: increasing numbers, and for each of them whether it was acknowledged.
+//! `kafka-verifiable-producer`: sends increasing integers and reports whether each was acknowledged.
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
@@ -67,7 +67,7 @@ fn parser() -> Parser {
     super::connected(parser, SERVER).table(OPTIONS).table(super::CONFIG)
 }
 
-/// What was asked for.
+/// The parsed command line.
 struct Options {
     topic: String,
     bootstrap: String,
@@ -100,7 +100,7 @@ fn options(args: &[String], out: &mut Out) -> Result<Options, Stop> {
     let mut properties = Properties::new();
     properties.set("bootstrap.servers", &bootstrap);
     properties.set("acks", &ns.integer("acks").unwrap_or(-1).to_string());
-    // What failed is told, not tried again.
+    // Failures are reported, not retried.
     properties.set("retries", "0");
     if let Some(file) = old.or(new) {
         properties.extend(&super::properties(&p, Some(file))?);
@@ -118,7 +118,7 @@ fn options(args: &[String], out: &mut Out) -> Result<Options, Stop> {
     })
 }
 
-/// A record on its way.
+/// A pending record.
 struct Waiting {
     sent: Sent,
     key: Option<String>,
@@ -168,10 +168,10 @@ fn produce(args: &[String], out: &mut Out) -> Result<(), Stop> {
     })
 }
 
-/// The next key: from 0 up to the number, and again.
+/// Returns a record's key, which cycles from 0 to `keys - 1`.
 fn key(keys: Option<i32>, record: u64) -> Option<String> {
     match keys? {
-        // Kafka begins again only where the counter meets the number, which it then never does.
+        // Kafka resets the counter only when it equals `keys`, which never happens here.
         keys if keys <= 0 => Some(record.to_string()),
         keys => Some((record % keys as u64).to_string()),
     }
@@ -216,7 +216,7 @@ impl Run {
             self.arrived(out)?;
             record += 1;
         }
-        // The last answers are told as they come, too.
+        // Report the remaining results as they arrive.
         while let Some(front) = self.waiting.front_mut() {
             let _ = (&mut front.sent).await;
             self.arrived(out)?;
@@ -224,7 +224,7 @@ impl Run {
         Ok(())
     }
 
-    /// Tells those at the front whose end is known.
+    /// Reports the completed records at the front of the queue.
     fn arrived(&mut self, out: &mut Out) -> Result<(), Stop> {
         while let Some(end) = self.waiting.front().and_then(|front| front.sent.poll_now()) {
             let Some(Waiting { key, value, .. }) = self.waiting.pop_front() else { break };

@@ -1,4 +1,4 @@
-//! `kafka-verifiable-share-consumer`: what a member of a share group is given and acknowledges.
+//! `kafka-verifiable-share-consumer`: prints a share group member's records and acknowledgements.
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -95,7 +95,7 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
     })
 }
 
-/// Has the group begin at an end of its partitions.
+/// Sets the group's `share.auto.offset.reset`.
 async fn begin_at(cluster: &Cluster, group: &str, reset: &str) -> Result<(), Stop> {
     let config = AlterableConfig {
         name: "share.auto.offset.reset".to_owned(),

@@ -1,6 +1,6 @@
-//! argparse4j's "Did you mean": every name with the smallest distance, if that is small.
+//! argparse4j's "Did you mean" suggestions.
 
-/// The names to suggest for `typed`: those that begin with it, else those a few cheap edits away.
+/// Returns the names that start with `typed`, or else those with the smallest edit distance, if it is small.
 pub(super) fn candidates<'a>(
     typed: &str,
     known: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -18,7 +18,8 @@ pub(super) fn candidates<'a>(
     }
 }
 
-/// A swap of neighbours costs nothing, a replacement 2, a missing letter 1, a letter too many 4.
+/// Computes a weighted edit distance: a transposition costs 0, a substitution 2, a missing letter 1, an extra
+/// letter 4.
 fn distance(typed: &str, known: &str) -> usize {
     let a: Vec<char> = typed.chars().collect();
     let b: Vec<char> = known.chars().collect();

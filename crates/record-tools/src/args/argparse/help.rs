@@ -70,11 +70,11 @@ impl Arg {
     }
 }
 
-/// The widest `usage: NAME` that has arguments beside it, and the indent of those that do not.
+/// The longest `usage: NAME` that is followed by arguments on the same line.
 const LONGEST_NAME: usize = 30;
 const SHORT_INDENT: usize = 6;
 
-/// A title, and what it is for in the column beside it, or below if the title is long.
+/// Appends a title with its description in the second column, or on the next line if the title is long.
 fn entry(text: &mut String, title: &str, help: &str) {
     text.push_str("  ");
     text.push_str(title);
@@ -107,7 +107,7 @@ impl Parser {
         self.args.iter().filter(|arg| arg.group == Some(group) && !arg.suppressed).collect()
     }
 
-    /// The whole help; `above` are the parsers whose subcommand this is.
+    /// Formats the help. `above` holds the parent parsers of this subcommand.
     pub(super) fn help_below(&self, above: &[&Parser]) -> String {
         let mut text = self.usage_below(above);
         if !self.description.is_empty() {
@@ -167,7 +167,7 @@ impl Parser {
         format!("{{{}}}", names.join(","))
     }
 
-    /// What of this parser's arguments stands in the usage of its subcommands.
+    /// Adds the arguments that also appear in the usage of this parser's subcommands.
     fn required_usage(&self, parts: &mut Vec<String>) {
         parts.extend(self.command.map(str::to_owned));
         parts.extend(
@@ -208,7 +208,7 @@ impl Parser {
             parts.push("...".into());
         }
         let mut text = format!("usage: {}", self.prog);
-        // argparse4j's indent is as wide as what stands before it; a long name has a line of its own.
+        // argparse4j indents by the width of the prefix, and puts a long name on its own line.
         let mut indent = text.chars().count();
         if indent > LONGEST_NAME {
             indent = SHORT_INDENT;
@@ -232,12 +232,12 @@ impl Parser {
         text
     }
 
-    /// The help.
+    /// Returns the help text.
     pub fn help(&self) -> String {
         self.help_below(&[])
     }
 
-    /// The usage.
+    /// Returns the usage text.
     pub fn usage(&self) -> String {
         self.usage_below(&[])
     }

@@ -1,7 +1,7 @@
-//! The dialect of the tools with subcommands: argparse4j 0.7, with its usage, its messages and its blocked text.
+//! An option parser compatible with argparse4j 0.7, including its usage text, messages and justified layout.
 //!
-//! Options and commands may be shortened to a unique beginning. What is required is asked for only when nothing else is
-//! wrong.
+//! Options and subcommands may be abbreviated to a unique prefix. Missing required arguments are reported
+//! only if there is no other error.
 
 mod candidates;
 mod help;
@@ -51,13 +51,13 @@ pub struct Arg {
 }
 
 impl Arg {
-    /// An option with these flags; its name in the namespace is the first long flag's, with underscores.
+    /// Creates an option. Its [`Namespace`] key is the first long flag, with underscores for dashes.
     pub fn option(flags: &[&'static str]) -> Arg {
         let name = flags.iter().find(|flag| flag.starts_with("--")).unwrap_or(&flags[0]);
         Arg::new(flags.to_vec(), name.trim_start_matches('-').replace('-', "_"))
     }
 
-    /// The options of a table.
+    /// Converts an option table to arguments.
     pub fn all(table: &[OptionSpec]) -> Vec<Arg> {
         table.iter().map(Arg::of).collect()
     }
@@ -85,7 +85,7 @@ impl Arg {
         if value.is_empty() { self } else { self.metavar(value) }
     }
 
-    /// A positional argument.
+    /// Creates a positional argument.
     pub fn positional(name: &str) -> Arg {
         Arg::new(Vec::new(), name.to_owned())
     }
@@ -108,57 +108,57 @@ impl Arg {
         }
     }
 
-    /// Its name in the namespace.
+    /// Sets the [`Namespace`] key.
     pub fn dest(mut self, dest: &str) -> Arg {
         self.dest = dest.to_owned();
         self
     }
 
-    /// What its value is.
+    /// Sets the value type.
     pub fn kind(mut self, kind: Kind) -> Arg {
         self.kind = kind;
         self
     }
 
-    /// It must be given.
+    /// Makes the argument required.
     pub fn required(mut self) -> Arg {
         self.required = true;
         self
     }
 
-    /// Its value when it is not given; the help says it.
+    /// Sets a default that the help shows.
     pub fn default(mut self, value: impl ToString) -> Arg {
         self.default = Some(value.to_string());
         self
     }
 
-    /// Its value when it is not given; the help does not say it.
+    /// Sets a default that the help does not show.
     pub fn default_hidden(mut self, value: impl ToString) -> Arg {
         self.default_shown = false;
         self.default(value)
     }
 
-    /// A flag without a value.
+    /// Makes the option a flag without a value.
     pub fn store_true(mut self) -> Arg {
         self.action = Action::StoreTrue;
-        // argparse4j gives such a flag a default, and the help says it.
+        // argparse4j gives such a flag a default and shows it in the help.
         self.default = Some("false".into());
         self
     }
 
-    /// Every time it is given adds to a list.
+    /// Makes each occurrence append to a list.
     pub fn append(mut self) -> Arg {
         self.action = Action::Append;
         self
     }
 
-    /// Prints Kafka's version and ends.
+    /// Makes the option print the Kafka version and exit.
     pub fn version(mut self) -> Arg {
         self.action = Action::Version;
         self
     }
 
-    /// `?`, `*`, `+` or a number.
+    /// Sets the number of values: `?`, `*`, `+` or a number.
     pub fn nargs(mut self, nargs: &str) -> Arg {
         self.count = match nargs {
             "?" => Count::Range(0, 1),
@@ -169,25 +169,25 @@ impl Arg {
         self
     }
 
-    /// The values that are allowed.
+    /// Restricts the allowed values.
     pub fn choices(mut self, choices: &[&'static str]) -> Arg {
         self.choices = choices.to_vec();
         self
     }
 
-    /// What the help calls its value.
+    /// Sets the value's placeholder in the help.
     pub fn metavar(mut self, metavar: &str) -> Arg {
         self.metavar = Some(metavar.to_owned());
         self
     }
 
-    /// What it is for.
+    /// Sets the description.
     pub fn help(mut self, help: &str) -> Arg {
         self.help = help.to_owned();
         self
     }
 
-    /// Taken, but not in the help.
+    /// Hides the argument from the help.
     pub fn suppress(mut self) -> Arg {
         self.suppressed = true;
         self
@@ -197,7 +197,7 @@ impl Arg {
         matches!(self.action, Action::Store | Action::Append)
     }
 
-    /// How messages name it.
+    /// Returns the name used in error messages.
     fn textual(&self) -> String {
         if self.flags.is_empty() { self.dest.clone() } else { self.flags.join("/") }
     }
@@ -218,7 +218,7 @@ impl Group {
     }
 }
 
-/// A tool's arguments, or a subcommand's.
+/// The argument parser of a tool or subcommand.
 #[derive(Debug, Clone)]
 pub struct Parser {
     prog: String,
@@ -231,14 +231,14 @@ pub struct Parser {
     subcommands: Vec<Parser>,
     sub_dest: String,
     sub_title: String,
-    /// What usage and help call the subcommands; else they are listed.
+    /// The placeholder for the subcommands in the usage; `None` lists them.
     sub_metavar: Option<&'static str>,
     old: Vec<(&'static str, &'static str, String)>,
     refusal: Option<fn(&str) -> String>,
 }
 
 impl Parser {
-    /// A tool's parser; it has `-h`.
+    /// Creates a tool's parser, with `-h`.
     pub fn new(prog: &str) -> Parser {
         let help = Arg::option(&["-h", "--help"]).help("show this help message and exit");
         Parser {
@@ -258,48 +258,48 @@ impl Parser {
         }
     }
 
-    /// A subcommand's parser; it has `-h`.
+    /// Creates a subcommand's parser, with `-h`.
     pub fn sub(command: &'static str) -> Parser {
         Parser { command: Some(command), ..Parser::new("") }
     }
 
-    /// Misuse is said in the tool's own words, which take the message, and without the usage.
+    /// Formats usage errors with this function and omits the usage text.
     pub fn refusing(mut self, words: fn(&str) -> String) -> Parser {
         self.refusal = Some(words);
         self
     }
 
-    /// The help says the defaults.
+    /// Shows default values in the help.
     pub fn default_help(mut self) -> Parser {
         self.default_help = true;
         self
     }
 
-    /// What a subcommand is for, in its tool's help.
+    /// Sets the subcommand's summary in the parent's help.
     pub fn about(mut self, about: &str) -> Parser {
         self.about = about.to_owned();
         self
     }
 
-    /// What the tool is for.
+    /// Sets the description.
     pub fn description(mut self, description: &str) -> Parser {
         self.description = description.to_owned();
         self
     }
 
-    /// One more argument.
+    /// Adds an argument.
     pub fn arg(mut self, arg: Arg) -> Parser {
         self.args.push(arg);
         self
     }
 
-    /// The options of a table.
+    /// Adds the options of a table.
     pub fn table(mut self, table: &[OptionSpec]) -> Parser {
         self.args.extend(Arg::all(table));
         self
     }
 
-    /// Arguments of which at most one may be given, or exactly one.
+    /// Adds a mutually exclusive group. If `required`, exactly one of its arguments must be given.
     pub fn exclusive(self, required: bool, args: Vec<Arg>) -> Parser {
         self.grouped(
             Group { title: String::new(), description: String::new(), exclusive: true, required },
@@ -307,18 +307,18 @@ impl Parser {
         )
     }
 
-    /// The same with a section of its own in the help.
+    /// Adds a mutually exclusive group with its own help section.
     pub fn exclusive_titled(self, title: &str, description: &str, required: bool, args: Vec<Arg>) -> Parser {
         let (title, description) = (title.to_owned(), description.to_owned());
         self.grouped(Group { title, description, exclusive: true, required }, args)
     }
 
-    /// Arguments with a section of their own in the help.
+    /// Adds arguments with their own help section.
     pub fn group(self, title: &str, args: Vec<Arg>) -> Parser {
         self.group_described(title, "", args)
     }
 
-    /// The same with a description.
+    /// Adds arguments with their own help section and description.
     pub fn group_described(self, title: &str, description: &str, args: Vec<Arg>) -> Parser {
         let (title, description) = (title.to_owned(), description.to_owned());
         self.grouped(Group { title, description, exclusive: false, required: false }, args)
@@ -331,32 +331,32 @@ impl Parser {
         self
     }
 
-    /// The namespace says under this name which subcommand was given.
+    /// Sets the [`Namespace`] key that receives the chosen subcommand.
     pub fn subcommands(mut self, dest: &str) -> Parser {
         self.sub_dest = dest.to_owned();
         self
     }
 
-    /// The same with a section of its own in the help.
+    /// Like [`Parser::subcommands`], and lists the subcommands in their own help section.
     pub fn subcommands_titled(mut self, dest: &str, title: &str) -> Parser {
         self.sub_title = title.to_owned();
         self.subcommands(dest)
     }
 
-    /// What usage and help call the subcommands, in place of the list of them.
+    /// Sets a placeholder to show instead of the list of subcommands.
     pub fn subcommands_metavar(mut self, metavar: &'static str) -> Parser {
         self.sub_metavar = Some(metavar);
         self
     }
 
-    /// One more subcommand. Like argparse4j's it shows defaults only if it is asked to itself.
+    /// Adds a subcommand. As in argparse4j, it does not inherit [`Parser::default_help`].
     pub fn subcommand(mut self, mut sub: Parser) -> Parser {
         sub.prog = self.prog.clone();
         self.subcommands.push(sub);
         self
     }
 
-    /// A flag that Kafka has dropped, taken as another one with a line on standard error.
+    /// Accepts a flag that Kafka has removed as an alias of `new`, and prints `notice` to standard error.
     pub fn old(mut self, old: &'static str, new: &'static str, notice: &str) -> Parser {
         self.old.push((old, new, notice.to_owned()));
         self

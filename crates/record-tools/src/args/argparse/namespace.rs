@@ -1,8 +1,8 @@
-//! What was found among the arguments.
+//! The result of parsing arguments.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Values by name.
+/// Parsed values by name.
 #[derive(Debug, Clone, Default)]
 pub struct Namespace {
     pub(super) values: BTreeMap<String, Vec<String>>,
@@ -10,27 +10,27 @@ pub struct Namespace {
 }
 
 impl Namespace {
-    /// The value, given or default.
+    /// Returns the given or default value.
     pub fn text(&self, name: &str) -> Option<&str> {
         self.values.get(name)?.last().map(String::as_str)
     }
 
-    /// All values of an argument that takes several.
+    /// Returns all values of a multi-valued argument.
     pub fn texts(&self, name: &str) -> Vec<&str> {
         self.values.get(name).map_or(Vec::new(), |values| values.iter().map(String::as_str).collect())
     }
 
-    /// An integer's value; it was checked when the arguments were read.
+    /// Returns the value of an `Integer` argument, which the parser has validated.
     pub fn integer(&self, name: &str) -> Option<i32> {
         self.text(name)?.parse().ok()
     }
 
-    /// A long's value.
+    /// Returns the value of a `Long` argument.
     pub fn long(&self, name: &str) -> Option<i64> {
         self.text(name)?.parse().ok()
     }
 
-    /// A double's value.
+    /// Returns the value of a `Double` argument.
     pub fn double(&self, name: &str) -> Option<f64> {
         self.text(name)?.parse().ok()
     }
@@ -40,7 +40,7 @@ impl Namespace {
         self.text(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    /// Whether the argument was given, not only its default.
+    /// Returns whether the argument was on the command line.
     pub fn given(&self, name: &str) -> bool {
         self.given.contains(name)
     }

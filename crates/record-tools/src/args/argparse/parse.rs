@@ -1,4 +1,4 @@
-//! Reading arguments: argparse4j's rules, with its messages.
+//! Argument parsing with argparse4j's rules and messages.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -9,19 +9,20 @@ use super::{Action, Arg, Count, Kind, Namespace, Parser};
 use crate::args::nearest::nearest;
 use crate::runtime::{self, KAFKA_VERSION, Out, Stop};
 
-/// Where the reading stands.
+/// The parser's progress.
 struct State<'a> {
     args: &'a [String],
     at: usize,
-    /// `--` was seen: no options any more.
+    /// Whether `--` has ended the options.
     only_positional: bool,
-    /// What is missing, said only if nothing else is wrong.
+    /// A missing-argument error, reported only if there is no other error.
     missing: Option<Stop>,
     found: Namespace,
 }
 
 impl Parser {
-    /// Reads the arguments. Help and version are printed here, with a quiet success as the reason to stop.
+    /// Parses the arguments. Prints the help or version if requested, and then returns a [`Stop`] with exit
+    /// status 0.
     pub fn parse(&self, args: &[String], out: &mut Out) -> Result<Namespace, Stop> {
         let mut state =
             State { args, at: 0, only_positional: false, missing: None, found: Namespace::default() };
@@ -32,7 +33,7 @@ impl Parser {
         }
     }
 
-    /// The usage and a message on standard error, exit code 1.
+    /// Builds a usage error: the usage and `message` on standard error, exit status 1.
     pub fn error(&self, message: impl std::fmt::Display) -> Stop {
         self.error_below(&[], &message.to_string())
     }
@@ -152,7 +153,7 @@ impl Parser {
         }
     }
 
-    /// One option at `arg`, which is behind `state.at` already.
+    /// Parses the option `arg`. `state.at` is already past it.
     fn read_option(
         &self,
         arg: &str,
@@ -182,7 +183,7 @@ impl Parser {
         Ok(())
     }
 
-    /// The option that a flag, or the beginning of one, names.
+    /// Finds the option that matches a flag or its prefix.
     fn resolve(&self, flag: &str, above: &[&Parser]) -> Result<Option<usize>, Stop> {
         let exact = self.args.iter().position(|arg| arg.flags.contains(&flag));
         if exact.is_some() {
@@ -242,7 +243,7 @@ impl Parser {
         if body.len() >= 2 {
             near = candidates(body, known().map(|flag| (flag.trim_start_matches('-'), flag)));
             if near.is_empty() {
-                // argparse4j gives up sooner than we do.
+                // Suggest a name even where argparse4j has no suggestion.
                 near.extend(nearest(flag, known()));
             }
         }
@@ -336,7 +337,7 @@ impl Parser {
         }
     }
 
-    /// What is required and was not given; argparse4j names the last one that is missing.
+    /// Records a missing required argument. argparse4j reports the last one.
     fn note_missing(&self, state: &mut State<'_>, used: &BTreeSet<usize>, above: &[&Parser]) {
         if state.missing.is_some() {
             return;
@@ -363,7 +364,7 @@ impl Parser {
 }
 
 impl State<'_> {
-    /// Whether an argument is an option: a dash and more, but no negative number.
+    /// Returns whether an argument starts with a dash and is neither `-` nor a negative number.
     fn looks_like_option(&self, arg: &str) -> bool {
         let number = arg.strip_prefix('-').is_some_and(|digits| {
             digits.starts_with(|c: char| c.is_ascii_digit() || c == '.') && digits.parse::<f64>().is_ok()
@@ -373,7 +374,7 @@ impl State<'_> {
 }
 
 impl Arg {
-    /// Whether a value is one of the kind and of the choices.
+    /// Validates a value against the type and the choices.
     fn check(&self, value: &str) -> Result<(), String> {
         let java = |class: &str, ok: bool| match ok {
             true => Ok(()),

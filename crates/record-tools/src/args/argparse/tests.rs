@@ -1,4 +1,4 @@
-//! What argparse4j prints for small parsers, as observed.
+//! Tests against the observed output of argparse4j.
 
 use super::*;
 use crate::runtime::{Out, Stop};
@@ -33,7 +33,7 @@ fn error(line: &str) -> String {
     let stop = parse(line).expect_err("refused");
     assert_eq!(stop.code, 1);
     let at = stop.err.find("kafka-sample:").expect("a message behind the usage");
-    // The text is in blocks: the number of blanks says nothing.
+    // The text is justified, so ignore the number of spaces.
     stop.err[at..].split_whitespace().collect::<Vec<_>>().join(" ")
 }
 

@@ -1,8 +1,8 @@
-//! Text as argparse4j lays it out: in blocks, both edges straight.
+//! Justified text layout, as in argparse4j.
 
 use crate::args::lines::pieces;
 
-/// The width of a help; `COLUMNS` counts if it is set, as for argparse4j.
+/// Returns the help width. Like argparse4j, it honors `COLUMNS`.
 pub(super) fn width() -> usize {
     if cfg!(test) {
         return 75;
@@ -11,8 +11,8 @@ pub(super) fn width() -> usize {
     columns.filter(|&columns| columns > 5).map_or(75, |columns| columns - 5)
 }
 
-/// A text in lines of at most `width` columns. The first line begins at column `offset`, the others behind `indent`;
-/// all but the last one are filled up with blanks between the words.
+/// Wraps and justifies text to `width` columns. The first line starts at column `offset`, the others after
+/// `indent`. The last line is not justified.
 pub(super) fn wrap(text: &str, width: usize, offset: usize, indent: &str) -> String {
     let mut wrapped = String::new();
     let mut line = String::new();
@@ -39,12 +39,12 @@ pub(super) fn wrap(text: &str, width: usize, offset: usize, indent: &str) -> Str
     wrapped
 }
 
-/// The pieces of a text of several lines, each line's last one with its line feed.
+/// Splits text at possible line breaks, keeping the line feeds.
 fn line_pieces(text: &str) -> impl Iterator<Item = &str> {
     text.split_inclusive('\n').flat_map(pieces)
 }
 
-/// A line of `used` columns (with what stands before it) widened to `width`.
+/// Pads the gaps of a line that ends at column `used`, so that it ends at `width`.
 fn block(line: &str, width: usize, used: usize) -> String {
     let trimmed = line.trim_matches(' ');
     let used = used - (line.chars().count() - trimmed.chars().count());
@@ -57,7 +57,7 @@ fn block(line: &str, width: usize, used: usize) -> String {
     if gaps == 0 || used > width {
         return trimmed.to_owned();
     }
-    // What does not go evenly into the gaps goes into the middle ones.
+    // The remaining spaces go into the middle gaps.
     let (each, over) = ((width - used) / gaps, (width - used) % gaps);
     let first = (gaps - over).div_ceil(2);
     let (mut filled, mut gap) = (String::with_capacity(width), 0);

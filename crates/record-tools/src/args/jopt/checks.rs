@@ -1,4 +1,4 @@
-//! What Kafka's `CommandLineUtils` checks of options that were read, with its messages.
+//! The option checks and messages of Kafka's `CommandLineUtils`.
 
 use std::io::Write;
 
@@ -6,13 +6,15 @@ use super::{Found, Parser};
 use crate::runtime::{KAFKA_VERSION, Out, Stop};
 
 impl Parser {
-    /// A message and the help on standard error, exit code 1.
+    /// Builds a usage error: `message` and the help on standard error, exit status 1.
     pub fn usage(&self, message: impl std::fmt::Display) -> Stop {
         Stop::error(format!("{message}\n{}", self.help().trim_end_matches('\n')))
     }
 
-    /// Without any argument: what the tool is for and its help, on standard error, as Kafka's. `--help`: the same on
-    /// standard output and a success, so that it can be piped (Kafka: standard error, exit code 1). `--version`.
+    /// Handles `--help`, `--version` and an empty command line.
+    ///
+    /// Without arguments it prints the help to standard error, as Kafka does. `--help` prints to standard
+    /// output and exits with status 0, so that it can be piped (Kafka uses standard error and status 1).
     pub fn help_or_version(&self, found: &Found, about: &str, out: &mut Out) -> Result<(), Stop> {
         if found.nothing {
             return Err(self.usage(about));
@@ -28,7 +30,7 @@ impl Parser {
         Ok(())
     }
 
-    /// Every one of these must be given.
+    /// Fails unless all `required` options are given.
     pub fn check_required(&self, found: &Found, required: &[&str]) -> Result<(), Stop> {
         match required.iter().find(|name| !found.has(name)) {
             Some(name) => Err(self.usage(format!("Missing required argument \"{}\"", self.spell(name)))),
@@ -36,7 +38,7 @@ impl Parser {
         }
     }
 
-    /// None of these may be given beside `used`.
+    /// Fails if `used` is combined with any of `invalid`.
     pub fn check_invalid(&self, found: &Found, used: &str, invalid: &[&str]) -> Result<(), Stop> {
         if !found.has(used) {
             return Ok(());
@@ -51,7 +53,7 @@ impl Parser {
         }
     }
 
-    /// When all of `used` are given, none of `invalid` may be; `more` is put behind the message.
+    /// Fails if all of `used` are combined with any of `invalid`. `more` is appended to the message.
     pub fn check_invalid_set(
         &self,
         found: &Found,
@@ -75,7 +77,7 @@ impl Parser {
         }
     }
 
-    /// Exactly one of these must be given.
+    /// Fails unless exactly one of these options is given.
     pub fn check_one_of(&self, found: &Found, names: &[&str]) -> Result<(), Stop> {
         if names.iter().filter(|name| found.has(name)).count() == 1 {
             return Ok(());
@@ -85,7 +87,7 @@ impl Parser {
     }
 }
 
-/// `key=value` pairs; the value may hold `=`, and may be missing.
+/// Parses `key=value` pairs. The value may contain `=` or be missing.
 pub fn key_values(pairs: &[&str]) -> Vec<(String, String)> {
     pairs
         .iter()
@@ -94,7 +96,7 @@ pub fn key_values(pairs: &[&str]) -> Vec<(String, String)> {
         .collect()
 }
 
-/// The same, and a missing value is an error (Kafka's text, with its stray brace).
+/// Like [`key_values`], but a missing value is an error. The message keeps Kafka's stray brace.
 pub fn key_values_strict(pairs: &[&str]) -> Result<Vec<(String, String)>, Stop> {
     let pairs = key_values(pairs);
     match pairs.iter().find(|(_, value)| value.is_empty()) {

@@ -1,21 +1,21 @@
-//! What was found among the arguments.
+//! The result of parsing options.
 
 use std::collections::BTreeMap;
 
 use super::{Misuse, Parser};
 
-/// The options that were given, and the values of those that were not.
+/// Parsed options and their defaults, like joptsimple's `OptionSet`.
 #[derive(Debug, Clone, Default)]
 pub struct Found {
-    /// By the option's first name: its values in the order they were given; no values if it was given without one.
+    /// The values of each given option in order, keyed by its primary name.
     pub(super) given: BTreeMap<&'static str, Vec<String>>,
     pub(super) rest: Vec<String>,
     defaults: BTreeMap<&'static str, Vec<String>>,
-    /// Second names.
+    /// Maps aliases to primary names.
     also: BTreeMap<&'static str, &'static str>,
     /// Every option, in the order in which they were given.
     pub(super) order: Vec<&'static str>,
-    /// No argument at all.
+    /// Whether the command line was empty.
     pub(super) nothing: bool,
 }
 
@@ -52,7 +52,7 @@ impl Found {
         self.given.get(self.key(name)).map_or(&[], Vec::as_slice)
     }
 
-    /// All values of the option, those of its default if it was given none.
+    /// Returns the option's values, or its defaults if it has none.
     pub fn values(&self, name: &str) -> Vec<&str> {
         let key = self.key(name);
         let given = self.given_values(name);
@@ -61,17 +61,17 @@ impl Found {
         values.iter().map(String::as_str).collect()
     }
 
-    /// All values of an option that had another name before, by the name that was given.
+    /// Returns the values of `old` if that deprecated name was given, otherwise those of `new`.
     pub fn either(&self, new: &str, old: &str) -> Vec<&str> {
         if self.has(old) { self.values(old) } else { self.values(new) }
     }
 
-    /// The option's value: the last one that was given, else its default.
+    /// Returns the option's last value, or its default.
     pub fn value(&self, name: &str) -> Option<&str> {
         self.values(name).last().copied()
     }
 
-    /// The option's only value; joptsimple refuses a second one when a tool asks for one.
+    /// Returns the option's only value. As in joptsimple, several values are an error.
     pub fn one(&self, name: &str) -> Result<Option<&str>, Misuse> {
         let values = self.values(name);
         if values.len() > 1 {
@@ -82,7 +82,7 @@ impl Found {
         Ok(values.first().copied())
     }
 
-    /// The value of an integer option. It was checked when the arguments were read.
+    /// Returns the value of an `Integer` option, which the parser has validated.
     pub fn integer(&self, name: &str) -> Option<i32> {
         self.value(name)?.parse().ok()
     }
@@ -97,17 +97,17 @@ impl Found {
         self.value(name)?.trim().trim_end_matches(['d', 'D', 'f', 'F']).parse().ok()
     }
 
-    /// The options by their first name, in the order in which they were given, each as often as it was.
+    /// Returns the primary name of each option occurrence, in command-line order.
     pub fn order(&self) -> &[&'static str] {
         &self.order
     }
 
-    /// Whether there was no argument at all.
+    /// Returns whether the command line was empty.
     pub fn is_empty(&self) -> bool {
         self.nothing
     }
 
-    /// The arguments that are no options.
+    /// Returns the non-option arguments.
     pub fn rest(&self) -> &[String] {
         &self.rest
     }

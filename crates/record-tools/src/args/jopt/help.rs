@@ -7,7 +7,7 @@ const WIDTH: usize = 80;
 const GAP: usize = 2;
 
 impl Parser {
-    /// The table of the options, each line filled with blanks to the same width.
+    /// Formats the option table, with all lines padded to the same width.
     pub fn help(&self) -> String {
         let mut shown: Vec<&Opt> = self.options.iter().filter(|opt| !opt.hidden).collect();
         shown.sort_by_key(|opt| opt.names[0]);

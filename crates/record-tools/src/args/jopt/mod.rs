@@ -1,7 +1,9 @@
-//! The dialect of most tools: joptsimple 5, as Kafka's `CommandDefaultOptions` and `CommandLineUtils` use it.
+//! An option parser compatible with joptsimple 5, as configured by Kafka's `CommandDefaultOptions` and
+//! `CommandLineUtils`.
 //!
-//! `--option value`, `--option=value` and `-option value` are the same; an option that needs a value takes the next
-//! argument whatever it looks like; `--` ends the options. There are no abbreviations: Kafka turns them off.
+//! `--option value`, `--option=value` and `-option value` are equivalent. An option that requires a value
+//! takes the next argument, even if it looks like an option. `--` ends the options. Abbreviations are
+//! disabled, as in Kafka.
 
 mod checks;
 mod found;
@@ -32,13 +34,13 @@ pub struct Opt {
     names: Vec<&'static str>,
     about: String,
     takes: Takes,
-    /// What the help calls the value.
+    /// The value's placeholder in the help.
     value: String,
     defaults: Vec<String>,
     separator: Option<char>,
     required: bool,
     hidden: bool,
-    /// The option that this old name stands for.
+    /// The option that this removed name is an alias of.
     stands_for: Option<&'static str>,
 }
 
@@ -99,17 +101,17 @@ impl Parser {
         }
     }
 
-    /// An option without a value.
+    /// Adds an option without a value.
     pub fn flag(&mut self, name: &'static str, about: &str) -> &mut Opt {
         self.add(name, about, Takes::Nothing, "")
     }
 
-    /// An option that needs a value; `value` is what the help calls it (empty: nothing).
+    /// Adds an option that requires a value. `value` is its placeholder in the help and may be empty.
     pub fn takes(&mut self, name: &'static str, about: &str, value: &str, kind: Kind) -> &mut Opt {
         self.add(name, about, Takes::Value(kind), value)
     }
 
-    /// An option that may have a value.
+    /// Adds an option with an optional value.
     pub fn may_take(&mut self, name: &'static str, about: &str, value: &str, kind: Kind) -> &mut Opt {
         self.add(name, about, Takes::Maybe(kind), value)
     }
@@ -131,7 +133,7 @@ impl Parser {
         &mut self.options[last]
     }
 
-    /// A name that Kafka has dropped, taken for `new` with one line on standard error. It is not in the help.
+    /// Accepts a name that Kafka has removed as a hidden alias of `new`, with a notice on standard error.
     pub fn old(&mut self, name: &'static str, new: &'static str) {
         let takes = self.spec(new).map_or(Takes::Nothing, |opt| opt.takes);
         let opt = self.add(name, "", takes, "");
@@ -139,12 +141,12 @@ impl Parser {
         opt.stands_for = Some(new);
     }
 
-    /// Arguments that are no options are welcome, and the help says what they are.
+    /// Describes the non-option arguments in the help.
     pub fn positional_about(&mut self, about: &str) {
         self.positional = Some(about.to_owned());
     }
 
-    /// Arguments that are no options are welcome (they always are kept, in [`Found::rest`]).
+    /// Does nothing: non-option arguments are always accepted and kept in [`Found::rest`].
     pub fn positional(&mut self) {}
 
     /// Whether there is an option of this name.
@@ -156,7 +158,7 @@ impl Parser {
         self.options.iter().find(|opt| opt.names.contains(&name))
     }
 
-    /// How Kafka prints an option in a message: all its names in brackets.
+    /// Formats an option as in Kafka's messages: all its names in brackets.
     pub fn spell(&self, name: &str) -> String {
         match self.spec(name) {
             Some(opt) => opt.spell(),
@@ -170,38 +172,38 @@ impl Parser {
 }
 
 impl Opt {
-    /// The value when the option is not given.
+    /// Sets the default value.
     pub fn default(&mut self, value: impl ToString) -> &mut Opt {
         self.defaults = vec![value.to_string()];
         self
     }
 
-    /// The values when the option is not given.
+    /// Sets the default values.
     pub fn defaults(&mut self, values: &[&str]) -> &mut Opt {
         self.defaults = values.iter().map(|&v| v.to_owned()).collect();
         self
     }
 
-    /// One argument is several values, separated by this.
+    /// Splits each argument into several values at `separator`.
     pub fn separated_by(&mut self, separator: char) -> &mut Opt {
         self.separator = Some(separator);
         self
     }
 
-    /// The parser refuses to go on without it.
+    /// Makes the option required.
     pub fn required(&mut self) -> &mut Opt {
         self.required = true;
         self
     }
 
-    /// More names.
+    /// Adds aliases.
     pub fn also(&mut self, names: &[&'static str]) -> &mut Opt {
         self.names.extend(names);
         self.names.sort_by_key(|name| (name.len() > 1, *name));
         self
     }
 
-    /// Taken, but not in the help.
+    /// Hides the option from the help.
     pub fn hidden(&mut self) -> &mut Opt {
         self.hidden = true;
         self

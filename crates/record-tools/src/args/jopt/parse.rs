@@ -1,4 +1,4 @@
-//! Reading arguments: joptsimple's rules, with its messages.
+//! Option parsing with joptsimple's rules and messages.
 
 use std::fmt;
 
@@ -7,8 +7,7 @@ use crate::args::gone;
 use crate::args::nearest::nearest;
 use crate::runtime::{self, Stop};
 
-/// Why arguments cannot be understood. [`Misuse::message`] is joptsimple's text; what is added for people comes after
-/// it in [`fmt::Display`].
+/// An invalid command line. [`Misuse::message`] is joptsimple's text; [`fmt::Display`] appends any hints.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Misuse {
     message: String,
@@ -21,17 +20,18 @@ impl Misuse {
         Misuse { message, more: String::new(), is_conversion: false }
     }
 
-    /// joptsimple's text alone.
+    /// Returns joptsimple's message without hints.
     pub fn message(&self) -> &str {
         &self.message
     }
 
-    /// A value that is none of its kind. joptsimple finds that when the tool asks for the value, later than the rest.
+    /// Returns whether a value has the wrong type. joptsimple detects this later than other errors, when the
+    /// value is read.
     pub fn is_conversion(&self) -> bool {
         self.is_conversion
     }
 
-    /// What we add to it: did you mean, or why a flag is gone. Empty, or whole lines.
+    /// Returns the hint, if any: a suggested spelling or the replacement of a removed flag.
     pub fn more(&self) -> &str {
         &self.more
     }
@@ -125,7 +125,7 @@ impl Parser {
         Misuse { message: format!("{c} is not a recognized option"), ..self.unknown(name, args) }
     }
 
-    /// Names that Kafka has dropped become the ones that took their place.
+    /// Replaces removed option names with their successors.
     fn take_old_names(&self, found: &mut Found) {
         for opt in &self.options {
             let (old, Some(new)) = (opt.names[0], opt.stands_for) else { continue };
@@ -163,7 +163,7 @@ impl Parser {
     }
 }
 
-/// Notes an option with its value, which may be the next argument.
+/// Records an option and its value, which may be the next argument.
 fn take(
     opt: &Opt,
     value: Option<&str>,
@@ -205,7 +205,7 @@ fn is_number(kind: Kind) -> bool {
     matches!(kind, Kind::Short | Kind::Integer | Kind::Long | Kind::Double)
 }
 
-/// Whether Java's `valueOf` of the kind takes the text.
+/// Returns whether Java's `valueOf` for this type accepts the text.
 fn fits(text: &str, kind: Kind) -> bool {
     match kind {
         Kind::Short => text.parse::<i16>().is_ok(),

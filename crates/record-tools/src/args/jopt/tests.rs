@@ -1,4 +1,4 @@
-//! What joptsimple prints for small parsers, as observed.
+//! Tests against the observed output of joptsimple.
 
 use super::*;
 use crate::runtime::Out;
@@ -55,7 +55,7 @@ fn values_are_found_in_every_spelling() {
         assert_eq!(found.value("topic"), Some("a"), "{line}");
         assert!(found.has("list") && !found.has("state"));
     }
-    // A needed value may look like an option; an optional one may not.
+    // A required value may look like an option; an optional one may not.
     assert_eq!(parse("--topic --list").expect("read").value("topic"), Some("--list"));
     let found = parse("--state --list").expect("read");
     assert!(found.has("state") && !found.has_argument("state") && found.has("list"));
@@ -82,7 +82,7 @@ fn messages_are_joptsimples_and_more() {
     ] {
         assert_eq!(parse(line).expect_err(line).message(), message);
     }
-    // Kafka turns abbreviations off; we say which one was meant.
+    // Abbreviations are disabled, as in Kafka, but the full name is suggested.
     let near = parse("--part 3").expect_err("no abbreviations");
     assert_eq!(near.message(), "part is not a recognized option");
     assert_eq!(
