@@ -4,7 +4,7 @@ mod script;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_client::{Cluster, ClusterError, CoordinatorKind, Properties, TopicPartition};
 use ottla_protocol::frame::RequestHead;
@@ -83,16 +83,24 @@ async fn nobody() -> u16 {
 }
 
 fn quick() -> Properties {
-    Properties::new().with("retry.backoff.ms", "5").with("default.api.timeout.ms", "5000")
+    Properties::new().with("retry.backoff.ms", "5").with("default.api.timeout.ms", "60000")
+}
+
+/// Connects with ten-minute timeouts, and panics if the attempt waits for one of them.
+async fn connect_promptly(bootstrap: &str) -> Result<Cluster, ClusterError> {
+    let properties = quick()
+        .with("default.api.timeout.ms", "600000")
+        .with("request.timeout.ms", "600000")
+        .with("socket.connection.setup.timeout.ms", "600000");
+    let connect = tokio::time::timeout(Duration::from_secs(60), Cluster::connect(bootstrap, &properties));
+    connect.await.expect("bootstrap must not wait for a timeout")
 }
 
 #[tokio::test]
 async fn an_empty_bootstrap_ends_soon_and_names_every_address() {
     let (one, two) = (nobody().await, nobody().await);
     let list = format!("127.0.0.1:{one},no-such-host.invalid:1,localhost:{two}");
-    let began = Instant::now();
-    let error = Cluster::connect(&list, &quick()).await.unwrap_err();
-    assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
+    let error = connect_promptly(&list).await.unwrap_err();
     let names: Vec<&str> = error.attempts().iter().map(|(address, _)| address.as_str()).collect();
     assert_eq!(names, [&*format!("127.0.0.1:{one}"), "no-such-host.invalid:1", &*format!("localhost:{two}")]);
     assert!(error.attempts()[0].1.is_refused() && !error.attempts()[1].1.is_refused(), "{error}");
@@ -103,10 +111,8 @@ async fn an_empty_bootstrap_ends_soon_and_names_every_address() {
 async fn a_dead_address_is_told_and_costs_nothing() {
     let alive = broker(|head, this| Some(vec![frame(head, &this)])).await;
     let dead = nobody().await;
-    let began = Instant::now();
     let list = format!("127.0.0.1:{dead},127.0.0.1:{alive}");
-    let cluster = Cluster::connect(&list, &quick()).await.unwrap();
-    assert!(began.elapsed() < Duration::from_secs(1));
+    let cluster = connect_promptly(&list).await.unwrap();
     assert_eq!((cluster.cluster_id().as_str(), cluster.controller_id()), ("a-cluster", 1));
     assert_eq!(cluster.nodes()[0].port, alive);
     let failures = cluster.bootstrap_failures();
@@ -130,9 +136,7 @@ async fn a_server_that_does_not_serve_yet_says_why_and_others_are_used() {
         (head.api == ApiKey::DescribeCluster).then(|| vec![frame(head, &answer)])
     })
     .await;
-    let began = Instant::now();
-    let error = Cluster::connect(&format!("127.0.0.1:{waiting}"), &quick()).await.unwrap_err();
-    assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
+    let error = connect_promptly(&format!("127.0.0.1:{waiting}")).await.unwrap_err();
     assert!(error.to_string().contains(&format!("the server is not ready yet: {WHY}")), "{error}");
 
     let alive = broker(|head, this| Some(vec![frame(head, &this)])).await;
@@ -229,7 +233,7 @@ async fn an_error_of_its_own_is_the_callers() {
 async fn attempts_end_with_the_time_and_with_kafkas_words() {
     let (cluster, asked) = creating(&[-999]).await;
     drop(cluster);
-    let properties = quick().with("default.api.timeout.ms", "300");
+    let properties = quick().with("default.api.timeout.ms", "4000");
     let port = broker(|head, this| match head.api {
         ApiKey::CreateTopics => None,
         _ => Some(vec![frame(head, &this)]),

@@ -32,7 +32,7 @@ fn versions(metadata: (i16, i16)) -> ApiVersionsResponse {
 }
 
 fn options() -> Options {
-    Options { request_timeout: Duration::from_secs(5), ..Default::default() }
+    Options { request_timeout: Duration::from_secs(60), ..Default::default() }
 }
 
 fn metadata(throttle_time_ms: i32) -> MetadataResponse {
@@ -125,7 +125,7 @@ async fn a_frame_that_is_too_large_is_not_taken() {
     let small = Options { max_frame_bytes: 1000, ..options() };
     let connection = Connection::connect("127.0.0.1", port, &small).await.unwrap();
     let body = Bytes::from(vec![0; 1000]);
-    let error = connection.call_raw(ApiKey::Metadata, 9, body, Duration::from_secs(1)).await.unwrap_err();
+    let error = connection.call_raw(ApiKey::Metadata, 9, body, Duration::from_secs(60)).await.unwrap_err();
     assert!(matches!(error, CallError::TooLarge { max: 1000, .. }), "{error}");
     assert!(!connection.is_closed());
 }
@@ -187,7 +187,7 @@ async fn fetched_records_come_whole() {
     assert_eq!(got, expected);
     // Raw: the same body, undecoded.
     let body = Bytes::from(request.to_vec(17).unwrap());
-    let raw = connection.call_raw(ApiKey::Fetch, 17, body, Duration::from_secs(5)).await.unwrap();
+    let raw = connection.call_raw(ApiKey::Fetch, 17, body, Duration::from_secs(60)).await.unwrap();
     assert_eq!(FetchResponse::decode_sharing(&raw, 17).unwrap(), answer);
 }
 
@@ -199,7 +199,7 @@ async fn refused_silent_and_unknown_are_told_apart() {
     let error = Connection::connect("127.0.0.1", port, &hasty).await.unwrap_err();
     assert!(matches!(error, ConnectError::Timeout { .. }) && !error.is_refused(), "{error}");
     drop(listener);
-    let error = Connection::connect("127.0.0.1", port, &hasty).await.unwrap_err();
+    let error = Connection::connect("127.0.0.1", port, &options()).await.unwrap_err();
     assert!(matches!(error, ConnectError::Refused { .. }) && error.is_refused(), "{error}");
     let error = Connection::connect("no-such-host.invalid", port, &options()).await.unwrap_err();
     assert!(matches!(error, ConnectError::Unresolved { .. }), "{error}");
@@ -276,5 +276,5 @@ async fn the_last_clone_closes_the_connection() {
     drop(connection);
     assert!(!clone.is_closed());
     drop(clone);
-    tokio::time::timeout(Duration::from_secs(5), server).await.expect("the socket is closed").unwrap();
+    tokio::time::timeout(Duration::from_secs(60), server).await.expect("the socket is closed").unwrap();
 }

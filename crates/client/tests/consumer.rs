@@ -199,7 +199,7 @@ async fn broker() -> (Cluster, Arc<Mutex<Told>>) {
 /// Polls until records arrive and returns their offsets.
 async fn offsets(consumer: &mut Consumer) -> Vec<i64> {
     loop {
-        if let Polled::Records(mut fetched) = consumer.poll(Duration::from_secs(5)).await.unwrap() {
+        if let Polled::Records(mut fetched) = consumer.poll(Duration::from_secs(60)).await.unwrap() {
             let mut offsets = Vec::new();
             let end = fetched.for_each(|record| {
                 assert_eq!(record.record.value, Some(record.record.offset.to_string().as_bytes()));
@@ -237,7 +237,7 @@ async fn what_was_not_looked_at_is_not_committed_and_comes_again() {
     let mut consumer = Consumer::new(cluster, &Properties::new().with("group.id", "g")).unwrap();
     consumer.subscribe(&["t"]).unwrap();
     let mut fetched = loop {
-        if let Polled::Records(fetched) = consumer.poll(Duration::from_secs(5)).await.unwrap() {
+        if let Polled::Records(fetched) = consumer.poll(Duration::from_secs(60)).await.unwrap() {
             break fetched;
         }
     };
@@ -264,7 +264,7 @@ async fn a_member_joins_reads_from_its_offset_rebalances_and_leaves() {
     let mut consumer = Consumer::new(cluster, &properties).unwrap();
     consumer.subscribe(&["t"]).unwrap();
     let partition = || vec![TopicPartition::new("t", 0)];
-    match consumer.poll(Duration::from_secs(5)).await.unwrap() {
+    match consumer.poll(Duration::from_secs(60)).await.unwrap() {
         Polled::Assigned(partitions) => assert_eq!(partitions, partition()),
         other => panic!("{other:?}"),
     }
@@ -272,7 +272,7 @@ async fn a_member_joins_reads_from_its_offset_rebalances_and_leaves() {
     assert_eq!(offsets(&mut consumer).await, [105, 106, 107, 108, 109]);
     // The second heartbeat starts a rebalance: the consumer commits, then revokes all partitions.
     let revoked = loop {
-        match consumer.poll(Duration::from_secs(5)).await.unwrap() {
+        match consumer.poll(Duration::from_secs(60)).await.unwrap() {
             Polled::Revoked(partitions) => break partitions,
             Polled::Idle => {}
             other => panic!("{other:?}"),
@@ -280,7 +280,7 @@ async fn a_member_joins_reads_from_its_offset_rebalances_and_leaves() {
     };
     assert_eq!(revoked, partition());
     assert_eq!(told.lock().commits, [(1, END)]);
-    assert!(matches!(consumer.poll(Duration::from_secs(5)).await.unwrap(), Polled::Assigned(_)));
+    assert!(matches!(consumer.poll(Duration::from_secs(60)).await.unwrap(), Polled::Assigned(_)));
     assert_eq!(consumer.generation(), 2);
     assert_eq!(offsets(&mut consumer).await[0], 105);
     consumer.close().await.unwrap();

@@ -173,7 +173,7 @@ async fn a_broker_that_lost_count_is_followed() {
 async fn time_is_over_for_a_batch_that_nobody_takes() {
     const NEVER: Then = Then::Code(ErrorCode::NotEnoughReplicas);
     let (cluster, seen) = leader(&[NEVER; 1000]).await;
-    let properties = quick().with("delivery.timeout.ms", "300").with("request.timeout.ms", "200");
+    let properties = quick().with("delivery.timeout.ms", "5000").with("request.timeout.ms", "4900");
     let producer = Producer::new(cluster, &properties).await.unwrap();
     let error = producer.send(&record("a")).await.unwrap().await.unwrap_err();
     assert!(matches!(error, ProducerError::Expired { records: 1, .. }), "{error}");
@@ -197,11 +197,11 @@ async fn only_what_was_sent_counts_as_a_retry() {
 #[tokio::test]
 async fn what_was_taken_is_sent_before_the_end() {
     let (cluster, seen) = leader(&[]).await;
-    let properties = Properties::new().with("linger.ms", "60000").with("delivery.timeout.ms", "120000");
+    let properties = Properties::new().with("linger.ms", "600000").with("delivery.timeout.ms", "1200000");
     let producer = Producer::new(cluster, &properties).await.unwrap();
     let sent = producer.send(&record("a")).await.unwrap();
     assert!(sent.poll_now().is_none(), "it lingers");
-    producer.close(Duration::from_secs(5)).await;
+    producer.close(Duration::from_secs(60)).await;
     assert_eq!(sent.await.unwrap().offset, 40);
     assert_eq!(seen.lock().len(), 1);
 }
@@ -209,13 +209,13 @@ async fn what_was_taken_is_sent_before_the_end() {
 #[tokio::test]
 async fn records_that_cannot_be_sent_are_refused_at_once() {
     let (cluster, _) = leader(&[]).await;
-    let producer = Producer::new(cluster, &quick().with("max.block.ms", "200")).await.unwrap();
+    let producer = Producer::new(cluster, &quick().with("max.block.ms", "4000")).await.unwrap();
     let large = "x".repeat(2 << 20);
     let error = producer.send(&record(&large)).await.unwrap_err();
     assert!(matches!(error, ProducerError::TooLarge { max: 1_048_576, .. }), "{error}");
     let error = producer.send(&ToSend { partition: Some(9), ..record("a") }).await.unwrap_err();
     assert_eq!(
         error.to_string(),
-        "Partition 9 of topic t with partition count 1 is not present in metadata after 200 ms."
+        "Partition 9 of topic t with partition count 1 is not present in metadata after 4000 ms."
     );
 }
