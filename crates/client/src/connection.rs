@@ -17,15 +17,15 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::handshake::{self, Versions};
 use crate::io::{self, Outgoing, Pending};
-use crate::posted::Posted;
-use crate::security::{Denial, Protected, Security};
+use crate::pending_response::PendingResponse;
+use crate::security::{AuthenticationFailure, Protected, Security};
 use crate::{CallError, CloseReason, ConnectError};
 
 /// The capacity of the send queue. Callers wait when it is full.
 const OUTGOING: usize = 256;
 /// A TCP connect is restarted after this time, because the kernel's SYN retransmissions back off
 /// exponentially.
-const SILENCE: Duration = Duration::from_secs(2);
+const TCP_CONNECT_RETRY: Duration = Duration::from_secs(2);
 
 /// The settings of a [`Connection`].
 #[derive(Debug, Clone)]
@@ -152,10 +152,15 @@ impl Connection {
                 Err(_) => return Err(late()),
             };
         let (outgoing, requests) = mpsc::channel(OUTGOING);
-        let (told, ended) = watch::channel(None);
+        let (ended_sender, ended) = watch::channel(None);
         let (pending, close) = (Arc::new(Pending::default()), Arc::new(Notify::new()));
         let max = options.max_frame_bytes;
-        let life = io::Life { pending: pending.clone(), ended: told, close: close.clone(), lifetime_ms };
+        let lifecycle = io::Lifecycle {
+            pending: pending.clone(),
+            ended: ended_sender,
+            close: close.clone(),
+            lifetime_ms,
+        };
         if let Some(gate) = security.gate() {
             let (shut, close, mut over) = (gate.becomes(false), close.clone(), ended.clone());
             tokio::spawn(async move {
@@ -166,8 +171,10 @@ impl Connection {
             });
         }
         match stream {
-            Protected::Plain(stream) => tokio::spawn(io::run(stream.into_split(), requests, life, max)),
-            Protected::Tls(stream) => tokio::spawn(io::run(tokio::io::split(stream), requests, life, max)),
+            Protected::Plain(stream) => tokio::spawn(io::run(stream.into_split(), requests, lifecycle, max)),
+            Protected::Tls(stream) => {
+                tokio::spawn(io::run(tokio::io::split(stream), requests, lifecycle, max))
+            }
         };
         let mut inner = Inner {
             address,
@@ -270,8 +277,8 @@ impl Connection {
         self.check_size(size)?;
         head.bytes[..LENGTH_BYTES].copy_from_slice(&(size as i32).to_be_bytes());
         let pieces = [Bytes::from(head.bytes), body].into_iter().filter(|piece| !piece.is_empty()).collect();
-        let answer = self.wait(head.correlation, pieces, within).await?;
-        body_of(api, version, answer)
+        let response = self.wait(head.correlation, pieces, within).await?;
+        body_of(api, version, response)
     }
 
     /// Returns whether the connection is closed.
@@ -309,19 +316,19 @@ impl Connection {
         within: Option<Duration>,
     ) -> Result<Bytes, CallError> {
         let (correlation, pieces) = self.encode(api, version, request)?;
-        self.answer_to(api, version, (correlation, pieces), within).await
+        self.send_encoded(api, version, (correlation, pieces), within).await
     }
 
     /// Sends an encoded request and returns the response body.
-    async fn answer_to(
+    async fn send_encoded(
         &self,
         api: ApiKey,
         version: i16,
         (correlation, pieces): (i32, Outgoing),
         within: Option<Duration>,
     ) -> Result<Bytes, CallError> {
-        let answer = self.wait(correlation, pieces, within.unwrap_or(self.0.request_timeout)).await?;
-        body_of(api, version, answer)
+        let response = self.wait(correlation, pieces, within.unwrap_or(self.0.request_timeout)).await?;
+        body_of(api, version, response)
     }
 
     fn head(&self, api: ApiKey, version: i16) -> Result<Head, CallError> {
@@ -340,16 +347,16 @@ impl Connection {
 
     /// Sends a request and waits for its response. Dropping the future unregisters the request.
     async fn wait(&self, correlation: i32, pieces: Outgoing, within: Duration) -> Result<Bytes, CallError> {
-        let both = async { self.post(correlation, pieces).await?.answer().await };
+        let both = async { self.post(correlation, pieces).await?.response().await };
         tokio::time::timeout(within, both).await.unwrap_or(Err(CallError::Timeout(within)))
     }
 
     /// Queues a request for the I/O task, which sends requests in order.
-    async fn post(&self, correlation: i32, pieces: Outgoing) -> Result<Posted, CallError> {
-        let (tell, answer) = oneshot::channel();
-        self.0.pending.add(correlation, tell)?;
-        let posted = Posted::new(self.clone(), correlation, answer);
-        self.hand_over(pieces).await?;
+    async fn post(&self, correlation: i32, pieces: Outgoing) -> Result<PendingResponse, CallError> {
+        let (sender, response) = oneshot::channel();
+        self.0.pending.add(correlation, sender)?;
+        let posted = PendingResponse::new(self.clone(), correlation, response);
+        self.enqueue(pieces).await?;
         Ok(posted)
     }
 
@@ -358,22 +365,30 @@ impl Connection {
         self.0.pending.remove(correlation);
     }
 
-    async fn hand_over(&self, pieces: Outgoing) -> Result<(), CallError> {
+    async fn enqueue(&self, pieces: Outgoing) -> Result<(), CallError> {
         let sent = self.0.outgoing.send(pieces).await;
         sent.map_err(|_| CallError::Closed(self.close_reason().unwrap_or(CloseReason::Local)))
     }
 
     /// Queues a request and returns a handle to its response. Requests are sent in the order of these calls,
     /// regardless of when their responses are awaited.
-    pub(crate) async fn begin<R: Request>(&self, version: i16, request: &R) -> Result<Posted, CallError> {
+    pub(crate) async fn begin<R: Request>(
+        &self,
+        version: i16,
+        request: &R,
+    ) -> Result<PendingResponse, CallError> {
         let (correlation, pieces) = self.encode(api_of::<R>(), version, request)?;
         self.post(correlation, pieces).await
     }
 
     /// Sends a request that has no response (Produce with `acks=0`).
-    pub(crate) async fn tell<R: Request>(&self, version: i16, request: &R) -> Result<(), CallError> {
+    pub(crate) async fn send_without_response<R: Request>(
+        &self,
+        version: i16,
+        request: &R,
+    ) -> Result<(), CallError> {
         let (_, pieces) = self.encode(api_of::<R>(), version, request)?;
-        self.hand_over(pieces).await
+        self.enqueue(pieces).await
     }
 
     fn encode<M: Message>(
@@ -405,14 +420,14 @@ pub(crate) fn api_of<R: Request>() -> ApiKey {
 }
 
 /// Strips the rest of the response header.
-pub(crate) fn body_of(api: ApiKey, version: i16, answer: Bytes) -> Result<Bytes, CallError> {
+pub(crate) fn body_of(api: ApiKey, version: i16, response: Bytes) -> Result<Bytes, CallError> {
     if api.response_header_version(version) == 0 {
-        return Ok(answer);
+        return Ok(response);
     }
-    let mut r = Reader::new(&answer, version, true);
+    let mut r = Reader::new(&response, version, true);
     r.skip_tags()?;
-    let at = answer.len() - r.rest().len();
-    Ok(answer.slice(at..))
+    let at = response.len() - r.rest().len();
+    Ok(response.slice(at..))
 }
 
 /// Tries each address of `host` in turn, and starts over while any of them times out. The caller sets the
@@ -427,7 +442,7 @@ async fn dial(host: &str, port: u16, receive_buffer_bytes: Option<u32>) -> Resul
     loop {
         let mut silent = false;
         for &address in &addresses {
-            match timeout(SILENCE, open(address, receive_buffer_bytes)).await {
+            match timeout(TCP_CONNECT_RETRY, open(address, receive_buffer_bytes)).await {
                 Ok(Ok(stream)) => return Ok(stream),
                 Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {
                     last = ConnectError::Refused { at: address };
@@ -457,7 +472,9 @@ fn io_error(host: &str, port: u16, error: &std::io::Error) -> ConnectError {
     let (host, message) = (host.to_owned(), error.to_string());
     let kind = match error.kind() {
         // This comes from a firewall and must not be mistaken for an authentication failure.
-        ErrorKind::PermissionDenied if !error.get_ref().is_some_and(|inner| inner.is::<Denial>()) => {
+        ErrorKind::PermissionDenied
+            if !error.get_ref().is_some_and(|inner| inner.is::<AuthenticationFailure>()) =>
+        {
             ErrorKind::NetworkUnreachable
         }
         kind => kind,
@@ -470,8 +487,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refused_login_is_told_from_what_the_system_forbids() {
-        let login = std::io::Error::new(std::io::ErrorKind::PermissionDenied, Denial::new("no such user"));
+    fn authentication_failure_differs_from_os_permission_error() {
+        let login = std::io::Error::new(
+            std::io::ErrorKind::PermissionDenied,
+            AuthenticationFailure::new("no such user"),
+        );
         assert_eq!(io_error("h", 1, &login).denial(), Some("no such user"));
         assert_eq!(io_error("h", 1, &login).to_string(), "h:1: permission denied: no such user");
         let system = std::io::Error::from(std::io::ErrorKind::PermissionDenied);

@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_pass_is_tried_again() {
+    fn transient_errors_are_retriable() {
         for code in [ErrorCode::NotController, ErrorCode::NotCoordinator, ErrorCode::RequestTimedOut] {
             assert!(retriable(code), "{code}");
         }

@@ -48,7 +48,7 @@ mod tests {
     use crate::{ConnectError, Connection, Options, Security};
 
     #[tokio::test]
-    async fn nobody_goes_through_a_shut_gate() {
+    async fn closed_gate_blocks_connections() {
         let gate = Gate::default();
         gate.open(false);
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

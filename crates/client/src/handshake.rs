@@ -22,9 +22,9 @@ pub struct Versions {
 }
 
 impl Versions {
-    fn new(answer: ApiVersionsResponse) -> Versions {
-        let ranges = answer.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version)));
-        Versions { ranges: ranges.collect(), answer }
+    fn new(response: ApiVersionsResponse) -> Versions {
+        let ranges = response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version)));
+        Versions { ranges: ranges.collect(), answer: response }
     }
 
     /// Returns the lowest and highest version of `api` that the server supports.

@@ -22,7 +22,7 @@ pub const IN_FLIGHT: &str = "ottla.share.in.flight";
 
 const GROUP: i8 = 32;
 /// The timeout for each leader.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A summary of records that were delivered but not yet accepted or rejected.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -112,24 +112,24 @@ impl InFlight {
             configuration_keys: Some(vec![IN_FLIGHT.to_owned()]),
         };
         let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-        let asked: JoinSet<_> = led
+        let requests: JoinSet<_> = led
             .keys()
             .map(|leader| {
                 let (cluster, request, leader) = (cluster.clone(), request.clone(), *leader);
                 async move {
-                    let answer = match timeout(PATIENCE, cluster.node(leader, &request)).await {
-                        Ok(answer) => answer.map_err(|error| error.to_string()).and_then(told),
-                        Err(_) => Err(format!("no response within {} s", PATIENCE.as_secs())),
+                    let response = match timeout(REQUEST_TIMEOUT, cluster.node(leader, &request)).await {
+                        Ok(response) => response.map_err(|error| error.to_string()).and_then(parse_response),
+                        Err(_) => Err(format!("no response within {} s", REQUEST_TIMEOUT.as_secs())),
                     };
-                    (leader, answer)
+                    (leader, response)
                 }
             })
             .collect();
-        let mut answers = asked.join_all().await;
-        answers.sort_by_key(|(leader, _)| *leader);
+        let mut responses = requests.join_all().await;
+        responses.sort_by_key(|(leader, _)| *leader);
         let mut all = InFlight::default();
-        for (leader, answer) in answers {
-            match answer {
+        for (leader, response) in responses {
+            match response {
                 Ok(held) => {
                     all.held.extend(held);
                     all.known.extend(led.remove(&leader).unwrap_or_default());
@@ -149,20 +149,20 @@ impl InFlight {
     }
 
     /// Returns false if leaders were queried and all of them failed.
-    fn is_told(&self) -> bool {
+    fn has_responses(&self) -> bool {
         self.silent.is_empty() || !self.known.is_empty()
     }
 
     /// Sums the records acquired by all members. Returns `None` if every leader failed.
     #[must_use]
     pub fn all(&self) -> Option<Records> {
-        self.is_told().then(|| self.of(|_| true))
+        self.has_responses().then(|| self.of(|_| true))
     }
 
     /// Sums the records acquired by one member. Returns `None` if every leader failed.
     #[must_use]
     pub fn of_member(&self, member: &str) -> Option<Records> {
-        self.is_told().then(|| self.of(|held| held.member.as_deref() == Some(member)))
+        self.has_responses().then(|| self.of(|held| held.member.as_deref() == Some(member)))
     }
 
     /// Sums the acquired records of a partition. Returns `None` if its leader did not respond.
@@ -186,8 +186,8 @@ impl InFlight {
 }
 
 /// Parses a leader's response.
-fn told(answer: DescribeConfigsResponse) -> Result<Vec<Held>, String> {
-    let result = answer.results.into_iter().next().ok_or("the response is empty")?;
+fn parse_response(response: DescribeConfigsResponse) -> Result<Vec<Held>, String> {
+    let result = response.results.into_iter().next().ok_or("the response is empty")?;
     if let Some(code) = ErrorCode::from_i16(result.error_code).filter(|code| *code != ErrorCode::None) {
         return Err(result.error_message.filter(|why| !why.is_empty()).unwrap_or_else(|| code.to_string()));
     }
@@ -215,7 +215,7 @@ mod tests {
         Held { at: TopicPartition::new("t", partition), member: member.map(str::to_owned), records }
     }
 
-    fn answer(error_code: i16, values: &[&str]) -> DescribeConfigsResponse {
+    fn response(error_code: i16, values: &[&str]) -> DescribeConfigsResponse {
         let configs = values.iter().map(|value| DescribeConfigsResourceResult {
             name: IN_FLIGHT.to_owned(),
             value: Some((*value).to_owned()),
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_is_read_whatever_members_call_themselves() {
+    fn values_round_trip_with_any_member_id() {
         let all = [
             held(0, Some("a b\n\u{1b}[2J "), 5, 1_200, 2),
             held(1, None, 3, 0, 4),
@@ -234,22 +234,22 @@ mod tests {
         ];
         let lines: Vec<String> = all.iter().map(ToString::to_string).collect();
         let lines: Vec<&str> = [""].into_iter().chain(lines.iter().map(String::as_str)).collect();
-        assert_eq!(told(answer(0, &lines)), Ok(all.to_vec()));
+        assert_eq!(parse_response(response(0, &lines)), Ok(all.to_vec()));
     }
 
     #[test]
-    fn who_does_not_tell_is_not_one_with_nothing_in_flight() {
-        assert_eq!(told(answer(0, &[""])), Ok(Vec::new()));
-        assert!(told(answer(0, &[])).is_err_and(|why| why.contains("Apache Kafka")));
-        assert!(told(answer(30, &[])).is_err());
-        assert!(told(DescribeConfigsResponse::default()).is_err());
+    fn unsupported_query_differs_from_empty_result() {
+        assert_eq!(parse_response(response(0, &[""])), Ok(Vec::new()));
+        assert!(parse_response(response(0, &[])).is_err_and(|why| why.contains("Apache Kafka")));
+        assert!(parse_response(response(30, &[])).is_err());
+        assert!(parse_response(DescribeConfigsResponse::default()).is_err());
         for strange in ["t", "t 0 1 2", "t x 1 2 3 m", "t 0 1 2 99999 m"] {
-            assert!(told(answer(0, &["", strange])).is_err(), "{strange}");
+            assert!(parse_response(response(0, &["", strange])).is_err(), "{strange}");
         }
     }
 
     #[test]
-    fn sums_are_of_what_members_have() {
+    fn sums_cover_only_acquired_records() {
         let at = |partition| TopicPartition::new("t", partition);
         let all = InFlight {
             held: vec![held(0, Some("a"), 5, 100, 1), held(0, Some("b"), 2, 300, 3), held(0, None, 9, 0, 4)],
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_tells_is_not_nothing() {
+    fn failed_query_gives_none_instead_of_zero() {
         let silent = vec!["broker 1 does not tell".to_owned()];
         let nobody = InFlight { silent: silent.clone(), ..InFlight::default() };
         assert_eq!((nobody.all(), nobody.of_member("a")), (None, None));

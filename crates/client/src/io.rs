@@ -21,7 +21,7 @@ const CORRELATION_BYTES: usize = 4;
 const GROW_BYTES: usize = 1 << 20;
 /// The bounds of the read buffer size. It follows the size of the previous frame, so that one system call
 /// usually reads a whole response and shows that the socket is drained.
-const ROOM_BYTES: std::ops::RangeInclusive<usize> = 1 << 10..=256 << 10;
+const READ_BUFFER_BYTES: std::ops::RangeInclusive<usize> = 1 << 10..=256 << 10;
 /// The maximum number of requests per write.
 const GATHER: usize = 64;
 
@@ -51,11 +51,11 @@ impl Pending {
     pub(crate) fn add(
         &self,
         correlation: i32,
-        answer: oneshot::Sender<RawResponse>,
+        response: oneshot::Sender<RawResponse>,
     ) -> Result<(), CallError> {
         match &mut *self.0.lock() {
             Waiting::Open(waiting) => {
-                waiting.insert(correlation, answer);
+                waiting.insert(correlation, response);
                 Ok(())
             }
             Waiting::Closed(reason) => Err(CallError::Closed(reason.clone())),
@@ -83,9 +83,9 @@ impl Pending {
             let waiting = std::mem::take(waiting);
             *state = Waiting::Closed(reason.clone());
             drop(state);
-            for (_, answer) in waiting {
+            for (_, response) in waiting {
                 // The caller may have dropped its future.
-                let _ = answer.send(Err(CallError::Closed(reason.clone())));
+                let _ = response.send(Err(CallError::Closed(reason.clone())));
             }
         }
     }
@@ -108,7 +108,7 @@ pub(crate) fn pieces(bytes: Vec<u8>, gathered: Vec<Gathered>) -> Outgoing {
 }
 
 /// The state that the I/O task uses to close a connection and notify its users.
-pub(crate) struct Life {
+pub(crate) struct Lifecycle {
     pub(crate) pending: Arc<Pending>,
     pub(crate) ended: watch::Sender<Option<CloseReason>>,
     pub(crate) close: Arc<tokio::sync::Notify>,
@@ -121,7 +121,7 @@ pub(crate) struct Life {
 pub(crate) async fn run<I: AsyncRead + Unpin, O: AsyncWrite + Unpin>(
     (input, output): (I, O),
     outgoing: mpsc::Receiver<Outgoing>,
-    Life { pending, ended, close, lifetime_ms }: Life,
+    Lifecycle { pending, ended, close, lifetime_ms }: Lifecycle,
     max_frame_bytes: usize,
 ) {
     let reason = tokio::select! {
@@ -153,12 +153,12 @@ async fn write<O: AsyncWrite + Unpin>(mut output: O, mut outgoing: mpsc::Receive
 }
 
 async fn read<I: AsyncRead + Unpin>(input: I, pending: &Pending, max_frame_bytes: usize) -> CloseReason {
-    let mut input = Input { input, held: BytesMut::new(), room: *ROOM_BYTES.start() };
+    let mut input = Input { input, buffer: BytesMut::new(), read_size: *READ_BUFFER_BYTES.start() };
     loop {
         match input.frame(max_frame_bytes).await {
             Ok(Ok((correlation, body))) => {
-                if let Some(answer) = pending.remove(correlation) {
-                    let _ = answer.send(Ok(body));
+                if let Some(response) = pending.remove(correlation) {
+                    let _ = response.send(Ok(body));
                 }
             }
             Ok(Err(reason)) => return reason,
@@ -171,37 +171,38 @@ async fn read<I: AsyncRead + Unpin>(input: I, pending: &Pending, max_frame_bytes
 struct Input<I> {
     input: I,
     /// Received bytes that are not yet returned as a frame.
-    held: BytesMut,
+    buffer: BytesMut,
     /// The capacity to reserve for the next read.
-    room: usize,
+    read_size: usize,
 }
 
 impl<I: AsyncRead + Unpin> Input<I> {
     /// Reads one frame. Allocation follows the bytes received, not the declared length.
     async fn frame(&mut self, max_frame_bytes: usize) -> io::Result<Result<(i32, Bytes), CloseReason>> {
-        while self.held.len() < LENGTH_BYTES {
-            self.held.reserve(self.room);
+        while self.buffer.len() < LENGTH_BYTES {
+            self.buffer.reserve(self.read_size);
             self.more().await?;
         }
-        let length = self.held.get_i32();
+        let length = self.buffer.get_i32();
         let size = match usize::try_from(length) {
             Ok(size) if (CORRELATION_BYTES..=max_frame_bytes).contains(&size) => size,
             _ => return Ok(Err(CloseReason::FrameLength(length.into()))),
         };
         // One spare byte makes the read short, which shows that the socket is drained.
-        self.room = (LENGTH_BYTES + size + 1).clamp(*ROOM_BYTES.start(), *ROOM_BYTES.end());
-        while self.held.len() < size {
-            let left = size - self.held.len();
-            self.held.reserve((left + 1).min(self.held.len().max(GROW_BYTES)));
+        self.read_size =
+            (LENGTH_BYTES + size + 1).clamp(*READ_BUFFER_BYTES.start(), *READ_BUFFER_BYTES.end());
+        while self.buffer.len() < size {
+            let left = size - self.buffer.len();
+            self.buffer.reserve((left + 1).min(self.buffer.len().max(GROW_BYTES)));
             self.more().await?;
         }
-        let mut frame = self.held.split_to(size);
+        let mut frame = self.buffer.split_to(size);
         let correlation = frame.get_i32();
         Ok(Ok((correlation, frame.freeze())))
     }
 
     async fn more(&mut self) -> io::Result<()> {
-        match self.input.read_buf(&mut self.held).await? {
+        match self.input.read_buf(&mut self.buffer).await? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             _ => Ok(()),
         }

@@ -12,7 +12,7 @@ pub mod in_flight;
 mod io;
 pub mod overview;
 mod peers;
-mod posted;
+mod pending_response;
 pub mod producer;
 pub mod properties;
 mod security;

@@ -34,7 +34,7 @@ use crate::tokens::Tokens;
 const AUTHENTICATE: i16 = 1;
 const HANDSHAKE: i16 = 1;
 /// The maximum size of a SASL response.
-const ANSWER_BYTES: usize = 512 << 10;
+const MAX_RESPONSE_BYTES: usize = 512 << 10;
 
 /// The TLS and SASL settings of connections. The default is plaintext without authentication.
 ///
@@ -92,12 +92,12 @@ pub(crate) enum Protected {
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-fn wrong(text: impl Into<String>) -> PropertiesError {
+fn config_error(text: impl Into<String>) -> PropertiesError {
     PropertiesError::Conflict(text.into())
 }
 
 fn connector(get: Settings<'_>) -> Result<TlsConnector, PropertiesError> {
-    Ok(TlsConnector::from(tls::client(get).map_err(|error| wrong(error.to_string()))?))
+    Ok(TlsConnector::from(tls::client(get).map_err(|error| config_error(error.to_string()))?))
 }
 
 impl Security {
@@ -172,7 +172,7 @@ impl Security {
         let Some(protection) = &self.protection else { return Ok((Protected::Plain(stream), 0)) };
         let Some(tls) = protection.tls.as_ref().map(|tls| tls.read().clone()) else {
             let mut stream = stream;
-            let lifetime_ms = protection.log_in(&mut stream, client_id).await?;
+            let lifetime_ms = protection.authenticate(&mut stream, client_id).await?;
             return Ok((Protected::Plain(stream), lifetime_ms));
         };
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
@@ -181,7 +181,7 @@ impl Security {
         let shaken = tls.connect(name, stream).await;
         let mut stream =
             shaken.map_err(|error| io::Error::new(error.kind(), format!("SSL handshake failed: {error}")))?;
-        let lifetime_ms = protection.log_in(&mut stream, client_id).await?;
+        let lifetime_ms = protection.authenticate(&mut stream, client_id).await?;
         Ok((Protected::Tls(Box::new(stream)), lifetime_ms))
     }
 }
@@ -191,22 +191,25 @@ impl Login {
         let name = get("sasl.mechanism").unwrap_or_default();
         let mechanism = Mechanism::of_name(&name).ok_or_else(|| {
             let known: Vec<&str> = Mechanism::ALL.iter().map(|mechanism| mechanism.name()).collect();
-            wrong(format!("sasl.mechanism={name} is not supported: use one of {}", known.join(", ")))
+            config_error(format!("sasl.mechanism={name} is not supported: use one of {}", known.join(", ")))
         })?;
         let text = get("sasl.jaas.config").filter(|text| !text.is_empty()).ok_or_else(|| {
-            wrong(format!("{mechanism} needs a user: set sasl.jaas.config=... required username=\"...\" password=\"...\";"))
+            config_error(format!("{mechanism} needs a user: set sasl.jaas.config=... required username=\"...\" password=\"...\";"))
         })?;
-        let entry = Entry::parse(&text).map_err(|error| wrong(format!("sasl.jaas.config: {error}")))?;
+        let entry =
+            Entry::parse(&text).map_err(|error| config_error(format!("sasl.jaas.config: {error}")))?;
         if mechanism == Mechanism::OAuthBearer {
-            return Tokens::load(entry, get).map(|tokens| Login::Token(Box::new(tokens))).map_err(wrong);
+            return Tokens::load(entry, get)
+                .map(|tokens| Login::Token(Box::new(tokens)))
+                .map_err(config_error);
         }
         let option = |key: &str| {
             let value = entry.option(key).filter(|value| !value.is_empty()).map(str::to_owned);
-            value.ok_or_else(|| wrong(format!("sasl.jaas.config has no {key}")))
+            value.ok_or_else(|| config_error(format!("sasl.jaas.config has no {key}")))
         };
         let by_token = entry.option("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
         if by_token && mechanism == Mechanism::Plain {
-            return Err(wrong(
+            return Err(config_error(
                 "sasl.jaas.config: tokenauth=true requires SCRAM: set sasl.mechanism=SCRAM-SHA-256 or SCRAM-SHA-512",
             ));
         }
@@ -218,35 +221,36 @@ impl Login {
 /// system.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Denial(String);
+pub(crate) struct AuthenticationFailure(String);
 
-impl Denial {
-    pub(crate) fn new(text: impl Into<String>) -> Denial {
-        Denial(text.into())
+impl AuthenticationFailure {
+    pub(crate) fn new(text: impl Into<String>) -> AuthenticationFailure {
+        AuthenticationFailure(text.into())
     }
 }
 
 fn denied(text: impl Into<String>) -> io::Error {
-    io::Error::new(io::ErrorKind::PermissionDenied, Denial::new(text))
+    io::Error::new(io::ErrorKind::PermissionDenied, AuthenticationFailure::new(text))
 }
 
-fn odd(error: impl fmt::Display) -> io::Error {
+fn invalid_exchange(error: impl fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("invalid SASL exchange: {error}"))
 }
 
 impl Protection {
-    async fn log_in<S: AsyncRead + AsyncWrite + Unpin>(
+    async fn authenticate<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: &mut S,
         client_id: &str,
     ) -> io::Result<i64> {
         let Some(login) = &self.login else { return Ok(0) };
         let mechanism = login.mechanism();
-        let mut talk = Talk { stream, client_id, correlation_id: 0 };
-        let answer =
-            talk.ask(HANDSHAKE, &SaslHandshakeRequest { mechanism: mechanism.name().to_owned() }).await?;
-        let enabled = answer.mechanisms.join(", ");
-        match ErrorCode::from_i16(answer.error_code) {
+        let mut exchange = SaslExchange { stream, client_id, correlation_id: 0 };
+        let response = exchange
+            .call(HANDSHAKE, &SaslHandshakeRequest { mechanism: mechanism.name().to_owned() })
+            .await?;
+        let enabled = response.mechanisms.join(", ");
+        match ErrorCode::from_i16(response.error_code) {
             Some(ErrorCode::None) => {}
             Some(ErrorCode::UnsupportedSaslMechanism) => {
                 return Err(denied(format!(
@@ -261,53 +265,53 @@ impl Protection {
         }
         let (user, password, by_token) = match login {
             Login::Password { user, password, by_token, .. } => (user, password, *by_token),
-            Login::Token(tokens) => return talk.bearer(tokens).await,
+            Login::Token(tokens) => return exchange.bearer(tokens).await,
         };
         let Mechanism::Scram(hash) = mechanism else {
-            return Ok(talk.token(plain::message(user, password)).await?.1);
+            return Ok(exchange.token(plain::message(user, password)).await?.1);
         };
         let nonce = format!("{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple());
         let client = scram::Client::new(hash, user, password, &nonce);
         let client = if by_token { client.by_token() } else { client };
-        let (challenge, _) = talk.token(client.first()).await?;
-        let (proof, proven) = client.answer(&challenge).map_err(|error| denied(error.to_string()))?;
-        let (last, lifetime_ms) = talk.token(proof).await?;
+        let (challenge, _) = exchange.token(client.first()).await?;
+        let (proof, proven) = client.respond(&challenge).map_err(|error| denied(error.to_string()))?;
+        let (last, lifetime_ms) = exchange.token(proof).await?;
         proven.verify(&last).map_err(|error| denied(error.to_string()))?;
         Ok(lifetime_ms)
     }
 }
 
 /// Sequential SASL requests on a stream that has no I/O task yet.
-struct Talk<'a, S> {
+struct SaslExchange<'a, S> {
     stream: &'a mut S,
     client_id: &'a str,
     correlation_id: i32,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Talk<'_, S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> SaslExchange<'_, S> {
     /// Sends one SASL token. Returns the server's token and, after the last step, the session lifetime.
     async fn token(&mut self, token: Vec<u8>) -> io::Result<(Bytes, i64)> {
         let request = SaslAuthenticateRequest { auth_bytes: token.into() };
-        let answer = self.ask(AUTHENTICATE, &request).await?;
-        if answer.error_code == ErrorCode::None.code() {
-            return Ok((answer.auth_bytes, answer.session_lifetime_ms));
+        let response = self.call(AUTHENTICATE, &request).await?;
+        if response.error_code == ErrorCode::None.code() {
+            return Ok((response.auth_bytes, response.session_lifetime_ms));
         }
-        Err(denied(answer.error_message.unwrap_or_else(|| "SASL Authentication failed.".to_owned())))
+        Err(denied(response.error_message.unwrap_or_else(|| "SASL Authentication failed.".to_owned())))
     }
 
     /// Authenticates with OAUTHBEARER. On failure the server sends the reason as a challenge, and an error
     /// after the client acknowledges it.
     async fn bearer(&mut self, tokens: &Tokens) -> io::Result<i64> {
-        let (answer, lifetime_ms) = self.token(tokens.message().await?).await?;
-        if answer.is_empty() {
+        let (response, lifetime_ms) = self.token(tokens.message().await?).await?;
+        if response.is_empty() {
             return Ok(lifetime_ms);
         }
         tokens.forget().await;
         self.token(oauthbearer::ACKNOWLEDGED.to_vec()).await?;
-        Err(denied(String::from_utf8_lossy(&answer)))
+        Err(denied(String::from_utf8_lossy(&response)))
     }
 
-    async fn ask<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
+    async fn call<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
         let api = ApiKey::from_i16(R::KEY).expect("CLIENT-13 every request has an API key");
         self.correlation_id += 1;
         let mut frame = vec![0; LENGTH_BYTES];
@@ -317,21 +321,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Talk<'_, S> {
             correlation_id: self.correlation_id,
             client_id: Some(self.client_id),
         };
-        head.write(&mut frame).map_err(odd)?;
-        request.encode(&mut frame, version).map_err(odd)?;
+        head.write(&mut frame).map_err(invalid_exchange)?;
+        request.encode(&mut frame, version).map_err(invalid_exchange)?;
         let length = (frame.len() - LENGTH_BYTES) as i32;
         frame[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
         self.stream.write_all(&frame).await?;
         self.stream.flush().await?;
         let length = self.stream.read_i32().await?;
-        let length = usize::try_from(length).ok().filter(|length| *length <= ANSWER_BYTES);
-        let mut answer = vec![0; length.ok_or_else(|| odd("the response length is out of range"))?];
-        self.stream.read_exact(&mut answer).await?;
-        let mut r = Reader::new(&answer, version, false);
-        if r.i32().map_err(odd)? != self.correlation_id {
-            return Err(odd("the response has the wrong correlation id"));
+        let length = usize::try_from(length).ok().filter(|length| *length <= MAX_RESPONSE_BYTES);
+        let mut response =
+            vec![0; length.ok_or_else(|| invalid_exchange("the response length is out of range"))?];
+        self.stream.read_exact(&mut response).await?;
+        let mut r = Reader::new(&response, version, false);
+        if r.i32().map_err(invalid_exchange)? != self.correlation_id {
+            return Err(invalid_exchange("the response has the wrong correlation id"));
         }
-        R::Response::decode(r.rest(), version).map_err(odd)
+        R::Response::decode(r.rest(), version).map_err(invalid_exchange)
     }
 }
 
@@ -351,7 +356,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_has_a_new_certificate_shows_it_from_then_on() {
+    async fn reloaded_certificate_is_used_for_new_connections() {
         const TRUST: &str = "truststore.location=$trust.jks";
         const OWN: &str = "keystore.location=$java.p12 keystore.password=store-secret";
         let server =

@@ -17,15 +17,15 @@ const ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
 /// The JAAS option that holds a fixed token.
 pub(crate) const GIVEN: &str = "accessToken";
 /// A token is refreshed after this fraction of its lifetime.
-const SHARE: f64 = 0.8;
+const REFRESH_FRACTION: f64 = 0.8;
 /// The lifetime assumed for a token without `expires_in`.
-const UNSAID: Duration = Duration::from_secs(60);
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);
 
 /// A token source and its cached token.
 pub(crate) struct Tokens {
     source: Source,
     extensions: Vec<(String, String)>,
-    held: Mutex<Option<(String, Instant)>>,
+    cached: Mutex<Option<(String, Instant)>>,
 }
 
 enum Source {
@@ -41,9 +41,11 @@ impl Tokens {
     /// # Errors
     /// A message that names the missing or invalid setting and contains no secrets.
     pub(crate) fn load(entry: Entry, get: Settings<'_>) -> Result<Tokens, String> {
-        let extensions = entry.beginning("extension_").chain(entry.beginning("unsecuredLoginExtension_"));
+        let extensions = entry
+            .options_with_prefix("extension_")
+            .chain(entry.options_with_prefix("unsecuredLoginExtension_"));
         let extensions = extensions.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        let said = |key: &str, option: &str| {
+        let setting = |key: &str, option: &str| {
             let value = get(key).filter(|value| !value.is_empty());
             value.or_else(|| entry.option(option).map(str::to_owned))
         };
@@ -59,7 +61,7 @@ impl Tokens {
             Some(url) => {
                 let credential = |what: &str, option: &str| {
                     let key = format!("sasl.oauthbearer.client.credentials.client.{what}");
-                    said(&key, option)
+                    setting(&key, option)
                         .ok_or_else(|| format!("{ENDPOINT} needs {key}, or {option} in sasl.jaas.config"))
                 };
                 let (id, secret) = (credential("id", "clientId")?, credential("secret", "clientSecret")?);
@@ -67,7 +69,7 @@ impl Tokens {
                     .is_some_and(|value| value.eq_ignore_ascii_case("true"));
                 let (id, secret) = if encodes { (encoded(&id), encoded(&secret)) } else { (id, secret) };
                 let mut form = "grant_type=client_credentials".to_owned();
-                if let Some(scope) = said("sasl.oauthbearer.scope", "scope") {
+                if let Some(scope) = setting("sasl.oauthbearer.scope", "scope") {
                     form.push_str(&format!("&scope={}", encoded(&scope)));
                 }
                 let site = Site::of(&url, &|key| entry.option(key).map(str::to_owned));
@@ -75,17 +77,17 @@ impl Tokens {
                 Source::Issuer { site, authorization: crate::security::basic(&id, &secret), form }
             }
         };
-        Ok(Tokens { source, extensions, held: Mutex::default() })
+        Ok(Tokens { source, extensions, cached: Mutex::default() })
     }
 
     /// Builds the initial client response, refreshing the token if needed.
     pub(crate) async fn message(&self) -> io::Result<Vec<u8>> {
-        let mut held = self.held.lock().await;
-        let token = match &*held {
+        let mut cached = self.cached.lock().await;
+        let token = match &*cached {
             Some((token, until)) if *until > Instant::now() => token.clone(),
             _ => {
                 let (token, life) = self.fetch().await.map_err(io::Error::other)?;
-                *held = Some((token.clone(), Instant::now() + life.mul_f64(SHARE)));
+                *cached = Some((token.clone(), Instant::now() + life.mul_f64(REFRESH_FRACTION)));
                 token
             }
         };
@@ -95,7 +97,7 @@ impl Tokens {
 
     /// Discards the cached token after the server has rejected it.
     pub(crate) async fn forget(&self) {
-        *self.held.lock().await = None;
+        *self.cached.lock().await = None;
     }
 
     async fn fetch(&self) -> Result<(String, Duration), String> {
@@ -119,20 +121,23 @@ impl Tokens {
                 }
             }
             Source::Issuer { site, authorization, form } => {
-                let answer = site.post(authorization, form.clone()).await?;
-                told(&answer).ok_or_else(|| format!("the response of {site:?} has no access_token"))
+                let response = site.post(authorization, form.clone()).await?;
+                parse_token_response(&response)
+                    .ok_or_else(|| format!("the response of {site:?} has no access_token"))
             }
         }
     }
 }
 
 /// Extracts the token and its lifetime from a token endpoint's response.
-fn told(answer: &str) -> Option<(String, Duration)> {
-    let answer: Value = serde_json::from_str(answer).ok()?;
-    let token = answer["access_token"].as_str().map(str::trim).filter(|token| !token.is_empty())?;
-    let seconds = &answer["expires_in"];
+fn parse_token_response(response: &str) -> Option<(String, Duration)> {
+    let response: Value = serde_json::from_str(response).ok()?;
+    let token = response["access_token"].as_str().map(str::trim).filter(|token| !token.is_empty())?;
+    let seconds = &response["expires_in"];
     let seconds = seconds.as_f64().or_else(|| seconds.as_str()?.parse().ok());
-    let life = seconds.filter(|seconds| (0.0..1e9).contains(seconds)).map_or(UNSAID, Duration::from_secs_f64);
+    let life = seconds
+        .filter(|seconds| (0.0..1e9).contains(seconds))
+        .map_or(DEFAULT_LIFETIME, Duration::from_secs_f64);
     Some((token.to_owned(), life))
 }
 
@@ -160,30 +165,32 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named_without_what_is_there() {
-        let said =
+    fn errors_name_the_missing_setting() {
+        let error_of =
             |options: &str, keys: &[(&str, &str)]| tokens(options, keys).map(|_| ()).expect_err("refused");
-        assert!(said("", &[]).contains(ENDPOINT));
+        assert!(error_of("", &[]).contains(ENDPOINT));
         let issuer = (ENDPOINT, "http://localhost:1/token");
-        let text = said("clientId=\"me\"", &[issuer]);
+        let text = error_of("clientId=\"me\"", &[issuer]);
         assert!(text.contains("client.secret, or clientSecret"), "{text}");
         assert!(tokens("clientId=\"me\" clientSecret=\"s\"", &[issuer]).is_ok());
-        assert!(said("clientId=\"me\" clientSecret=\"s\"", &[(ENDPOINT, "ftp://x")]).contains("not an http"));
+        assert!(
+            error_of("clientId=\"me\" clientSecret=\"s\"", &[(ENDPOINT, "ftp://x")]).contains("not an http")
+        );
     }
 
     #[test]
     fn answers_of_issuers() {
         assert_eq!(
-            told("{\"access_token\":\"a.b.c\",\"expires_in\":300}"),
+            parse_token_response("{\"access_token\":\"a.b.c\",\"expires_in\":300}"),
             Some(("a.b.c".into(), Duration::from_secs(300)))
         );
         assert_eq!(
-            told("{\"access_token\":\"a\",\"expires_in\":\"60\"}"),
+            parse_token_response("{\"access_token\":\"a\",\"expires_in\":\"60\"}"),
             Some(("a".into(), Duration::from_secs(60)))
         );
-        assert_eq!(told("{\"access_token\":\"a\"}"), Some(("a".into(), UNSAID)));
+        assert_eq!(parse_token_response("{\"access_token\":\"a\"}"), Some(("a".into(), DEFAULT_LIFETIME)));
         for none in ["", "[]", "{}", "{\"access_token\":\"\"}", "{\"access_token\":1}"] {
-            assert_eq!(told(none), None, "{none}");
+            assert_eq!(parse_token_response(none), None, "{none}");
         }
         assert_eq!(encoded("a b/ä"), "a+b%2F%C3%A4");
     }

@@ -78,7 +78,7 @@ async fn broker(
 }
 
 /// Returns a port that refuses connections.
-async fn nobody() -> u16 {
+async fn closed_port() -> u16 {
     tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port()
 }
 
@@ -97,8 +97,8 @@ async fn connect_promptly(bootstrap: &str) -> Result<Cluster, ClusterError> {
 }
 
 #[tokio::test]
-async fn an_empty_bootstrap_ends_soon_and_names_every_address() {
-    let (one, two) = (nobody().await, nobody().await);
+async fn failed_bootstrap_returns_promptly_and_lists_every_address() {
+    let (one, two) = (closed_port().await, closed_port().await);
     let list = format!("127.0.0.1:{one},no-such-host.invalid:1,localhost:{two}");
     let error = connect_promptly(&list).await.unwrap_err();
     let names: Vec<&str> = error.attempts().iter().map(|(address, _)| address.as_str()).collect();
@@ -108,9 +108,9 @@ async fn an_empty_bootstrap_ends_soon_and_names_every_address() {
 }
 
 #[tokio::test]
-async fn a_dead_address_is_told_and_costs_nothing() {
+async fn dead_bootstrap_server_is_reported_and_skipped() {
     let alive = broker(|head, this| Some(vec![frame(head, &this)])).await;
-    let dead = nobody().await;
+    let dead = closed_port().await;
     let list = format!("127.0.0.1:{dead},127.0.0.1:{alive}");
     let cluster = connect_promptly(&list).await.unwrap();
     assert_eq!((cluster.cluster_id().as_str(), cluster.controller_id()), ("a-cluster", 1));
@@ -124,16 +124,16 @@ async fn a_dead_address_is_told_and_costs_nothing() {
 }
 
 #[tokio::test]
-async fn a_server_that_does_not_serve_yet_says_why_and_others_are_used() {
+async fn unready_server_is_reported_and_skipped() {
     const WHY: &str = "Waiting for controller quorum: 1 of 2 reachable, need 2";
     let waiting = broker(|head, _| {
-        let answer = DescribeClusterResponse {
+        let response = DescribeClusterResponse {
             error_code: ErrorCode::BrokerNotAvailable.code(),
             error_message: Some(WHY.to_owned()),
             ..Default::default()
         };
         // Any other request closes the connection.
-        (head.api == ApiKey::DescribeCluster).then(|| vec![frame(head, &answer)])
+        (head.api == ApiKey::DescribeCluster).then(|| vec![frame(head, &response)])
     })
     .await;
     let error = connect_promptly(&format!("127.0.0.1:{waiting}")).await.unwrap_err();
@@ -153,14 +153,14 @@ async fn a_controller_is_not_taken_for_a_broker_nor_the_reverse() {
         _ => {
             let node =
                 DescribeClusterBroker { broker_id: 3000, host: "h".into(), port: 9, ..Default::default() };
-            let answer = DescribeClusterResponse {
+            let response = DescribeClusterResponse {
                 endpoint_type: 2,
                 cluster_id: "a-cluster".into(),
                 controller_id: 3000,
                 brokers: vec![node],
                 ..Default::default()
             };
-            Some(vec![frame(head, &answer)])
+            Some(vec![frame(head, &response)])
         }
     })
     .await;
@@ -198,12 +198,12 @@ async fn creating(codes: &'static [i16]) -> (Cluster, Arc<AtomicU32>) {
 #[tokio::test]
 async fn a_controller_that_moves_and_a_connection_that_breaks_are_survived() {
     let (cluster, asked) = creating(&[ErrorCode::NotController as i16, -999, 0]).await;
-    let answer = cluster.controller(&CreateTopicsRequest::default()).await.unwrap();
-    assert_eq!((answer.topics[0].error_code, asked.load(Ordering::SeqCst)), (0, 3));
+    let response = cluster.controller(&CreateTopicsRequest::default()).await.unwrap();
+    assert_eq!((response.topics[0].error_code, asked.load(Ordering::SeqCst)), (0, 3));
 }
 
 #[tokio::test]
-async fn a_quorum_between_two_leaders_is_asked_again() {
+async fn describe_quorum_is_retried_during_an_election() {
     let asked = Arc::new(AtomicU32::new(0));
     let count = asked.clone();
     let port = broker(move |head, this| match head.api {
@@ -218,19 +218,19 @@ async fn a_quorum_between_two_leaders_is_asked_again() {
     })
     .await;
     let cluster = Cluster::connect(&format!("127.0.0.1:{port}"), &quick()).await.unwrap();
-    let answer = cluster.controller(&DescribeQuorumRequest::default()).await.unwrap();
-    assert_eq!((answer.topics[0].partitions[0].error_code, asked.load(Ordering::SeqCst)), (0, 2));
+    let response = cluster.controller(&DescribeQuorumRequest::default()).await.unwrap();
+    assert_eq!((response.topics[0].partitions[0].error_code, asked.load(Ordering::SeqCst)), (0, 2));
 }
 
 #[tokio::test]
-async fn an_error_of_its_own_is_the_callers() {
+async fn non_retriable_error_is_returned_in_the_response() {
     let (cluster, asked) = creating(&[ErrorCode::TopicAlreadyExists as i16]).await;
-    let answer = cluster.controller(&CreateTopicsRequest::default()).await.unwrap();
-    assert_eq!((answer.topics[0].error_code, asked.load(Ordering::SeqCst)), (36, 1));
+    let response = cluster.controller(&CreateTopicsRequest::default()).await.unwrap();
+    assert_eq!((response.topics[0].error_code, asked.load(Ordering::SeqCst)), (36, 1));
 }
 
 #[tokio::test]
-async fn attempts_end_with_the_time_and_with_kafkas_words() {
+async fn retries_time_out_with_kafkas_message() {
     let (cluster, asked) = creating(&[-999]).await;
     drop(cluster);
     let properties = quick().with("default.api.timeout.ms", "4000");
@@ -262,15 +262,16 @@ async fn coordinator(first: ErrorCode) -> (Cluster, Arc<AtomicU32>) {
                 port,
                 ..Default::default()
             };
-            let answer = FindCoordinatorResponse { coordinators: vec![found("g")], ..Default::default() };
-            Some(vec![frame(head, &answer)])
+            let response = FindCoordinatorResponse { coordinators: vec![found("g")], ..Default::default() };
+            Some(vec![frame(head, &response)])
         }
         ApiKey::Heartbeat => {
             Some(vec![frame(head, &HeartbeatResponse { error_code: code(), ..Default::default() })])
         }
         ApiKey::InitProducerId => {
-            let answer = InitProducerIdResponse { error_code: code(), producer_id: 7, ..Default::default() };
-            Some(vec![frame(head, &answer)])
+            let response =
+                InitProducerIdResponse { error_code: code(), producer_id: 7, ..Default::default() };
+            Some(vec![frame(head, &response)])
         }
         _ => Some(vec![frame(head, &this)]),
     })
@@ -282,21 +283,21 @@ async fn coordinator(first: ErrorCode) -> (Cluster, Arc<AtomicU32>) {
 async fn a_coordinator_that_moves_is_looked_for_again() {
     let (cluster, asked) = coordinator(ErrorCode::NotCoordinator).await;
     let request = HeartbeatRequest { group_id: "g".into(), ..Default::default() };
-    let answer = cluster.coordinator(CoordinatorKind::Group, "g", &request).await.unwrap();
-    assert_eq!((answer.error_code, asked.load(Ordering::SeqCst)), (0, 2));
+    let response = cluster.coordinator(CoordinatorKind::Group, "g", &request).await.unwrap();
+    assert_eq!((response.error_code, asked.load(Ordering::SeqCst)), (0, 2));
 }
 
 #[tokio::test]
 async fn a_new_producer_waits_for_the_end_of_the_old_ones_transaction() {
     let (cluster, asked) = coordinator(ErrorCode::ConcurrentTransactions).await;
     let request = InitProducerIdRequest { transactional_id: Some("g".into()), ..Default::default() };
-    let answer = cluster.coordinator(CoordinatorKind::Transaction, "g", &request).await.unwrap();
-    assert_eq!((answer.error_code, answer.producer_id, asked.load(Ordering::SeqCst)), (0, 7, 2));
+    let response = cluster.coordinator(CoordinatorKind::Transaction, "g", &request).await.unwrap();
+    assert_eq!((response.error_code, response.producer_id, asked.load(Ordering::SeqCst)), (0, 7, 2));
     // Other APIs do not retry this error.
     let (cluster, asked) = coordinator(ErrorCode::ConcurrentTransactions).await;
     let request = HeartbeatRequest { group_id: "g".into(), ..Default::default() };
-    let answer = cluster.coordinator(CoordinatorKind::Group, "g", &request).await.unwrap();
-    assert_eq!(answer.error_code, ErrorCode::ConcurrentTransactions.code());
+    let response = cluster.coordinator(CoordinatorKind::Group, "g", &request).await.unwrap();
+    assert_eq!(response.error_code, ErrorCode::ConcurrentTransactions.code());
     assert_eq!(asked.load(Ordering::SeqCst), 1);
 }
 

@@ -62,7 +62,7 @@ async fn answers_out_of_order_find_their_calls() {
 }
 
 #[tokio::test]
-async fn an_old_side_is_asked_again_in_a_version_it_knows() {
+async fn api_versions_is_retried_in_an_older_version() {
     let port = listen(|head, _| {
         if head.api == ApiKey::ApiVersions && head.version > 2 {
             let mut refused = frame(&RequestHead { version: 0, ..*head }, &versions((0, 4)));
@@ -95,7 +95,7 @@ async fn a_lost_connection_ends_every_call() {
 }
 
 #[tokio::test]
-async fn a_silent_side_costs_the_deadline_and_not_the_connection() {
+async fn request_timeout_keeps_the_connection_open() {
     let first = Mutex::new(true);
     let port = listen(move |head, _| match head.api {
         ApiKey::ApiVersions => Some(vec![frame(head, &versions((0, 9)))]),
@@ -145,8 +145,8 @@ async fn frames_are_cut_wherever_the_bytes_are_split() {
             *calls += 1;
             // The third response exceeds the read buffer, unless it arrives byte by byte.
             let cluster_id = "x".repeat(if *calls == 3 && step > 7 { 30_000 } else { 3 });
-            let answer = MetadataResponse { cluster_id: Some(cluster_id), ..metadata(head.correlation_id) };
-            held.extend(frame(head, &answer));
+            let response = MetadataResponse { cluster_id: Some(cluster_id), ..metadata(head.correlation_id) };
+            held.extend(frame(head, &response));
             let pieces = held.chunks(step).map(<[u8]>::to_vec);
             Some(if *calls < CALLS { vec![] } else { pieces.collect() })
         })
@@ -154,9 +154,9 @@ async fn frames_are_cut_wherever_the_bytes_are_split() {
         let connection = Connection::connect("127.0.0.1", port, &options()).await.unwrap();
         let call = || async { connection.call(&MetadataRequest::default()).await.unwrap() };
         let (a, b, c, d, e) = tokio::join!(call(), call(), call(), call(), call());
-        let told = [&a, &b, &c, &d, &e].map(|answer| answer.throttle_time_ms);
+        let told = [&a, &b, &c, &d, &e].map(|response| response.throttle_time_ms);
         assert!(told.is_sorted_by(|a, b| a < b), "each call has its own answer: {told:?}");
-        let lengths = [&a, &b, &c, &d, &e].map(|answer| answer.cluster_id.as_ref().unwrap().len());
+        let lengths = [&a, &b, &c, &d, &e].map(|response| response.cluster_id.as_ref().unwrap().len());
         assert_eq!(lengths, [3, 3, if step > 7 { 30_000 } else { 3 }, 3, 3], "pieces of {step}");
     }
 }
@@ -182,17 +182,17 @@ async fn fetched_records_come_whole() {
     .await;
     let connection = Connection::connect("127.0.0.1", port, &options()).await.unwrap();
     let request = FetchRequest { max_wait_ms: 5, ..Default::default() };
-    let answer = connection.call(&request).await.unwrap();
-    let got = answer.responses[0].partitions[0].records.as_ref().unwrap().as_bytes().unwrap().clone();
+    let response = connection.call(&request).await.unwrap();
+    let got = response.responses[0].partitions[0].records.as_ref().unwrap().as_bytes().unwrap().clone();
     assert_eq!(got, expected);
     // Raw: the same body, undecoded.
     let body = Bytes::from(request.to_vec(17).unwrap());
     let raw = connection.call_raw(ApiKey::Fetch, 17, body, Duration::from_secs(60)).await.unwrap();
-    assert_eq!(FetchResponse::decode_sharing(&raw, 17).unwrap(), answer);
+    assert_eq!(FetchResponse::decode_sharing(&raw, 17).unwrap(), response);
 }
 
 #[tokio::test]
-async fn refused_silent_and_unknown_are_told_apart() {
+async fn refusal_timeout_and_dns_failure_are_distinguished() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let hasty = Options { connect_timeout: Duration::from_millis(100), ..options() };
@@ -244,7 +244,7 @@ async fn peers_share_a_connection_and_tell_when_it_breaks() {
 }
 
 #[tokio::test]
-async fn whoever_cannot_be_reached_gets_more_time() {
+async fn connect_timeout_grows_after_failures() {
     // This listener accepts connections but never responds.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();

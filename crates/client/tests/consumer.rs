@@ -32,7 +32,7 @@ const BEGIN: i64 = 100;
 const END: i64 = 110;
 
 #[derive(Default)]
-struct Told {
+struct BrokerState {
     joins: u32,
     beats: u32,
     commits: Vec<(i32, i64)>,
@@ -47,7 +47,7 @@ fn batch() -> Vec<u8> {
     builder.build()
 }
 
-async fn broker() -> (Cluster, Arc<Mutex<Told>>) {
+async fn broker() -> (Cluster, Arc<Mutex<BrokerState>>) {
     use ApiKey::*;
     let apis = [
         ApiVersions,
@@ -62,11 +62,11 @@ async fn broker() -> (Cluster, Arc<Mutex<Told>>) {
         OffsetCommit,
         LeaveGroup,
     ];
-    let (port, told) = (Arc::new(AtomicU32::new(0)), Arc::<Mutex<Told>>::default());
-    let (own, log) = (port.clone(), told.clone());
+    let (port, state) = (Arc::new(AtomicU32::new(0)), Arc::<Mutex<BrokerState>>::default());
+    let (own, log) = (port.clone(), state.clone());
     let id = uuid::Uuid::from_u128(7);
     let listening = listen(move |head, body| {
-        let mut told = log.lock();
+        let mut state = log.lock();
         let port = own.load(Ordering::SeqCst) as i32;
         let v = head.version;
         Some(vec![match head.api {
@@ -135,15 +135,15 @@ async fn broker() -> (Cluster, Arc<Mutex<Told>>) {
                     let error_code = ErrorCode::MemberIdRequired.code();
                     frame(head, &JoinGroupResponse { error_code, member_id, ..Default::default() })
                 } else {
-                    told.joins += 1;
+                    state.joins += 1;
                     let protocol = &request.protocols[0];
                     let member = JoinGroupResponseMember {
                         member_id: member_id.clone(),
                         metadata: protocol.metadata.clone(),
                         ..Default::default()
                     };
-                    let answer = JoinGroupResponse {
-                        generation_id: told.joins as i32,
+                    let response = JoinGroupResponse {
+                        generation_id: state.joins as i32,
                         protocol_type: Some("consumer".into()),
                         protocol_name: Some(protocol.name.clone()),
                         leader: member_id.clone(),
@@ -151,7 +151,7 @@ async fn broker() -> (Cluster, Arc<Mutex<Told>>) {
                         members: vec![member],
                         ..Default::default()
                     };
-                    frame(head, &answer)
+                    frame(head, &response)
                 }
             }
             SyncGroup => {
@@ -160,8 +160,8 @@ async fn broker() -> (Cluster, Arc<Mutex<Told>>) {
                 frame(head, &SyncGroupResponse { assignment, ..Default::default() })
             }
             Heartbeat => {
-                told.beats += 1;
-                let code = if told.beats == 2 { ErrorCode::RebalanceInProgress } else { ErrorCode::None };
+                state.beats += 1;
+                let code = if state.beats == 2 { ErrorCode::RebalanceInProgress } else { ErrorCode::None };
                 frame(head, &HeartbeatResponse { error_code: code.code(), ..Default::default() })
             }
             OffsetFetch => {
@@ -181,11 +181,11 @@ async fn broker() -> (Cluster, Arc<Mutex<Told>>) {
             OffsetCommit => {
                 let request = OffsetCommitRequest::decode(body, v).unwrap();
                 let offset = request.topics[0].partitions[0].committed_offset;
-                told.commits.push((request.generation_id_or_member_epoch, offset));
+                state.commits.push((request.generation_id_or_member_epoch, offset));
                 frame(head, &OffsetCommitResponse::default())
             }
             LeaveGroup => {
-                told.left = true;
+                state.left = true;
                 frame(head, &LeaveGroupResponse::default())
             }
             _ => return None,
@@ -193,7 +193,7 @@ async fn broker() -> (Cluster, Arc<Mutex<Told>>) {
     })
     .await;
     port.store(listening.into(), Ordering::SeqCst);
-    (Cluster::connect(&format!("127.0.0.1:{listening}"), &Properties::new()).await.unwrap(), told)
+    (Cluster::connect(&format!("127.0.0.1:{listening}"), &Properties::new()).await.unwrap(), state)
 }
 
 /// Polls until records arrive and returns their offsets.
@@ -232,8 +232,8 @@ async fn an_assigned_partition_is_read_sought_and_reset() {
 }
 
 #[tokio::test]
-async fn what_was_not_looked_at_is_not_committed_and_comes_again() {
-    let (cluster, told) = broker().await;
+async fn rewound_records_are_not_committed_and_are_redelivered() {
+    let (cluster, state) = broker().await;
     let mut consumer = Consumer::new(cluster, &Properties::new().with("group.id", "g")).unwrap();
     consumer.subscribe(&["t"]).unwrap();
     let mut fetched = loop {
@@ -249,7 +249,7 @@ async fn what_was_not_looked_at_is_not_committed_and_comes_again() {
     assert_eq!(end.unwrap(), Err(()), "in the middle of five");
     consumer.give_back(&fetched, &seen).unwrap();
     consumer.commit().await.unwrap();
-    assert_eq!(told.lock().commits, [(1, 107)]);
+    assert_eq!(state.lock().commits, [(1, 107)]);
     assert_eq!(offsets(&mut consumer).await, [107, 108, 109]);
     // No record was processed.
     consumer.give_back(&fetched, &Seen::default()).unwrap();
@@ -259,7 +259,7 @@ async fn what_was_not_looked_at_is_not_committed_and_comes_again() {
 
 #[tokio::test]
 async fn a_member_joins_reads_from_its_offset_rebalances_and_leaves() {
-    let (cluster, told) = broker().await;
+    let (cluster, state) = broker().await;
     let properties = Properties::new().with("group.id", "g").with("heartbeat.interval.ms", "50");
     let mut consumer = Consumer::new(cluster, &properties).unwrap();
     consumer.subscribe(&["t"]).unwrap();
@@ -279,11 +279,11 @@ async fn a_member_joins_reads_from_its_offset_rebalances_and_leaves() {
         }
     };
     assert_eq!(revoked, partition());
-    assert_eq!(told.lock().commits, [(1, END)]);
+    assert_eq!(state.lock().commits, [(1, END)]);
     assert!(matches!(consumer.poll(Duration::from_secs(60)).await.unwrap(), Polled::Assigned(_)));
     assert_eq!(consumer.generation(), 2);
     assert_eq!(offsets(&mut consumer).await[0], 105);
     consumer.close().await.unwrap();
-    let told = told.lock();
-    assert_eq!((told.joins, told.left, told.commits.last()), (2, true, Some(&(2, END))));
+    let state = state.lock();
+    assert_eq!((state.joins, state.left, state.commits.last()), (2, true, Some(&(2, END))));
 }

@@ -75,9 +75,9 @@ async fn leader_known_after(wrong_answers: u32, then: &'static [Then]) -> (Clust
             ApiKey::InitProducerId => {
                 let request = InitProducerIdRequest::decode(body, head.version).unwrap();
                 assert_eq!((request.transactional_id, request.producer_id), (None, -1));
-                let answer =
+                let response =
                     InitProducerIdResponse { producer_id: 77, producer_epoch: 0, ..Default::default() };
-                Some(vec![frame(head, &answer)])
+                Some(vec![frame(head, &response)])
             }
             ApiKey::Produce => {
                 let request = ProduceRequest::decode(body, head.version).unwrap();
@@ -159,7 +159,7 @@ async fn a_batch_that_is_refused_leaves_no_gap_in_the_sequences() {
 }
 
 #[tokio::test]
-async fn a_broker_that_lost_count_is_followed() {
+async fn out_of_order_sequence_bumps_the_epoch() {
     let (cluster, seen) = leader(&[Then::Writes, Then::Code(ErrorCode::OutOfOrderSequenceNumber)]).await;
     let producer = Producer::new(cluster, &quick()).await.unwrap();
     producer.send(&record("a")).await.unwrap().await.unwrap();
@@ -170,7 +170,7 @@ async fn a_broker_that_lost_count_is_followed() {
 }
 
 #[tokio::test]
-async fn time_is_over_for_a_batch_that_nobody_takes() {
+async fn batch_expires_after_the_delivery_timeout() {
     const NEVER: Then = Then::Code(ErrorCode::NotEnoughReplicas);
     let (cluster, seen) = leader(&[NEVER; 1000]).await;
     let properties = quick().with("delivery.timeout.ms", "5000").with("request.timeout.ms", "4900");
@@ -195,7 +195,7 @@ async fn only_what_was_sent_counts_as_a_retry() {
 }
 
 #[tokio::test]
-async fn what_was_taken_is_sent_before_the_end() {
+async fn close_flushes_buffered_records() {
     let (cluster, seen) = leader(&[]).await;
     let properties = Properties::new().with("linger.ms", "600000").with("delivery.timeout.ms", "1200000");
     let producer = Producer::new(cluster, &properties).await.unwrap();

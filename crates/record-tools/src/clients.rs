@@ -10,7 +10,7 @@ impl From<ProducerError> for Stop {
     fn from(error: ProducerError) -> Stop {
         match error {
             ProducerError::Cluster(error) => Stop::from(error),
-            error => said(error.exception()),
+            error => exception_exit(error.exception()),
         }
     }
 }
@@ -19,12 +19,12 @@ impl From<ConsumerError> for Stop {
     fn from(error: ConsumerError) -> Stop {
         match error {
             ConsumerError::Cluster(error) => Stop::from(error),
-            error => said(error.exception()),
+            error => exception_exit(error.exception()),
         }
     }
 }
 
-fn said((class, message): (&'static str, String)) -> Stop {
+fn exception_exit((class, message): (&'static str, String)) -> Stop {
     Stop::error(format!("{class}: {message}"))
 }
 

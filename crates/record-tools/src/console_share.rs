@@ -114,7 +114,7 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
         topic: text("topic"),
         most: found.integer("max-messages").and_then(|most| u64::try_from(most).ok()),
         timeout: found.integer("timeout-ms").and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis),
-        meant: match (found.has("reject"), found.has("release")) {
+        acknowledge_type: match (found.has("reject"), found.has("release")) {
             (true, _) => AcknowledgeType::Reject,
             (_, true) => AcknowledgeType::Release,
             _ => AcknowledgeType::Accept,
@@ -131,7 +131,7 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
         properties.set_default("share.acquire.mode", "record_limit");
     }
     let bootstrap = text("bootstrap-server");
-    let tells_events = found.has("enable-systest-events");
+    let prints_events = found.has("enable-systest-events");
     runtime::block_on(async {
         let mut signals = Signals::listen()?;
         let mut consumer = tokio::select! {
@@ -151,7 +151,7 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
             runtime::log("ERROR", &format!("Failed to close the consumer: {class}: {message}"), LOGGER);
         }
         eprintln!("Processed a total of {} messages", console.count);
-        if tells_events {
+        if prints_events {
             writeln!(out, "shutdown_complete")?;
         }
         out.flush()?;
@@ -193,7 +193,7 @@ struct Console {
     /// Exit after this long without a record.
     timeout: Option<Duration>,
     /// The acknowledgement for each printed record.
-    meant: AcknowledgeType,
+    acknowledge_type: AcknowledgeType,
     rejects_unreadable: bool,
     formatter: Formatter,
     count: u64,
@@ -202,7 +202,7 @@ struct Console {
 }
 
 /// The reason to stop processing records.
-enum Enough {
+enum StopReason {
     /// `--max-messages` was reached.
     Counted,
     /// A record cannot be formatted.
@@ -214,11 +214,11 @@ impl Console {
         consumer.subscribe(&[&self.topic]);
         let mut since = Instant::now();
         while self.most.is_none_or(|most| self.count < most) {
-            let patience = match self.timeout {
+            let poll_timeout = match self.timeout {
                 Some(timeout) => timeout.saturating_sub(since.elapsed()),
                 None => Duration::from_secs(3600),
             };
-            match consumer.poll(patience).await {
+            match consumer.poll(poll_timeout).await {
                 Ok(Some(mut records)) => {
                     let ended = self.show(&mut records);
                     // Acknowledge the records only after they have been written.
@@ -251,24 +251,28 @@ impl Console {
     fn show(&mut self, records: &mut SharedRecords) -> Result<(), Stop> {
         let ended = records.for_each(|record, delivery_count| {
             if self.most.is_some_and(|most| self.count >= most) {
-                return Err(Enough::Counted);
+                return Err(StopReason::Counted);
             }
             self.one(record, delivery_count)
         })?;
         match ended {
-            Ok(()) | Err(Enough::Counted) => Ok(()),
-            Err(Enough::Unreadable(why)) => {
+            Ok(()) | Err(StopReason::Counted) => Ok(()),
+            Err(StopReason::Unreadable(why)) => {
                 Err(Stop::error(format!("Unknown error when running consumer: {why}"))
                     .and_err("    next: add --reject-message-on-error to go on with the next record"))
             }
         }
     }
 
-    fn one(&mut self, record: &ConsumerRecord<'_>, delivery_count: i16) -> Result<AcknowledgeType, Enough> {
+    fn one(
+        &mut self,
+        record: &ConsumerRecord<'_>,
+        delivery_count: i16,
+    ) -> Result<AcknowledgeType, StopReason> {
         self.count += 1;
         let before = self.lines.len();
         match self.formatter.show(record, Some(delivery_count), &mut self.lines) {
-            Ok(()) => Ok(self.meant),
+            Ok(()) => Ok(self.acknowledge_type),
             Err(why) if self.rejects_unreadable => {
                 self.lines.truncate(before);
                 runtime::log(
@@ -278,7 +282,7 @@ impl Console {
                 );
                 Ok(AcknowledgeType::Reject)
             }
-            Err(why) => Err(Enough::Unreadable(why)),
+            Err(why) => Err(StopReason::Unreadable(why)),
         }
     }
 }

@@ -48,7 +48,7 @@ fn parser() -> Parser {
 
 const REQUIRED: [&str; 5] = ["bootstrap-server", "topic", "num-records", "producer-acks", "record-size"];
 /// The timeout of one round trip.
-const PATIENCE: Duration = Duration::from_secs(60);
+const ROUND_TRIP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Converts the deprecated five or six positional arguments to named options.
 fn named(args: &[String]) -> Result<Vec<String>, Stop> {
@@ -225,8 +225,8 @@ async fn create(cluster: &ottla_client::Cluster, topic: &str, out: &mut Out) -> 
         timeout_ms: 30_000,
         ..CreateTopicsRequest::default()
     };
-    let answer = cluster.controller(&request).await?;
-    for result in answer.topics {
+    let response = cluster.controller(&request).await?;
+    for result in response.topics {
         if result.error_code != 0 {
             let code = ErrorCode::from_i16(result.error_code).unwrap_or(ErrorCode::UnknownServerError);
             writeln!(out, "Creation of topic {topic} failed")?;
@@ -271,10 +271,10 @@ async fn one(
     let begin = Instant::now();
     producer.send(&record).await?.await?;
     let fetched = loop {
-        let left = PATIENCE.saturating_sub(begin.elapsed());
+        let left = ROUND_TRIP_TIMEOUT.saturating_sub(begin.elapsed());
         match consumer.poll(left).await? {
             Polled::Records(fetched) => break Some(fetched),
-            Polled::Idle if begin.elapsed() >= PATIENCE => break None,
+            Polled::Idle if begin.elapsed() >= ROUND_TRIP_TIMEOUT => break None,
             _ => {}
         }
     };

@@ -58,10 +58,10 @@ pub fn err(text: Arguments<'_>) {
 #[must_use]
 pub fn is_read() -> bool {
     let stdout = io::stdout();
-    let mut asked = [PollFd::new(&stdout, PollFlags::empty())];
-    let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
-    match poll(&mut asked, Some(&at_once)) {
-        Ok(_) => !asked[0].revents().contains(PollFlags::ERR),
+    let mut fds = [PollFd::new(&stdout, PollFlags::empty())];
+    let no_wait = Timespec { tv_sec: 0, tv_nsec: 0 };
+    match poll(&mut fds, Some(&no_wait)) {
+        Ok(_) => !fds[0].revents().contains(PollFlags::ERR),
         Err(_) => true,
     }
 }

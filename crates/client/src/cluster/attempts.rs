@@ -30,7 +30,7 @@ impl Attempts {
 
     /// Returns an error to retry on if all error codes of the response are retriable and the deadline has not
     /// passed. A partly successful response is left to the caller.
-    pub(super) fn refusal(&self, codes: &Codes<'_>) -> Option<ClusterError> {
+    pub(super) fn retriable_error(&self, codes: &Codes<'_>) -> Option<ClusterError> {
         // Callers track partition leaders themselves. The quorum leader is found like the controller, so it
         // is retried here.
         let of_quorum = self.api == ApiKey::DescribeQuorum as i16;
@@ -71,7 +71,7 @@ impl Attempts {
 }
 
 /// Returns whether a retry may succeed.
-pub(super) fn passes(error: &ClusterError) -> bool {
+pub(super) fn is_retriable(error: &ClusterError) -> bool {
     match error {
         ClusterError::Call { why: CallError::Closed(_) | CallError::Timeout(_), .. } => true,
         ClusterError::Connect { why, .. } => !matches!(why, ConnectError::Unresolved { .. }),

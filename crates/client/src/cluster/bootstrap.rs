@@ -11,20 +11,20 @@ use super::{ClusterError, Settings};
 use crate::{CallError, ConnectError, Connection, Options, Peer, Security};
 
 /// The timeout of a DNS lookup.
-const RESOLVE_WITHIN: Duration = Duration::from_secs(4);
+const DNS_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long to retry addresses that refuse connections, because a server may be starting.
-const REFUSED_WITHIN: Duration = Duration::from_secs(3);
+const REFUSED_RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The backoff between rounds of connection attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 /// How long to wait for the other addresses after one has responded.
-const OTHERS_WITHIN: Duration = Duration::from_millis(15);
+const OTHERS_TIMEOUT: Duration = Duration::from_millis(15);
 
 /// A failed bootstrap server: its node id (-1 for the first in the list, -2 for the next, as in Kafka's
 /// clients), its configured address and the cause.
 pub(super) type Failure = (i32, String, ConnectError);
 
 /// The connection to the first bootstrap server that responded, and the failures of the others.
-pub(super) struct Found {
+pub(super) struct Bootstrapped {
     pub(super) at: String,
     pub(super) connection: Connection,
     pub(super) failures: Vec<Failure>,
@@ -64,8 +64,8 @@ pub(super) fn address(host: &str, port: u16) -> String {
 }
 
 /// Connects to all `peers` concurrently. If all fail, retries briefly as long as one of them may be starting.
-pub(super) async fn first(peers: &[Peer], settings: &Settings) -> Result<Found, ClusterError> {
-    let until = Instant::now() + REFUSED_WITHIN;
+pub(super) async fn first(peers: &[Peer], settings: &Settings) -> Result<Bootstrapped, ClusterError> {
+    let until = Instant::now() + REFUSED_RETRY_TIMEOUT;
     loop {
         let failures = match round(peers, settings).await {
             Ok(found) => return Ok(found),
@@ -81,7 +81,7 @@ pub(super) async fn first(peers: &[Peer], settings: &Settings) -> Result<Found, 
     }
 }
 
-async fn round(peers: &[Peer], settings: &Settings) -> Result<Found, Vec<Failure>> {
+async fn round(peers: &[Peer], settings: &Settings) -> Result<Bootstrapped, Vec<Failure>> {
     let mut attempts = JoinSet::new();
     for (at, peer) in peers.iter().enumerate() {
         let (peer, options, security) = (peer.clone(), settings.options.clone(), settings.security.clone());
@@ -98,7 +98,7 @@ async fn round(peers: &[Peer], settings: &Settings) -> Result<Found, Vec<Failure
         match next {
             None => break,
             Some(Ok((at, Ok(connection)))) if found.is_none() => {
-                until = Some(Instant::now() + OTHERS_WITHIN);
+                until = Some(Instant::now() + OTHERS_TIMEOUT);
                 found = Some((at, connection));
             }
             Some(Ok((_, Ok(_)))) => {}
@@ -111,7 +111,7 @@ async fn round(peers: &[Peer], settings: &Settings) -> Result<Found, Vec<Failure
     match found {
         Some((at, connection)) => {
             let at = address(&peers[at].host, peers[at].port);
-            Ok(Found { at, connection, failures })
+            Ok(Bootstrapped { at, connection, failures })
         }
         None => Err(failures),
     }
@@ -119,19 +119,19 @@ async fn round(peers: &[Peer], settings: &Settings) -> Result<Found, Vec<Failure
 
 async fn connect(peer: &Peer, options: &Options, security: &Security) -> Result<Connection, ConnectError> {
     // An unreachable DNS server can block a lookup for a very long time.
-    let known = timeout(RESOLVE_WITHIN, tokio::net::lookup_host((peer.host.as_str(), peer.port)));
+    let known = timeout(DNS_TIMEOUT, tokio::net::lookup_host((peer.host.as_str(), peer.port)));
     if known.await.is_err() {
-        let why = Some(format!("DNS lookup timed out after {} ms", RESOLVE_WITHIN.as_millis()));
+        let why = Some(format!("DNS lookup timed out after {} ms", DNS_TIMEOUT.as_millis()));
         return Err(ConnectError::Unresolved { host: peer.host.clone(), why });
     }
     let connection = Connection::secured(&peer.host, peer.port, options, security).await?;
-    serves(&connection, peer).await?;
+    check_ready(&connection, peer).await?;
     Ok(connection)
 }
 
 /// Fails if the broker is still waiting for the controller quorum, which it reports in DescribeCluster.
 /// Another bootstrap server may be ready.
-async fn serves(connection: &Connection, peer: &Peer) -> Result<(), ConnectError> {
+async fn check_ready(connection: &Connection, peer: &Peer) -> Result<(), ConnectError> {
     let versions = connection.versions();
     // Controllers need a different request, and old brokers do not support this one.
     if versions.of(ApiKey::Metadata).is_none() || connection.version_of::<DescribeClusterRequest>().is_err() {
@@ -139,8 +139,8 @@ async fn serves(connection: &Connection, peer: &Peer) -> Result<(), ConnectError
     }
     let (host, port) = (peer.host.clone(), peer.port);
     match connection.call(&DescribeClusterRequest::default()).await {
-        Ok(answer) if answer.error_code == ErrorCode::BrokerNotAvailable.code() => {
-            Err(ConnectError::NotYet { host, port, why: answer.error_message.unwrap_or_default() })
+        Ok(response) if response.error_code == ErrorCode::BrokerNotAvailable.code() => {
+            Err(ConnectError::NotYet { host, port, why: response.error_message.unwrap_or_default() })
         }
         Err(why @ (CallError::Closed(_) | CallError::Timeout(_))) => {
             Err(ConnectError::Handshake { host, port, why })
@@ -151,7 +151,7 @@ async fn serves(connection: &Connection, peer: &Peer) -> Result<(), ConnectError
 }
 
 /// Checks that the listener is of the expected type. Brokers serve Metadata; controllers do not.
-pub(super) fn right_listener(found: &Found, controllers: bool) -> Result<(), ClusterError> {
+pub(super) fn check_listener_type(found: &Bootstrapped, controllers: bool) -> Result<(), ClusterError> {
     let is_controller = found.connection.versions().of(ApiKey::Metadata).is_none();
     if is_controller == controllers {
         return Ok(());

@@ -15,7 +15,7 @@ fn top(code: i16, see: &mut dyn FnMut(i16)) {
     }
 }
 
-macro_rules! answers {
+macro_rules! responses {
     ($($response:ident, $r:ident, $see:ident => $body:block;)*) => {
         $(impl ErrorCodes for $response {
             #[allow(unused_variables)]
@@ -27,7 +27,7 @@ macro_rules! answers {
     };
 }
 
-answers! {
+responses! {
     AddOffsetsToTxnResponse, r, see => { top(r.error_code, see); };
     AddPartitionsToTxnResponse, r, see => {
         top(r.error_code, see);
@@ -279,12 +279,12 @@ mod tests {
     use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
 
     #[test]
-    fn parts_are_shown_and_a_sound_whole_is_not() {
-        let mut answer = CreateTopicsResponse::default();
+    fn nested_codes_are_visited_and_a_zero_top_level_code_is_not() {
+        let mut response = CreateTopicsResponse::default();
         let topics = [0, 36].map(|error_code| CreatableTopicResult { error_code, ..Default::default() });
-        answer.topics.extend(topics);
+        response.topics.extend(topics);
         let mut codes = Vec::new();
-        answer.codes(&mut |code| codes.push(code));
+        response.codes(&mut |code| codes.push(code));
         assert_eq!(codes, [0, 36]);
 
         let mut codes = Vec::new();

@@ -154,7 +154,7 @@ impl Cluster {
         let bootstrap = bootstrap::parse(list, key)?;
         let settings = Settings::new(properties)?;
         let found = bootstrap::first(&bootstrap, &settings).await?;
-        bootstrap::right_listener(&found, controllers)?;
+        bootstrap::check_listener_type(&found, controllers)?;
         let backoff = Backoff {
             first: properties.millis("reconnect.backoff.ms")?,
             most: properties.millis("reconnect.backoff.max.ms")?,

@@ -66,7 +66,7 @@ pub struct OffsetAndTimestamp {
     pub leader_epoch: i32,
 }
 
-type Told = Vec<(TopicPartition, Result<OffsetAndTimestamp, ErrorCode>)>;
+type OffsetResults = Vec<(TopicPartition, Result<OffsetAndTimestamp, ErrorCode>)>;
 
 impl Cluster {
     /// Looks up offsets at the partition leaders. Retries after leader changes until `default.api.timeout.ms`
@@ -87,8 +87,8 @@ impl Cluster {
             let partitions: Vec<TopicPartition> =
                 left.iter().map(|(partition, _)| partition.clone()).collect();
             let (leaders, _) = self.leaders_now(&partitions).await?;
-            for (partition, answer) in self.offsets_once(&left, &leaders, isolation).await {
-                found.insert(partition, answer);
+            for (partition, response) in self.offsets_once(&left, &leaders, isolation).await {
+                found.insert(partition, response);
             }
             for (partition, _) in &left {
                 let known = leaders.contains_key(partition);
@@ -119,7 +119,7 @@ impl Cluster {
         left: &[(TopicPartition, OffsetSpec)],
         leaders: &BTreeMap<TopicPartition, i32>,
         isolation: Isolation,
-    ) -> Told {
+    ) -> OffsetResults {
         let mut by_node: BTreeMap<i32, Vec<(TopicPartition, OffsetSpec)>> = BTreeMap::new();
         for (partition, spec) in left {
             if let Some(leader) = leaders.get(partition) {
@@ -127,33 +127,33 @@ impl Cluster {
             }
         }
         let mut calls = JoinSet::new();
-        for (node, asked) in by_node {
+        for (node, requested) in by_node {
             let cluster = self.clone();
-            calls.spawn(async move { cluster.offsets_of(node, asked, isolation).await });
+            calls.spawn(async move { cluster.offsets_of(node, requested, isolation).await });
         }
-        let mut told = Told::new();
+        let mut results = OffsetResults::new();
         while let Some(done) = calls.join_next().await {
             match done {
-                Ok(answers) => told.extend(answers),
+                Ok(responses) => results.extend(responses),
                 Err(gone) => std::panic::resume_unwind(gone.into_panic()),
             }
         }
-        told
+        results
     }
 
     async fn offsets_of(
         &self,
         node: i32,
-        asked: Vec<(TopicPartition, OffsetSpec)>,
+        requested: Vec<(TopicPartition, OffsetSpec)>,
         isolation: Isolation,
-    ) -> Told {
+    ) -> OffsetResults {
         let all =
-            |code: ErrorCode| asked.iter().map(|(partition, _)| (partition.clone(), Err(code))).collect();
+            |code: ErrorCode| requested.iter().map(|(partition, _)| (partition.clone(), Err(code))).collect();
         let Ok(connection) = self.connection(node).await else { return all(ErrorCode::NetworkException) };
         let Ok(version) = connection.version_of::<ListOffsetsRequest>() else {
             return all(ErrorCode::UnsupportedVersion);
         };
-        if asked.iter().any(|(_, spec)| spec.wire().1 > version) {
+        if requested.iter().any(|(_, spec)| spec.wire().1 > version) {
             return all(ErrorCode::UnsupportedVersion);
         }
         let mut request = ListOffsetsRequest {
@@ -166,7 +166,7 @@ impl Cluster {
             request.timeout_ms = 0;
         }
         let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-        for (partition, spec) in &asked {
+        for (partition, spec) in &requested {
             topics.entry(&partition.topic).or_default().push(ListOffsetsPartition {
                 partition_index: partition.partition,
                 current_leader_epoch: -1,
@@ -175,11 +175,11 @@ impl Cluster {
         }
         let topic = |(name, partitions): (&str, _)| ListOffsetsTopic { name: name.to_owned(), partitions };
         request.topics = topics.into_iter().map(topic).collect();
-        let Ok(answer) = connection.call_at(version, &request).await else {
+        let Ok(response) = connection.call_at(version, &request).await else {
             return all(ErrorCode::NetworkException);
         };
-        let mut told = Told::new();
-        for topic in answer.topics {
+        let mut results = OffsetResults::new();
+        for topic in response.topics {
             let name: std::sync::Arc<str> = topic.name.into();
             for partition in topic.partitions {
                 let place = TopicPartition::new(name.clone(), partition.partition_index);
@@ -189,9 +189,9 @@ impl Cluster {
                     timestamp: partition.timestamp,
                     leader_epoch: partition.leader_epoch,
                 };
-                told.push((place, if code == ErrorCode::None { Ok(offset) } else { Err(code) }));
+                results.push((place, if code == ErrorCode::None { Ok(offset) } else { Err(code) }));
             }
         }
-        told
+        results
     }
 }

@@ -7,13 +7,13 @@ use ottla_protocol::wire::Request;
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, sleep};
 
-use super::attempts::{Attempts, passes, waits_for_coordinator};
-use super::view::Line;
+use super::attempts::{Attempts, is_retriable, waits_for_coordinator};
+use super::view::NodeConnection;
 use super::{Cluster, ClusterError, CoordinatorKind, ErrorCodes, Node, bootstrap};
 use crate::{CallError, exception};
 
 /// How long to retry a node that cannot be connected to. It is short because command-line users are waiting.
-const CONNECT_WITHIN: Duration = Duration::from_millis(4500);
+const CONNECT_RETRY_TIMEOUT: Duration = Duration::from_millis(4500);
 /// The first version of FindCoordinator with batched keys (KIP-699).
 const SEVERAL_KEYS_FROM: i16 = 4;
 
@@ -92,17 +92,17 @@ impl Cluster {
     }
 
     /// Sends a request to the coordinator without retries.
-    pub(crate) async fn ask_coordinator<R: Request>(
+    pub(crate) async fn call_coordinator<R: Request>(
         &self,
         kind: CoordinatorKind,
         key: &str,
         request: &R,
         within: Duration,
     ) -> Result<R::Response, ClusterError> {
-        let line = self.line_to(Target::Coordinator(kind, key)).await?;
+        let line = self.connection_to(Target::Coordinator(kind, key)).await?;
         let version = line.connection.version_of::<R>().map_err(|why| failed(&line, R::NAME, why))?;
-        let answer = line.connection.call_within(version, request, within).await;
-        answer.map_err(|why| failed(&line, R::NAME, why))
+        let response = line.connection.call_within(version, request, within).await;
+        response.map_err(|why| failed(&line, R::NAME, why))
     }
 
     /// Sends a request to every unfenced node concurrently. The results are sorted by node id.
@@ -117,15 +117,15 @@ impl Cluster {
             let (cluster, request, id) = (self.clone(), request.clone(), node.id);
             calls.spawn(async move { (at, cluster.node(id, &request).await) });
         }
-        let mut answers: Vec<_> = nodes.iter().map(|_| None).collect();
+        let mut responses: Vec<_> = nodes.iter().map(|_| None).collect();
         while let Some(done) = calls.join_next().await {
             match done {
-                Ok((at, answer)) => answers[at] = Some(answer),
+                Ok((at, response)) => responses[at] = Some(response),
                 Err(gone) => std::panic::resume_unwind(gone.into_panic()),
             }
         }
-        let each = nodes.into_iter().zip(answers);
-        each.map(|(node, answer)| (node, answer.expect("CLIENT-13 every call has ended"))).collect()
+        let each = nodes.into_iter().zip(responses);
+        each.map(|(node, response)| (node, response.expect("CLIENT-13 every call has ended"))).collect()
     }
 
     /// Finds the coordinators of several keys, in one request if the broker supports batching (KIP-699).
@@ -141,8 +141,8 @@ impl Cluster {
         let mut found: BTreeMap<String, Result<Node, ClusterError>> = BTreeMap::new();
         let mut left: Vec<&str> = keys.to_vec();
         for failures in 1.. {
-            for (key, answer) in self.ask_coordinators(kind, &left).await? {
-                found.insert(key, answer);
+            for (key, response) in self.lookup_coordinators(kind, &left).await? {
+                found.insert(key, response);
             }
             left.retain(|key| match found.get(*key) {
                 Some(Err(error)) => error.code().is_some_and(waits_for_coordinator),
@@ -157,40 +157,42 @@ impl Cluster {
     }
 
     /// Sends one batched FindCoordinator request, or one per key to an old broker.
-    async fn ask_coordinators(
+    async fn lookup_coordinators(
         &self,
         kind: CoordinatorKind,
         keys: &[&str],
     ) -> Result<Vec<(String, Result<Node, ClusterError>)>, ClusterError> {
-        let line = self.any_line().await?;
+        let line = self.any_connection().await?;
         let several = line
             .connection
             .version_of::<FindCoordinatorRequest>()
             .map_err(|why| failed(&line, "FindCoordinator", why))?
             >= SEVERAL_KEYS_FROM;
-        let mut answers = Vec::new();
-        for asked in keys.chunks(if several { keys.len().max(1) } else { 1 }) {
+        let mut responses = Vec::new();
+        for chunk in keys.chunks(if several { keys.len().max(1) } else { 1 }) {
             let mut request = FindCoordinatorRequest { key_type: kind as i8, ..Default::default() };
             if several {
-                request.coordinator_keys = asked.iter().map(|key| (*key).to_owned()).collect();
+                request.coordinator_keys = chunk.iter().map(|key| (*key).to_owned()).collect();
             } else {
-                asked[0].clone_into(&mut request.key);
+                chunk[0].clone_into(&mut request.key);
             }
-            let answer: FindCoordinatorResponse = self.any(&request).await?;
+            let response: FindCoordinatorResponse = self.any(&request).await?;
             if !several {
-                let node = (answer.node_id, answer.host, answer.port);
-                let message = exception::group_denied(answer.error_code, asked[0]).or(answer.error_message);
-                let told = found_node(node, answer.error_code, message);
-                answers.push((asked[0].to_owned(), told));
+                let node = (response.node_id, response.host, response.port);
+                let message =
+                    exception::group_denied(response.error_code, chunk[0]).or(response.error_message);
+                let coordinator = found_node(node, response.error_code, message);
+                responses.push((chunk[0].to_owned(), coordinator));
                 continue;
             }
-            for told in answer.coordinators {
-                let node = (told.node_id, told.host, told.port);
-                let message = exception::group_denied(told.error_code, &told.key).or(told.error_message);
-                answers.push((told.key, found_node(node, told.error_code, message)));
+            for coordinator in response.coordinators {
+                let node = (coordinator.node_id, coordinator.host, coordinator.port);
+                let message = exception::group_denied(coordinator.error_code, &coordinator.key)
+                    .or(coordinator.error_message);
+                responses.push((coordinator.key, found_node(node, coordinator.error_code, message)));
             }
         }
-        Ok(answers)
+        Ok(responses)
     }
 
     /// Returns the coordinator's node id from the cache, or looks it up.
@@ -199,8 +201,8 @@ impl Cluster {
         if let Some(id) = known {
             return Ok(id);
         }
-        let mut answers = self.ask_coordinators(kind, &[key]).await?;
-        let node = answers.pop().ok_or(ClusterError::of_code("FindCoordinator", -1, None))?.1?;
+        let mut responses = self.lookup_coordinators(kind, &[key]).await?;
+        let node = responses.pop().ok_or(ClusterError::of_code("FindCoordinator", -1, None))?.1?;
         let known = self.0.view.read().nodes.iter().any(|there| there.id == node.id);
         if !known {
             self.refresh().await?;
@@ -214,15 +216,15 @@ impl Cluster {
         self.0.coordinators.lock().remove(&(kind, key.to_owned()));
     }
 
-    async fn line_to(&self, target: Target<'_>) -> Result<Line, ClusterError> {
+    async fn connection_to(&self, target: Target<'_>) -> Result<NodeConnection, ClusterError> {
         match target {
-            Target::Any => self.any_line().await,
+            Target::Any => self.any_connection().await,
             // Until the active controller is known, any controller is used; its response identifies the
             // active one.
             Target::Controller if self.0.controllers && self.controller_id() >= 0 => {
                 self.line(self.controller_id()).await
             }
-            Target::Controller => self.any_line().await,
+            Target::Controller => self.any_connection().await,
             Target::Node(id) => self.line(id).await,
             Target::Coordinator(kind, key) => {
                 let id = Box::pin(self.coordinator_id(kind, key)).await?;
@@ -244,13 +246,13 @@ impl Cluster {
     {
         let mut attempts = Attempts::new(R::KEY, R::NAME, self.0.settings.call_timeout);
         loop {
-            let error = match self.line_to(target).await {
+            let error = match self.connection_to(target).await {
                 Ok(line) => {
                     attempts.unreachable_since = None;
                     match self.once(&line, most, request, attempts.until).await {
-                        Ok(answer) => match attempts.refusal(&|see| answer.codes(see)) {
+                        Ok(response) => match attempts.retriable_error(&|see| response.codes(see)) {
                             Some(error) => error,
-                            None => return Ok(answer),
+                            None => return Ok(response),
                         },
                         Err(error) => {
                             self.leave_first(&line.connection);
@@ -271,7 +273,7 @@ impl Cluster {
         attempts: &mut Attempts,
         error: ClusterError,
     ) -> Result<(), ClusterError> {
-        if !passes(&error) {
+        if !is_retriable(&error) {
             return Err(error);
         }
         let now = Instant::now();
@@ -281,7 +283,7 @@ impl Cluster {
         }
         if matches!(error, ClusterError::Connect { .. } | ClusterError::UnknownNode(_)) {
             let since = *attempts.unreachable_since.get_or_insert(now);
-            if now - since > CONNECT_WITHIN {
+            if now - since > CONNECT_RETRY_TIMEOUT {
                 return Err(attempts.no_node(error));
             }
         }
@@ -307,7 +309,7 @@ impl Cluster {
 
     async fn once<R: Request>(
         &self,
-        line: &Line,
+        line: &NodeConnection,
         most: i16,
         request: &R,
         until: Instant,
@@ -315,12 +317,12 @@ impl Cluster {
         let left = until.saturating_duration_since(Instant::now());
         let within = self.0.settings.options.request_timeout.min(left).max(Duration::from_millis(1));
         let version = line.connection.version_of::<R>().map_err(|why| failed(line, R::NAME, why))?.min(most);
-        let answer = line.connection.call_within(version, request, within).await;
-        answer.map_err(|why| failed(line, R::NAME, why))
+        let response = line.connection.call_within(version, request, within).await;
+        response.map_err(|why| failed(line, R::NAME, why))
     }
 }
 
-fn failed(line: &Line, api: &'static str, why: CallError) -> ClusterError {
+fn failed(line: &NodeConnection, api: &'static str, why: CallError) -> ClusterError {
     ClusterError::Call { at: line.at.clone(), api: api.strip_suffix("Request").unwrap_or(api), why }
 }
 

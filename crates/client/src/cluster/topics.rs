@@ -16,11 +16,11 @@ impl Cluster {
     /// # Errors
     /// [`ClusterError`] if the request fails. An unknown topic has its own error code in the response.
     pub async fn metadata(&self, topics: Option<&[&str]>) -> Result<MetadataResponse, ClusterError> {
-        self.ask_topics(topics, false).await
+        self.fetch_metadata(topics, false).await
     }
 
     /// Like [`Cluster::metadata`]; `create` allows automatic topic creation.
-    pub(crate) async fn ask_topics(
+    pub(crate) async fn fetch_metadata(
         &self,
         topics: Option<&[&str]>,
         create: bool,
@@ -34,13 +34,13 @@ impl Cluster {
             allow_auto_topic_creation: create,
             ..MetadataRequest::default()
         };
-        let mut answer = self.any(&request).await?;
-        answer.topics.sort_by(|a, b| a.name.cmp(&b.name));
-        for topic in &mut answer.topics {
+        let mut response = self.any(&request).await?;
+        response.topics.sort_by(|a, b| a.name.cmp(&b.name));
+        for topic in &mut response.topics {
             topic.partitions.sort_by_key(|partition| partition.partition_index);
         }
-        self.learn(&answer);
-        Ok(answer)
+        self.update_metadata(&response);
+        Ok(response)
     }
 
     /// Returns the leader of each partition. Waits up to `default.api.timeout.ms` for leaderless partitions
@@ -76,20 +76,21 @@ impl Cluster {
     ) -> Result<(BTreeMap<TopicPartition, i32>, Vec<TopicPartition>), ClusterError> {
         let names: BTreeSet<&str> = partitions.iter().map(|partition| &*partition.topic).collect();
         let names: Vec<&str> = names.into_iter().collect();
-        let answer = self.metadata(Some(&names)).await?;
+        let response = self.metadata(Some(&names)).await?;
         let (mut leaders, mut without) = (BTreeMap::new(), Vec::new());
         for partition in partitions {
-            let topic = answer.topics.iter().find(|topic| topic.name.as_deref() == Some(&partition.topic));
+            let topic = response.topics.iter().find(|topic| topic.name.as_deref() == Some(&partition.topic));
             let Some(topic) = topic else { continue };
             // A topic that is being created has this topic-level error.
             if topic.error_code == ErrorCode::LeaderNotAvailable.code() {
                 without.push(partition.clone());
                 continue;
             }
-            let told = topic.partitions.iter().find(|told| told.partition_index == partition.partition);
-            match told {
-                Some(told) if told.leader_id >= 0 => {
-                    leaders.insert(partition.clone(), told.leader_id);
+            let metadata =
+                topic.partitions.iter().find(|metadata| metadata.partition_index == partition.partition);
+            match metadata {
+                Some(metadata) if metadata.leader_id >= 0 => {
+                    leaders.insert(partition.clone(), metadata.leader_id);
                 }
                 Some(_) => without.push(partition.clone()),
                 None => {}

@@ -26,7 +26,7 @@ pub(super) struct View {
 
 /// A connection and its address for error messages.
 #[derive(Clone)]
-pub(super) struct Line {
+pub(super) struct NodeConnection {
     pub(super) at: String,
     pub(super) connection: Connection,
 }
@@ -42,8 +42,8 @@ impl Cluster {
         } else {
             // An empty list requests no topics; null would request all.
             let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
-            let answer = self.any(&request).await?;
-            self.learn(&answer);
+            let response = self.any(&request).await?;
+            self.update_metadata(&response);
         }
         Ok(())
     }
@@ -64,39 +64,39 @@ impl Cluster {
             endpoint_type,
             include_fenced_brokers: include_fenced,
         };
-        let answer = self.any(&request).await?;
-        if answer.error_code == ErrorCode::MismatchedEndpointType.code()
-            || answer.error_code == ErrorCode::UnsupportedEndpointType.code()
+        let response = self.any(&request).await?;
+        if response.error_code == ErrorCode::MismatchedEndpointType.code()
+            || response.error_code == ErrorCode::UnsupportedEndpointType.code()
         {
             let at = self.first_address();
             return Err(ClusterError::WrongListener { at, is_controller: !self.0.controllers });
         }
-        if answer.error_code != 0 {
-            let message = answer.error_message;
-            return Err(ClusterError::of_code("DescribeCluster", answer.error_code, message));
+        if response.error_code != 0 {
+            let message = response.error_message;
+            return Err(ClusterError::of_code("DescribeCluster", response.error_code, message));
         }
-        let nodes = answer.brokers.iter().map(|broker| Node {
+        let nodes = response.brokers.iter().map(|broker| Node {
             id: broker.broker_id,
             host: broker.host.clone(),
             port: broker.port as u16,
             rack: broker.rack.clone(),
             fenced: broker.is_fenced,
         });
-        self.see(answer.cluster_id.clone(), answer.controller_id, nodes.collect());
-        Ok(answer)
+        self.see(response.cluster_id.clone(), response.controller_id, nodes.collect());
+        Ok(response)
     }
 
     /// Updates the cached nodes from a Metadata response.
-    pub(crate) fn learn(&self, answer: &MetadataResponse) {
-        let nodes = answer.brokers.iter().map(|broker| Node {
+    pub(crate) fn update_metadata(&self, response: &MetadataResponse) {
+        let nodes = response.brokers.iter().map(|broker| Node {
             id: broker.node_id,
             host: broker.host.clone(),
             port: broker.port as u16,
             rack: broker.rack.clone(),
             fenced: false,
         });
-        let cluster_id = answer.cluster_id.clone().unwrap_or_default();
-        self.see(cluster_id, answer.controller_id, nodes.collect());
+        let cluster_id = response.cluster_id.clone().unwrap_or_default();
+        self.see(cluster_id, response.controller_id, nodes.collect());
     }
 
     /// Returns whether the node is in the cached metadata.
@@ -105,7 +105,7 @@ impl Cluster {
     }
 
     /// Caches a node endpoint that came with a new leader in a Produce or Fetch response (KIP-951).
-    pub(crate) fn learn_node(&self, id: i32, host: &str, port: i32, rack: Option<String>) {
+    pub(crate) fn update_node(&self, id: i32, host: &str, port: i32, rack: Option<String>) {
         let node = Node { id, host: host.to_owned(), port: port as u16, rack, fenced: false };
         let mut view = self.0.view.write();
         match view.nodes.iter_mut().find(|known| known.id == id) {
@@ -146,22 +146,24 @@ impl Cluster {
         Ok(self.line(id).await?.connection)
     }
 
-    pub(super) async fn line(&self, id: i32) -> Result<Line, ClusterError> {
+    pub(super) async fn line(&self, id: i32) -> Result<NodeConnection, ClusterError> {
         let node = self.0.view.read().nodes.iter().find(|node| node.id == id && !node.fenced).cloned();
         let node = node.ok_or(ClusterError::UnknownNode(id))?;
         let peer = Peer { id, host: node.host.clone(), port: node.port };
         match self.0.peers.connection(&peer).await {
-            Ok(connection) => Ok(Line { at: bootstrap::address(&node.host, node.port), connection }),
+            Ok(connection) => {
+                Ok(NodeConnection { at: bootstrap::address(&node.host, node.port), connection })
+            }
             Err(why) => Err(ClusterError::Connect { node: Box::new(node), why }),
         }
     }
 
     /// Returns a connection to any node. Prefers the bootstrap connection, then tries the known nodes
     /// round-robin, and finally rebootstraps (KIP-1102).
-    pub(super) async fn any_line(&self) -> Result<Line, ClusterError> {
+    pub(super) async fn any_connection(&self) -> Result<NodeConnection, ClusterError> {
         let standing = self.0.first.lock().clone().filter(|(_, connection)| !connection.is_closed());
         if let Some((at, connection)) = standing {
-            return Ok(Line { at, connection });
+            return Ok(NodeConnection { at, connection });
         }
         let nodes = self.nodes();
         let turn = self.0.turn.fetch_add(1, Ordering::Relaxed);
@@ -169,8 +171,9 @@ impl Cluster {
         for offset in 0..nodes.len() {
             let node = &nodes[(turn + offset) % nodes.len()];
             // Give up quickly on an unresponsive node if there are others.
-            let patience = if nodes.len() > 1 { Duration::from_secs(2) } else { Duration::from_secs(30) };
-            match timeout(patience, self.line(node.id)).await {
+            let connect_timeout =
+                if nodes.len() > 1 { Duration::from_secs(2) } else { Duration::from_secs(30) };
+            match timeout(connect_timeout, self.line(node.id)).await {
                 Ok(Ok(line)) => return Ok(line),
                 Ok(Err(error)) => last = Some(error),
                 Err(_) => {}
@@ -179,7 +182,7 @@ impl Cluster {
         match bootstrap::first(&self.0.bootstrap, &self.0.settings).await {
             Ok(found) => {
                 *self.0.first.lock() = Some((found.at.clone(), found.connection.clone()));
-                Ok(Line { at: found.at, connection: found.connection })
+                Ok(NodeConnection { at: found.at, connection: found.connection })
             }
             Err(error) => Err(last.unwrap_or(error)),
         }

@@ -49,7 +49,7 @@ impl Consumer {
 
     /// Returns a watch on the member epoch, with `group.protocol=consumer`.
     fn epochs(&self) -> Option<watch::Receiver<i32>> {
-        Some(self.membership.as_ref()?.heart.as_ref()?.epoch.clone())
+        Some(self.membership.as_ref()?.heartbeat_task.as_ref()?.epoch.clone())
     }
 
     fn consumed(&self) -> Vec<(TopicPartition, Committed)> {
@@ -70,7 +70,7 @@ impl Consumer {
         let identity = if member {
             Identity { generation: membership.generation(), ..membership.identity.clone() }
         } else {
-            Identity::nobody()
+            Identity::unknown()
         };
         let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
         for (partition, committed) in offsets {
@@ -99,7 +99,7 @@ impl Consumer {
     }
 
     /// Starts an asynchronous auto-commit if `auto.commit.interval.ms` has passed.
-    pub(super) fn commit_now_and_then(&mut self) {
+    pub(super) fn maybe_auto_commit(&mut self) {
         let Some(interval) = self.settings.auto_commit else { return };
         let now = Instant::now();
         if now < self.commit_at {
@@ -218,8 +218,8 @@ async fn commit(
 
 async fn send(cluster: &Cluster, group: &str, request: &OffsetCommitRequest) -> Result<(), ConsumerError> {
     let most = tasks::BY_NAME_UP_TO;
-    let answer = cluster.coordinator_at(CoordinatorKind::Group, group, most, request).await?;
-    for topic in answer.topics {
+    let response = cluster.coordinator_at(CoordinatorKind::Group, group, most, request).await?;
+    for topic in response.topics {
         for partition in topic.partitions {
             let code = ErrorCode::from_i16(partition.error_code).unwrap_or(ErrorCode::UnknownServerError);
             match code {

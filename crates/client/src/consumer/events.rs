@@ -18,24 +18,24 @@ use super::{Consumer, ConsumerError, Mode, Start};
 use crate::{ClusterError, Isolation, TopicPartition, exception};
 
 /// The minimum time between two metadata refreshes.
-const BREATH: Duration = Duration::from_millis(20);
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(20);
 /// The backoff after a failure.
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl Consumer {
     pub(super) fn take(&mut self, event: Event) -> Result<(), ConsumerError> {
         match event {
-            Event::Fetch { node, version, answer } => match answer {
-                Ok(answer) => self.fetched(node, version, answer),
+            Event::Fetch { node, version, response } => match response {
+                Ok(response) => self.fetched(node, version, response),
                 Err(error) => {
                     tracing::debug!("fetch from node {node} failed: {error}");
-                    self.gave_nothing(node);
+                    self.handle_fetch_failure(node);
                     Ok(())
                 }
             },
             Event::Unreachable { node, error } => {
                 tracing::debug!("fetch from node {node} failed: {error}");
-                self.gave_nothing(node);
+                self.handle_fetch_failure(node);
                 // A DNS failure is unlikely to be transient, so report it.
                 match error {
                     ClusterError::Connect { why: crate::ConnectError::Unresolved { .. }, .. } => {
@@ -44,8 +44,8 @@ impl Consumer {
                     _ => Ok(()),
                 }
             }
-            Event::Places(places) => self.begin_at(places),
-            Event::Metadata(answer) => self.hear(answer),
+            Event::StartOffsets(places) => self.apply_start_offsets(places),
+            Event::Metadata(response) => self.handle_metadata(response),
             Event::Joined(Ok(joined)) => {
                 self.waiting = Some(joined);
                 Ok(())
@@ -60,7 +60,7 @@ impl Consumer {
             }
             Event::Lost { generation, error } => self.lost(generation, error),
             Event::Target(target) => {
-                self.aim_at(target);
+                self.set_target(target);
                 Ok(())
             }
             Event::Expelled(error) => self.expelled(error),
@@ -69,36 +69,36 @@ impl Consumer {
 
     /// Resets the fetch session and requests a metadata refresh, because the node may no longer be the
     /// leader.
-    fn gave_nothing(&mut self, node: i32) {
+    fn handle_fetch_failure(&mut self, node: i32) {
         let session = self.sessions.entry(node).or_default();
         session.forget();
         (session.busy, session.not_before) = (false, Some(Instant::now() + PAUSE));
-        self.news.stale = true;
-        for place in self.places.values_mut().filter(|place| place.nearer == Some(node)) {
-            place.nearer = None;
+        self.metadata_refresh.stale = true;
+        for place in self.places.values_mut().filter(|place| place.preferred_replica == Some(node)) {
+            place.preferred_replica = None;
         }
     }
 
-    fn fetched(&mut self, node: i32, version: i16, answer: FetchResponse) -> Result<(), ConsumerError> {
+    fn fetched(&mut self, node: i32, version: i16, response: FetchResponse) -> Result<(), ConsumerError> {
         let session = self.sessions.entry(node).or_default();
         session.busy = false;
         self.stats.fetches += 1;
-        if answer.error_code != 0 {
+        if response.error_code != 0 {
             session.forget();
-            let code = ErrorCode::from_i16(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
+            let code = ErrorCode::from_i16(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
             if !exception::retriable(code) {
-                return Err(ClusterError::of_code("Fetch", answer.error_code, None).into());
+                return Err(ClusterError::of_code("Fetch", response.error_code, None).into());
             }
             // An unknown topic id means that the topic was recreated.
-            self.news.stale |= code == ErrorCode::FetchSessionTopicIdError;
+            self.metadata_refresh.stale |= code == ErrorCode::FetchSessionTopicIdError;
             return Ok(());
         }
-        session.goes_on(answer.session_id);
-        for endpoint in &answer.node_endpoints {
-            self.cluster.learn_node(endpoint.node_id, &endpoint.host, endpoint.port, endpoint.rack.clone());
+        session.advance(response.session_id);
+        for endpoint in &response.node_endpoints {
+            self.cluster.update_node(endpoint.node_id, &endpoint.host, endpoint.port, endpoint.rack.clone());
         }
         let mut first_error = Ok(());
-        for topic in answer.responses {
+        for topic in response.responses {
             let name = match version {
                 TOPIC_IDS_FROM.. => self.names.get(&topic.topic_id).cloned(),
                 _ => Some(topic.topic.into()),
@@ -107,8 +107,8 @@ impl Consumer {
             for data in topic.partitions {
                 let partition = TopicPartition::new(name.clone(), data.partition_index);
                 let asked = self.sessions.get(&node).and_then(|session| session.asked(&partition));
-                let Some((offset, _, era)) = asked else { continue };
-                if let Err(error) = self.data(partition, offset, era, data) {
+                let Some((offset, _, position_version)) = asked else { continue };
+                if let Err(error) = self.data(partition, offset, position_version, data) {
                     first_error = first_error.and(Err(error));
                 }
             }
@@ -121,18 +121,18 @@ impl Consumer {
         &mut self,
         partition: TopicPartition,
         offset: i64,
-        era: u32,
+        position_version: u32,
         data: PartitionData,
     ) -> Result<(), ConsumerError> {
         let current = |place: &&mut super::PartitionState| {
-            place.era == era && place.fetch == offset && place.start.is_none()
+            place.position_version == position_version && place.fetch == offset && place.start.is_none()
         };
         let Some(place) = self.places.get_mut(&partition).filter(current) else { return Ok(()) };
         let code = ErrorCode::from_i16(data.error_code).unwrap_or(ErrorCode::UnknownServerError);
         match code {
             ErrorCode::None => {}
             ErrorCode::OffsetOutOfRange => {
-                if place.nearer.take().is_some() {
+                if place.preferred_replica.take().is_some() {
                     return Ok(()); // the follower may be lagging; retry at the leader
                 }
                 if self.settings.reset == Reset::None {
@@ -140,30 +140,30 @@ impl Consumer {
                 }
                 tracing::info!("{partition}: offset {offset} is out of range: resetting");
                 let start = self.reset_start();
-                self.eras += 1;
+                self.last_position_version += 1;
                 if let Some(place) = self.places.get_mut(&partition) {
-                    place.seek(start, self.eras);
+                    place.seek(start, self.last_position_version);
                 }
                 return Ok(());
             }
             code if exception::retriable(code) && code != ErrorCode::CorruptMessage => {
-                place.nearer = None;
-                let told = &data.current_leader;
-                if told.leader_id >= 0
-                    && told.leader_epoch > place.leader_epoch
-                    && self.cluster.knows(told.leader_id)
+                place.preferred_replica = None;
+                let reported = &data.current_leader;
+                if reported.leader_id >= 0
+                    && reported.leader_epoch > place.leader_epoch
+                    && self.cluster.knows(reported.leader_id)
                 {
-                    (place.leader, place.leader_epoch) = (told.leader_id, told.leader_epoch);
+                    (place.leader, place.leader_epoch) = (reported.leader_id, reported.leader_epoch);
                 } else {
                     place.not_before = Some(Instant::now() + PAUSE);
-                    self.news.stale = true;
+                    self.metadata_refresh.stale = true;
                 }
                 return Ok(());
             }
             code => return Err(ConsumerError::Partition { partition, code }),
         }
         if data.preferred_read_replica >= 0 {
-            place.nearer = Some(data.preferred_read_replica).filter(|id| self.cluster.knows(*id));
+            place.preferred_replica = Some(data.preferred_read_replica).filter(|id| self.cluster.knows(*id));
         }
         let Some(Records::Bytes(bytes)) = data.records.filter(|records| !records.is_empty()) else {
             return Ok(());
@@ -177,7 +177,7 @@ impl Consumer {
             leader_epoch: -1,
             aborted: if committed { Some(data.aborted_transactions.unwrap_or_default()) } else { None },
             check_crcs: self.settings.check_crcs,
-            era,
+            position_version,
         };
         let part = part.whole()?;
         place.fetch = part.next;
@@ -195,13 +195,15 @@ impl Consumer {
         }
     }
 
-    fn begin_at(
+    fn apply_start_offsets(
         &mut self,
         found: Vec<(TopicPartition, u32, Result<i64, ConsumerError>)>,
     ) -> Result<(), ConsumerError> {
         let mut first_error = Ok(());
-        for (partition, era, offset) in found {
-            let Some(place) = self.places.get_mut(&partition).filter(|place| place.era == era) else {
+        for (partition, position_version, offset) in found {
+            let Some(place) =
+                self.places.get_mut(&partition).filter(|place| place.position_version == position_version)
+            else {
                 continue;
             };
             place.resolving = false;
@@ -209,10 +211,10 @@ impl Consumer {
                 Ok(offset) => {
                     (place.fetch, place.position, place.start) = (offset, offset, None);
                 }
-                Err(error) if passes(&error) => {
+                Err(error) if is_retriable(&error) => {
                     tracing::debug!("failed to look up the start position of {partition}: {error}");
                     place.not_before = Some(Instant::now() + PAUSE);
-                    self.news.stale = true;
+                    self.metadata_refresh.stale = true;
                 }
                 Err(error) => first_error = first_error.and(Err(error)),
             }
@@ -221,36 +223,39 @@ impl Consumer {
     }
 
     /// Starts a background lookup for the partitions that have no position yet.
-    pub(super) fn look_for_places(&mut self) {
+    pub(super) fn resolve_start_offsets(&mut self) {
         let now = Instant::now();
         let mut wanted = Vec::new();
         for (partition, place) in &mut self.places {
             let waits = place.not_before.is_some_and(|then| then > now);
             if let (Some(start), false, false) = (place.start, place.resolving, waits) {
                 place.resolving = true;
-                wanted.push((partition.clone(), place.era, start));
+                wanted.push((partition.clone(), place.position_version, start));
             }
         }
         if wanted.is_empty() {
             return;
         }
         let group = self.membership.as_ref().map(|membership| membership.settings.id.clone());
-        let (cluster, tell) = (self.cluster.clone(), self.tell.clone());
+        let (cluster, event_sender) = (self.cluster.clone(), self.event_sender.clone());
         let (reset, isolation) = (self.settings.reset, self.settings.isolation);
         tokio::spawn(async move {
             let places = tasks::places(cluster, group, wanted, reset, isolation, now_ms()).await;
-            let _ = tell.send(Event::Places(places));
+            let _ = event_sender.send(Event::StartOffsets(places));
         });
     }
 
     /// Starts a metadata refresh if the cached metadata is stale or older than `metadata.max.age.ms`.
-    pub(super) fn look_for_news(&mut self, now: Instant) {
-        let news = &mut self.news;
-        let old = news.at.is_none_or(|at| now >= at + self.settings.metadata_max_age);
-        if news.running || !(news.stale || old) || news.not_before.is_some_and(|then| then > now) {
+    pub(super) fn maybe_refresh_metadata(&mut self, now: Instant) {
+        let metadata_refresh = &mut self.metadata_refresh;
+        let old = metadata_refresh.at.is_none_or(|at| now >= at + self.settings.metadata_max_age);
+        if metadata_refresh.running
+            || !(metadata_refresh.stale || old)
+            || metadata_refresh.not_before.is_some_and(|then| then > now)
+        {
             return;
         }
-        (news.running, news.stale) = (true, false);
+        (metadata_refresh.running, metadata_refresh.stale) = (true, false);
         let names: Option<BTreeSet<Arc<str>>> = match &self.mode {
             Mode::Matching { .. } => None,
             mode => {
@@ -262,31 +267,35 @@ impl Consumer {
                 Some(names)
             }
         };
-        let (cluster, tell, create) = (self.cluster.clone(), self.tell.clone(), self.settings.create_topics);
+        let (cluster, event_sender, create) =
+            (self.cluster.clone(), self.event_sender.clone(), self.settings.create_topics);
         tokio::spawn(async move {
             let names: Option<Vec<&str>> =
                 names.as_ref().map(|names| names.iter().map(|name| &**name).collect());
-            let answer = cluster.ask_topics(names.as_deref(), create).await;
-            let _ = tell.send(Event::Metadata(answer));
+            let response = cluster.fetch_metadata(names.as_deref(), create).await;
+            let _ = event_sender.send(Event::Metadata(response));
         });
     }
 
-    fn hear(&mut self, answer: Result<MetadataResponse, ClusterError>) -> Result<(), ConsumerError> {
+    fn handle_metadata(
+        &mut self,
+        response: Result<MetadataResponse, ClusterError>,
+    ) -> Result<(), ConsumerError> {
         let now = Instant::now();
-        self.news.running = false;
-        self.news.not_before = Some(now + BREATH);
-        let answer = match answer {
-            Ok(answer) => answer,
+        self.metadata_refresh.running = false;
+        self.metadata_refresh.not_before = Some(now + MIN_REFRESH_INTERVAL);
+        let response = match response {
+            Ok(response) => response,
             Err(error) => {
                 tracing::warn!("failed to refresh topic metadata: {error}");
-                (self.news.stale, self.news.not_before) = (true, Some(now + PAUSE));
+                (self.metadata_refresh.stale, self.metadata_refresh.not_before) = (true, Some(now + PAUSE));
                 return Ok(());
             }
         };
-        self.news.at = Some(now);
+        self.metadata_refresh.at = Some(now);
         let mut invalid = Vec::new();
         let mut counts = BTreeMap::new();
-        for topic in answer.topics {
+        for topic in response.topics {
             let Some(name) = topic.name else { continue };
             match ErrorCode::from_i16(topic.error_code).unwrap_or(ErrorCode::UnknownServerError) {
                 ErrorCode::None => {}
@@ -296,7 +305,7 @@ impl Consumer {
                 }
                 code if exception::retriable(code) => {
                     // This request may have auto-created the topic.
-                    self.news.stale = true;
+                    self.metadata_refresh.stale = true;
                     continue;
                 }
                 code => {
@@ -310,13 +319,13 @@ impl Consumer {
                 self.names.remove(&old);
             }
             self.names.insert(topic.topic_id, name.clone());
-            for told in topic.partitions {
-                let partition = TopicPartition::new(name.clone(), told.partition_index);
+            for reported in topic.partitions {
+                let partition = TopicPartition::new(name.clone(), reported.partition_index);
                 let Some(place) = self.places.get_mut(&partition) else { continue };
-                if told.leader_epoch >= place.leader_epoch || told.leader_epoch < 0 {
-                    (place.leader, place.leader_epoch) = (told.leader_id, told.leader_epoch);
+                if reported.leader_epoch >= place.leader_epoch || reported.leader_epoch < 0 {
+                    (place.leader, place.leader_epoch) = (reported.leader_id, reported.leader_epoch);
                 }
-                self.news.stale |= told.leader_id < 0;
+                self.metadata_refresh.stale |= reported.leader_id < 0;
             }
         }
         self.topics_changed(&counts);
@@ -324,17 +333,18 @@ impl Consumer {
     }
 
     /// Returns when the next backoff ends or the next metadata refresh is due.
-    pub(super) fn next_look(&self, now: Instant) -> Option<Instant> {
+    pub(super) fn next_deadline(&self, now: Instant) -> Option<Instant> {
         let places = self.places.values().filter_map(|place| place.not_before);
         let sessions = self.sessions.values().filter_map(|session| session.not_before);
-        let old = self.news.at.map(|at| at + self.settings.metadata_max_age);
-        let news = if self.news.stale { self.news.not_before } else { old };
-        places.chain(sessions).chain(news).filter(|then| *then > now).min()
+        let old = self.metadata_refresh.at.map(|at| at + self.settings.metadata_max_age);
+        let metadata_refresh =
+            if self.metadata_refresh.stale { self.metadata_refresh.not_before } else { old };
+        places.chain(sessions).chain(metadata_refresh).filter(|then| *then > now).min()
     }
 }
 
 /// Returns whether a retry may succeed.
-fn passes(error: &ConsumerError) -> bool {
+fn is_retriable(error: &ConsumerError) -> bool {
     match error.code() {
         Some(code) => exception::retriable(code),
         None => matches!(error, ConsumerError::Cluster(_)),

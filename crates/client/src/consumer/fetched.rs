@@ -66,12 +66,12 @@ impl Seen {
 #[derive(Debug)]
 pub struct Fetched {
     pub(crate) parts: Vec<Part>,
-    pub(crate) decompressors: Arc<Spare>,
+    pub(crate) decompressors: Arc<DecompressorPool>,
 }
 
 /// A pool of idle decompressors.
 #[derive(Debug, Default)]
-pub(crate) struct Spare(Mutex<Vec<Decompressor>>);
+pub(crate) struct DecompressorPool(Mutex<Vec<Decompressor>>);
 
 /// Batches of one partition.
 #[derive(Debug, Clone)]
@@ -90,7 +90,7 @@ pub(crate) struct Part {
     pub(crate) check_crcs: bool,
     /// The partition's position version when this was fetched. A seek or reassignment makes the data
     /// obsolete.
-    pub(crate) era: u32,
+    pub(crate) position_version: u32,
 }
 
 impl Fetched {
@@ -190,7 +190,7 @@ impl Part {
         most: usize,
         see: &mut impl FnMut(&ConsumerRecord<'_>) -> Result<(), E>,
     ) -> Result<Result<(), E>, ConsumerError> {
-        let mut given_up = GivenUp::new(self.aborted.as_deref());
+        let mut aborted_transactions = AbortedTransactions::new(self.aborted.as_deref());
         let mut rest = &self.bytes[..];
         while !rest.is_empty() {
             let batch = Batch::parse(rest).map_err(|why| self.damaged(why))?;
@@ -199,9 +199,9 @@ impl Part {
                 batch.verify().map_err(|why| self.damaged(why))?;
             }
             let control = batch.attributes.is_control();
-            if control || given_up.hides(&batch) {
+            if control || aborted_transactions.hides(&batch) {
                 if control && batch.last_offset() >= self.from {
-                    self.control(&batch, decompressor, &mut given_up)?;
+                    self.control(&batch, decompressor, &mut aborted_transactions)?;
                 }
                 continue;
             }
@@ -238,7 +238,7 @@ impl Part {
         &self,
         batch: &Batch<'_>,
         decompressor: &mut Decompressor,
-        given_up: &mut GivenUp<'_>,
+        aborted_transactions: &mut AbortedTransactions<'_>,
     ) -> Result<(), ConsumerError> {
         let (partition, offset) = (&self.partition, batch.base_offset);
         let records = decompressor
@@ -248,7 +248,7 @@ impl Part {
             let record =
                 record.map_err(|why| ConsumerError::Record { partition: partition.clone(), offset, why })?;
             if is_abort(&record) {
-                given_up.ended(batch.producer_id);
+                aborted_transactions.ended(batch.producer_id);
             }
         }
         Ok(())
@@ -257,16 +257,16 @@ impl Part {
 
 /// Tracks the producers whose records are skipped, from the first offset of an aborted transaction to its
 /// marker (as in `CompletedFetch`).
-struct GivenUp<'a> {
+struct AbortedTransactions<'a> {
     to_come: Vec<&'a AbortedTransaction>,
     producers: HashSet<i64>,
 }
 
-impl<'a> GivenUp<'a> {
-    fn new(aborted: Option<&'a [AbortedTransaction]>) -> GivenUp<'a> {
+impl<'a> AbortedTransactions<'a> {
+    fn new(aborted: Option<&'a [AbortedTransaction]>) -> AbortedTransactions<'a> {
         let mut to_come: Vec<&AbortedTransaction> = aborted.unwrap_or_default().iter().collect();
         to_come.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
-        GivenUp { to_come, producers: HashSet::default() }
+        AbortedTransactions { to_come, producers: HashSet::default() }
     }
 
     fn hides(&mut self, batch: &Batch<'_>) -> bool {
@@ -311,7 +311,7 @@ mod tests {
             leader_epoch: -1,
             aborted,
             check_crcs: true,
-            era: 0,
+            position_version: 0,
         };
         part.whole().unwrap()
     }
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn records_of_a_transaction_that_was_given_up_are_not_seen() {
+    fn aborted_records_are_skipped() {
         let mut bytes = batch(0, Some(7), &["no"], Compression::None);
         bytes.extend(batch(1, Some(8), &["yes"], Compression::None));
         let mut marker = BatchBuilder::new(2).producer(7, 0, -1).transactional(true).control(true);

@@ -34,7 +34,7 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    pub(super) const fn nobody() -> Identity {
+    pub(super) const fn unknown() -> Identity {
         Identity { member: String::new(), generation: -1 }
     }
 }
@@ -45,13 +45,13 @@ pub(super) struct Joined {
     pub(super) identity: Identity,
     pub(super) assignment: Vec<TopicPartition>,
     /// On the group leader: the subscribed topics and the partition counts used for the assignment.
-    pub(super) shared_out: Option<BTreeMap<Arc<str>, i32>>,
+    pub(super) assigned_topics: Option<BTreeMap<Arc<str>, i32>>,
     /// Whether the member id was reset while joining, so that its previous partitions are lost.
     pub(super) forgotten: bool,
 }
 
 /// The failure of a JoinGroup, SyncGroup or Heartbeat request.
-enum Setback {
+enum GroupFailure {
     /// Retry, after a backoff or immediately.
     Again {
         pause: bool,
@@ -73,18 +73,18 @@ pub(super) async fn join(
     let mut forgotten = false;
     for failures in 1.. {
         match attempt(&cluster, &settings, &mut identity, &subscription).await {
-            Ok((assignment, shared_out)) => {
-                return Ok(Joined { identity, assignment, shared_out, forgotten });
+            Ok((assignment, assigned_topics)) => {
+                return Ok(Joined { identity, assignment, assigned_topics, forgotten });
             }
-            Err(Setback::Again { pause: false }) => continue,
-            Err(Setback::Again { pause: true }) => {}
-            Err(Setback::Moved) => cluster.forget_coordinator(CoordinatorKind::Group, &settings.id),
-            Err(Setback::Forgotten) => {
-                identity = Identity::nobody();
+            Err(GroupFailure::Again { pause: false }) => continue,
+            Err(GroupFailure::Again { pause: true }) => {}
+            Err(GroupFailure::Moved) => cluster.forget_coordinator(CoordinatorKind::Group, &settings.id),
+            Err(GroupFailure::Forgotten) => {
+                identity = Identity::unknown();
                 (subscription.owned, subscription.generation) = (Vec::new(), -1);
                 forgotten = true;
             }
-            Err(Setback::Fatal(error)) => return Err(error),
+            Err(GroupFailure::Fatal(error)) => return Err(error),
         }
         sleep(cluster.pause(failures)).await;
     }
@@ -98,7 +98,7 @@ async fn attempt(
     settings: &GroupSettings,
     identity: &mut Identity,
     subscription: &Subscription,
-) -> Result<Given, Setback> {
+) -> Result<Given, GroupFailure> {
     let protocol = |strategy: &Strategy| JoinGroupRequestProtocol {
         name: strategy.name().to_owned(),
         metadata: assignor::write_subscription(subscription, *strategy),
@@ -114,16 +114,16 @@ async fn attempt(
         reason: None,
     };
     // The coordinator delays the response until all members have joined.
-    let patience = settings.max_poll + Duration::from_secs(5);
-    let joined = call(cluster, &settings.id, &request, patience).await?;
+    let join_timeout = settings.max_poll + Duration::from_secs(5);
+    let joined = call(cluster, &settings.id, &request, join_timeout).await?;
     if joined.error_code == ErrorCode::MemberIdRequired.code() {
         identity.member.clone_from(&joined.member_id);
-        return Err(Setback::Again { pause: false });
+        return Err(GroupFailure::Again { pause: false });
     }
-    judged(joined.error_code, &settings.id)?;
+    check_error_code(joined.error_code, &settings.id)?;
     (identity.member, identity.generation) = (joined.member_id.clone(), joined.generation_id);
     let leads = joined.leader == joined.member_id && !joined.skip_assignment;
-    let shared_out = if leads { Some(share_out(cluster, &joined).await?) } else { None };
+    let assigned_topics = if leads { Some(compute_assignment(cluster, &joined).await?) } else { None };
     let given = |(member_id, partitions): (&String, &Vec<TopicPartition>)| SyncGroupRequestAssignment {
         member_id: member_id.clone(),
         assignment: assignor::write_assignment(partitions),
@@ -135,33 +135,33 @@ async fn attempt(
         group_instance_id: settings.instance.clone(),
         protocol_type: Some(CONSUMER.to_owned()),
         protocol_name: joined.protocol_name.clone(),
-        assignments: shared_out.iter().flat_map(|(shares, _)| shares.iter().map(given)).collect(),
+        assignments: assigned_topics.iter().flat_map(|(shares, _)| shares.iter().map(given)).collect(),
     };
-    let synced = call(cluster, &settings.id, &request, patience).await?;
-    judged(synced.error_code, &settings.id)?;
+    let synced = call(cluster, &settings.id, &request, join_timeout).await?;
+    check_error_code(synced.error_code, &settings.id)?;
     let assignment = assignor::read_assignment(&synced.assignment).map_err(|error| {
         tracing::warn!("failed to decode the assignment from group {}, rejoining: {error}", settings.id);
-        Setback::Again { pause: true }
+        GroupFailure::Again { pause: true }
     })?;
-    Ok((assignment, shared_out.map(|(_, topics)| topics)))
+    Ok((assignment, assigned_topics.map(|(_, topics)| topics)))
 }
 
 /// Computes the assignment on the group leader. Also returns the partition counts that it used.
-async fn share_out(
+async fn compute_assignment(
     cluster: &Cluster,
     joined: &JoinGroupResponse,
-) -> Result<(assignor::Assignment, BTreeMap<Arc<str>, i32>), Setback> {
+) -> Result<(assignor::Assignment, BTreeMap<Arc<str>, i32>), GroupFailure> {
     let name = joined.protocol_name.as_deref().unwrap_or_default();
     let strategy = Strategy::named(name).ok_or_else(|| {
         let message = Some(format!("the group chose the strategy {name}, which this member did not offer"));
-        Setback::Fatal(ConsumerError::Group { code: ErrorCode::InconsistentGroupProtocol, message })
+        GroupFailure::Fatal(ConsumerError::Group { code: ErrorCode::InconsistentGroupProtocol, message })
     })?;
     let mut members = Vec::new();
     for member in &joined.members {
         let subscription = assignor::read_subscription(&member.metadata, strategy).map_err(|error| {
             let message =
                 Some(format!("the subscription of member {} cannot be read: {error}", member.member_id));
-            Setback::Fatal(ConsumerError::Group { code: ErrorCode::InconsistentGroupProtocol, message })
+            GroupFailure::Fatal(ConsumerError::Group { code: ErrorCode::InconsistentGroupProtocol, message })
         })?;
         let (id, instance) = (member.member_id.clone(), member.group_instance_id.clone());
         members.push(Member { id, instance, subscription });
@@ -169,14 +169,14 @@ async fn share_out(
     let names: BTreeSet<&str> =
         members.iter().flat_map(|member| &member.subscription.topics).map(|name| &**name).collect();
     let names: Vec<&str> = names.into_iter().collect();
-    let answer = match cluster.metadata(Some(&names)).await {
-        Ok(answer) => answer,
+    let response = match cluster.metadata(Some(&names)).await {
+        Ok(response) => response,
         Err(error) => {
             tracing::debug!("the group leader failed to fetch topic metadata: {error}");
-            return Err(Setback::Again { pause: true });
+            return Err(GroupFailure::Again { pause: true });
         }
     };
-    let topics = answer.topics.into_iter().filter(|topic| topic.error_code == 0);
+    let topics = response.topics.into_iter().filter(|topic| topic.error_code == 0);
     let topics: BTreeMap<Arc<str>, i32> =
         topics.filter_map(|topic| Some((topic.name?.into(), topic.partitions.len() as i32))).collect();
     Ok((strategy.assign(&members, &topics), topics))
@@ -187,31 +187,33 @@ async fn call<R: Request>(
     group: &str,
     request: &R,
     within: Duration,
-) -> Result<R::Response, Setback> {
-    match cluster.ask_coordinator(CoordinatorKind::Group, group, request, within).await {
-        Ok(answer) => Ok(answer),
+) -> Result<R::Response, GroupFailure> {
+    match cluster.call_coordinator(CoordinatorKind::Group, group, request, within).await {
+        Ok(response) => Ok(response),
         Err(ClusterError::Code { code, message, .. }) if !exception::retriable(code) => {
-            Err(Setback::Fatal(ConsumerError::Group { code, message }))
+            Err(GroupFailure::Fatal(ConsumerError::Group { code, message }))
         }
         Err(error @ ClusterError::Call { why: CallError::Unsupported { .. } | CallError::Encode(_), .. }) => {
-            Err(Setback::Fatal(error.into()))
+            Err(GroupFailure::Fatal(error.into()))
         }
         Err(error) => {
             tracing::debug!("request to the coordinator of group {group} failed: {error}");
-            Err(Setback::Moved)
+            Err(GroupFailure::Moved)
         }
     }
 }
 
-fn judged(code: i16, group: &str) -> Result<(), Setback> {
+fn check_error_code(code: i16, group: &str) -> Result<(), GroupFailure> {
     let code = ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError);
     Err(match code {
         ErrorCode::None => return Ok(()),
-        ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator => Setback::Moved,
-        ErrorCode::CoordinatorLoadInProgress | ErrorCode::RequestTimedOut => Setback::Again { pause: true },
-        ErrorCode::RebalanceInProgress => Setback::Again { pause: false },
-        ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => Setback::Forgotten,
-        code => Setback::Fatal(ConsumerError::Group {
+        ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator => GroupFailure::Moved,
+        ErrorCode::CoordinatorLoadInProgress | ErrorCode::RequestTimedOut => {
+            GroupFailure::Again { pause: true }
+        }
+        ErrorCode::RebalanceInProgress => GroupFailure::Again { pause: false },
+        ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => GroupFailure::Forgotten,
+        code => GroupFailure::Fatal(ConsumerError::Group {
             code,
             message: exception::group_denied(code.code(), group),
         }),
@@ -234,7 +236,7 @@ pub(super) async fn beat(
         member_id: identity.member.clone(),
         group_instance_id: settings.instance.clone(),
     };
-    let mut told = false;
+    let mut rejoin_reported = false;
     let mut pause = settings.heartbeat;
     loop {
         sleep(pause).await;
@@ -250,32 +252,32 @@ pub(super) async fn beat(
             let _ = events.send(Event::Lost { generation: identity.generation, error: None });
             return;
         }
-        let answer =
-            cluster.ask_coordinator(CoordinatorKind::Group, &settings.id, &request, settings.session).await;
-        let code = match answer {
-            Ok(answer) => answer.error_code,
+        let response =
+            cluster.call_coordinator(CoordinatorKind::Group, &settings.id, &request, settings.session).await;
+        let code = match response {
+            Ok(response) => response.error_code,
             Err(_) => ErrorCode::CoordinatorNotAvailable.code(),
         };
         let generation = identity.generation;
-        match judged(code, &settings.id) {
+        match check_error_code(code, &settings.id) {
             Ok(()) => {}
-            Err(Setback::Again { pause: false }) => {
+            Err(GroupFailure::Again { pause: false }) => {
                 // Report the rebalance once, and keep sending heartbeats until the member rejoins.
-                if !told {
+                if !rejoin_reported {
                     let _ = events.send(Event::Rejoin { generation });
-                    told = true;
+                    rejoin_reported = true;
                 }
             }
-            Err(Setback::Again { pause: true }) => {}
-            Err(Setback::Moved) => {
+            Err(GroupFailure::Again { pause: true }) => {}
+            Err(GroupFailure::Moved) => {
                 cluster.forget_coordinator(CoordinatorKind::Group, &settings.id);
                 pause = cluster.pause(3).min(settings.heartbeat);
             }
-            Err(Setback::Forgotten) => {
+            Err(GroupFailure::Forgotten) => {
                 let _ = events.send(Event::Lost { generation, error: None });
                 return;
             }
-            Err(Setback::Fatal(error)) => {
+            Err(GroupFailure::Fatal(error)) => {
                 let _ = events.send(Event::Lost { generation, error: Some(error) });
                 return;
             }

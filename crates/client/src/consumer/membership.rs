@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use super::assignor::Subscription;
 use super::group::{self, Identity, Joined};
 use super::partition_state::PartitionState;
-use super::reconcile::Heart;
+use super::reconcile::HeartbeatTask;
 use super::settings::GroupSettings;
 use super::tasks::Event;
 use super::{Consumer, ConsumerError, Mode, Polled, Start, heartbeat};
@@ -37,30 +37,32 @@ pub(super) struct Membership {
     stage: Stage,
     beat: Option<JoinHandle<()>>,
     /// Replaces `stage` and `beat` with `group.protocol=consumer`.
-    pub(super) heart: Option<Heart>,
+    pub(super) heartbeat_task: Option<HeartbeatTask>,
     pub(super) began: Instant,
     pub(super) polled: Arc<AtomicU64>,
     /// On the group leader: the partition counts of the last assignment. A change triggers a rebalance.
-    shared_out: Option<BTreeMap<Arc<str>, i32>>,
+    assigned_topics: Option<BTreeMap<Arc<str>, i32>>,
 }
 
 impl Membership {
     pub(super) fn new(settings: GroupSettings) -> Membership {
         Membership {
             settings,
-            identity: Identity::nobody(),
+            identity: Identity::unknown(),
             stage: Stage::Out,
             beat: None,
-            heart: None,
+            heartbeat_task: None,
             began: Instant::now(),
             polled: Arc::default(),
-            shared_out: None,
+            assigned_topics: None,
         }
     }
 
     /// The generation of a classic group, or the member's epoch.
     pub(super) fn generation(&self) -> i32 {
-        self.heart.as_ref().map_or(self.identity.generation, |heart| *heart.epoch.borrow())
+        self.heartbeat_task
+            .as_ref()
+            .map_or(self.identity.generation, |heartbeat_task| *heartbeat_task.epoch.borrow())
     }
 
     /// Resets the `max.poll.interval.ms` timer.
@@ -75,7 +77,7 @@ impl Membership {
         }
     }
 
-    fn stop_beating(&mut self) {
+    fn stop_heartbeats(&mut self) {
         if let Some(beat) = self.beat.take() {
             beat.abort();
         }
@@ -84,7 +86,7 @@ impl Membership {
 
 impl Drop for Membership {
     fn drop(&mut self) {
-        self.stop_beating();
+        self.stop_heartbeats();
         if let Stage::Joining(task) = &self.stage {
             task.abort();
         }
@@ -106,13 +108,13 @@ impl Consumer {
     /// Advances a rebalance: revokes partitions if needed, then starts to join.
     pub(super) async fn step_group(&mut self) {
         // Pending assignment changes must be returned to the application first.
-        if !self.told.is_empty() {
+        if !self.pending_changes.is_empty() {
             return;
         }
         let topics: Vec<Arc<str>> = match &self.mode {
             Mode::Topics(topics) => topics.iter().cloned().collect(),
             // A pattern cannot be matched before the first metadata response.
-            Mode::Matching { .. } if self.news.at.is_none() => return,
+            Mode::Matching { .. } if self.metadata_refresh.at.is_none() => return,
             Mode::Matching { topics, .. } => topics.iter().cloned().collect(),
             Mode::Nothing | Mode::Assigned => return,
         };
@@ -123,25 +125,25 @@ impl Consumer {
         let Some(membership) = self.membership.as_mut().filter(out) else { return };
         let cooperative = membership.settings.cooperative();
         if !cooperative && !self.places.is_empty() {
-            self.commit_before_change().await;
+            self.commit_before_rebalance().await;
             let all = self.assignment();
-            self.told.push_back((Polled::Revoked(all.clone()), all));
+            self.pending_changes.push_back((Polled::Revoked(all.clone()), all));
             return;
         }
         // Do not claim partitions of unsubscribed topics.
         let mut owned = self.assignment();
         owned.retain(|partition| topics.contains(&partition.topic));
         let Some(membership) = self.membership.as_mut() else { return };
-        membership.stop_beating();
+        membership.stop_heartbeats();
         let generation = membership.identity.generation;
         let rack = membership.settings.rack.clone();
         let subscription = Subscription { topics, owned, generation, rack };
-        let (cluster, tell) = (self.cluster.clone(), self.tell.clone());
+        let (cluster, event_sender) = (self.cluster.clone(), self.event_sender.clone());
         let (settings, identity) = (membership.settings.clone(), membership.identity.clone());
         membership.stage = Stage::Joining(tokio::spawn(async move {
             let joined = group::join(cluster, settings, identity, subscription).await;
             // The consumer may be gone.
-            let _ = tell.send(Event::Joined(joined));
+            let _ = event_sender.send(Event::Joined(joined));
         }));
     }
 
@@ -150,42 +152,45 @@ impl Consumer {
         let Some(membership) = self.membership.as_mut() else { return };
         if joined.forgotten && !self.places.is_empty() {
             let all: Vec<TopicPartition> = std::mem::take(&mut self.places).into_keys().collect();
-            self.told.push_back((Polled::Lost(all), Vec::new()));
+            self.pending_changes.push_back((Polled::Lost(all), Vec::new()));
         }
         self.stats.joins += 1;
         membership.identity = joined.identity.clone();
-        membership.shared_out = joined.shared_out;
+        membership.assigned_topics = joined.assigned_topics;
         membership.stage = Stage::In;
         membership.polled();
-        membership.stop_beating();
+        membership.stop_heartbeats();
         membership.beat = Some(tokio::spawn(group::beat(
             self.cluster.clone(),
             membership.settings.clone(),
             joined.identity,
             membership.polled.clone(),
             membership.began,
-            self.tell.clone(),
+            self.event_sender.clone(),
         )));
         let gone: Vec<TopicPartition> =
             self.places.keys().filter(|partition| !joined.assignment.contains(partition)).cloned().collect();
         let mut added = Vec::new();
         for partition in joined.assignment {
             if !self.places.contains_key(&partition) {
-                self.eras += 1;
-                self.places.insert(partition.clone(), PartitionState::new(Start::Committed, self.eras));
+                self.last_position_version += 1;
+                self.places.insert(
+                    partition.clone(),
+                    PartitionState::new(Start::Committed, self.last_position_version),
+                );
                 added.push(partition);
             }
         }
         if !gone.is_empty() {
-            self.commit_before_change().await;
-            self.told.push_back((Polled::Revoked(gone.clone()), gone));
+            self.commit_before_rebalance().await;
+            self.pending_changes.push_back((Polled::Revoked(gone.clone()), gone));
             // Rejoin, so that the next generation assigns the revoked partitions to other members (KIP-429).
             if let Some(membership) = self.membership.as_mut() {
                 membership.rejoin();
             }
         }
-        self.news.stale = true;
-        self.told.push_back((Polled::Assigned(added), Vec::new()));
+        self.metadata_refresh.stale = true;
+        self.pending_changes.push_back((Polled::Assigned(added), Vec::new()));
     }
 
     /// Handles a rebalance of `generation` that a heartbeat reported.
@@ -207,8 +212,8 @@ impl Consumer {
         if membership.identity.generation != generation || !matches!(membership.stage, Stage::In) {
             return Ok(());
         }
-        membership.stop_beating();
-        membership.identity = Identity::nobody();
+        membership.stop_heartbeats();
+        membership.identity = Identity::unknown();
         membership.stage = Stage::Out;
         self.lose_all();
         error.map_or(Ok(()), Err)
@@ -218,14 +223,14 @@ impl Consumer {
     pub(super) fn lose_all(&mut self) {
         let all: Vec<TopicPartition> = std::mem::take(&mut self.places).into_keys().collect();
         if !all.is_empty() {
-            self.told.push_back((Polled::Lost(all), Vec::new()));
+            self.pending_changes.push_back((Polled::Lost(all), Vec::new()));
         }
     }
 
     /// Resets the membership after a fatal join error. The next poll starts over.
     pub(super) fn not_joined(&mut self) {
         if let Some(membership) = self.membership.as_mut() {
-            membership.identity = Identity::nobody();
+            membership.identity = Identity::unknown();
             membership.stage = Stage::Out;
         }
     }
@@ -242,12 +247,13 @@ impl Consumer {
             *topics = wanted;
         }
         let Some(membership) = self.membership.as_mut() else { return };
-        if let (Stage::In, Some(shared_out)) = (&membership.stage, &membership.shared_out) {
+        if let (Stage::In, Some(assigned_topics)) = (&membership.stage, &membership.assigned_topics) {
             let wanted = |name: &Arc<str>| match &self.mode {
                 Mode::Topics(topics) | Mode::Matching { topics, .. } => topics.contains(name),
                 Mode::Nothing | Mode::Assigned => false,
             };
-            changed |= counts.iter().any(|(name, count)| wanted(name) && shared_out.get(name) != Some(count));
+            changed |=
+                counts.iter().any(|(name, count)| wanted(name) && assigned_topics.get(name) != Some(count));
         }
         if changed {
             membership.rejoin();
@@ -255,7 +261,7 @@ impl Consumer {
     }
 
     /// Commits the positions before partitions are revoked, if auto-commit is enabled.
-    pub(super) async fn commit_before_change(&mut self) {
+    pub(super) async fn commit_before_rebalance(&mut self) {
         if self.settings.auto_commit.is_some() {
             match timeout(COMMIT_WITHIN, self.commit()).await {
                 Ok(Ok(())) => {}
@@ -270,7 +276,7 @@ impl Consumer {
     /// # Errors
     /// The error of the commit. The consumer leaves the group regardless.
     pub async fn close(mut self) -> Result<(), ConsumerError> {
-        for partition in std::mem::take(&mut self.going) {
+        for partition in std::mem::take(&mut self.revoking) {
             self.places.remove(&partition);
         }
         let committed = match self.settings.auto_commit {
@@ -278,14 +284,14 @@ impl Consumer {
             _ => Ok(()),
         };
         if let Some(mut membership) = self.membership.take() {
-            membership.stop_beating();
+            membership.stop_heartbeats();
             if let Stage::Joining(task) = &membership.stage {
                 task.abort();
             }
-            let has_heart = membership.heart.take().is_some();
+            let has_heartbeat_task = membership.heartbeat_task.take().is_some();
             let (cluster, Membership { settings, identity, .. }) = (&self.cluster, &membership);
             let leave = async {
-                if has_heart {
+                if has_heartbeat_task {
                     heartbeat::leave(cluster, settings, &identity.member).await;
                 } else if !settings.is_assigned_remotely {
                     group::leave(cluster, settings, identity, "the consumer is being closed").await;

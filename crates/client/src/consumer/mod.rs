@@ -34,7 +34,7 @@ pub use fetched::{ConsumerRecord, Fetched, Seen};
 
 use crate::properties::Properties;
 use crate::{Cluster, TopicPartition};
-use fetched::{Part, Spare};
+use fetched::{DecompressorPool, Part};
 use membership::Membership;
 use partition_state::{PartitionState, Session};
 use settings::Settings;
@@ -111,7 +111,7 @@ enum Mode {
 
 /// The state of topic metadata refreshes.
 #[derive(Default)]
-struct News {
+struct MetadataRefresh {
     running: bool,
     at: Option<Instant>,
     stale: bool,
@@ -145,19 +145,19 @@ pub struct Consumer {
     ids: HashMap<Arc<str>, Uuid>,
     names: HashMap<Uuid, Arc<str>>,
     buffer: VecDeque<Part>,
-    decompressors: Arc<Spare>,
-    tell: mpsc::UnboundedSender<Event>,
+    decompressors: Arc<DecompressorPool>,
+    event_sender: mpsc::UnboundedSender<Event>,
     events: mpsc::UnboundedReceiver<Event>,
     /// Assignment changes that `poll` has yet to return, each with the partitions to remove afterwards.
-    told: VecDeque<(Polled, Vec<TopicPartition>)>,
-    going: Vec<TopicPartition>,
-    news: News,
+    pending_changes: VecDeque<(Polled, Vec<TopicPartition>)>,
+    revoking: Vec<TopicPartition>,
+    metadata_refresh: MetadataRefresh,
     membership: Option<Membership>,
     /// A completed join that has not been applied yet.
     waiting: Option<group::Joined>,
     commit_at: Instant,
     /// Incremented on each assignment and seek, to give each position a unique version.
-    eras: u32,
+    last_position_version: u32,
     stats: ConsumerStats,
 }
 
@@ -175,7 +175,7 @@ impl Consumer {
     /// [`ConsumerError::Properties`] for an invalid configuration.
     pub fn new(cluster: Cluster, properties: &Properties) -> Result<Consumer, ConsumerError> {
         let settings = Settings::new(properties)?;
-        let (tell, events) = mpsc::unbounded_channel();
+        let (event_sender, events) = mpsc::unbounded_channel();
         let membership = settings.group.clone().map(Membership::new);
         let commit_at = Instant::now() + settings.auto_commit.unwrap_or_default();
         Ok(Consumer {
@@ -188,15 +188,15 @@ impl Consumer {
             names: HashMap::new(),
             buffer: VecDeque::new(),
             decompressors: Arc::default(),
-            tell,
+            event_sender,
             events,
-            told: VecDeque::new(),
-            going: Vec::new(),
-            news: News::default(),
+            pending_changes: VecDeque::new(),
+            revoking: Vec::new(),
+            metadata_refresh: MetadataRefresh::default(),
             membership,
             waiting: None,
             commit_at,
-            eras: 0,
+            last_position_version: 0,
             stats: ConsumerStats::default(),
         })
     }
@@ -210,12 +210,12 @@ impl Consumer {
         self.places.clear();
         self.buffer.clear();
         for (partition, start) in partitions {
-            self.eras += 1;
-            let mut place = PartitionState::new(start, self.eras);
-            place.seek(start, self.eras);
+            self.last_position_version += 1;
+            let mut place = PartitionState::new(start, self.last_position_version);
+            place.seek(start, self.last_position_version);
             self.places.insert(partition, place);
         }
-        self.news.stale = true;
+        self.metadata_refresh.stale = true;
         Ok(())
     }
 
@@ -245,7 +245,7 @@ impl Consumer {
         let membership = self.membership.as_mut().ok_or(ConsumerError::NoGroup)?;
         membership.rejoin();
         self.mode = mode;
-        self.news.stale = true;
+        self.metadata_refresh.stale = true;
         Ok(())
     }
 
@@ -259,13 +259,13 @@ impl Consumer {
             return Err(ConsumerError::NothingToRead);
         }
         let until = Instant::now() + within;
-        for partition in std::mem::take(&mut self.going) {
+        for partition in std::mem::take(&mut self.revoking) {
             self.places.remove(&partition);
         }
         if let Some(membership) = &self.membership {
             membership.polled();
         }
-        self.commit_now_and_then();
+        self.maybe_auto_commit();
         loop {
             while let Ok(event) = self.events.try_recv() {
                 self.take(event)?;
@@ -274,21 +274,21 @@ impl Consumer {
                 self.joined(joined).await;
             }
             self.step_group().await;
-            if let Some((change, going)) = self.told.pop_front() {
-                self.going = going;
+            if let Some((change, revoking)) = self.pending_changes.pop_front() {
+                self.revoking = revoking;
                 return Ok(change);
             }
             let now = Instant::now();
-            self.look_for_news(now);
-            self.look_for_places();
+            self.maybe_refresh_metadata(now);
+            self.resolve_start_offsets();
             self.fetch(now);
-            if let Some(fetched) = self.hand_out() {
+            if let Some(fetched) = self.take_records() {
                 // Prefetch while the application processes these records.
                 self.fetch(now);
                 tokio::task::yield_now().await;
                 return Ok(Polled::Records(fetched));
             }
-            let wake = self.next_look(now).map_or(until, |then| then.min(until));
+            let wake = self.next_deadline(now).map_or(until, |then| then.min(until));
             tokio::select! {
                 event = self.events.recv() => {
                     let event = event.expect("CLIENT-42 the consumer holds a sender of its own");
@@ -314,9 +314,11 @@ impl Consumer {
     /// # Errors
     /// [`ConsumerError::NotAssigned`].
     pub fn seek(&mut self, partition: &TopicPartition, to: Start) -> Result<(), ConsumerError> {
-        self.eras += 1;
+        self.last_position_version += 1;
         let place = self.places.get_mut(partition);
-        place.ok_or_else(|| ConsumerError::NotAssigned(partition.clone()))?.seek(to, self.eras);
+        place
+            .ok_or_else(|| ConsumerError::NotAssigned(partition.clone()))?
+            .seek(to, self.last_position_version);
         self.buffer.retain(|part| part.partition != *partition);
         Ok(())
     }
@@ -364,12 +366,15 @@ impl Consumer {
     }
 
     /// Takes about `max.poll.records` records from the buffer, rounded up to whole batches.
-    fn hand_out(&mut self) -> Option<Fetched> {
+    fn take_records(&mut self) -> Option<Fetched> {
         let (mut parts, mut records) = (Vec::new(), 0);
         let mut at = 0;
         while records < self.settings.max_records && at < self.buffer.len() {
             let part = &mut self.buffer[at];
-            let place = self.places.get_mut(&part.partition).filter(|place| place.era == part.era);
+            let place = self
+                .places
+                .get_mut(&part.partition)
+                .filter(|place| place.position_version == part.position_version);
             let Some(place) = place else {
                 self.buffer.remove(at);
                 continue;
@@ -404,22 +409,22 @@ impl Consumer {
             }
             let plan = session.plan(wanted, &self.ids);
             let (cluster, settings) = (self.cluster.clone(), self.settings.clone());
-            let tell = self.tell.clone();
+            let event_sender = self.event_sender.clone();
             tokio::spawn(async move {
                 let within = settings.max_wait + settings.request_timeout;
                 let event = match cluster.connection(node).await {
                     Err(error) => Event::Unreachable { node, error },
                     Ok(connection) => match connection.version_of::<FetchRequest>() {
-                        Err(error) => Event::Fetch { node, version: 0, answer: Err(error) },
+                        Err(error) => Event::Fetch { node, version: 0, response: Err(error) },
                         Ok(version) => {
                             let request = plan.request(version, &settings);
-                            let answer = connection.call_within(version, &request, within).await;
-                            Event::Fetch { node, version, answer }
+                            let response = connection.call_within(version, &request, within).await;
+                            Event::Fetch { node, version, response }
                         }
                     },
                 };
                 // The consumer may be gone.
-                let _ = tell.send(event);
+                let _ = event_sender.send(event);
             });
         }
     }

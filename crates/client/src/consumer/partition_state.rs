@@ -20,7 +20,7 @@ pub(super) const TOPIC_IDS_FROM: i16 = 13;
 #[derive(Debug)]
 pub(super) struct PartitionState {
     /// Changes on each assignment and seek. Responses to requests made under another value are discarded.
-    pub(super) era: u32,
+    pub(super) position_version: u32,
     /// The start position, until it is resolved to an offset.
     pub(super) start: Option<Start>,
     pub(super) resolving: bool,
@@ -33,16 +33,16 @@ pub(super) struct PartitionState {
     pub(super) leader: i32,
     pub(super) leader_epoch: i32,
     /// The preferred read replica (KIP-392).
-    pub(super) nearer: Option<i32>,
+    pub(super) preferred_replica: Option<i32>,
     pub(super) paused: bool,
     pub(super) buffered: usize,
     pub(super) not_before: Option<Instant>,
 }
 
 impl PartitionState {
-    pub(super) fn new(start: Start, era: u32) -> PartitionState {
+    pub(super) fn new(start: Start, position_version: u32) -> PartitionState {
         PartitionState {
-            era,
+            position_version,
             start: Some(start),
             resolving: false,
             fetch: -1,
@@ -50,15 +50,15 @@ impl PartitionState {
             position_epoch: -1,
             leader: -1,
             leader_epoch: -1,
-            nearer: None,
+            preferred_replica: None,
             paused: false,
             buffered: 0,
             not_before: None,
         }
     }
 
-    pub(super) fn seek(&mut self, to: Start, era: u32) {
-        self.era = era;
+    pub(super) fn seek(&mut self, to: Start, position_version: u32) {
+        self.position_version = position_version;
         (self.start, self.resolving, self.buffered, self.position_epoch) = (Some(to), false, 0, -1);
         if let Start::Offset(offset) = to {
             (self.start, self.fetch, self.position) = (None, offset, offset);
@@ -71,12 +71,12 @@ impl PartitionState {
             && !self.paused
             && self.buffered < settings.partition_bytes.max(1) as usize
             && self.not_before.is_none_or(|then| then <= now);
-        (ready && self.leader >= 0).then(|| self.nearer.unwrap_or(self.leader))
+        (ready && self.leader >= 0).then(|| self.preferred_replica.unwrap_or(self.leader))
     }
 }
 
 /// The fetch parameters of a partition: offset, leader epoch and position version.
-type Asked = (i64, i32, u32);
+type FetchParams = (i64, i32, u32);
 
 /// The fetch session with one node.
 #[derive(Debug, Default)]
@@ -84,7 +84,7 @@ pub(super) struct Session {
     id: i32,
     epoch: i32,
     /// The partitions in the broker's session cache.
-    kept: HashMap<TopicPartition, Asked>,
+    kept: HashMap<TopicPartition, FetchParams>,
     pub(super) busy: bool,
     pub(super) not_before: Option<Instant>,
 }
@@ -93,7 +93,7 @@ pub(super) struct Session {
 #[derive(Debug)]
 pub(super) struct Plan {
     session: (i32, i32),
-    partitions: Vec<(TopicPartition, Uuid, Asked)>,
+    partitions: Vec<(TopicPartition, Uuid, FetchParams)>,
     forgotten: Vec<(TopicPartition, Uuid)>,
 }
 
@@ -102,11 +102,11 @@ pub(super) fn by_node(
     places: &BTreeMap<TopicPartition, PartitionState>,
     settings: &Settings,
     now: Instant,
-) -> BTreeMap<i32, Vec<(TopicPartition, Asked)>> {
-    let mut nodes: BTreeMap<i32, Vec<(TopicPartition, Asked)>> = BTreeMap::new();
+) -> BTreeMap<i32, Vec<(TopicPartition, FetchParams)>> {
+    let mut nodes: BTreeMap<i32, Vec<(TopicPartition, FetchParams)>> = BTreeMap::new();
     for (partition, place) in places {
         if let Some(node) = place.node(settings, now) {
-            let asked = (place.fetch, place.leader_epoch, place.era);
+            let asked = (place.fetch, place.leader_epoch, place.position_version);
             nodes.entry(node).or_default().push((partition.clone(), asked));
         }
     }
@@ -117,7 +117,7 @@ impl Session {
     /// Plans the next fetch: full for a new session, otherwise incremental.
     pub(super) fn plan(
         &mut self,
-        wanted: Vec<(TopicPartition, Asked)>,
+        wanted: Vec<(TopicPartition, FetchParams)>,
         ids: &HashMap<Arc<str>, Uuid>,
     ) -> Plan {
         let id_of = |partition: &TopicPartition| ids.get(&partition.topic).copied().unwrap_or_default();
@@ -143,12 +143,12 @@ impl Session {
     }
 
     /// Returns the partition's parameters in the latest fetch.
-    pub(super) fn asked(&self, partition: &TopicPartition) -> Option<Asked> {
+    pub(super) fn asked(&self, partition: &TopicPartition) -> Option<FetchParams> {
         self.kept.get(partition).copied()
     }
 
     /// Advances the session epoch after a successful response.
-    pub(super) fn goes_on(&mut self, id: i32) {
+    pub(super) fn advance(&mut self, id: i32) {
         self.epoch = match (id, self.epoch) {
             (0, _) => 0,
             (_, i32::MAX) => 1,
@@ -219,7 +219,7 @@ mod tests {
     use super::*;
     use crate::Properties;
 
-    fn wanted(offsets: &[(i32, i64)]) -> Vec<(TopicPartition, Asked)> {
+    fn wanted(offsets: &[(i32, i64)]) -> Vec<(TopicPartition, FetchParams)> {
         offsets
             .iter()
             .map(|(partition, offset)| (TopicPartition::new("t", *partition), (*offset, 1, 0)))
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_says_what_has_changed() {
+    fn incremental_fetch_lists_only_changes() {
         let settings = Settings::new(&Properties::new()).unwrap();
         let mut ids = HashMap::new();
         ids.insert(Arc::from("t"), Uuid::from_u128(5));
@@ -235,7 +235,7 @@ mod tests {
         let first = session.plan(wanted(&[(0, 10), (1, 20), (2, 30)]), &ids).request(17, &settings);
         assert_eq!((first.session_id, first.session_epoch, first.topics[0].partitions.len()), (0, 0, 3));
         assert_eq!((first.topics[0].topic.as_str(), first.topics[0].topic_id), ("", Uuid::from_u128(5)));
-        session.goes_on(9);
+        session.advance(9);
         let second = session.plan(wanted(&[(0, 15), (1, 20)]), &ids).request(17, &settings);
         assert_eq!((second.session_id, second.session_epoch), (9, 1));
         let offsets: Vec<_> =

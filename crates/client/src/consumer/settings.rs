@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_to_begin_at() {
+    fn auto_offset_reset_is_parsed() {
         assert_eq!(reset_of("Earliest"), Some(Reset::Earliest));
         assert_eq!(reset_of("by_duration:P1DT2H3M4.5S"), Some(Reset::Ago(Duration::from_millis(93_784_500))));
         assert_eq!(reset_of("by_duration:PT"), None);

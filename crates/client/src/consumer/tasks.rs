@@ -16,11 +16,11 @@ use crate::{CallError, Cluster, ClusterError, CoordinatorKind, Isolation, Offset
 #[derive(Debug)]
 pub(super) enum Event {
     /// A fetch has ended.
-    Fetch { node: i32, version: i16, answer: Result<FetchResponse, CallError> },
+    Fetch { node: i32, version: i16, response: Result<FetchResponse, CallError> },
     /// A node could not be connected to.
     Unreachable { node: i32, error: ClusterError },
     /// Start positions were resolved.
-    Places(Vec<(TopicPartition, u32, Result<i64, ConsumerError>)>),
+    StartOffsets(Vec<(TopicPartition, u32, Result<i64, ConsumerError>)>),
     /// A metadata refresh has completed.
     Metadata(Result<MetadataResponse, ClusterError>),
     /// A join has completed.
@@ -63,9 +63,9 @@ pub(super) async fn committed(
         require_stable: stable,
         ..Default::default()
     };
-    let answer = cluster.coordinator_at(CoordinatorKind::Group, group, BY_NAME_UP_TO, &request).await?;
+    let response = cluster.coordinator_at(CoordinatorKind::Group, group, BY_NAME_UP_TO, &request).await?;
     let mut found = BTreeMap::new();
-    for group in answer.groups {
+    for group in response.groups {
         refused("OffsetFetch", group.error_code)?;
         for topic in group.topics {
             for partition in topic.partitions {
@@ -112,16 +112,18 @@ pub(super) async fn places(
             Ok(found) => committed_ones = found,
             Err(error) => {
                 let all = wanted.into_iter();
-                return all.map(|(partition, era, _)| (partition, era, Err(error.clone()))).collect();
+                return all
+                    .map(|(partition, position_version, _)| (partition, position_version, Err(error.clone())))
+                    .collect();
             }
         }
     }
     let mut done = Vec::new();
     let mut asked = Vec::new();
-    for (partition, era, start) in wanted {
+    for (partition, position_version, start) in wanted {
         let spec = match start {
             Start::Offset(offset) => {
-                done.push((partition, era, Ok(offset)));
+                done.push((partition, position_version, Ok(offset)));
                 continue;
             }
             Start::Earliest => OffsetSpec::Earliest,
@@ -129,7 +131,7 @@ pub(super) async fn places(
             Start::Timestamp(at) => OffsetSpec::Timestamp(at),
             Start::Committed => match (committed_ones.get(&partition), reset) {
                 (Some(committed), _) => {
-                    done.push((partition, era, Ok(committed.offset)));
+                    done.push((partition, position_version, Ok(committed.offset)));
                     continue;
                 }
                 (None, Reset::Earliest) => OffsetSpec::Earliest,
@@ -139,12 +141,12 @@ pub(super) async fn places(
                 }
                 (None, Reset::None) => {
                     let error = ConsumerError::NoOffset(partition.clone());
-                    done.push((partition, era, Err(error)));
+                    done.push((partition, position_version, Err(error)));
                     continue;
                 }
             },
         };
-        asked.push((partition, era, spec));
+        asked.push((partition, position_version, spec));
     }
     let specs: Vec<_> = asked.iter().map(|(partition, _, spec)| (partition.clone(), *spec)).collect();
     if specs.is_empty() {
@@ -154,7 +156,9 @@ pub(super) async fn places(
         Ok(found) => found,
         Err(error) => {
             let all = asked.into_iter();
-            done.extend(all.map(|(partition, era, _)| (partition, era, Err(error.clone().into()))));
+            done.extend(all.map(|(partition, position_version, _)| {
+                (partition, position_version, Err(error.clone().into()))
+            }));
             return done;
         }
     };
@@ -167,7 +171,7 @@ pub(super) async fn places(
             found.extend(ends);
         }
     }
-    for (partition, era, _) in asked {
+    for (partition, position_version, _) in asked {
         let offset = match found.get(&partition) {
             Some(Ok(offset)) => Ok(offset.offset),
             Some(Err(code)) => Err(ConsumerError::Partition { partition: partition.clone(), code: *code }),
@@ -176,7 +180,7 @@ pub(super) async fn places(
                 code: ErrorCode::UnknownTopicOrPartition,
             }),
         };
-        done.push((partition, era, offset));
+        done.push((partition, position_version, offset));
     }
     done
 }

@@ -4,7 +4,7 @@ use ottla_protocol::messages::DescribeLogDirsRequest;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::{ANSWER, Broker, Health};
+use super::{Broker, Health, PROBE_TIMEOUT};
 use crate::Cluster;
 
 /// A broker's log directory and the usage of its disk.
@@ -55,8 +55,8 @@ pub(super) async fn ask(cluster: &Cluster, brokers: &[Broker]) -> Vec<Disk> {
         asked.spawn(async move {
             // An empty topic list returns only the directories.
             let request = DescribeLogDirsRequest { topics: Some(Vec::new()) };
-            let answer = timeout(ANSWER, cluster.node(id, &request)).await.ok()?.ok()?;
-            Some(answer.results.into_iter().map(move |dir| Disk {
+            let response = timeout(PROBE_TIMEOUT, cluster.node(id, &request)).await.ok()?.ok()?;
+            Some(response.results.into_iter().map(move |dir| Disk {
                 broker: id,
                 dir: dir.log_dir,
                 failed: dir.error_code != 0,

@@ -2,7 +2,7 @@
 //! queried once; evaluating the snapshot needs no I/O.
 
 mod disk;
-mod judge;
+mod health;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 pub use disk::Disk;
-pub use judge::Health;
+pub use health::Health;
 pub use survey::Survey;
 
 use crate::{CallError, Cluster, ClusterError};
@@ -28,7 +28,7 @@ use crate::{CallError, Cluster, ClusterError};
 const TOPIC: i8 = 2;
 const MIN_ISR: &str = "min.insync.replicas";
 /// The timeout for probing a broker.
-const ANSWER: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A broker and its replica counts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -136,15 +136,15 @@ impl View {
         };
         // A non-KRaft cluster does not support DescribeQuorum; its quorum is shown as unknown. Among
         // controllers, only the active one serves it.
-        let answer = match (quorum, cluster.of_controllers()) {
+        let response = match (quorum, cluster.of_controllers()) {
             (false, _) => None,
             (true, true) => Some(cluster.controller(&request).await),
             (true, false) => Some(cluster.any(&request).await),
         };
         let asked = quorum;
-        let quorum = match answer {
+        let quorum = match response {
             Some(Err(ClusterError::Call { why: CallError::Unsupported { .. }, .. })) => None,
-            answer => answer,
+            response => response,
         };
         let mut least = DescribeConfigsResponse::default();
         if !metadata.topics.is_empty() {
@@ -161,14 +161,14 @@ impl View {
             true => quorum.as_ref().and_then(no_quorum),
             false => Some("no controller: the metadata quorum has no leader".to_owned()),
         };
-        let told = quorum.as_ref().and_then(|answer| answer.as_ref().ok());
-        let mut view = View { no_quorum: why, ..View::of(&nodes, &metadata, told, &least) };
-        let silent = silent(cluster, view.doubtful()).await;
+        let quorum_response = quorum.as_ref().and_then(|response| response.as_ref().ok());
+        let mut view = View { no_quorum: why, ..View::of(&nodes, &metadata, quorum_response, &least) };
+        let silent = silent(cluster, view.suspects()).await;
         if !silent.is_empty() {
             for broker in &mut nodes.brokers {
                 broker.is_fenced |= silent.contains(&broker.broker_id);
             }
-            view = View { no_quorum: view.no_quorum, ..View::of(&nodes, &metadata, told, &least) };
+            view = View { no_quorum: view.no_quorum, ..View::of(&nodes, &metadata, quorum_response, &least) };
         }
         Ok(view)
     }
@@ -253,33 +253,33 @@ impl View {
 }
 
 /// Probes the given brokers and returns those that do not respond.
-async fn silent(cluster: &Cluster, doubtful: Vec<i32>) -> Vec<i32> {
+async fn silent(cluster: &Cluster, suspects: Vec<i32>) -> Vec<i32> {
     let mut asked = JoinSet::new();
-    for id in doubtful {
+    for id in suspects {
         let cluster = cluster.clone();
         asked.spawn(async move {
-            let answer =
+            let response =
                 async { cluster.connection(id).await.ok()?.call(&ApiVersionsRequest::default()).await.ok() };
-            (id, matches!(timeout(ANSWER, answer).await, Ok(Some(_))))
+            (id, matches!(timeout(PROBE_TIMEOUT, response).await, Ok(Some(_))))
         });
     }
-    let answers = asked.join_all().await;
-    answers.into_iter().filter(|(_, answers)| !answers).map(|(id, _)| id).collect()
+    let responses = asked.join_all().await;
+    responses.into_iter().filter(|(_, responses)| !responses).map(|(id, _)| id).collect()
 }
 
 /// Returns an error message if DescribeQuorum shows that there is no active controller.
-fn no_quorum(answer: &Result<DescribeQuorumResponse, ClusterError>) -> Option<String> {
-    let code = match answer {
-        Ok(answer) if answer.error_code == ErrorCode::ClusterAuthorizationFailed.code() => return None,
+fn no_quorum(response: &Result<DescribeQuorumResponse, ClusterError>) -> Option<String> {
+    let code = match response {
+        Ok(response) if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() => return None,
         Err(ClusterError::Code { code: ErrorCode::ClusterAuthorizationFailed, .. }) => return None,
-        Ok(answer) if answer.error_code != 0 => {
+        Ok(response) if response.error_code != 0 => {
             // Versions without a message are read as an empty one.
-            if let Some(message) = answer.error_message.as_ref().filter(|message| !message.is_empty()) {
+            if let Some(message) = response.error_message.as_ref().filter(|message| !message.is_empty()) {
                 return Some(message.clone());
             }
-            answer.error_code
+            response.error_code
         }
-        Ok(answer) => answer.topics.first()?.partitions.first()?.error_code,
+        Ok(response) => response.topics.first()?.partitions.first()?.error_code,
         Err(error) => return Some(format!("no controller answers: {error}")),
     };
     // An authorization failure says nothing about the quorum's health.
@@ -289,9 +289,9 @@ fn no_quorum(answer: &Result<DescribeQuorumResponse, ClusterError>) -> Option<St
     })
 }
 
-fn quorum_of(answer: &DescribeQuorumResponse) -> Option<Quorum> {
-    let partition = answer.topics.first()?.partitions.first()?;
-    if answer.error_code != 0 || partition.error_code != 0 {
+fn quorum_of(response: &DescribeQuorumResponse) -> Option<Quorum> {
+    let partition = response.topics.first()?.partitions.first()?;
+    if response.error_code != 0 || partition.error_code != 0 {
         return None;
     }
     let end = partition

@@ -90,18 +90,18 @@ fn the_quorum_survives_what_its_living_voters_survive() {
 }
 
 #[test]
-fn who_may_be_gone_is_asked_himself() {
+fn suspect_brokers_are_probed() {
     let member = |id, caught_up_ms| Member { id, votes: false, lag: 0, caught_up_ms };
     let members = vec![member(1, 100_000), member(2, 99_500), member(3, 98_000)];
     let mut view = view(1, &[1, 2, 3], "1", false);
-    assert_eq!(view.doubtful(), Vec::<i32>::new(), "not of a cluster that tells nothing of its quorum");
+    assert_eq!(view.suspects(), Vec::<i32>::new(), "not of a cluster that tells nothing of its quorum");
     view.quorum = Some(Quorum { leader: 1, epoch: 2, high_watermark: 9, members });
-    assert_eq!(view.doubtful(), [3]);
+    assert_eq!(view.suspects(), [3]);
     let quorum = view.quorum.take();
     view = View { quorum, ..self::view(1, &[1, 3], "1", false) };
-    assert_eq!(view.doubtful(), [2, 3], "out of sync in all it has");
+    assert_eq!(view.suspects(), [2, 3], "out of sync in all it has");
     view = View { no_quorum: Some("no controller".to_owned()), ..self::view(1, &[1, 2, 3], "1", true) };
-    assert_eq!(view.doubtful(), [1, 2], "nobody vouches for them; the third is fenced");
+    assert_eq!(view.suspects(), [1, 2], "nobody vouches for them; the third is fenced");
 }
 
 #[test]
@@ -118,17 +118,17 @@ fn what_a_dead_broker_leads_is_not_served() {
 #[test]
 fn a_cluster_without_a_controller_is_down_and_says_which_is_missing() {
     let gone = "no controller: 1@h:9093 unreachable since 2026-11-21 14:39:07 UTC (connection refused)";
-    let mut answer = DescribeQuorumResponse { error_code: 7, ..Default::default() };
-    assert_eq!(no_quorum(&Ok(answer.clone())).as_deref(), Some("no controller answers: REQUEST_TIMED_OUT"));
-    answer.error_message = Some(gone.to_owned());
+    let mut response = DescribeQuorumResponse { error_code: 7, ..Default::default() };
+    assert_eq!(no_quorum(&Ok(response.clone())).as_deref(), Some("no controller answers: REQUEST_TIMED_OUT"));
+    response.error_message = Some(gone.to_owned());
     let mut view = view(1, &[1, 2, 3], "1", false);
-    view.no_quorum = no_quorum(&Ok(answer));
+    view.no_quorum = no_quorum(&Ok(response));
     assert_eq!(view.complaints(), [(Health::Down, gone.to_owned())]);
     assert_eq!(no_quorum(&Ok(DescribeQuorumResponse::default())), None);
 }
 
 #[test]
-fn a_broker_knows_what_it_carries() {
+fn replicas_are_counted_per_broker() {
     let view = view(1, &[1, 2], "1", false);
     let carried: Vec<_> = view.brokers.iter().map(|b| (b.leads, b.replicas, b.behind)).collect();
     assert_eq!(carried, [(1, 1, 0), (0, 1, 0), (0, 1, 1)]);

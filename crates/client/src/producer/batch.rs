@@ -30,7 +30,7 @@ pub struct Delivered {
 /// been written.
 #[derive(Debug)]
 pub struct Sent {
-    pub(super) done: Arc<Done>,
+    pub(super) done: Arc<BatchResult>,
     pub(super) index: i32,
     pub(super) partition: i32,
     pub(super) timestamp: i64,
@@ -88,7 +88,7 @@ type End = Result<Acknowledged, ProducerError>;
 
 /// The result of a batch, shared by the futures of its records.
 #[derive(Debug, Default)]
-pub(super) struct Done(Mutex<Waiting>);
+pub(super) struct BatchResult(Mutex<Waiting>);
 
 #[derive(Debug, Default)]
 struct Waiting {
@@ -105,7 +105,7 @@ impl Waiting {
     }
 }
 
-impl Done {
+impl BatchResult {
     pub(super) fn end(&self, end: End) {
         let mut state = self.0.lock();
         if state.ended.is_none() {
@@ -147,7 +147,7 @@ pub(super) struct Batch {
     pub(super) created: Instant,
     /// Bytes of `buffer.memory` that it takes.
     pub(super) memory: usize,
-    pub(super) done: Arc<Done>,
+    pub(super) done: Arc<BatchResult>,
     pub(super) records: i32,
     pub(super) body: Body,
     pub(super) attempts: u32,

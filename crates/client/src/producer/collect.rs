@@ -12,10 +12,10 @@ use crate::TopicPartition;
 
 /// The number of batches per partition that a broker keeps for deduplication, which limits the batches in
 /// flight.
-const REMEMBERED: usize = 5;
+const MAX_IDEMPOTENT_IN_FLIGHT: usize = 5;
 
 /// A drained batch and the stamp to send it with.
-pub(super) struct Leaving {
+pub(super) struct DrainedBatch {
     pub(super) topic: usize,
     pub(super) partition: usize,
     pub(super) batch: Batch,
@@ -25,7 +25,7 @@ pub(super) struct Leaving {
 /// The result of one drain.
 pub(super) struct Work {
     /// Requests, with the nodes they go to.
-    pub(super) requests: Vec<(i32, Vec<Leaving>)>,
+    pub(super) requests: Vec<(i32, Vec<DrainedBatch>)>,
     /// The next linger, backoff or expiry deadline.
     pub(super) next: Option<Instant>,
     /// Whether batches wait for a leader that is not known.
@@ -33,10 +33,10 @@ pub(super) struct Work {
 }
 
 /// The reason why a partition's first batch cannot be sent yet.
-enum Stays {
+enum Blocked {
     Until(Instant),
     /// It waits for a response, which wakes the sender.
-    ForAnswer,
+    OnResponse,
     Leaderless,
 }
 
@@ -48,7 +48,7 @@ impl State {
         while at < self.active.len() {
             let (topic, partition) = self.active[at];
             self.expire(topic, partition, settings, now, &mut work);
-            let hurried = self.hurried > 0 || self.closed;
+            let flushes_in_progress = self.flushes_in_progress > 0 || self.closed;
             let slot = &mut self.topics[topic].partitions[partition];
             let Some(first) = slot.queue.front() else {
                 slot.active = false;
@@ -57,11 +57,11 @@ impl State {
             };
             at += 1;
             let full = slot.is_full();
-            match slot.stays(settings, now) {
-                Some(Stays::Until(then)) => work.look_at(then),
-                Some(Stays::ForAnswer) => {}
-                Some(Stays::Leaderless) => work.leaderless = true,
-                None if full || hurried || now >= first.created + settings.linger => {
+            match slot.blocked(settings, now) {
+                Some(Blocked::Until(then)) => work.look_at(then),
+                Some(Blocked::OnResponse) => {}
+                Some(Blocked::Leaderless) => work.leaderless = true,
+                None if full || flushes_in_progress || now >= first.created + settings.linger => {
                     ready.insert(slot.leader);
                 }
                 None => work.look_at(first.created + settings.linger),
@@ -89,18 +89,18 @@ impl State {
         only_full: bool,
         work: &mut Work,
     ) -> bool {
-        let (mut bytes, mut leaving) = (0, Vec::new());
+        let (mut bytes, mut drained) = (0, Vec::new());
         for turn in 0..self.active.len() {
             let (topic, partition) = self.active[turn];
             let slot = &mut self.topics[topic].partitions[partition];
-            if slot.leader != node || slot.queue.is_empty() || slot.stays(settings, now).is_some() {
+            if slot.leader != node || slot.queue.is_empty() || slot.blocked(settings, now).is_some() {
                 continue;
             }
             if only_full && !slot.is_full() {
                 continue;
             }
             let size = slot.queue.front().map_or(0, Batch::size);
-            if !leaving.is_empty() && bytes + size > settings.max_request_size {
+            if !drained.is_empty() && bytes + size > settings.max_request_size {
                 // Start with this partition next time, to avoid starvation.
                 self.active.rotate_left(turn);
                 break;
@@ -113,13 +113,13 @@ impl State {
             }
             let stamp = if settings.idempotent { slot.stamp(&batch, self.identity) } else { Stamp::NONE };
             slot.in_flight.push((batch.number, batch.done.clone()));
-            leaving.push(Leaving { topic, partition, batch, stamp });
+            drained.push(DrainedBatch { topic, partition, batch, stamp });
         }
-        if leaving.is_empty() {
+        if drained.is_empty() {
             return false;
         }
         *self.in_flight.entry(node).or_default() += 1;
-        work.requests.push((node, leaving));
+        work.requests.push((node, drained));
         true
     }
 
@@ -175,22 +175,22 @@ impl Partition {
             || self.queue.front().is_some_and(|first| matches!(first.body, Body::Sealed { .. }))
     }
 
-    fn stays(&self, settings: &Settings, now: Instant) -> Option<Stays> {
+    fn blocked(&self, settings: &Settings, now: Instant) -> Option<Blocked> {
         let first = self.queue.front()?;
         if let Some(then) = first.not_before.filter(|then| *then > now) {
-            return Some(Stays::Until(then));
+            return Some(Blocked::Until(then));
         }
         if self.leader < 0 {
-            return Some(Stays::Leaderless);
+            return Some(Blocked::Leaderless);
         }
-        let most = if settings.idempotent { REMEMBERED } else { usize::MAX };
+        let most = if settings.idempotent { MAX_IDEMPOTENT_IN_FLIGHT } else { usize::MAX };
         let one = settings.in_flight == 1 || self.restart;
         if (one && !self.in_flight.is_empty()) || self.in_flight.len() >= most {
-            return Some(Stays::ForAnswer);
+            return Some(Blocked::OnResponse);
         }
         // A retry waits for earlier batches, because their responses determine its sequence.
         let again = first.attempts > 0 && self.in_flight.iter().any(|(number, _)| *number < first.number);
-        again.then_some(Stays::ForAnswer)
+        again.then_some(Blocked::OnResponse)
     }
 
     /// Returns the batch's previous stamp if it is still valid, or assigns the next sequence.

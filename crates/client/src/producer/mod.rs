@@ -27,9 +27,9 @@ pub use error::ProducerError;
 
 use crate::Cluster;
 use crate::properties::Properties;
-use batch::Done;
+use batch::BatchResult;
 use settings::Settings;
-use state::{State, Taken};
+use state::{AppendResult, State};
 
 /// A record to send, like Kafka's `ProducerRecord`. It borrows its data, which [`Producer::send`] copies.
 #[derive(Debug, Clone, Copy, Default)]
@@ -98,7 +98,7 @@ struct Shared {
     state: Mutex<State>,
     refresh: Mutex<Refresh>,
     wake: Notify,
-    room: Notify,
+    memory_freed: Notify,
 }
 
 struct Refresh {
@@ -132,7 +132,7 @@ impl Producer {
             state: Mutex::new(State::new()),
             refresh: Mutex::new(Refresh { running: false, last: Instant::now() }),
             wake: Notify::new(),
-            room: Notify::new(),
+            memory_freed: Notify::new(),
         });
         tokio::spawn(sender::run(shared.clone()));
         Ok(Producer(Arc::new(Handle(shared))))
@@ -146,15 +146,17 @@ impl Producer {
     pub async fn send(&self, record: &ToSend<'_>) -> Result<Sent, ProducerError> {
         loop {
             match self.take(record) {
-                Taken::Yes { sent, ended, .. } => {
+                AppendResult::Yes { sent, ended, .. } => {
                     if ended {
                         tokio::task::yield_now().await;
                     }
                     return Ok(sent);
                 }
-                Taken::No(error) => return Err(error),
-                Taken::UnknownTopic => self.shared().find_topic(record.topic, record.partition).await?,
-                Taken::NoMemory(wanted) => self.wait_for_room(wanted).await?,
+                AppendResult::No(error) => return Err(error),
+                AppendResult::UnknownTopic => {
+                    self.shared().find_topic(record.topic, record.partition).await?
+                }
+                AppendResult::NoMemory(wanted) => self.wait_for_memory(wanted).await?,
             }
         }
     }
@@ -163,34 +165,34 @@ impl Producer {
     /// regularly, so that the sender task can run.
     pub fn try_send(&self, record: &ToSend<'_>) -> Option<Result<Sent, ProducerError>> {
         match self.take(record) {
-            Taken::Yes { sent, .. } => Some(Ok(sent)),
-            Taken::No(error) => Some(Err(error)),
-            Taken::UnknownTopic | Taken::NoMemory(_) => None,
+            AppendResult::Yes { sent, .. } => Some(Ok(sent)),
+            AppendResult::No(error) => Some(Err(error)),
+            AppendResult::UnknownTopic | AppendResult::NoMemory(_) => None,
         }
     }
 
-    fn take(&self, record: &ToSend<'_>) -> Taken {
+    fn take(&self, record: &ToSend<'_>) -> AppendResult {
         let now_ms = if record.timestamp.is_some() { 0 } else { now_ms() };
         let shared = self.shared();
         let taken = shared.state.lock().take(&shared.settings, record, Instant::now(), now_ms);
-        if let Taken::Yes { wake: true, .. } = &taken {
+        if let AppendResult::Yes { wake: true, .. } = &taken {
             shared.wake.notify_one();
         }
         taken
     }
 
     /// Waits until `wanted` bytes of `buffer.memory` are free.
-    async fn wait_for_room(&self, wanted: usize) -> Result<(), ProducerError> {
+    async fn wait_for_memory(&self, wanted: usize) -> Result<(), ProducerError> {
         let (shared, settings) = (self.shared(), &self.shared().settings);
         let until = tokio::time::Instant::now() + settings.max_block;
-        let _hurry = Hurry::new(shared);
+        let _flush_guard = FlushGuard::new(shared);
         loop {
-            let room = shared.room.notified();
+            let memory_freed = shared.memory_freed.notified();
             let used = shared.state.lock().memory_used;
             if used + wanted <= settings.memory || used == 0 {
                 return Ok(());
             }
-            if tokio::time::timeout_at(until, room).await.is_err() {
+            if tokio::time::timeout_at(until, memory_freed).await.is_err() {
                 let free = settings.memory.saturating_sub(shared.state.lock().memory_used);
                 let (total, after) = (settings.memory, settings.max_block);
                 return Err(ProducerError::NoMemory { wanted, total, free, after });
@@ -202,7 +204,7 @@ impl Producer {
     /// failed. Errors are reported only by [`Sent`].
     pub async fn flush(&self) {
         let shared = self.shared();
-        let waiting: Vec<Arc<Done>> = {
+        let waiting: Vec<Arc<BatchResult>> = {
             let state = shared.state.lock();
             let partitions = state.topics.iter().flat_map(|topic| &topic.partitions);
             let batches = partitions.flat_map(|partition| {
@@ -211,7 +213,7 @@ impl Producer {
             });
             batches.collect()
         };
-        let _hurry = Hurry::new(shared);
+        let _flush_guard = FlushGuard::new(shared);
         for done in waiting {
             std::future::poll_fn(|context| done.poll_ended(context)).await;
         }
@@ -258,19 +260,19 @@ impl Producer {
 }
 
 /// A guard that disables `linger.ms` while it exists.
-struct Hurry<'a>(&'a Shared);
+struct FlushGuard<'a>(&'a Shared);
 
-impl Hurry<'_> {
-    fn new(shared: &Shared) -> Hurry<'_> {
-        shared.state.lock().hurried += 1;
+impl FlushGuard<'_> {
+    fn new(shared: &Shared) -> FlushGuard<'_> {
+        shared.state.lock().flushes_in_progress += 1;
         shared.wake.notify_one();
-        Hurry(shared)
+        FlushGuard(shared)
     }
 }
 
-impl Drop for Hurry<'_> {
+impl Drop for FlushGuard<'_> {
     fn drop(&mut self) {
-        self.0.state.lock().hurried -= 1;
+        self.0.state.lock().flushes_in_progress -= 1;
     }
 }
 

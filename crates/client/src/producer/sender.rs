@@ -10,7 +10,7 @@ use ottla_records::Compressor;
 use tokio::sync::mpsc;
 use tokio::time::sleep_until;
 
-use super::lane::{self, Going};
+use super::lane::{self, RequestBatches};
 use super::state::Identity;
 use super::{ProducerError, Shared};
 use crate::{ClusterError, exception};
@@ -20,7 +20,7 @@ const LEADERS_AGAIN: Duration = Duration::from_millis(50);
 
 /// Runs until the producer is closed and nothing is left.
 pub(super) async fn run(shared: Arc<Shared>) {
-    let mut lanes: HashMap<i32, mpsc::UnboundedSender<Going>> = HashMap::new();
+    let mut lanes: HashMap<i32, mpsc::UnboundedSender<RequestBatches>> = HashMap::new();
     let mut compressor = Compressor::new();
     loop {
         if shared.wants_identity() {
@@ -36,20 +36,20 @@ pub(super) async fn run(shared: Arc<Shared>) {
         if over {
             return;
         }
-        for (node, leaving) in work.requests {
-            let batches = leaving
+        for (node, drained) in work.requests {
+            let batches = drained
                 .into_iter()
-                .map(|mut leaving| {
-                    let bytes = leaving.batch.seal(leaving.stamp, &mut compressor);
-                    leaving.batch.attempts += 1;
-                    (leaving, bytes)
+                .map(|mut drained| {
+                    let bytes = drained.batch.seal(drained.stamp, &mut compressor);
+                    drained.batch.attempts += 1;
+                    (drained, bytes)
                 })
                 .collect();
             let lane = lanes.entry(node).or_insert_with(|| lane::start(shared.clone(), node));
             // The node's task runs until this channel is dropped.
-            let _ = lane.send(Going { batches });
+            let _ = lane.send(RequestBatches { batches });
         }
-        let mut next = shared.look_after_leaders(work.leaderless, now);
+        let mut next = shared.maybe_refresh_metadata(work.leaderless, now);
         next = work.next.map_or(next, |then| then.min(next));
         tokio::select! {
             () = shared.wake.notified() => {}
@@ -75,12 +75,12 @@ impl Shared {
             ..Default::default()
         };
         let error = match self.cluster.any(&request).await {
-            Ok(answer) if answer.error_code == 0 => {
-                let identity = Identity { id: answer.producer_id, epoch: answer.producer_epoch };
+            Ok(response) if response.error_code == 0 => {
+                let identity = Identity { id: response.producer_id, epoch: response.producer_epoch };
                 self.state.lock().identity = Some(identity);
                 return;
             }
-            Ok(answer) => ClusterError::of_code("InitProducerId", answer.error_code, None),
+            Ok(response) => ClusterError::of_code("InitProducerId", response.error_code, None),
             Err(error) => error,
         };
         tracing::debug!("InitProducerId failed: {error}");
@@ -92,16 +92,16 @@ impl Shared {
         if fatal {
             self.fail_waiting(&ProducerError::Cluster(error));
         } else {
-            let expired = self.grow_old(&error.to_string());
+            let expired = self.expire_batches(&error.to_string());
             if expired {
-                self.room.notify_waiters();
+                self.memory_freed.notify_waiters();
             }
             tokio::time::sleep(self.cluster.pause(1)).await;
         }
     }
 
     /// Records `why` as the last error and fails the expired batches. Returns whether there were any.
-    fn grow_old(&self, why: &str) -> bool {
+    fn expire_batches(&self, why: &str) -> bool {
         let mut state = self.state.lock();
         let partitions = state.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
         for batch in partitions.filter_map(|partition| partition.queue.front_mut()) {
@@ -123,11 +123,11 @@ impl Shared {
             }
         }
         drop(state);
-        self.room.notify_waiters();
+        self.memory_freed.notify_waiters();
     }
 
     /// Refreshes the metadata if it is stale or too old, or a leader is missing. Returns when to check again.
-    fn look_after_leaders(self: &Arc<Shared>, leaderless: bool, now: Instant) -> Instant {
+    fn maybe_refresh_metadata(self: &Arc<Shared>, leaderless: bool, now: Instant) -> Instant {
         let mut refresh = self.refresh.lock();
         let stale = self.state.lock().stale || leaderless;
         let due =
@@ -141,15 +141,15 @@ impl Shared {
         tokio::spawn(async move {
             let topics = shared.state.lock().topic_names();
             let topics: Vec<&str> = topics.iter().map(|name| &**name).collect();
-            let answer = if topics.is_empty() {
+            let response = if topics.is_empty() {
                 None
             } else {
                 shared.state.lock().stale = false;
-                Some(shared.cluster.ask_topics(Some(&topics), true).await)
+                Some(shared.cluster.fetch_metadata(Some(&topics), true).await)
             };
-            match answer {
-                Some(Ok(answer)) => {
-                    shared.state.lock().learn(&answer);
+            match response {
+                Some(Ok(response)) => {
+                    shared.state.lock().update_metadata(&response);
                 }
                 Some(Err(error)) => {
                     tracing::debug!("failed to refresh topic metadata: {error}");
@@ -169,29 +169,30 @@ impl Shared {
     pub(super) async fn find_topic(&self, topic: &str, partition: Option<i32>) -> Result<(), ProducerError> {
         let until = tokio::time::Instant::now() + self.settings.max_block;
         for failures in 1.. {
-            let last =
-                match tokio::time::timeout_at(until, self.cluster.ask_topics(Some(&[topic]), true)).await {
-                    Ok(Ok(answer)) => {
-                        let mut state = self.state.lock();
-                        let errors = state.learn(&answer);
-                        if errors.iter().any(|(_, code)| *code == ErrorCode::InvalidTopicException) {
-                            return Err(ProducerError::InvalidTopic(topic.to_owned()));
-                        }
-                        let denied = ErrorCode::TopicAuthorizationFailed;
-                        if errors.iter().any(|(_, code)| *code == denied) {
-                            let message = Some(exception::topic_denied(topic));
-                            return Err(ClusterError::Code { api: "Metadata", code: denied, message }.into());
-                        }
-                        let count = state.topic(topic).map(|topic| topic.partitions.len() as i32);
-                        match (count, partition) {
-                            (Some(count), Some(partition)) if !(0..count).contains(&partition) => Some(count),
-                            (Some(_), _) => return Ok(()),
-                            (None, _) => None,
-                        }
+            let last = match tokio::time::timeout_at(until, self.cluster.fetch_metadata(Some(&[topic]), true))
+                .await
+            {
+                Ok(Ok(response)) => {
+                    let mut state = self.state.lock();
+                    let errors = state.update_metadata(&response);
+                    if errors.iter().any(|(_, code)| *code == ErrorCode::InvalidTopicException) {
+                        return Err(ProducerError::InvalidTopic(topic.to_owned()));
                     }
-                    Ok(Err(error)) => return Err(error.into()),
-                    Err(_) => None,
-                };
+                    let denied = ErrorCode::TopicAuthorizationFailed;
+                    if errors.iter().any(|(_, code)| *code == denied) {
+                        let message = Some(exception::topic_denied(topic));
+                        return Err(ClusterError::Code { api: "Metadata", code: denied, message }.into());
+                    }
+                    let count = state.topic(topic).map(|topic| topic.partitions.len() as i32);
+                    match (count, partition) {
+                        (Some(count), Some(partition)) if !(0..count).contains(&partition) => Some(count),
+                        (Some(_), _) => return Ok(()),
+                        (None, _) => None,
+                    }
+                }
+                Ok(Err(error)) => return Err(error.into()),
+                Err(_) => None,
+            };
             let pause = self.cluster.pause(failures);
             if tokio::time::Instant::now() + pause >= until {
                 let (topic, after) = (topic.to_owned(), self.settings.max_block);

@@ -10,7 +10,7 @@ use ottla_protocol::messages::MetadataResponse;
 use ottla_records::{BatchBuilder, HEADER_SIZE, NewRecord};
 use uuid::Uuid;
 
-use super::batch::{Batch, Body, Done, Sent};
+use super::batch::{Batch, BatchResult, Body, Sent};
 use super::partitioner::{self, Sticky};
 use super::settings::Settings;
 use super::transaction::Stage;
@@ -35,7 +35,7 @@ pub(super) struct State {
     pub(super) memory_used: usize,
     /// The number of callers that are flushing or waiting for memory. `linger.ms` is ignored while there are
     /// any.
-    pub(super) hurried: usize,
+    pub(super) flushes_in_progress: usize,
     pub(super) closed: bool,
     pub(super) stale: bool,
     pub(super) stats: super::ProducerStats,
@@ -54,7 +54,7 @@ pub(super) struct Partition {
     pub(super) leader: i32,
     pub(super) leader_epoch: i32,
     pub(super) queue: VecDeque<Batch>,
-    pub(super) in_flight: Vec<(u64, Arc<Done>)>,
+    pub(super) in_flight: Vec<(u64, Arc<BatchResult>)>,
     pub(super) identity: Option<Identity>,
     pub(super) next_sequence: i32,
     /// The sequence has a gap: once nothing is in flight, it restarts at 0 with a bumped epoch (KIP-360).
@@ -64,7 +64,7 @@ pub(super) struct Partition {
 }
 
 /// The result of appending a record.
-pub(super) enum Taken {
+pub(super) enum AppendResult {
     /// The record was appended. `ended`: the previous batch is full. `wake`: the sender must be woken.
     Yes { sent: Sent, ended: bool, wake: bool },
     /// The topic or partition is not in the metadata yet.
@@ -85,7 +85,7 @@ impl State {
             identity: None,
             stage: Stage::Unknown,
             memory_used: 0,
-            hurried: 0,
+            flushes_in_progress: 0,
             closed: false,
             stale: false,
             stats: super::ProducerStats::default(),
@@ -116,20 +116,24 @@ impl State {
         record: &ToSend<'_>,
         now: Instant,
         now_ms: i64,
-    ) -> Taken {
+    ) -> AppendResult {
         if self.closed {
-            return Taken::No(ProducerError::Closed);
+            return AppendResult::No(ProducerError::Closed);
         }
         if settings.transactional_id.is_some() && !matches!(self.stage, Stage::Open { .. }) {
-            return Taken::No(ProducerError::NoTransaction("cannot send a record: no transaction is open"));
+            return AppendResult::No(ProducerError::NoTransaction(
+                "cannot send a record: no transaction is open",
+            ));
         }
         let random = self.random();
-        let Some(&at) = self.names.get(record.topic) else { return Taken::UnknownTopic };
+        let Some(&at) = self.names.get(record.topic) else { return AppendResult::UnknownTopic };
         let topic = &mut self.topics[at];
         let Some((number, by_stickiness)) = topic.choose(settings, record, random) else {
-            return Taken::UnknownTopic;
+            return AppendResult::UnknownTopic;
         };
-        let Some(partition) = topic.partitions.get_mut(number as usize) else { return Taken::UnknownTopic };
+        let Some(partition) = topic.partitions.get_mut(number as usize) else {
+            return AppendResult::UnknownTopic;
+        };
         let timestamp = record.timestamp.unwrap_or(now_ms);
         let new = NewRecord { timestamp, key: record.key, value: record.value, headers: record.headers };
         let open = match partition.queue.back() {
@@ -140,17 +144,17 @@ impl State {
         let size = new.size(1 << 20, open.map_or(0, |(_, records)| records));
         if HEADER_SIZE + size > settings.max_request_size {
             let (size, max) = (HEADER_SIZE + size, settings.max_request_size);
-            return Taken::No(ProducerError::TooLarge { size, max });
+            return AppendResult::No(ProducerError::TooLarge { size, max });
         }
         if HEADER_SIZE + size > settings.memory {
-            return Taken::No(ProducerError::LargerThanMemory(HEADER_SIZE + size));
+            return AppendResult::No(ProducerError::LargerThanMemory(HEADER_SIZE + size));
         }
         let fits = open.is_some_and(|(bytes, _)| bytes + size <= settings.batch_size);
         let (mut ended, mut wake) = (false, false);
         if !fits {
             let memory = settings.batch_size.max(HEADER_SIZE + size);
             if self.memory_used + memory > settings.memory {
-                return Taken::NoMemory(memory);
+                return AppendResult::NoMemory(memory);
             }
             self.memory_used += memory;
             (ended, wake) = (open.is_some(), true);
@@ -172,7 +176,7 @@ impl State {
         if let Stage::Open { has_records, .. } = &mut self.stage {
             *has_records = true;
         }
-        Taken::Yes { sent, ended, wake }
+        AppendResult::Yes { sent, ended, wake }
     }
 
     /// Releases the memory of a completed batch.
@@ -182,9 +186,9 @@ impl State {
 
     /// Schedules a sequence reset for the partition. The first reset in an epoch bumps the producer epoch.
     pub(super) fn restart(&mut self, topic: usize, partition: usize) {
-        if let Stage::Open { is_doomed, .. } = &mut self.stage {
+        if let Stage::Open { must_abort, .. } = &mut self.stage {
             // In a transaction only the coordinator bumps the epoch, so the transaction must be aborted.
-            *is_doomed = true;
+            *must_abort = true;
             return;
         }
         let partition = &mut self.topics[topic].partitions[partition];
@@ -198,19 +202,19 @@ impl State {
     }
 
     /// Applies a Metadata response and returns the topics that have errors.
-    pub(super) fn learn(&mut self, answer: &MetadataResponse) -> Vec<(String, ErrorCode)> {
+    pub(super) fn update_metadata(&mut self, response: &MetadataResponse) -> Vec<(String, ErrorCode)> {
         let mut errors = Vec::new();
-        for told in &answer.topics {
-            let Some(name) = told.name.as_deref() else { continue };
-            let code = ErrorCode::from_i16(told.error_code).unwrap_or(ErrorCode::UnknownServerError);
-            if code != ErrorCode::None || told.partitions.is_empty() {
+        for metadata in &response.topics {
+            let Some(name) = metadata.name.as_deref() else { continue };
+            let code = ErrorCode::from_i16(metadata.error_code).unwrap_or(ErrorCode::UnknownServerError);
+            if code != ErrorCode::None || metadata.partitions.is_empty() {
                 errors.push((name.to_owned(), code));
                 continue;
             }
             let at = *self.names.entry(name.into()).or_insert_with_key(|name| {
                 self.topics.push(Topic {
                     name: name.clone(),
-                    id: told.topic_id,
+                    id: metadata.topic_id,
                     partitions: Vec::new(),
                     sticky: Sticky::default(),
                     turn: 0,
@@ -218,11 +222,11 @@ impl State {
                 self.topics.len() - 1
             });
             let topic = &mut self.topics[at];
-            topic.id = told.topic_id;
-            for partition in &told.partitions {
+            topic.id = metadata.topic_id;
+            for partition in &metadata.partitions {
                 let Ok(number) = usize::try_from(partition.partition_index) else { continue };
                 // A valid response lists all partitions, numbered from 0.
-                if number >= told.partitions.len() {
+                if number >= metadata.partitions.len() {
                     continue;
                 }
                 while topic.partitions.len() <= number {

@@ -19,8 +19,8 @@ pub(super) enum Stage {
     Unknown,
     /// A transaction may begin.
     Ready,
-    /// A transaction is open. `is_doomed`: a record failed, so it can only be aborted.
-    Open { has_records: bool, is_doomed: bool },
+    /// A transaction is open. `must_abort`: a record failed, so it can only be aborted.
+    Open { has_records: bool, must_abort: bool },
 }
 
 impl Producer {
@@ -40,12 +40,12 @@ impl Producer {
             producer_epoch: -1,
             ..Default::default()
         };
-        let answer = shared.cluster.coordinator(CoordinatorKind::Transaction, id, &request).await?;
-        if answer.error_code != 0 {
-            return Err(ClusterError::of_code("InitProducerId", answer.error_code, None).into());
+        let response = shared.cluster.coordinator(CoordinatorKind::Transaction, id, &request).await?;
+        if response.error_code != 0 {
+            return Err(ClusterError::of_code("InitProducerId", response.error_code, None).into());
         }
         let mut state = shared.state.lock();
-        state.identity = Some(Identity { id: answer.producer_id, epoch: answer.producer_epoch });
+        state.identity = Some(Identity { id: response.producer_id, epoch: response.producer_epoch });
         state.stage = Stage::Ready;
         Ok(())
     }
@@ -63,7 +63,7 @@ impl Producer {
                 "cannot begin a transaction: one is already open, or init_transactions has not succeeded",
             ));
         }
-        state.stage = Stage::Open { has_records: false, is_doomed: false };
+        state.stage = Stage::Open { has_records: false, must_abort: false };
         Ok(())
     }
 
@@ -93,7 +93,7 @@ impl Producer {
         let (has_records, identity) = {
             let state = shared.state.lock();
             match (state.stage, state.identity) {
-                (Stage::Open { is_doomed: true, .. }, _) if committed => {
+                (Stage::Open { must_abort: true, .. }, _) if committed => {
                     return Err(ProducerError::NoTransaction(
                         "a record of the transaction was not delivered: it can only be aborted",
                     ));
@@ -113,13 +113,13 @@ impl Producer {
             producer_epoch: identity.epoch,
             committed,
         };
-        let answer = shared.cluster.coordinator(CoordinatorKind::Transaction, id, &request).await?;
+        let response = shared.cluster.coordinator(CoordinatorKind::Transaction, id, &request).await?;
         let mut state = shared.state.lock();
-        if answer.error_code != 0 {
+        if response.error_code != 0 {
             state.stage = Stage::Unknown;
-            return Err(ClusterError::of_code("EndTxn", answer.error_code, None).into());
+            return Err(ClusterError::of_code("EndTxn", response.error_code, None).into());
         }
-        state.identity = Some(Identity { id: answer.producer_id, epoch: answer.producer_epoch });
+        state.identity = Some(Identity { id: response.producer_id, epoch: response.producer_epoch });
         state.stage = Stage::Ready;
         Ok(())
     }

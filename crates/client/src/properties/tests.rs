@@ -89,7 +89,7 @@ fn quotes_are_named_where_they_spoil_a_value_and_where_they_do_not() {
 }
 
 #[tokio::test]
-async fn nobody_talks_in_the_clear_who_asked_for_more() {
+async fn invalid_security_settings_never_fall_back_to_plaintext() {
     let plain = "org.apache.kafka.common.security.plain.PlainLoginModule required username=u password=secret";
     for (protocol, jaas) in [("sasl_ssl", ""), ("SASL_PLAINTEXT ", ""), ("SASL_PLAINTEXT", plain)] {
         let properties =

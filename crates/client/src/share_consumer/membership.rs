@@ -28,17 +28,21 @@ pub(super) struct Member {
 
 impl Member {
     /// Sends heartbeats until `stop` fires or a fatal error occurs.
-    pub(super) async fn live(self, mut stop: oneshot::Receiver<()>, tell: mpsc::UnboundedSender<Event>) {
+    pub(super) async fn run(
+        self,
+        mut stop: oneshot::Receiver<()>,
+        event_sender: mpsc::UnboundedSender<Event>,
+    ) {
         let (mut epoch, mut reads, mut beats) = (0, false, 0);
         loop {
             let pause = match self.beat(epoch).await {
-                Ok(answer) => {
+                Ok(response) => {
                     let code =
-                        ErrorCode::from_i16(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
+                        ErrorCode::from_i16(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
                     match code {
                         ErrorCode::None => {
-                            epoch = answer.member_epoch;
-                            if let Some(assignment) = answer.assignment {
+                            epoch = response.member_epoch;
+                            if let Some(assignment) = response.assignment {
                                 let topics = assignment.topic_partitions.into_iter();
                                 let all: Vec<_> = topics
                                     .flat_map(|it| {
@@ -46,15 +50,15 @@ impl Member {
                                     })
                                     .collect();
                                 reads = !all.is_empty();
-                                let _ = tell.send(Event::Assigned(all));
+                                let _ = event_sender.send(Event::Assigned(all));
                             }
                             beats += 1;
-                            let usual = Duration::from_millis(answer.heartbeat_interval_ms.max(1) as u64);
+                            let usual = Duration::from_millis(response.heartbeat_interval_ms.max(1) as u64);
                             if reads || beats > EAGER_BEATS { usual } else { usual.min(EAGER) }
                         }
                         ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch => {
                             (epoch, reads, beats) = (0, false, 0);
-                            let _ = tell.send(Event::Assigned(Vec::new()));
+                            let _ = event_sender.send(Event::Assigned(Vec::new()));
                             Duration::ZERO
                         }
                         code if exception::retriable(code) => {
@@ -62,14 +66,14 @@ impl Member {
                             PAUSE
                         }
                         code => {
-                            let message = answer.error_message;
-                            let _ = tell.send(Event::Refused(ConsumerError::Group { code, message }));
+                            let message = response.error_message;
+                            let _ = event_sender.send(Event::Refused(ConsumerError::Group { code, message }));
                             return;
                         }
                     }
                 }
                 Err(error) if is_final(&error) => {
-                    let _ = tell.send(Event::Refused(error.into()));
+                    let _ = event_sender.send(Event::Refused(error.into()));
                     return;
                 }
                 Err(error) => {
@@ -100,6 +104,6 @@ impl Member {
             rack_id: self.rack.clone().filter(|_| joins),
             subscribed_topic_names: joins.then(|| self.topics.clone()),
         };
-        self.cluster.ask_coordinator(CoordinatorKind::Group, &self.group, &request, self.within).await
+        self.cluster.call_coordinator(CoordinatorKind::Group, &self.group, &request, self.within).await
     }
 }

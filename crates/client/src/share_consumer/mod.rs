@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use uuid::Uuid;
 
 pub use records::{AcknowledgeType, SharedRecords};
-use records::{Judged, Part};
+use records::{Acknowledgements, Part};
 use session::{At, Session, ShareResponse};
 
 use crate::properties::{Properties, Role};
@@ -38,7 +38,7 @@ enum Event {
     /// The result of a ShareFetch or ShareAcknowledge request.
     Answer {
         node: i32,
-        answer: Result<ShareResponse, ClusterError>,
+        response: Result<ShareResponse, ClusterError>,
     },
     Metadata(Result<MetadataResponse, ClusterError>),
 }
@@ -93,11 +93,11 @@ pub struct ShareConsumer {
     sessions: BTreeMap<i32, Session>,
     buffer: VecDeque<(i32, Vec<Part>)>,
     outcomes: Vec<AcknowledgeOutcome>,
-    tell: mpsc::UnboundedSender<Event>,
+    event_sender: mpsc::UnboundedSender<Event>,
     events: mpsc::UnboundedReceiver<Event>,
-    heart: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
-    is_looking: bool,
-    looks_at: Option<Instant>,
+    heartbeat_task: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+    is_refreshing: bool,
+    next_refresh: Option<Instant>,
     reads_ahead: bool,
 }
 
@@ -126,7 +126,7 @@ impl ShareConsumer {
             check_crcs: properties.bool("check.crcs")?,
             rack: properties.optional("client.rack").map(str::to_owned),
         };
-        let (tell, events) = mpsc::unbounded_channel();
+        let (event_sender, events) = mpsc::unbounded_channel();
         Ok(ShareConsumer {
             cluster,
             settings,
@@ -138,11 +138,11 @@ impl ShareConsumer {
             sessions: BTreeMap::new(),
             buffer: VecDeque::new(),
             outcomes: Vec::new(),
-            tell,
+            event_sender,
             events,
-            heart: None,
-            is_looking: false,
-            looks_at: None,
+            heartbeat_task: None,
+            is_refreshing: false,
+            next_refresh: None,
             reads_ahead: false,
         })
     }
@@ -166,7 +166,7 @@ impl ShareConsumer {
     /// Panics outside a Tokio runtime.
     pub fn subscribe(&mut self, topics: &[&str]) {
         self.topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
-        if let Some((_, task)) = self.heart.take() {
+        if let Some((_, task)) = self.heartbeat_task.take() {
             task.abort();
         }
         let (stop, stopped) = oneshot::channel();
@@ -178,8 +178,8 @@ impl ShareConsumer {
             topics: self.topics.clone(),
             within: self.settings.request_timeout,
         };
-        let tell = self.tell.clone();
-        self.heart = Some((stop, tokio::spawn(member.live(stopped, tell))));
+        let event_sender = self.event_sender.clone();
+        self.heartbeat_task = Some((stop, tokio::spawn(member.run(stopped, event_sender))));
     }
 
     /// Waits up to `within` for records. Returns `None` on timeout.
@@ -187,7 +187,7 @@ impl ShareConsumer {
     /// # Errors
     /// [`ConsumerError`]. The next poll continues; after a fatal heartbeat error, subscribe again first.
     pub async fn poll(&mut self, within: Duration) -> Result<Option<SharedRecords>, ConsumerError> {
-        if self.heart.is_none() {
+        if self.heartbeat_task.is_none() {
             return Err(ConsumerError::NothingToRead);
         }
         let until = Instant::now() + within;
@@ -195,7 +195,7 @@ impl ShareConsumer {
             while let Ok(event) = self.events.try_recv() {
                 self.take(event)?;
             }
-            self.look_for_leaders();
+            self.maybe_refresh_metadata();
             if let Some((_, parts)) = self.buffer.pop_front() {
                 if self.reads_ahead {
                     self.ask();
@@ -203,7 +203,7 @@ impl ShareConsumer {
                 return Ok(Some(SharedRecords::new(parts)));
             }
             self.ask();
-            let wake = self.next_look().map_or(until, |then| then.min(until));
+            let wake = self.next_deadline().map_or(until, |then| then.min(until));
             tokio::select! {
                 event = self.events.recv() => {
                     let event = event.expect("CLIENT-60 the consumer holds a sender of its own");
@@ -220,8 +220,8 @@ impl ShareConsumer {
 
     /// Queues the acknowledgements of `records`. The next fetch or [`ShareConsumer::commit`] sends them.
     pub fn acknowledge(&mut self, records: SharedRecords) {
-        for Judged { node, at, ranges } in records.judged() {
-            self.sessions.entry(node).or_default().say(at, ranges);
+        for Acknowledgements { node, at, ranges } in records.into_acknowledgements() {
+            self.sessions.entry(node).or_default().queue_acks(at, ranges);
         }
     }
 
@@ -233,11 +233,11 @@ impl ShareConsumer {
     /// results.
     pub async fn commit(&mut self) -> Result<Vec<AcknowledgeOutcome>, ConsumerError> {
         let until = Instant::now() + self.settings.request_timeout;
-        while self.sessions.values().any(|session| session.is_busy() || session.has_to_say()) {
+        while self.sessions.values().any(|session| session.is_busy() || session.has_pending_acks()) {
             let idle: Vec<i32> =
                 self.sessions.iter().filter(|(_, it)| !it.is_busy()).map(|(id, _)| *id).collect();
             for node in idle {
-                self.tell_node(node, false);
+                self.send_acks(node, false);
             }
             match timeout(until.saturating_duration_since(Instant::now()), self.events.recv()).await {
                 Ok(event) => self.take(event.expect("CLIENT-60 the consumer holds a sender of its own"))?,
@@ -252,10 +252,10 @@ impl ShareConsumer {
     /// # Errors
     /// As [`ShareConsumer::commit`]. The member leaves regardless.
     pub async fn close(mut self) -> Result<Vec<AcknowledgeOutcome>, ConsumerError> {
-        let said = self.commit().await;
+        let acks = self.commit().await;
         let open: Vec<i32> = self.sessions.iter().filter(|(_, it)| it.is_open()).map(|(id, _)| *id).collect();
         for node in open {
-            self.tell_node(node, true);
+            self.send_acks(node, true);
         }
         let until = Instant::now() + self.settings.request_timeout.min(Duration::from_secs(5));
         while self.sessions.values().any(Session::is_busy) {
@@ -264,11 +264,11 @@ impl ShareConsumer {
                 _ => break,
             }
         }
-        if let Some((stop, task)) = self.heart.take() {
+        if let Some((stop, task)) = self.heartbeat_task.take() {
             let _ = stop.send(());
             let _ = timeout(Duration::from_secs(5), task).await;
         }
-        said
+        acks
     }
 
     fn take(&mut self, event: Event) -> Result<(), ConsumerError> {
@@ -278,20 +278,20 @@ impl ShareConsumer {
                 Ok(())
             }
             Event::Refused(error) => Err(error),
-            Event::Metadata(answer) => {
-                self.is_looking = false;
-                match answer {
-                    Ok(answer) => self.hear(answer),
+            Event::Metadata(response) => {
+                self.is_refreshing = false;
+                match response {
+                    Ok(response) => self.handle_metadata(response),
                     Err(error) => tracing::debug!("failed to refresh topic metadata: {error}"),
                 }
                 Ok(())
             }
-            Event::Answer { node, answer } => self.answered(node, answer),
+            Event::Answer { node, response } => self.handle_response(node, response),
         }
     }
 
-    fn hear(&mut self, answer: MetadataResponse) {
-        for topic in answer.topics {
+    fn handle_metadata(&mut self, response: MetadataResponse) {
+        for topic in response.topics {
             let Some(name) = topic.name else { continue };
             for partition in topic.partitions {
                 self.leaders.insert((topic.topic_id, partition.partition_index), partition.leader_id);
@@ -300,43 +300,43 @@ impl ShareConsumer {
         }
     }
 
-    fn answered(
+    fn handle_response(
         &mut self,
         node: i32,
-        answer: Result<ShareResponse, ClusterError>,
+        response: Result<ShareResponse, ClusterError>,
     ) -> Result<(), ConsumerError> {
         let session = self.sessions.entry(node).or_default();
-        let said = session.answered();
-        let answer = match answer {
-            Ok(answer) => answer,
+        let acks = session.handle_response();
+        let response = match response {
+            Ok(response) => response,
             Err(error) => {
                 tracing::debug!("share fetch from node {node} failed: {error}");
                 session.forget(Some(Instant::now() + PAUSE));
                 self.leaders.retain(|_, leader| *leader != node);
-                self.note(said, |_| Err(ErrorCode::NetworkException));
+                self.note(acks, |_| Err(ErrorCode::NetworkException));
                 return Ok(());
             }
         };
-        if let Some(error) = answer.error {
+        if let Some(error) = response.error {
             session.forget(Some(Instant::now() + PAUSE));
-            self.note(said, |_| Err(error));
-            let opens_anew = [
+            self.note(acks, |_| Err(error));
+            let session_errors = [
                 ErrorCode::ShareSessionNotFound,
                 ErrorCode::InvalidShareSessionEpoch,
                 ErrorCode::ShareSessionLimitReached,
             ];
-            if opens_anew.contains(&error) || crate::exception::retriable(error) {
+            if session_errors.contains(&error) || crate::exception::retriable(error) {
                 return Ok(());
             }
             return Err(ClusterError::of_code("ShareFetch", error.code(), None).into());
         }
-        for (id, host, port, rack) in answer.nodes {
-            self.cluster.learn_node(id, &host, port, rack);
+        for (id, host, port, rack) in response.nodes {
+            self.cluster.update_node(id, &host, port, rack);
         }
-        let refused: HashMap<_, _> = answer.refused.into_iter().collect();
-        self.note(said, |at| refused.get(at).map_or(Ok(()), |error| Err(*error)));
+        let refused: HashMap<_, _> = response.refused.into_iter().collect();
+        self.note(acks, |at| refused.get(at).map_or(Ok(()), |error| Err(*error)));
         let mut parts = Vec::new();
-        for data in answer.partitions {
+        for data in response.partitions {
             match data.error {
                 Some(ErrorCode::TopicAuthorizationFailed) => {
                     let name = self.names.get(&data.at.0).cloned().unwrap_or_else(|| "".into());
@@ -372,10 +372,10 @@ impl ShareConsumer {
     /// Records the results of the acknowledgements sent to a node.
     fn note(
         &mut self,
-        said: Vec<(At, Vec<(i64, i64)>)>,
+        acks: Vec<(At, Vec<(i64, i64)>)>,
         outcome: impl Fn(&(Uuid, i32)) -> Result<(), ErrorCode>,
     ) {
-        for (at, offsets) in said {
+        for (at, offsets) in acks {
             let Some(name) = self.names.get(&at.0) else { continue };
             let partition = TopicPartition::new(name.clone(), at.1);
             self.outcomes.push(AcknowledgeOutcome { partition, offsets, outcome: outcome(&at) });
@@ -400,71 +400,78 @@ impl ShareConsumer {
                 continue;
             }
             let session = self.sessions.entry(node).or_default();
-            if session.is_busy() || session.rests(now) || (partitions.is_empty() && !session.is_open()) {
+            if session.is_busy()
+                || session.is_backing_off(now)
+                || (partitions.is_empty() && !session.is_open())
+            {
                 continue;
             }
             let request = session.fetch(&self.settings, &self.member, &partitions);
             let (cluster, within) = (self.cluster.clone(), self.settings.request_timeout);
             let within = within + Duration::from_millis(self.settings.max_wait_ms.max(0) as u64);
-            let tell = self.tell.clone();
+            let event_sender = self.event_sender.clone();
             tokio::spawn(async move {
-                let answer =
+                let response =
                     session::ask(&cluster, node, &request, within).await.map(ShareResponse::of_fetch);
                 // The consumer may be gone.
-                let _ = tell.send(Event::Answer { node, answer });
+                let _ = event_sender.send(Event::Answer { node, response });
             });
         }
     }
 
     /// Sends the pending acknowledgements with ShareAcknowledge. `is_last` closes the session.
-    fn tell_node(&mut self, node: i32, is_last: bool) {
+    fn send_acks(&mut self, node: i32, is_last: bool) {
         let Some(session) = self.sessions.get_mut(&node) else { return };
-        if session.is_busy() || !(is_last || session.has_to_say()) {
+        if session.is_busy() || !(is_last || session.has_pending_acks()) {
             return;
         }
         if !session.is_open() {
             // The acknowledgements belong to a session that no longer exists.
-            let said = session.give_up();
-            return self.note(said, |_| Err(ErrorCode::ShareSessionNotFound));
+            let acks = session.give_up();
+            return self.note(acks, |_| Err(ErrorCode::ShareSessionNotFound));
         }
         let request = session.acknowledge(&self.settings, &self.member, is_last);
-        let (cluster, within, tell) =
-            (self.cluster.clone(), self.settings.request_timeout, self.tell.clone());
+        let (cluster, within, event_sender) =
+            (self.cluster.clone(), self.settings.request_timeout, self.event_sender.clone());
         tokio::spawn(async move {
-            let answer =
+            let response =
                 session::ask(&cluster, node, &request, within).await.map(ShareResponse::of_acknowledge);
-            let _ = tell.send(Event::Answer { node, answer });
+            let _ = event_sender.send(Event::Answer { node, response });
         });
     }
 
-    fn is_lost(&self) -> bool {
+    fn has_unknown_leader(&self) -> bool {
         self.assigned.iter().any(|at| self.leaders.get(at).is_none_or(|leader| *leader < 0))
     }
 
     /// Starts a metadata refresh if an assigned partition has no known leader.
-    fn look_for_leaders(&mut self) {
+    fn maybe_refresh_metadata(&mut self) {
         let now = Instant::now();
-        if !self.is_lost() || self.is_looking || self.looks_at.is_some_and(|then| then > now) {
+        if !self.has_unknown_leader()
+            || self.is_refreshing
+            || self.next_refresh.is_some_and(|then| then > now)
+        {
             return;
         }
-        (self.is_looking, self.looks_at) = (true, Some(now + PAUSE));
-        let (cluster, topics, tell) = (self.cluster.clone(), self.topics.clone(), self.tell.clone());
+        (self.is_refreshing, self.next_refresh) = (true, Some(now + PAUSE));
+        let (cluster, topics, event_sender) =
+            (self.cluster.clone(), self.topics.clone(), self.event_sender.clone());
         tokio::spawn(async move {
             let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
-            let _ = tell.send(Event::Metadata(cluster.metadata(Some(&topics)).await));
+            let _ = event_sender.send(Event::Metadata(cluster.metadata(Some(&topics)).await));
         });
     }
 
     /// Returns when the next backoff ends.
-    fn next_look(&self) -> Option<Instant> {
-        let looks = self.looks_at.filter(|_| self.is_lost() && !self.is_looking);
-        self.sessions.values().filter_map(Session::rests_until).chain(looks).min()
+    fn next_deadline(&self) -> Option<Instant> {
+        let looks = self.next_refresh.filter(|_| self.has_unknown_leader() && !self.is_refreshing);
+        self.sessions.values().filter_map(Session::backoff_until).chain(looks).min()
     }
 }
 
 impl Drop for ShareConsumer {
     fn drop(&mut self) {
-        if let Some((_, task)) = self.heart.take() {
+        if let Some((_, task)) = self.heartbeat_task.take() {
             task.abort();
         }
     }

@@ -47,7 +47,7 @@ impl Part {
             leader_epoch: -1,
             aborted: None,
             check_crcs,
-            era: 0,
+            position_version: 0,
         };
         let records = Fetched { parts: vec![part.whole()?], decompressors: Default::default() };
         Ok(Some(Part { node, at: data.at, acquired: data.acquired, records }))
@@ -55,7 +55,7 @@ impl Part {
 }
 
 /// The acknowledgements for one partition.
-pub(super) struct Judged {
+pub(super) struct Acknowledgements {
     pub(super) node: i32,
     pub(super) at: (Uuid, i32),
     pub(super) ranges: Vec<Range>,
@@ -70,13 +70,13 @@ pub(super) struct Judged {
 pub struct SharedRecords {
     parts: Vec<Part>,
     /// The acknowledge type of each processed offset, in order, for each part.
-    said: Vec<Vec<(i64, i8)>>,
+    acks: Vec<Vec<(i64, i8)>>,
     is_over: bool,
 }
 
 impl SharedRecords {
     pub(super) fn new(parts: Vec<Part>) -> SharedRecords {
-        SharedRecords { parts, said: Vec::new(), is_over: false }
+        SharedRecords { parts, acks: Vec::new(), is_over: false }
     }
 
     /// Calls `see` with each record and its delivery count, and stores the acknowledge type that it returns.
@@ -88,9 +88,9 @@ impl SharedRecords {
         &mut self,
         mut see: impl FnMut(&ConsumerRecord<'_>, i16) -> Result<AcknowledgeType, E>,
     ) -> Result<Result<(), E>, ConsumerError> {
-        self.said.clear();
+        self.acks.clear();
         for part in &mut self.parts {
-            let (acquired, mut said, mut range) = (&part.acquired, Vec::new(), 0);
+            let (acquired, mut acks, mut range) = (&part.acquired, Vec::new(), 0);
             let ended = part.records.for_each(|record| {
                 let offset = record.record.offset;
                 while acquired.get(range).is_some_and(|(_, last, _)| *last < offset) {
@@ -99,10 +99,10 @@ impl SharedRecords {
                 let Some((_, _, count)) = acquired.get(range).filter(|(first, ..)| *first <= offset) else {
                     return Ok(());
                 };
-                said.push((offset, see(record, *count)? as i8));
+                acks.push((offset, see(record, *count)? as i8));
                 Ok(())
             });
-            self.said.push(said);
+            self.acks.push(acks);
             match ended? {
                 Ok(()) => {}
                 Err(end) => return Ok(Err(end)),
@@ -113,33 +113,33 @@ impl SharedRecords {
     }
 
     /// Converts the acknowledgements to ranges. Unprocessed records are released.
-    pub(super) fn judged(self) -> impl Iterator<Item = Judged> {
-        let (is_over, parts) = (self.is_over, self.said.len());
-        let mut said = self.said.into_iter();
+    pub(super) fn into_acknowledgements(self) -> impl Iterator<Item = Acknowledgements> {
+        let (is_over, parts) = (self.is_over, self.acks.len());
+        let mut acks = self.acks.into_iter();
         self.parts.into_iter().enumerate().map(move |(index, part)| {
             let is_whole = is_over || index + 1 < parts;
             let rest = if is_whole { GAP } else { AcknowledgeType::Release as i8 };
-            let said = said.next().unwrap_or_default();
+            let acks = acks.next().unwrap_or_default();
             let acquired = part.acquired.iter().map(|(first, last, _)| (*first, *last));
-            Judged { node: part.node, at: part.at, ranges: ranges(acquired, &said, rest) }
+            Acknowledgements { node: part.node, at: part.at, ranges: ranges(acquired, &acks, rest) }
         })
     }
 }
 
 /// Builds ranges of one acknowledge type each. Unacknowledged offsets before the last acknowledged one are
 /// gaps; later ones get the type `rest`.
-fn ranges(acquired: impl Iterator<Item = (i64, i64)>, said: &[(i64, i8)], rest: i8) -> Vec<Range> {
-    let behind = said.last().map_or(i64::MIN, |(offset, _)| *offset);
+fn ranges(acquired: impl Iterator<Item = (i64, i64)>, acks: &[(i64, i8)], rest: i8) -> Vec<Range> {
+    let behind = acks.last().map_or(i64::MIN, |(offset, _)| *offset);
     let mut ranges: Vec<Range> = Vec::new();
     let mut add = |first: i64, last: i64, kind: i8| match ranges.last_mut() {
         Some((_, before, types)) if *before == first - 1 && types[0] == kind => *before = last,
         _ if first <= last => ranges.push((first, last, vec![kind])),
         _ => {}
     };
-    let mut said = said.iter().copied().peekable();
+    let mut acks = acks.iter().copied().peekable();
     for (first, last) in acquired {
         let mut at = first;
-        while let Some((offset, kind)) = said.next_if(|(offset, _)| *offset <= last) {
+        while let Some((offset, kind)) = acks.next_if(|(offset, _)| *offset <= last) {
             add(at, offset - 1, GAP);
             add(offset, offset, kind);
             at = offset + 1;
@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_said_becomes_ranges() {
+    fn acknowledgements_become_ranges() {
         let whole = ranges([(0, 4)].into_iter(), &[(0, 1), (1, 1), (2, 2), (4, 1)], GAP);
         assert_eq!(whole, [(0, 1, vec![1]), (2, 2, vec![2]), (3, 3, vec![0]), (4, 4, vec![1])]);
         let behind = ranges([(0, 4), (8, 9)].into_iter(), &[(0, 1)], GAP);

@@ -48,9 +48,9 @@ fn error(code: i16) -> Option<ErrorCode> {
 }
 
 impl ShareResponse {
-    pub(super) fn of_fetch(answer: ShareFetchResponse) -> ShareResponse {
+    pub(super) fn of_fetch(response: ShareFetchResponse) -> ShareResponse {
         let (mut refused, mut partitions) = (Vec::new(), Vec::new());
-        for topic in answer.responses {
+        for topic in response.responses {
             for data in topic.partitions {
                 let at = (topic.topic_id, data.partition_index);
                 refused.extend(error(data.acknowledge_error_code).map(|error| (at, error)));
@@ -69,23 +69,23 @@ impl ShareResponse {
                 });
             }
         }
-        let nodes = answer.node_endpoints.into_iter();
+        let nodes = response.node_endpoints.into_iter();
         ShareResponse {
-            error: error(answer.error_code),
+            error: error(response.error_code),
             refused,
             partitions,
             nodes: nodes.map(|it| (it.node_id, it.host, it.port, it.rack)).collect(),
         }
     }
 
-    pub(super) fn of_acknowledge(answer: ShareAcknowledgeResponse) -> ShareResponse {
-        let all = answer.responses.iter().flat_map(|topic| {
+    pub(super) fn of_acknowledge(response: ShareAcknowledgeResponse) -> ShareResponse {
+        let all = response.responses.iter().flat_map(|topic| {
             topic.partitions.iter().map(|data| ((topic.topic_id, data.partition_index), data.error_code))
         });
         let refused = all.filter_map(|(at, code)| Some((at, error(code)?))).collect();
-        let nodes = answer.node_endpoints.into_iter();
+        let nodes = response.node_endpoints.into_iter();
         ShareResponse {
-            error: error(answer.error_code),
+            error: error(response.error_code),
             refused,
             partitions: Vec::new(),
             nodes: nodes.map(|it| (it.node_id, it.host, it.port, it.rack)).collect(),
@@ -118,10 +118,10 @@ pub(super) struct Session {
     /// The partitions in the broker's session.
     known: BTreeSet<At>,
     /// Acknowledgements that have not been sent yet.
-    to_say: BTreeMap<At, Vec<Range>>,
+    pending_acks: BTreeMap<At, Vec<Range>>,
     /// The acknowledgements of the request in flight.
-    said: BTreeMap<At, Vec<Range>>,
-    rests_until: Option<Instant>,
+    acks: BTreeMap<At, Vec<Range>>,
+    backoff_until: Option<Instant>,
 }
 
 impl Session {
@@ -133,44 +133,44 @@ impl Session {
         self.epoch > 0
     }
 
-    pub(super) fn has_to_say(&self) -> bool {
-        !self.to_say.is_empty()
+    pub(super) fn has_pending_acks(&self) -> bool {
+        !self.pending_acks.is_empty()
     }
 
-    pub(super) fn rests(&self, now: Instant) -> bool {
-        self.rests_until.is_some_and(|then| then > now)
+    pub(super) fn is_backing_off(&self, now: Instant) -> bool {
+        self.backoff_until.is_some_and(|then| then > now)
     }
 
-    pub(super) fn rests_until(&self) -> Option<Instant> {
-        self.rests_until.filter(|_| !self.is_busy)
+    pub(super) fn backoff_until(&self) -> Option<Instant> {
+        self.backoff_until.filter(|_| !self.is_busy)
     }
 
-    pub(super) fn say(&mut self, at: At, ranges: Vec<Range>) {
-        self.to_say.entry(at).or_default().extend(ranges);
+    pub(super) fn queue_acks(&mut self, at: At, ranges: Vec<Range>) {
+        self.pending_acks.entry(at).or_default().extend(ranges);
     }
 
     /// Resets the session, so that the next fetch opens a new one.
-    pub(super) fn forget(&mut self, rests_until: Option<Instant>) {
+    pub(super) fn forget(&mut self, backoff_until: Option<Instant>) {
         self.epoch = 0;
         self.known.clear();
-        self.rests_until = rests_until;
+        self.backoff_until = backoff_until;
     }
 
     /// Completes the request in flight and returns the offsets that it acknowledged.
-    pub(super) fn answered(&mut self) -> Vec<(At, Vec<(i64, i64)>)> {
+    pub(super) fn handle_response(&mut self) -> Vec<(At, Vec<(i64, i64)>)> {
         self.is_busy = false;
-        offsets(std::mem::take(&mut self.said))
+        offsets(std::mem::take(&mut self.acks))
     }
 
     /// Discards the pending acknowledgements and returns their offsets.
     pub(super) fn give_up(&mut self) -> Vec<(At, Vec<(i64, i64)>)> {
-        offsets(std::mem::take(&mut self.to_say))
+        offsets(std::mem::take(&mut self.pending_acks))
     }
 
     /// Returns the session epoch for this request and advances it.
     fn step(&mut self, is_last: bool) -> i32 {
         self.is_busy = true;
-        self.rests_until = None;
+        self.backoff_until = None;
         if is_last {
             self.epoch = 0;
             self.known.clear();
@@ -190,10 +190,10 @@ impl Session {
         partitions: &[At],
     ) -> ShareFetchRequest {
         let wanted: BTreeSet<At> = partitions.iter().copied().collect();
-        self.said = if self.epoch == 0 { BTreeMap::new() } else { std::mem::take(&mut self.to_say) };
+        self.acks = if self.epoch == 0 { BTreeMap::new() } else { std::mem::take(&mut self.pending_acks) };
         let mut topics: BTreeMap<Uuid, Vec<FetchPartition>> = BTreeMap::new();
-        for at in wanted.difference(&self.known).chain(self.said.keys()).collect::<BTreeSet<_>>() {
-            let ranges = self.said.get(at).into_iter().flatten();
+        for at in wanted.difference(&self.known).chain(self.acks.keys()).collect::<BTreeSet<_>>() {
+            let ranges = self.acks.get(at).into_iter().flatten();
             let batch = |(first_offset, last_offset, types): &Range| AcknowledgementBatch {
                 first_offset: *first_offset,
                 last_offset: *last_offset,
@@ -240,9 +240,9 @@ impl Session {
         member: &str,
         is_last: bool,
     ) -> ShareAcknowledgeRequest {
-        self.said = std::mem::take(&mut self.to_say);
+        self.acks = std::mem::take(&mut self.pending_acks);
         let mut topics: BTreeMap<Uuid, Vec<AcknowledgePartition>> = BTreeMap::new();
-        for (at, ranges) in &self.said {
+        for (at, ranges) in &self.acks {
             let batch = |(first_offset, last_offset, types): &Range| {
                 share_acknowledge_request::AcknowledgementBatch {
                     first_offset: *first_offset,
@@ -268,7 +268,7 @@ impl Session {
     }
 }
 
-fn offsets(said: BTreeMap<At, Vec<Range>>) -> Vec<(At, Vec<(i64, i64)>)> {
+fn offsets(acks: BTreeMap<At, Vec<Range>>) -> Vec<(At, Vec<(i64, i64)>)> {
     let ranges = |ranges: Vec<Range>| ranges.into_iter().map(|(first, last, _)| (first, last)).collect();
-    said.into_iter().map(|(at, all)| (at, ranges(all))).collect()
+    acks.into_iter().map(|(at, all)| (at, ranges(all))).collect()
 }

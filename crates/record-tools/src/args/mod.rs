@@ -8,8 +8,8 @@
 pub mod table;
 
 pub mod argparse;
-mod gone;
 pub mod jopt;
 mod lines;
 pub mod nearest;
+mod removed;
 pub mod shared;

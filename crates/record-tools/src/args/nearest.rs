@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slip_is_found_and_nonsense_is_not() {
+    fn typos_get_a_suggestion_and_unrelated_names_do_not() {
         let known = ["bootstrap-server", "topic", "partitions", "partition", "list"];
         assert_eq!(nearest("bootstrap-servers", known), Some("bootstrap-server"));
         assert_eq!(nearest("boot", known), Some("bootstrap-server"));

@@ -79,7 +79,7 @@ struct Console {
 }
 
 /// The reason to stop processing records.
-enum Enough {
+enum StopReason {
     /// `--max-messages` was reached.
     Counted,
     /// A record cannot be formatted.
@@ -101,11 +101,11 @@ impl Console {
         }
         let mut since = Instant::now();
         while self.options.max_messages.is_none_or(|most| self.count < most) {
-            let patience = match self.options.timeout_ms {
+            let poll_timeout = match self.options.timeout_ms {
                 Some(ms) => Duration::from_millis(ms).saturating_sub(since.elapsed()),
                 None => Duration::from_secs(3600),
             };
-            match consumer.poll(patience).await {
+            match consumer.poll(poll_timeout).await {
                 Ok(Polled::Records(mut fetched)) => {
                     let before = self.count;
                     if self.show(consumer, &mut fetched, out)? {
@@ -140,7 +140,7 @@ impl Console {
         let mut shown = Seen::default();
         let seen = fetched.for_each(|record| {
             if self.options.max_messages.is_some_and(|most| self.count >= most) {
-                return Err(Enough::Counted);
+                return Err(StopReason::Counted);
             }
             shown.note(record);
             self.one(record, out)
@@ -156,9 +156,9 @@ impl Console {
             Err(why) => {
                 consumer.give_back(fetched, &shown)?;
                 match why {
-                    Enough::Counted => Ok(true),
-                    Enough::Output(error) => Self::closed(error),
-                    Enough::Unreadable(why) => {
+                    StopReason::Counted => Ok(true),
+                    StopReason::Output(error) => Self::closed(error),
+                    StopReason::Unreadable(why) => {
                         Err(Stop::error(format!("Unknown error when running consumer: {why}"))
                             .and_err("    next: add --skip-message-on-error to go on with the next record"))
                     }
@@ -173,18 +173,18 @@ impl Console {
         Ok(true)
     }
 
-    fn one(&mut self, record: &ConsumerRecord<'_>, out: &mut Out) -> Result<(), Enough> {
+    fn one(&mut self, record: &ConsumerRecord<'_>, out: &mut Out) -> Result<(), StopReason> {
         self.count += 1;
         let before = self.line.len();
         if let Err(why) = self.options.formatter.show(record, None, &mut self.line) {
             if !self.options.skip_on_error {
-                return Err(Enough::Unreadable(why));
+                return Err(StopReason::Unreadable(why));
             }
             self.line.truncate(before);
             runtime::log("ERROR", &format!("Error processing message, skipping this message: {why}"), LOGGER);
         }
         if self.line.len() >= PIECE {
-            return self.hand_over(out).map_err(Enough::Output);
+            return self.hand_over(out).map_err(StopReason::Output);
         }
         Ok(())
     }

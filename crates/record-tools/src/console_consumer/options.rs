@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_go_together() {
+    fn conflicting_options_are_rejected() {
         assert!(
             err(&["--group", "a", "--command-property", "group.id=b"])
                 .ends_with("Detected group ids: 'a', 'b'")

@@ -61,7 +61,7 @@ fn produce(args: &[String], out: &mut Out) -> Result<(), Stop> {
 }
 
 /// A pending record with the sizes of its key and value.
-struct Waiting {
+struct PendingRecord {
     sent: Sent,
     key: Option<usize>,
     value: Option<usize>,
@@ -72,7 +72,7 @@ struct Console {
     options: Options,
     reader: Reader,
     lines: Lines,
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<PendingRecord>,
     /// Whether to show a prompt.
     prompt: bool,
     /// Whether the input has been checked for a byte-order mark.
@@ -242,7 +242,7 @@ impl Console {
                     None => tokio::task::yield_now().await,
                 }
                 if waiting.front().is_some_and(|front| front.sent.poll_now().is_some()) {
-                    break_off(waiting, &options.topic, &mut self.failed);
+                    drain_completed(waiting, &options.topic, &mut self.failed);
                 }
             };
             lines.done();
@@ -253,7 +253,7 @@ impl Console {
                         Stop::error(format!("java.util.concurrent.ExecutionException: {class}: {message}"))
                     })?;
                 }
-                Ok(sent) => self.waiting.push_back(Waiting { sent, key, value }),
+                Ok(sent) => self.waiting.push_back(PendingRecord { sent, key, value }),
                 Err(error) if options.sync => {
                     let (class, message) = error.exception();
                     return Err(Stop::error(format!(
@@ -262,12 +262,12 @@ impl Console {
                 }
                 Err(error) => {
                     self.failed += 1;
-                    tell(&self.options.topic, key, value, &error);
+                    log_failure(&self.options.topic, key, value, &error);
                 }
             }
             self.show_prompt(out)?;
             if self.waiting.len() >= MANY {
-                break_off(&mut self.waiting, &self.options.topic, &mut self.failed);
+                drain_completed(&mut self.waiting, &self.options.topic, &mut self.failed);
             }
             turn += 1;
             if turn % TURN == 0 {
@@ -276,27 +276,27 @@ impl Console {
         }
     }
 
-    fn ended(&mut self, waiting: &Waiting, error: Option<ProducerError>) {
+    fn ended(&mut self, waiting: &PendingRecord, error: Option<ProducerError>) {
         if let Some(error) = error {
             self.failed += 1;
-            tell(&self.options.topic, waiting.key, waiting.value, &error);
+            log_failure(&self.options.topic, waiting.key, waiting.value, &error);
         }
     }
 }
 
 /// Removes the completed records at the front of the queue and logs the failed ones.
-fn break_off(waiting: &mut VecDeque<Waiting>, topic: &str, failed: &mut u64) {
+fn drain_completed(waiting: &mut VecDeque<PendingRecord>, topic: &str, failed: &mut u64) {
     while let Some(end) = waiting.front().and_then(|front| front.sent.poll_now()) {
         let Some(front) = waiting.pop_front() else { return };
         if let Err(error) = end {
             *failed += 1;
-            tell(topic, front.key, front.value, &error);
+            log_failure(topic, front.key, front.value, &error);
         }
     }
 }
 
 /// Logs a failure like Kafka's `ErrorLoggingCallback`, without the stack trace.
-fn tell(topic: &str, key: Option<usize>, value: Option<usize>, error: &ProducerError) {
+fn log_failure(topic: &str, key: Option<usize>, value: Option<usize>, error: &ProducerError) {
     let size = |size: Option<usize>| size.map_or("null".to_owned(), |size| format!("{size} bytes"));
     let message = format!(
         "Error when sending message to topic {topic} with key: {}, value: {} with error:",

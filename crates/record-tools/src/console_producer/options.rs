@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn misuse_is_told_in_kafkas_words() {
+    fn usage_errors_match_kafka() {
         let err = |args: &[&str]| parse(args).unwrap_err().err.lines().next().unwrap_or_default().to_owned();
         assert_eq!(err(&["--bootstrap-server", "h:1"]), "Missing required argument \"[topic]\"");
         assert_eq!(err(&["--topic", "t"]), "Error while validating the bootstrap address");

@@ -13,7 +13,7 @@ use ottla_records::legacy::LegacyMessage;
 use ottla_records::{Compression, Record, TimestampType};
 
 use super::decoders::Decoders;
-use super::{Findings, Wanted, absolute, first_offset, thrown, unreadable};
+use super::{DumpOptions, Findings, absolute, first_offset, thrown, unreadable};
 use crate::record_json;
 use crate::runtime::{Out, Stop};
 
@@ -89,11 +89,11 @@ impl<'p> Batches<'p> {
 pub(super) fn dump(
     path: &Path,
     file_name: &str,
-    wanted: &Wanted,
+    options: &DumpOptions,
     findings: &mut Findings,
     out: &mut Out,
 ) -> Result<(), Stop> {
-    let decoders = wanted.decoders.as_ref().map_err(Stop::clone)?;
+    let decoders = options.decoders.as_ref().map_err(Stop::clone)?;
     if file_name.ends_with(".log") {
         writeln!(out, "Log starting offset: {}", first_offset(file_name)?)?;
     } else if file_name == "bootstrap.checkpoint" {
@@ -105,25 +105,25 @@ pub(super) fn dump(
         })?;
         writeln!(out, "Snapshot end offset: {offset}, epoch: {epoch}")?;
     }
-    if wanted.max_bytes < 0 {
+    if options.max_bytes < 0 {
         return Err(thrown(
             "java.lang.IllegalArgumentException",
-            format!("Invalid size: {} in read from {}", wanted.max_bytes, path.display()),
+            format!("Invalid size: {} in read from {}", options.max_bytes, path.display()),
         ));
     }
-    let mut batches = Batches::open(path, 0, wanted.max_bytes as u64)?;
+    let mut batches = Batches::open(path, 0, options.max_bytes as u64)?;
     let mut decompressor = Decompressor::new();
     let mut last_offset = -1;
     loop {
         let position = batches.position;
         let Some(entry) = batches.next()? else { break };
         batch_line(&entry, position, out)?;
-        if wanted.deep {
-            records(&entry, path, &mut decompressor, &mut last_offset, (wanted, decoders), findings, out)?;
+        if options.deep {
+            records(&entry, path, &mut decompressor, &mut last_offset, (options, decoders), findings, out)?;
         }
     }
     let left = batches.end - batches.position;
-    if left > 0 && wanted.max_bytes == i32::MAX {
+    if left > 0 && options.max_bytes == i32::MAX {
         writeln!(out, "Found {left} invalid bytes at the end of {file_name}")?;
     }
     Ok(())
@@ -227,7 +227,7 @@ fn records(
     path: &Path,
     decompressor: &mut Decompressor,
     last_offset: &mut i64,
-    (wanted, decoders): (&Wanted, &Decoders),
+    (options, decoders): (&DumpOptions, &Decoders),
     findings: &mut Findings,
     out: &mut Out,
 ) -> Result<(), Stop> {
@@ -243,7 +243,7 @@ fn records(
             findings.gaps.entry(absolute(path)).or_default().insert(*last_offset, record.offset);
         }
         *last_offset = record.offset;
-        if !wanted.skip_record_metadata {
+        if !options.skip_record_metadata {
             record_head(entry, &record, out)?;
             match (entry.magic(), checks.next()) {
                 (2, _) => {
@@ -261,8 +261,8 @@ fn records(
                 control_record(&record, out)?;
             }
         }
-        if wanted.print && !control {
-            let mut prefix = if wanted.skip_record_metadata { "| " } else { " " };
+        if options.print && !control {
+            let mut prefix = if options.skip_record_metadata { "| " } else { " " };
             let (key, value) = decoders.show(&record)?;
             if let Some(key) = key {
                 write!(out, "{prefix}key: ")?;

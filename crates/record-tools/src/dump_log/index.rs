@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use ottla_records::compress::Decompressor;
 
 use super::batches::{Batches, DECOMPRESSED_LIMIT};
-use super::{Findings, Wanted, absolute, first_offset, thrown, unreadable};
+use super::{DumpOptions, Findings, absolute, first_offset, thrown, unreadable};
 use crate::runtime::{Out, Stop};
 
 const OFFSET_ENTRY: usize = 8;
@@ -54,7 +54,7 @@ fn lookup(entries: &[(i64, u64)], offset: i64) -> u64 {
 pub(super) fn dump_offsets(
     path: &Path,
     file_name: &str,
-    wanted: &Wanted,
+    options: &DumpOptions,
     findings: &mut Findings,
     out: &mut Out,
 ) -> Result<(), Stop> {
@@ -67,7 +67,7 @@ pub(super) fn dump_offsets(
         writeln!(out, "{} is empty.", path.display())?;
         return Ok(());
     };
-    if wanted.sanity_only {
+    if options.sanity_only {
         if last < base {
             return Err(corrupt(format!(
                 "Corrupt index found, index file {} has non-zero size but the last offset is {last} which is less \
@@ -90,7 +90,7 @@ pub(super) fn dump_offsets(
         if offset == base && i > 0 {
             return Ok(());
         }
-        let mut batches = Batches::open(&log, position, wanted.max_message_size)?;
+        let mut batches = Batches::open(&log, position, options.max_message_size)?;
         let last = match batches.next()? {
             Some(batch) => batch.last_offset(),
             None => {
@@ -107,7 +107,7 @@ pub(super) fn dump_offsets(
         if last != offset {
             findings.index_mismatches.entry(absolute(path)).or_default().insert(offset, last);
         }
-        if !wanted.verify_only {
+        if !options.verify_only {
             writeln!(out, "offset: {offset} position: {position}")?;
         }
     }
@@ -117,7 +117,7 @@ pub(super) fn dump_offsets(
 pub(super) fn dump_times(
     path: &Path,
     file_name: &str,
-    wanted: &Wanted,
+    options: &DumpOptions,
     findings: &mut Findings,
     out: &mut Out,
 ) -> Result<(), Stop> {
@@ -128,7 +128,7 @@ pub(super) fn dump_times(
     let bytes = read(path)?;
     let entries: Vec<(i64, i64)> =
         bytes.chunks_exact(TIME_ENTRY).map(|e| (long(e), base + i64::from(int(&e[8..])))).collect();
-    if wanted.sanity_only {
+    if options.sanity_only {
         check_times(path, base, &entries, bytes.len())?;
         writeln!(out, "{} passed sanity check.", path.display())?;
         return Ok(());
@@ -175,7 +175,7 @@ pub(super) fn dump_times(
                 findings.time_unknown.entry(file()).or_default().push((offset, last));
             }
         }
-        if !wanted.verify_only {
+        if !options.verify_only {
             writeln!(out, "timestamp: {timestamp} offset: {offset}")?;
         }
         previous = timestamp;

@@ -66,7 +66,7 @@ fn parser() -> Parser {
 }
 
 /// The parsed command line.
-struct Wanted {
+struct DumpOptions {
     print: bool,
     deep: bool,
     skip_record_metadata: bool,
@@ -78,8 +78,8 @@ struct Wanted {
     decoders: Result<Decoders, Stop>,
 }
 
-impl Wanted {
-    fn of(found: &Found) -> Wanted {
+impl DumpOptions {
+    fn of(found: &Found) -> DumpOptions {
         let decoders = Decoders::of(found);
         let print = [
             "print-data-log",
@@ -93,7 +93,7 @@ impl Wanted {
         ]
         .iter()
         .any(|name| found.has(name));
-        Wanted {
+        DumpOptions {
             print,
             deep: print || found.has("deep-iteration"),
             skip_record_metadata: found.has("skip-record-metadata"),
@@ -126,7 +126,7 @@ fn dump(args: &[String], out: &mut Out) -> Result<(), Stop> {
         out,
     )?;
     p.check_required(&found, &["files"])?;
-    let wanted = Wanted::of(&found);
+    let options = DumpOptions::of(&found);
     let mut findings = Findings::default();
     let files = found.value("files").unwrap_or_default();
     for name in files.trim_end_matches(',').split(',') {
@@ -134,9 +134,9 @@ fn dump(args: &[String], out: &mut Out) -> Result<(), Stop> {
         writeln!(out, "Dumping {}", path.display())?;
         let file_name = path.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
         match file_name.rfind('.').map(|at| &file_name[at..]) {
-            Some(".log" | ".checkpoint") => batches::dump(&path, &file_name, &wanted, &mut findings, out)?,
-            Some(".index") => index::dump_offsets(&path, &file_name, &wanted, &mut findings, out)?,
-            Some(".timeindex") => index::dump_times(&path, &file_name, &wanted, &mut findings, out)?,
+            Some(".log" | ".checkpoint") => batches::dump(&path, &file_name, &options, &mut findings, out)?,
+            Some(".index") => index::dump_offsets(&path, &file_name, &options, &mut findings, out)?,
+            Some(".timeindex") => index::dump_times(&path, &file_name, &options, &mut findings, out)?,
             Some(".txnindex") => index::dump_aborted(&path, out)?,
             Some(".snapshot") => producers::dump(&path, out)?,
             _ => {
@@ -146,12 +146,12 @@ fn dump(args: &[String], out: &mut Out) -> Result<(), Stop> {
         }
     }
     out.flush()?;
-    findings.tell();
+    findings.report();
     Ok(())
 }
 
 impl Findings {
-    fn tell(&self) {
+    fn report(&self) {
         for (file, pairs) in &self.index_mismatches {
             eprintln!("Mismatches in :{file}");
             for (index, log) in pairs.iter().rev() {

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_snapshot_is_told() {
+    fn corrupt_snapshot_is_reported() {
         let mut bytes = vec![0, 1, 0, 0, 0, 0, 0, 0, 0, 0];
         let crc = crc32c(&bytes[6..]);
         bytes[2..6].copy_from_slice(&crc.to_be_bytes());

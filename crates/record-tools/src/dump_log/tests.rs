@@ -13,7 +13,7 @@ fn say(args: &[&str]) -> (String, Result<(), Stop>) {
 }
 
 #[test]
-fn unknown_files_and_names_are_said() {
+fn unknown_files_and_names_are_reported() {
     let dir = tempfile::tempdir().unwrap();
     let odd = dir.path().join("leader-epoch-checkpoint");
     let (out, ended) = say(&["--files", odd.to_str().unwrap()]);
@@ -75,7 +75,7 @@ fn records_are_shown_with_their_batches() {
 }
 
 #[test]
-fn what_is_behind_the_last_batch_and_damage_are_told() {
+fn trailing_bytes_and_corruption_are_reported() {
     let dir = tempfile::tempdir().unwrap();
     let file = segment(dir.path());
     let mut bytes = std::fs::read(&file).unwrap();
@@ -118,8 +118,8 @@ fn indexes_are_compared_with_their_log() {
     let mut findings = Findings::default();
     let mut out = Out::new_for_test();
     let mut p = parser();
-    let wanted = Wanted::of(&p.parse(&["--files".to_owned(), times.clone()]).unwrap());
-    index::dump_times(Path::new(&times), "00000000000000000005.timeindex", &wanted, &mut findings, &mut out)
+    let options = DumpOptions::of(&p.parse(&["--files".to_owned(), times.clone()]).unwrap());
+    index::dump_times(Path::new(&times), "00000000000000000005.timeindex", &options, &mut findings, &mut out)
         .unwrap();
     assert!(findings.time_mismatches.is_empty() && findings.time_unknown.is_empty());
     assert_eq!(

@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_needed_is_asked_for() {
+    fn required_options_are_checked() {
         let err = |args: &[&str]| {
             let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
             let stop = options(&args, &mut Out::new_for_test()).err().unwrap();

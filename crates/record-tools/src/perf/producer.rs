@@ -295,7 +295,7 @@ impl Random {
 }
 
 /// A pending record.
-struct Waiting {
+struct PendingRecord {
     sent: Sent,
     bytes: usize,
     start_ms: i64,
@@ -304,7 +304,7 @@ struct Waiting {
 
 /// The pending records and the statistics.
 struct Count {
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<PendingRecord>,
     stats: Stats,
     steady: Option<Stats>,
 }
@@ -324,7 +324,7 @@ impl Count {
                         steady.record(took as i32, front.bytes, now, out)?;
                     }
                 }
-                Err(error) => tell(&error),
+                Err(error) => log_failure(&error),
             }
         }
         Ok(())
@@ -337,7 +337,7 @@ fn of(error: &ProducerError) -> Stop {
     Stop::error(format!("{class}: {message}"))
 }
 
-fn tell(error: &ProducerError) {
+fn log_failure(error: &ProducerError) {
     let (class, message) = error.exception();
     eprintln!("{class}: {message}");
 }
@@ -435,9 +435,14 @@ async fn send(options: &Options, producer: &Producer, count: &mut Count, out: &m
         };
         match sent {
             Ok(sent) => {
-                count.waiting.push_back(Waiting { sent, bytes: value.len(), start_ms: sent_ms, start: now });
+                count.waiting.push_back(PendingRecord {
+                    sent,
+                    bytes: value.len(),
+                    start_ms: sent_ms,
+                    start: now,
+                });
             }
-            Err(error) => tell(&error),
+            Err(error) => log_failure(&error),
         }
         if let (Some(longest), Some(since)) = (options.transaction, open)
             && longest <= now - since
@@ -495,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn misuse_is_told_in_kafkas_words() {
+    fn usage_errors_match_kafka() {
         let all = |more: &[&str]| {
             let least = ["--topic", "t", "--throughput", "-1", "--record-size", "10"];
             let args = [&least[..], more].concat();

@@ -75,7 +75,7 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
         timeout_ms: found.long("timeout").unwrap_or(10_000),
         members: usize::try_from(found.integer("threads").unwrap_or(1)).unwrap_or(1).max(1),
         is_detailed: found.has("show-detailed-stats"),
-        tells_members: found.has("show-consumer-stats"),
+        prints_member_stats: found.has("show-consumer-stats"),
         dates: dates.map_err(Stop::error)?,
     };
     if !found.has("hide-header") {
@@ -144,7 +144,7 @@ struct Run {
     timeout_ms: i64,
     members: usize,
     is_detailed: bool,
-    tells_members: bool,
+    prints_member_stats: bool,
     dates: DateFormat,
 }
 
@@ -199,7 +199,7 @@ impl Run {
                 }
             }
             let (end_ms, read) = (now_ms(), all.now());
-            if self.tells_members {
+            if self.prints_member_stats {
                 for (index, member) in all.members.iter().enumerate() {
                     let (client_id, read) = (client_id(index), member.now());
                     writeln!(

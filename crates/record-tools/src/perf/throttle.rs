@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_too_fast_is_slept_in_pieces() {
+    fn sleeps_are_batched() {
         let mut throttle = Throttle::new(1000.0, 0);
         assert_eq!(throttle.pause(1, 0), Some(Duration::ZERO), "the first millisecond has room for one");
         assert_eq!(Throttle::new(100.0, 0).pause(1, 0), Some(Duration::from_millis(10)), "or for none");

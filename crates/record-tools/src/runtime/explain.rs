@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_listening_is_said_with_the_address_and_the_next_command() {
+    fn refused_connection_shows_the_address_and_the_start_command() {
         let refused = ConnectError::Refused { at: "127.0.0.1:1".parse().expect("an address") };
         let error = ClusterError::Bootstrap { attempts: vec![("localhost:1".into(), refused)] };
         let text = failure(&error);

@@ -3,14 +3,14 @@
 //! A tool is a plain function. It does network I/O inside [`block_on`], which creates a single-threaded
 //! runtime on demand, so `--help` does not pay for one.
 
+mod connect;
 pub mod elsewhere;
+mod exception;
 mod explain;
 pub mod java;
 mod lines;
 mod out;
-mod reach;
 mod starting;
-mod thrown;
 
 use std::ffi::OsString;
 use std::future::Future;
@@ -19,12 +19,12 @@ use std::pin::{Pin, pin};
 use std::process::ExitCode;
 use std::sync::OnceLock;
 
+pub use connect::{connect, connect_controllers, connect_either, open, open_either, properties};
+pub use exception::{Reason, Thrown};
 pub use explain::{causes, failure};
 pub use lines::{deprecated, java_list, log, table, warn};
 pub use out::Out;
-pub use reach::{connect, connect_controllers, connect_either, open, open_either, properties};
 pub use starting::{start_of, start_of_stock};
-pub use thrown::{Reason, Thrown};
 
 /// The Apache Kafka version whose tools these match.
 pub const KAFKA_VERSION: &str = "4.3.1";

@@ -47,12 +47,12 @@ impl Out {
     /// Prints the final messages, flushes and returns the exit status.
     pub(super) fn end(mut self, ended: Result<(), Stop>) -> ExitCode {
         let stop = ended.err().unwrap_or_else(|| Stop::quiet(0));
-        let mut said = Ok(());
+        let mut written = Ok(());
         if !stop.out.is_empty() {
-            said = writeln!(self, "{}", stop.out);
+            written = writeln!(self, "{}", stop.out);
         }
         // Standard output first, so that the two are in order on a terminal.
-        let flushed = said.and_then(|()| self.flush());
+        let flushed = written.and_then(|()| self.flush());
         if !stop.err.is_empty() {
             let _ = writeln!(io::stderr(), "{}", without_controls(&stop.err));
         }

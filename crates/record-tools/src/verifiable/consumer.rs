@@ -133,8 +133,8 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
             ended = read(&options, &mut consumer, out) => ended,
             code = signals.next() => Err(Stop::quiet(code)),
         };
-        let asked = ended.as_ref().is_err_and(|stop| stop.code >= 128);
-        if asked {
+        let by_signal = ended.as_ref().is_err_and(|stop| stop.code >= 128);
+        if by_signal {
             event("shutdown_requested", [], out)?;
         }
         let given_up: Vec<TopicPartition> = consumer.assignment();
@@ -151,7 +151,7 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
             event("partitions_revoked", [("partitions", partitions(&given_up))], out)?;
         }
         event("shutdown_complete", [], out)?;
-        if !asked {
+        if !by_signal {
             event("shutdown_requested", [], out)?;
         }
         match ended {
@@ -182,7 +182,7 @@ async fn read(options: &Options, consumer: &mut Consumer, out: &mut Out) -> Resu
                 if read.is_empty() {
                     continue;
                 }
-                tell_records(&read, out)?;
+                print_records(&read, out)?;
                 if !options.auto_commit {
                     commit(consumer, &read, out).await?;
                 }
@@ -257,7 +257,7 @@ fn records(
     }
 }
 
-fn tell_records(read: &[Summary], out: &mut Out) -> Result<(), Stop> {
+fn print_records(read: &[Summary], out: &mut Out) -> Result<(), Stop> {
     let count = read.iter().map(|summary| summary.count).sum();
     let summaries = read
         .iter()

@@ -119,7 +119,7 @@ fn options(args: &[String], out: &mut Out) -> Result<Options, Stop> {
 }
 
 /// A pending record.
-struct Waiting {
+struct PendingRecord {
     sent: Sent,
     key: Option<String>,
     value: String,
@@ -127,7 +127,7 @@ struct Waiting {
 
 struct Run {
     options: Options,
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<PendingRecord>,
     sent: u64,
     acked: u64,
 }
@@ -198,7 +198,7 @@ impl Run {
             };
             self.sent += 1;
             match producer.send(&to_send).await {
-                Ok(sent) => self.waiting.push_back(Waiting { sent, key, value }),
+                Ok(sent) => self.waiting.push_back(PendingRecord { sent, key, value }),
                 Err(error) => failed(&self.options.topic, key, value, &error, out)?,
             }
             if let Some(time) = &mut create_time {
@@ -227,7 +227,7 @@ impl Run {
     /// Reports the completed records at the front of the queue.
     fn arrived(&mut self, out: &mut Out) -> Result<(), Stop> {
         while let Some(end) = self.waiting.front().and_then(|front| front.sent.poll_now()) {
-            let Some(Waiting { key, value, .. }) = self.waiting.pop_front() else { break };
+            let Some(PendingRecord { key, value, .. }) = self.waiting.pop_front() else { break };
             match end {
                 Ok(delivered) => {
                     self.acked += 1;

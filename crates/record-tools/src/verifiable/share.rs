@@ -79,7 +79,7 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
         event("startup_complete", [], out)?;
         if !reset.is_empty() {
             let cluster = clients::cluster(&bootstrap, &properties, ottla_client::Role::Consumer).await?;
-            begin_at(&cluster, &group, &reset).await?;
+            set_offset_reset(&cluster, &group, &reset).await?;
             event("offset_reset_strategy_set", [("offsetResetStrategy", Json::text(&*reset))], out)?;
         }
         let ended = tokio::select! {
@@ -87,7 +87,7 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
             code = signals.next() => Err(Stop::quiet(code)),
         };
         tokio::select! {
-            closed = consumer.close() => tell_acknowledged(&closed?, out)?,
+            closed = consumer.close() => print_acknowledged(&closed?, out)?,
             _ = signals.next() => {}
         }
         event("shutdown_complete", [], out)?;
@@ -96,7 +96,7 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
 }
 
 /// Sets the group's `share.auto.offset.reset`.
-async fn begin_at(cluster: &Cluster, group: &str, reset: &str) -> Result<(), Stop> {
+async fn set_offset_reset(cluster: &Cluster, group: &str, reset: &str) -> Result<(), Stop> {
     let config = AlterableConfig {
         name: "share.auto.offset.reset".to_owned(),
         config_operation: 0,
@@ -124,10 +124,10 @@ async fn read(
     let mut consumed = 0;
     while most.is_none_or(|most| consumed < most) {
         let Some(mut records) = consumer.poll(Duration::from_secs(5)).await? else { continue };
-        tell_records(&mut records, &mut consumed, most, is_verbose, out)?;
+        print_records(&mut records, &mut consumed, most, is_verbose, out)?;
         consumer.acknowledge(records);
         let outcomes = consumer.commit().await?;
-        tell_acknowledged(&outcomes, out)?;
+        print_acknowledged(&outcomes, out)?;
     }
     Ok(())
 }
@@ -142,7 +142,7 @@ fn listed(topic: &str, partition: i32, offsets: Vec<i64>) -> Json {
     ])
 }
 
-fn tell_records(
+fn print_records(
     records: &mut SharedRecords,
     consumed: &mut u64,
     most: Option<u64>,
@@ -186,12 +186,13 @@ fn tell_records(
     Ok(event("records_consumed", members, out)?)
 }
 
-fn tell_acknowledged(outcomes: &[AcknowledgeOutcome], out: &mut Out) -> Result<(), Stop> {
-    for told in outcomes {
-        let offsets: Vec<i64> = told.offsets.iter().flat_map(|(first, last)| *first..=*last).collect();
+fn print_acknowledged(outcomes: &[AcknowledgeOutcome], out: &mut Out) -> Result<(), Stop> {
+    for result in outcomes {
+        let offsets: Vec<i64> = result.offsets.iter().flat_map(|(first, last)| *first..=*last).collect();
         let count = ("count", Json::Int(offsets.len() as i64));
-        let partitions = Json::Array(vec![listed(&told.partition.topic, told.partition.partition, offsets)]);
-        match told.outcome {
+        let partitions =
+            Json::Array(vec![listed(&result.partition.topic, result.partition.partition, offsets)]);
+        match result.outcome {
             Ok(()) => {
                 let members = [count, ("partitions", partitions), ("success", Json::Bool(true))];
                 event("offsets_acknowledged", members, out)?;

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Assignment, Member, in_order, nobody, wanted};
+use super::{Assignment, Member, empty_assignment, in_order, wanted};
 use crate::TopicPartition;
 
 /// Divides each topic into one contiguous range per subscriber. The first subscribers get one extra partition
 /// if there is a remainder.
 pub(super) fn range(members: &[Member], topics: &BTreeMap<Arc<str>, i32>) -> Assignment {
-    let mut assignment = nobody(members);
+    let mut assignment = empty_assignment(members);
     let order = in_order(members);
     for (topic, count) in wanted(members, topics) {
         let takers: Vec<&&Member> = order.iter().filter(|member| member.wants(topic)).collect();
@@ -30,7 +30,7 @@ pub(super) fn range(members: &[Member], topics: &BTreeMap<Arc<str>, i32>) -> Ass
 
 /// Assigns all partitions round-robin, skipping members that do not subscribe to the topic.
 pub(super) fn round_robin(members: &[Member], topics: &BTreeMap<Arc<str>, i32>) -> Assignment {
-    let mut assignment = nobody(members);
+    let mut assignment = empty_assignment(members);
     let order = in_order(members);
     let mut turn = 0;
     for (topic, count) in wanted(members, topics) {

@@ -63,7 +63,7 @@ impl Strategy {
             Strategy::Range => even::range(members, topics),
             Strategy::RoundRobin => even::round_robin(members, topics),
             Strategy::Sticky => sticky::assign(members, topics),
-            Strategy::CooperativeSticky => sticky::hold_back(members, sticky::assign(members, topics)),
+            Strategy::CooperativeSticky => sticky::withhold_moved(members, sticky::assign(members, topics)),
         }
     }
 }
@@ -86,7 +86,7 @@ fn in_order(members: &[Member]) -> Vec<&Member> {
     order
 }
 
-fn nobody(members: &[Member]) -> Assignment {
+fn empty_assignment(members: &[Member]) -> Assignment {
     members.iter().map(|member| (member.id.clone(), Vec::new())).collect()
 }
 

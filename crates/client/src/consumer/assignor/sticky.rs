@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use super::{Assignment, Member, in_order, nobody, wanted};
+use super::{Assignment, Member, empty_assignment, in_order, wanted};
 use crate::TopicPartition;
 
 /// Balances the members to within one partition where subscriptions allow, with as few moves as possible.
 pub(super) fn assign(members: &[Member], topics: &BTreeMap<Arc<str>, i32>) -> Assignment {
-    let mut assignment = nobody(members);
+    let mut assignment = empty_assignment(members);
     let order = in_order(members);
     let mut free: BTreeSet<TopicPartition> = BTreeSet::new();
     for (topic, count) in wanted(members, topics) {
@@ -88,7 +88,7 @@ fn even_out(order: &[&Member], assignment: &mut Assignment) {
 
 /// Leaves moving partitions unassigned in this generation. Their owners revoke them and rejoin, which
 /// triggers a second rebalance.
-pub(super) fn hold_back(members: &[Member], mut assignment: Assignment) -> Assignment {
+pub(super) fn withhold_moved(members: &[Member], mut assignment: Assignment) -> Assignment {
     let owners = owners(members);
     for (member, partitions) in &mut assignment {
         partitions.retain(|partition| owners.get(partition).is_none_or(|owner| owner == member));

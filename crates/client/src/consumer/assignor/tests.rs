@@ -41,7 +41,7 @@ fn static_members_come_first() {
 }
 
 #[test]
-fn cards_are_dealt_past_those_who_do_not_want_them() {
+fn round_robin_skips_unsubscribed_members() {
     let members =
         [member("a", &["t"], &[], -1), member("b", &["t", "u"], &[], -1), member("c", &["u"], &[], -1)];
     let assigned = Strategy::RoundRobin.assign(&members, &topics(&[("t", 3), ("u", 2)]));
@@ -84,7 +84,7 @@ fn of_two_owners_the_later_one_is_right() {
 }
 
 #[test]
-fn messages_come_back_as_they_were() {
+fn protocol_messages_round_trip() {
     let mut subscription = member("a", &["t", "u"], &[("t", 1), ("u", 0)], 7).subscription;
     subscription.rack = Some("r".to_owned());
     for strategy in [Strategy::Range, Strategy::Sticky, Strategy::CooperativeSticky] {

@@ -234,7 +234,7 @@ pub struct Parser {
     /// The placeholder for the subcommands in the usage; `None` lists them.
     sub_metavar: Option<&'static str>,
     old: Vec<(&'static str, &'static str, String)>,
-    refusal: Option<fn(&str) -> String>,
+    format_error: Option<fn(&str) -> String>,
 }
 
 impl Parser {
@@ -254,7 +254,7 @@ impl Parser {
             sub_title: String::new(),
             sub_metavar: None,
             old: Vec::new(),
-            refusal: None,
+            format_error: None,
         }
     }
 
@@ -265,7 +265,7 @@ impl Parser {
 
     /// Formats usage errors with this function and omits the usage text.
     pub fn refusing(mut self, words: fn(&str) -> String) -> Parser {
-        self.refusal = Some(words);
+        self.format_error = Some(words);
         self
     }
 

@@ -39,7 +39,7 @@ impl Parser {
     }
 
     fn error_below(&self, above: &[&Parser], message: &str) -> Stop {
-        if let Some(words) = above.iter().copied().chain([self]).find_map(|parser| parser.refusal) {
+        if let Some(words) = above.iter().copied().chain([self]).find_map(|parser| parser.format_error) {
             return Stop::error(words(message));
         }
         let line = format!("{}: error: {message}\n", self.prog);

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use super::{Found, Kind, Opt, Parser, Takes};
-use crate::args::gone;
 use crate::args::nearest::nearest;
+use crate::args::removed;
 use crate::runtime::{self, Stop};
 
 /// An invalid command line. [`Misuse::message`] is joptsimple's text; [`fmt::Display`] appends any hints.
@@ -111,7 +111,7 @@ impl Parser {
     fn unknown(&self, name: &str, args: &[String]) -> Misuse {
         let mut misuse = Misuse::new(format!("{name} is not a recognized option"));
         if name == "zookeeper"
-            && let Some(more) = gone::zookeeper(&self.tool, self, args)
+            && let Some(more) = removed::zookeeper(&self.tool, self, args)
         {
             misuse.more = more;
         } else if let Some(near) = nearest(name, self.known_names()) {

@@ -35,7 +35,7 @@ pub fn properties(file: Option<&str>) -> Result<Properties, Stop> {
 /// themselves.
 pub async fn open(bootstrap: &str, properties: &Properties) -> Result<Cluster, Thrown> {
     check(properties)?;
-    Ok(told(Cluster::connect(bootstrap, properties).await?))
+    Ok(warn_of_bootstrap_failures(Cluster::connect(bootstrap, properties).await?))
 }
 
 /// Like [`open`], for whichever of `--bootstrap-server` and `--bootstrap-controller` was given.
@@ -49,7 +49,7 @@ pub async fn open_either(
         (Some(server), None) => open(server, properties).await,
         (None, Some(controller)) => {
             check(properties)?;
-            Ok(told(Cluster::connect_controllers(controller, properties).await?))
+            Ok(warn_of_bootstrap_failures(Cluster::connect_controllers(controller, properties).await?))
         }
         (None, None) => Err(Thrown::illegal_argument(NEITHER)),
     }
@@ -86,7 +86,7 @@ fn check(properties: &Properties) -> Result<(), Thrown> {
 }
 
 /// Logs each failed bootstrap address with the Java client's warning.
-fn told(cluster: Cluster) -> Cluster {
+fn warn_of_bootstrap_failures(cluster: Cluster) -> Cluster {
     for (node, address, why) in cluster.bootstrap_failures() {
         let at = java_address(&address, &why);
         log(
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_a_client_cannot_do_is_an_error_of_every_tool() {
+    async fn invalid_client_configuration_is_an_error() {
         for (key, value) in [("security.protocol", "NONE"), ("request.timeout.ms", "soon")] {
             let properties = Properties::new().with(key, value);
             for (server, controller) in [(Some("localhost:1"), None), (None, Some("localhost:1"))] {

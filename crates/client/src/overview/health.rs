@@ -4,9 +4,9 @@ use super::{Broker, Member, Quorum, Trouble, View};
 
 /// A voter counts as unavailable if it last caught up longer ago than this, by the leader's clock. Voters
 /// fetch every 500 ms, and a leader resigns after this long without a majority.
-const AWAY_MS: i64 = 3_000;
+const VOTER_UNAVAILABLE_MS: i64 = 3_000;
 /// A broker that lags the metadata log by more than this is probed directly.
-const DOUBT_MS: i64 = 1_000;
+const PROBE_LAG_MS: i64 = 1_000;
 
 /// The health of a cluster. The discriminant is the exit status of `ottla health`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -115,19 +115,20 @@ impl View {
     pub fn voters_away(&self) -> Vec<i32> {
         let Some(quorum) = &self.quorum else { return Vec::new() };
         let is_fenced = |id| self.brokers.iter().any(|broker| broker.id == id && broker.fenced);
-        let is_away = |member: &&Member| quorum.behind_ms(member) > AWAY_MS || is_fenced(member.id);
+        let is_away =
+            |member: &&Member| quorum.behind_ms(member) > VOTER_UNAVAILABLE_MS || is_fenced(member.id);
         let voters = quorum.members.iter().filter(|member| member.votes && member.id != quorum.leader);
         voters.filter(is_away).map(|member| member.id).collect()
     }
 
     /// Returns the unfenced brokers that may be down. A crashed broker is fenced only when its session
     /// expires, and never without an active controller.
-    pub(super) fn doubtful(&self) -> Vec<i32> {
+    pub(super) fn suspects(&self) -> Vec<i32> {
         let is_doubtful = |broker: &&Broker| match &self.quorum {
             None => self.no_quorum.is_some(),
             Some(quorum) => {
                 let member = quorum.members.iter().find(|member| member.id == broker.id);
-                let is_behind = member.is_some_and(|member| quorum.behind_ms(member) > DOUBT_MS);
+                let is_behind = member.is_some_and(|member| quorum.behind_ms(member) > PROBE_LAG_MS);
                 is_behind || (broker.replicas > 0 && broker.behind == broker.replicas)
             }
         };

@@ -11,25 +11,25 @@ use crate::io::RawResponse;
 use crate::{CallError, CloseReason, Connection};
 
 /// An in-flight request. Dropping it discards the response.
-pub(crate) struct Posted {
+pub(crate) struct PendingResponse {
     connection: Connection,
     correlation: i32,
-    answer: oneshot::Receiver<RawResponse>,
+    response: oneshot::Receiver<RawResponse>,
 }
 
-impl Posted {
+impl PendingResponse {
     pub(crate) fn new(
         connection: Connection,
         correlation: i32,
-        answer: oneshot::Receiver<RawResponse>,
-    ) -> Posted {
-        Posted { connection, correlation, answer }
+        response: oneshot::Receiver<RawResponse>,
+    ) -> PendingResponse {
+        PendingResponse { connection, correlation, response }
     }
 
     /// Waits for the response frame, without its correlation id.
-    pub(crate) async fn answer(mut self) -> Result<Bytes, CallError> {
+    pub(crate) async fn response(mut self) -> Result<Bytes, CallError> {
         let gone = || CallError::Closed(self.connection.close_reason().unwrap_or(CloseReason::Local));
-        (&mut self.answer).await.unwrap_or_else(|_| Err(gone()))
+        (&mut self.response).await.unwrap_or_else(|_| Err(gone()))
     }
 
     /// Waits up to `within` for the response and decodes it in `version`.
@@ -38,13 +38,13 @@ impl Posted {
         version: i16,
         within: Duration,
     ) -> Result<R::Response, CallError> {
-        let answer = tokio::time::timeout(within, self.answer()).await;
-        let body = body_of(api_of::<R>(), version, answer.map_err(|_| CallError::Timeout(within))??)?;
+        let response = tokio::time::timeout(within, self.response()).await;
+        let body = body_of(api_of::<R>(), version, response.map_err(|_| CallError::Timeout(within))??)?;
         Ok(R::Response::decode_sharing(&body, version)?)
     }
 }
 
-impl Drop for Posted {
+impl Drop for PendingResponse {
     fn drop(&mut self) {
         self.connection.forget(self.correlation);
     }
