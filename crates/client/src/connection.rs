@@ -61,7 +61,7 @@ impl Default for Options {
 impl Options {
     /// Returns the connect timeout after `failures` consecutive failures. It doubles each time, up to
     /// `connect_timeout_most`.
-    pub fn patience(&self, failures: u32) -> Duration {
+    pub fn connect_timeout_after(&self, failures: u32) -> Duration {
         self.connect_timeout.saturating_mul(1 << failures.min(16)).min(self.connect_timeout_most)
     }
 }
@@ -110,7 +110,7 @@ impl Connection {
     /// Like [`Connection::connect`], with the TLS and SASL settings of `security`.
     ///
     /// # Errors
-    /// [`ConnectError`]. For an authentication failure, [`ConnectError::denial`] returns the server's
+    /// [`ConnectError`]. For an authentication failure, [`ConnectError::authentication_error`] returns the server's
     /// message.
     pub async fn secured(
         host: &str,
@@ -120,7 +120,7 @@ impl Connection {
     ) -> Result<Connection, ConnectError> {
         let first = Connection::attempt(host, port, options, security).await;
         // Apache Kafka reads a non-ASCII password from its own file as ISO-8859-1, and then expects that form.
-        let is_denied = first.as_ref().is_err_and(|error| error.denial().is_some());
+        let is_denied = first.as_ref().is_err_and(|error| error.authentication_error().is_some());
         match is_denied.then(|| security.with_latin1_credentials()).flatten() {
             Some(other) => Box::pin(Connection::attempt(host, port, options, &other)).await.or(first),
             None => first,
@@ -482,6 +482,14 @@ fn io_error(host: &str, port: u16, error: &std::io::Error) -> ConnectError {
     ConnectError::Io { host, port, kind, message }
 }
 
+impl Options {
+    /// Deprecated name of [`Options::connect_timeout_after`].
+    #[deprecated(note = "renamed to `connect_timeout_after`")]
+    pub fn patience(&self, failures: u32) -> Duration {
+        self.connect_timeout_after(failures)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -492,10 +500,10 @@ mod tests {
             std::io::ErrorKind::PermissionDenied,
             AuthenticationFailure::new("no such user"),
         );
-        assert_eq!(io_error("h", 1, &login).denial(), Some("no such user"));
+        assert_eq!(io_error("h", 1, &login).authentication_error(), Some("no such user"));
         assert_eq!(io_error("h", 1, &login).to_string(), "h:1: permission denied: no such user");
         let system = std::io::Error::from(std::io::ErrorKind::PermissionDenied);
-        assert_eq!(io_error("h", 1, &system).denial(), None);
+        assert_eq!(io_error("h", 1, &system).authentication_error(), None);
     }
 
     #[tokio::test]

@@ -72,7 +72,7 @@ pub enum ConnectError {
 impl ConnectError {
     /// Returns the server's message if authentication failed. Retrying with the same credentials will not
     /// help.
-    pub fn denial(&self) -> Option<&str> {
+    pub fn authentication_error(&self) -> Option<&str> {
         match self {
             ConnectError::Io { kind: io::ErrorKind::PermissionDenied, message, .. } => Some(message),
             _ => None,
@@ -172,5 +172,13 @@ fn unsupported_version(api: ApiKey, wanted: (i16, i16), supported: Option<(i16, 
             range(supported)
         ),
         None => format!("the server does not support {api}"),
+    }
+}
+
+impl ConnectError {
+    /// Deprecated name of [`ConnectError::authentication_error`].
+    #[deprecated(note = "renamed to `authentication_error`")]
+    pub fn denial(&self) -> Option<&str> {
+        self.authentication_error()
     }
 }

@@ -31,35 +31,48 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same limit as Java's `HttpURLConnection`.
 const MAX_REDIRECTS: usize = 20;
 
+/// The failure of an HTTP request or of its setup. The messages contain no secrets.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum HttpError {
+    /// The URL, the TLS settings or the proxy settings are invalid. Retrying will not help.
+    #[error("{0}")]
+    InvalidConfig(String),
+    /// The request failed or timed out, or the response is unusable. A retry may succeed.
+    #[error("{0}")]
+    Request(String),
+}
+
 /// An HTTP endpoint of a token issuer. `Debug` shows its URL without the query.
 ///
 /// Requests use the proxy that Java's properties (`-Dhttps.proxyHost` in `KAFKA_OPTS`) or the variables `https_proxy`,
 /// `http_proxy` and `no_proxy` name. Redirects are followed, but never from `https` to `http`, and a request with credentials
 /// never leaves its origin.
 #[derive(Clone)]
-pub struct Site {
+pub struct HttpEndpoint {
     url: Url,
     client: Client,
     proxies: Arc<Proxies>,
 }
 
-impl fmt::Debug for Site {
+impl fmt::Debug for HttpEndpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&shown(&self.url))
     }
 }
 
-impl Site {
+impl HttpEndpoint {
     /// Reads an `http` or `https` URL. `get` gives the `ssl.*` settings for the latter; without a trust store, the system's
     /// certificate authorities are trusted.
     ///
     /// # Errors
     /// The URL, the TLS settings or the proxy settings are invalid.
-    pub fn of(url: &str, get: Settings<'_>) -> Result<Site, String> {
-        Site::with_proxies(url, get, Proxies::read(&|name| std::env::var(name).ok())?)
+    pub fn new(url: &str, get: Settings<'_>) -> Result<HttpEndpoint, HttpError> {
+        let proxies = Proxies::read(&|name| std::env::var(name).ok()).map_err(HttpError::InvalidConfig)?;
+        HttpEndpoint::with_proxies(url, get, proxies).map_err(HttpError::InvalidConfig)
     }
 
-    fn with_proxies(url: &str, get: Settings<'_>, proxies: Proxies) -> Result<Site, String> {
+    fn with_proxies(url: &str, get: Settings<'_>, proxies: Proxies) -> Result<HttpEndpoint, String> {
         let url = Url::parse(url.trim()).map_err(|error| format!("invalid URL: {error}"))?;
         check(&url)?;
         let settings = |key: &str| match key {
@@ -76,23 +89,23 @@ impl Site {
         let proxies = Arc::new(proxies);
         let chooser = proxies.clone();
         let client = builder(tls).proxy(Proxy::custom(move |url| chooser.for_url(url).cloned()));
-        Ok(Site { url, client: client.build().map_err(causes)?, proxies })
+        Ok(HttpEndpoint { url, client: client.build().map_err(causes)?, proxies })
     }
 
     /// Sends a GET request and returns the body of the response.
     ///
     /// # Errors
     /// The request failed or timed out, or the response is too large or not a success.
-    pub async fn get(&self) -> Result<String, String> {
-        self.request(None).await
+    pub async fn fetch(&self) -> Result<String, HttpError> {
+        self.request(None).await.map_err(HttpError::Request)
     }
 
     /// Posts a form, with the value of an `Authorization` header.
     ///
     /// # Errors
-    /// As [`Site::get`].
-    pub async fn post(&self, authorization: &str, form: String) -> Result<String, String> {
-        self.request(Some((authorization, &form))).await
+    /// As [`HttpEndpoint::fetch`].
+    pub async fn post_form(&self, authorization: &str, form: &str) -> Result<String, HttpError> {
+        self.request(Some((authorization, form))).await.map_err(HttpError::Request)
     }
 
     async fn request(&self, post: Option<(&str, &str)>) -> Result<String, String> {
@@ -137,7 +150,16 @@ impl Site {
 ///
 /// # Errors
 /// The request failed or took longer than `deadline`, or the body is longer than `max_bytes` or not UTF-8.
-pub async fn http_get(
+pub async fn fetch_http(
+    address: SocketAddr,
+    path: &str,
+    max_bytes: usize,
+    deadline: Duration,
+) -> Result<(u16, String), HttpError> {
+    get_direct(address, path, max_bytes, deadline).await.map_err(HttpError::Request)
+}
+
+async fn get_direct(
     address: SocketAddr,
     path: &str,
     max_bytes: usize,
@@ -210,4 +232,39 @@ fn causes(error: reqwest::Error) -> String {
     let error = error.without_url();
     let chain = std::iter::successors(Some(&error as &dyn Error), |&error| error.source());
     chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
+/// Deprecated name of [`HttpEndpoint`].
+#[deprecated(note = "renamed to `HttpEndpoint`")]
+pub type Site = HttpEndpoint;
+
+impl HttpEndpoint {
+    /// Like [`HttpEndpoint::new`], with the error as a string.
+    #[deprecated(note = "use `new`, which returns a typed error")]
+    pub fn of(url: &str, get: Settings<'_>) -> Result<HttpEndpoint, String> {
+        HttpEndpoint::new(url, get).map_err(|error| error.to_string())
+    }
+
+    /// Like [`HttpEndpoint::fetch`], with the error as a string.
+    #[deprecated(note = "use `fetch`, which returns a typed error")]
+    pub async fn get(&self) -> Result<String, String> {
+        self.fetch().await.map_err(|error| error.to_string())
+    }
+
+    /// Like [`HttpEndpoint::post_form`], with the error as a string.
+    #[deprecated(note = "use `post_form`, which returns a typed error")]
+    pub async fn post(&self, authorization: &str, form: String) -> Result<String, String> {
+        self.post_form(authorization, &form).await.map_err(|error| error.to_string())
+    }
+}
+
+/// Like [`fetch_http`], with the error as a string.
+#[deprecated(note = "use `fetch_http`, which returns a typed error")]
+pub async fn http_get(
+    address: SocketAddr,
+    path: &str,
+    max_bytes: usize,
+    deadline: Duration,
+) -> Result<(u16, String), String> {
+    get_direct(address, path, max_bytes, deadline).await
 }

@@ -47,7 +47,7 @@ impl Sum for Records {
 
 /// The records of one partition that one member has acquired, or that are waiting for redelivery.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Held {
+pub struct InFlightEntry {
     /// The partition.
     pub at: TopicPartition,
     /// The member id, or `None` for records that are waiting for redelivery.
@@ -57,7 +57,7 @@ pub struct Held {
 }
 
 /// The wire format. The member id comes last because it may contain spaces.
-impl fmt::Display for Held {
+impl fmt::Display for InFlightEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (TopicPartition { topic, partition, .. }, records) = (&self.at, &self.records);
         let Records { count, oldest_ms, most_deliveries } = records;
@@ -66,8 +66,8 @@ impl fmt::Display for Held {
     }
 }
 
-impl Held {
-    fn read(text: &str) -> Option<Held> {
+impl InFlightEntry {
+    fn read(text: &str) -> Option<InFlightEntry> {
         let mut words = text.splitn(6, ' ');
         let at = TopicPartition::new(words.next()?, words.next()?.parse().ok()?);
         let records = Records {
@@ -75,7 +75,7 @@ impl Held {
             oldest_ms: words.next()?.parse().ok()?,
             most_deliveries: words.next()?.parse().ok()?,
         };
-        Some(Held { at, member: words.next().map(str::to_owned), records })
+        Some(InFlightEntry { at, member: words.next().map(str::to_owned), records })
     }
 }
 
@@ -83,7 +83,7 @@ impl Held {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct InFlight {
     /// The entries that the leaders reported.
-    pub held: Vec<Held>,
+    pub held: Vec<InFlightEntry>,
     /// The partitions whose leaders responded.
     pub known: BTreeSet<TopicPartition>,
     /// One error message for each leader whose query failed.
@@ -95,7 +95,7 @@ impl InFlight {
     ///
     /// # Errors
     /// [`ClusterError`] if the metadata request fails.
-    pub async fn ask(
+    pub async fn fetch(
         cluster: &Cluster,
         group: &str,
         partitions: &[TopicPartition],
@@ -143,7 +143,7 @@ impl InFlight {
     }
 
     /// Sums the acquired records that match the filter.
-    fn of(&self, is_wanted: impl Fn(&Held) -> bool) -> Records {
+    fn of(&self, is_wanted: impl Fn(&InFlightEntry) -> bool) -> Records {
         let held = self.held.iter().filter(|held| held.member.is_some() && is_wanted(held));
         held.map(|held| held.records).sum()
     }
@@ -174,7 +174,7 @@ impl InFlight {
     /// Sums the records of a partition acquired by one member. Returns `None` if its leader did not respond.
     #[must_use]
     pub fn of_both(&self, at: &TopicPartition, member: &str) -> Option<Records> {
-        let is_wanted = |held: &Held| held.at == *at && held.member.as_deref() == Some(member);
+        let is_wanted = |held: &InFlightEntry| held.at == *at && held.member.as_deref() == Some(member);
         self.known.contains(at).then(|| self.of(is_wanted))
     }
 
@@ -186,7 +186,7 @@ impl InFlight {
 }
 
 /// Parses a leader's response.
-fn parse_response(response: DescribeConfigsResponse) -> Result<Vec<Held>, String> {
+fn parse_response(response: DescribeConfigsResponse) -> Result<Vec<InFlightEntry>, String> {
     let result = response.results.into_iter().next().ok_or("the response is empty")?;
     if let Some(code) = ErrorCode::from_i16(result.error_code).filter(|code| *code != ErrorCode::None) {
         return Err(result.error_message.filter(|why| !why.is_empty()).unwrap_or_else(|| code.to_string()));
@@ -199,8 +199,24 @@ fn parse_response(response: DescribeConfigsResponse) -> Result<Vec<Held>, String
     if values.next().is_none() {
         return Err("the broker runs Apache Kafka or an older version of Ottla".to_owned());
     }
-    let held: Option<Vec<Held>> = values.map(|value| Held::read(&value)).collect();
+    let held: Option<Vec<InFlightEntry>> = values.map(|value| InFlightEntry::read(&value)).collect();
     held.ok_or_else(|| "the response is malformed".to_owned())
+}
+
+/// Deprecated name of [`InFlightEntry`].
+#[deprecated(note = "renamed to `InFlightEntry`")]
+pub type Held = InFlightEntry;
+
+impl InFlight {
+    /// Deprecated name of [`InFlight::fetch`].
+    #[deprecated(note = "renamed to `fetch`")]
+    pub async fn ask(
+        cluster: &Cluster,
+        group: &str,
+        partitions: &[TopicPartition],
+    ) -> Result<InFlight, ClusterError> {
+        InFlight::fetch(cluster, group, partitions).await
+    }
 }
 
 #[cfg(test)]
@@ -210,9 +226,15 @@ mod tests {
         DescribeConfigsResourceResult, DescribeConfigsResult,
     };
 
-    fn held(partition: i32, member: Option<&str>, count: i64, oldest_ms: i64, most_deliveries: i16) -> Held {
+    fn held(
+        partition: i32,
+        member: Option<&str>,
+        count: i64,
+        oldest_ms: i64,
+        most_deliveries: i16,
+    ) -> InFlightEntry {
         let records = Records { count, oldest_ms, most_deliveries };
-        Held { at: TopicPartition::new("t", partition), member: member.map(str::to_owned), records }
+        InFlightEntry { at: TopicPartition::new("t", partition), member: member.map(str::to_owned), records }
     }
 
     fn response(error_code: i16, values: &[&str]) -> DescribeConfigsResponse {

@@ -21,19 +21,27 @@ pub mod streams;
 mod tokens;
 
 pub use cluster::{
-    Answer, Cluster, ClusterError, CoordinatorKind, ErrorCodes, Isolation, Node, OffsetAndTimestamp,
-    OffsetSpec, TopicPartition,
+    Cluster, ClusterError, CoordinatorKind, ErrorCodes, Isolation, Node, OffsetAndTimestamp, OffsetSpec,
+    TopicPartition,
 };
 pub use connection::{Connection, Options};
 pub use consumer::{
-    Committed, Consumer, ConsumerError, ConsumerRecord, ConsumerStats, Fetched, Polled, Seen, Start,
+    Committed, ConsumedOffsets, Consumer, ConsumerError, ConsumerRecord, ConsumerStats, Fetched, Polled,
+    Start,
 };
 pub use errors::{CallError, CloseReason, ConnectError};
 pub use gate::Gate;
 pub use handshake::Versions;
-pub use http::{Site, http_get};
+pub use http::{HttpEndpoint, HttpError, fetch_http};
 pub use peers::{Backoff, Peer, PeerEvent, Peers};
 pub use producer::{Delivered, Producer, ProducerError, ProducerStats, Sent, ToSend};
 pub use properties::{Properties, PropertiesError, Role, Unknown};
 pub use security::Security;
 pub use share_consumer::{AcknowledgeOutcome, AcknowledgeType, ShareConsumer, SharedRecords};
+
+#[allow(deprecated)]
+pub use {
+    cluster::Answer,
+    consumer::Seen,
+    http::{Site, http_get},
+};

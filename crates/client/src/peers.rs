@@ -133,7 +133,7 @@ impl Peers {
         if let Some(not_before) = state.not_before {
             sleep_until(not_before).await;
         }
-        let connect_timeout = self.0.options.patience(state.failures);
+        let connect_timeout = self.0.options.connect_timeout_after(state.failures);
         let options = Options { connect_timeout, ..self.0.options.clone() };
         match Connection::secured(&peer.host, peer.port, &options, &self.0.security).await {
             Ok(connection) => {

@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::http::Site;
+use crate::http::HttpEndpoint;
 
 const ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
 /// The JAAS option that holds a fixed token.
@@ -32,7 +32,7 @@ enum Source {
     Unsigned(Entry),
     Given(String),
     File(String),
-    Issuer { site: Site, authorization: String, form: String },
+    Issuer { site: HttpEndpoint, authorization: String, form: String },
 }
 
 impl Tokens {
@@ -72,7 +72,7 @@ impl Tokens {
                 if let Some(scope) = setting("sasl.oauthbearer.scope", "scope") {
                     form.push_str(&format!("&scope={}", encoded(&scope)));
                 }
-                let site = Site::of(&url, &|key| entry.option(key).map(str::to_owned));
+                let site = HttpEndpoint::new(&url, &|key| entry.option(key).map(str::to_owned));
                 let site = site.map_err(|why| format!("{ENDPOINT}: {why}"))?;
                 Source::Issuer { site, authorization: crate::security::basic(&id, &secret), form }
             }
@@ -121,7 +121,8 @@ impl Tokens {
                 }
             }
             Source::Issuer { site, authorization, form } => {
-                let response = site.post(authorization, form.clone()).await?;
+                let response =
+                    site.post_form(authorization, form).await.map_err(|error| error.to_string())?;
                 parse_token_response(&response)
                     .ok_or_else(|| format!("the response of {site:?} has no access_token"))
             }

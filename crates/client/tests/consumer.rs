@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use ottla_client::{Cluster, Consumer, Polled, Properties, Seen, Start, TopicPartition};
+use ottla_client::{Cluster, ConsumedOffsets, Consumer, Polled, Properties, Start, TopicPartition};
 use ottla_protocol::messages::api_versions_response::ApiVersion;
 use ottla_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use ottla_protocol::messages::find_coordinator_response::Coordinator;
@@ -241,18 +241,18 @@ async fn rewound_records_are_not_committed_and_are_redelivered() {
             break fetched;
         }
     };
-    let mut seen = Seen::default();
+    let mut seen = ConsumedOffsets::default();
     let end = fetched.for_each(|record| {
         seen.note(record);
         if record.record.offset == 106 { Err(()) } else { Ok(()) }
     });
     assert_eq!(end.unwrap(), Err(()), "in the middle of five");
-    consumer.give_back(&fetched, &seen).unwrap();
+    consumer.rewind(&fetched, &seen).unwrap();
     consumer.commit().await.unwrap();
     assert_eq!(state.lock().commits, [(1, 107)]);
     assert_eq!(offsets(&mut consumer).await, [107, 108, 109]);
     // No record was processed.
-    consumer.give_back(&fetched, &Seen::default()).unwrap();
+    consumer.rewind(&fetched, &ConsumedOffsets::default()).unwrap();
     assert_eq!(consumer.position(&TopicPartition::new("t", 0)), Some(105));
     consumer.close().await.unwrap();
 }

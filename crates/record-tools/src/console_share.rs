@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use ottla_client::{AcknowledgeType, ConsumerRecord, Properties, ShareConsumer, SharedRecords};
 
-use crate::args::jopt::{self, Found, Parser};
+use crate::args::jopt::{self, ParsedOptions, Parser};
 use crate::args::shared;
 use crate::clients::{self, Signals};
 use crate::console_consumer::formatter::Formatter;
@@ -159,7 +159,7 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
     })
 }
 
-fn properties(p: &Parser, found: &Found) -> Result<Properties, Stop> {
+fn properties(p: &Parser, found: &ParsedOptions) -> Result<Properties, Stop> {
     let mut properties =
         runtime::properties(found.either("command-config", "consumer-config").last().copied())?;
     let of_file = properties.get("group.id").map(str::to_owned);

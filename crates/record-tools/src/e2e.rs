@@ -10,7 +10,7 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_records::Header;
 
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::clients::{self, Signals};
 use crate::java_format::fixed;
 use crate::perf::now_ms;
@@ -143,7 +143,7 @@ fn options(args: &[String], out: &mut Out) -> Result<Options, Stop> {
     })
 }
 
-fn text(found: &Found, name: &str) -> String {
+fn text(found: &ParsedOptions, name: &str) -> String {
     found.value(name).unwrap_or_default().to_owned()
 }
 

@@ -4,16 +4,16 @@
 use ottla_config::text::{self, NotText};
 use serde_json::{Deserializer, Value};
 
-use crate::runtime::Thrown;
+use crate::runtime::ToolException;
 
 /// Reads a text file.
-pub fn read(path: &str) -> Result<String, Thrown> {
+pub fn read(path: &str) -> Result<String, ToolException> {
     let bytes = bytes(path)?;
     text::decode(&bytes).map(|text| text.into_owned()).map_err(|error| no_text(path, &error))
 }
 
 /// Reads a JSON file. Invalid text after the first JSON value is ignored.
-pub fn read_json(path: &str) -> Result<String, Thrown> {
+pub fn read_json(path: &str) -> Result<String, ToolException> {
     let bytes = bytes(path)?;
     text::decode(&bytes).map(|text| text.into_owned()).or_else(|error| {
         let before = bytes.get(..error.readable).map(text::decode);
@@ -88,19 +88,19 @@ impl Beginning {
     }
 }
 
-fn bytes(path: &str) -> Result<Vec<u8>, Thrown> {
+fn bytes(path: &str) -> Result<Vec<u8>, ToolException> {
     std::fs::read(path).map_err(|error| {
         unread(path)
             .caused(&format!("    cause: {error}\n    next: check the path that was given for the file"))
     })
 }
 
-fn no_text(path: &str, error: &NotText) -> Thrown {
+fn no_text(path: &str, error: &NotText) -> ToolException {
     unread(path).caused(&format!("    cause: line {}: {}", error.line, error.advice(path)))
 }
 
-fn unread(path: &str) -> Thrown {
-    Thrown::new("java.io.IOException", format!("Unable to read file {path}"))
+fn unread(path: &str) -> ToolException {
+    ToolException::new("java.io.IOException", format!("Unable to read file {path}"))
 }
 
 #[cfg(test)]

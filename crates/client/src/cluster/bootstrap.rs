@@ -173,10 +173,10 @@ mod tests {
 
     #[test]
     fn complaints_are_worded_as_kafka_words_them() {
-        let complaint = |list| parse(list, "bootstrap.servers").unwrap_err().to_string();
-        assert_eq!(complaint("localhost"), "Invalid url in bootstrap.servers: localhost");
-        assert_eq!(complaint("a:b"), "Invalid url in bootstrap.servers: a:b");
-        assert_eq!(complaint("a:99999"), "Invalid port in bootstrap.servers: a:99999");
-        assert_eq!(complaint(" ,"), "No resolvable bootstrap urls given in bootstrap.servers");
+        let problem = |list| parse(list, "bootstrap.servers").unwrap_err().to_string();
+        assert_eq!(problem("localhost"), "Invalid url in bootstrap.servers: localhost");
+        assert_eq!(problem("a:b"), "Invalid url in bootstrap.servers: a:b");
+        assert_eq!(problem("a:99999"), "Invalid port in bootstrap.servers: a:99999");
+        assert_eq!(problem(" ,"), "No resolvable bootstrap urls given in bootstrap.servers");
     }
 }

@@ -95,12 +95,21 @@ impl ClusterError {
                 "No resolvable bootstrap urls given in bootstrap.servers".to_owned(),
             ),
             ClusterError::Bootstrap { attempts }
-                if let Some(denial) = attempts.iter().find_map(|(_, why)| why.denial()) =>
+                if let Some(authentication_error) =
+                    attempts.iter().find_map(|(_, why)| why.authentication_error()) =>
             {
-                ("org.apache.kafka.common.errors.SaslAuthenticationException", denial.to_owned())
+                (
+                    "org.apache.kafka.common.errors.SaslAuthenticationException",
+                    authentication_error.to_owned(),
+                )
             }
-            ClusterError::Connect { why, .. } if let Some(denial) = why.denial() => {
-                ("org.apache.kafka.common.errors.SaslAuthenticationException", denial.to_owned())
+            ClusterError::Connect { why, .. }
+                if let Some(authentication_error) = why.authentication_error() =>
+            {
+                (
+                    "org.apache.kafka.common.errors.SaslAuthenticationException",
+                    authentication_error.to_owned(),
+                )
             }
             ClusterError::Bootstrap { .. } | ClusterError::UnknownNode(_) | ClusterError::Connect { .. } => {
                 (TIMEOUT, UNASSIGNED.to_owned())
@@ -131,9 +140,9 @@ impl ClusterError {
             ClusterError::Timeout { cause, .. } => matches!(**cause, ClusterError::Unassigned(_)),
             ClusterError::Bootstrap { attempts } => {
                 !attempts.iter().all(|(_, why)| unresolved(why))
-                    && attempts.iter().all(|(_, why)| why.denial().is_none())
+                    && attempts.iter().all(|(_, why)| why.authentication_error().is_none())
             }
-            ClusterError::Connect { why, .. } => why.denial().is_none(),
+            ClusterError::Connect { why, .. } => why.authentication_error().is_none(),
             ClusterError::UnknownNode(_) => true,
             _ => false,
         }
@@ -203,7 +212,9 @@ fn cause(why: &ConnectError) -> String {
             None => "the host name has no address".to_owned(),
         },
         ConnectError::Timeout { after, .. } => format!("timed out after {} ms", after.as_millis()),
-        why if let Some(denial) = why.denial() => format!("authentication failed: {denial}"),
+        why if let Some(authentication_error) = why.authentication_error() => {
+            format!("authentication failed: {authentication_error}")
+        }
         ConnectError::Io { kind, message, .. } => format!("{kind}: {message}"),
         ConnectError::NotYet { why, .. } => format!("the server is not ready yet: {why}"),
         ConnectError::Handshake { why, .. } => {

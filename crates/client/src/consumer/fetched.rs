@@ -33,11 +33,11 @@ pub struct ConsumerRecord<'a> {
 /// Tracks which records of one poll have been processed.
 ///
 /// A caller that may stop in the middle of a [`Fetched`] notes each record here, then rewinds over the rest
-/// with [`Consumer::give_back`](super::Consumer::give_back).
+/// with [`Consumer::rewind`](super::Consumer::rewind).
 #[derive(Debug, Default)]
-pub struct Seen(Vec<(TopicPartition, i64)>);
+pub struct ConsumedOffsets(Vec<(TopicPartition, i64)>);
 
-impl Seen {
+impl ConsumedOffsets {
     /// Marks this record and the earlier records of its partition as consumed.
     pub fn note(&mut self, record: &ConsumerRecord<'_>) {
         let next = record.record.offset + 1;
@@ -62,7 +62,7 @@ impl Seen {
 ///
 /// Read them with [`Fetched::for_each`], which verifies and decompresses each batch on the calling thread.
 /// The consumer's position is already past these records; see
-/// [`Consumer::give_back`](super::Consumer::give_back).
+/// [`Consumer::rewind`](super::Consumer::rewind).
 #[derive(Debug)]
 pub struct Fetched {
     pub(crate) parts: Vec<Part>,

@@ -30,7 +30,7 @@ use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
 pub use error::ConsumerError;
-pub use fetched::{ConsumerRecord, Fetched, Seen};
+pub use fetched::{ConsumedOffsets, ConsumerRecord, Fetched};
 
 use crate::properties::Properties;
 use crate::{Cluster, TopicPartition};
@@ -132,7 +132,7 @@ struct MetadataRefresh {
 /// # Offsets
 /// The position advances when `poll` returns records. With `enable.auto.commit` (the default in a group),
 /// later polls, rebalances and `close` commit it. For at-least-once processing, finish the records before the
-/// next call, or rewind with [`give_back`](Consumer::give_back). Without auto-commit, call
+/// next call, or rewind with [`rewind`](Consumer::rewind). Without auto-commit, call
 /// [`commit`](Consumer::commit), at the latest on [`Polled::Revoked`].
 ///
 /// `poll` is not cancel-safe: dropping its future can skip records. Use its timeout instead of `select!`.
@@ -328,7 +328,7 @@ impl Consumer {
     ///
     /// # Errors
     /// [`ConsumerError::NotAssigned`] if a partition is no longer assigned.
-    pub fn give_back(&mut self, fetched: &Fetched, seen: &Seen) -> Result<(), ConsumerError> {
+    pub fn rewind(&mut self, fetched: &Fetched, seen: &ConsumedOffsets) -> Result<(), ConsumerError> {
         for (partition, first, _) in fetched.partitions() {
             let next = seen.behind(partition).unwrap_or(first);
             self.seek(partition, Start::Offset(next))?;
@@ -427,5 +427,17 @@ impl Consumer {
                 let _ = event_sender.send(event);
             });
         }
+    }
+}
+
+/// Deprecated name of [`ConsumedOffsets`].
+#[deprecated(note = "renamed to `ConsumedOffsets`")]
+pub use self::ConsumedOffsets as Seen;
+
+impl Consumer {
+    /// Deprecated name of [`Consumer::rewind`].
+    #[deprecated(note = "renamed to `rewind`")]
+    pub fn give_back(&mut self, fetched: &Fetched, seen: &ConsumedOffsets) -> Result<(), ConsumerError> {
+        self.rewind(fetched, seen)
     }
 }

@@ -31,8 +31,8 @@ async fn server(responses: &[&str]) -> (SocketAddr, JoinHandle<Vec<String>>) {
     (address, task)
 }
 
-fn site(url: &str) -> Result<Site, String> {
-    Site::with_proxies(url, &|_| None, Proxies::default())
+fn site(url: &str) -> Result<HttpEndpoint, String> {
+    HttpEndpoint::with_proxies(url, &|_| None, Proxies::default())
 }
 
 fn moved(to: &str) -> String {
@@ -44,10 +44,10 @@ async fn errors_do_not_quote_secrets() {
     let (address, server) =
         server(&[OK, "401 No\r\ncontent-length: 6\r\n\r\nsecret", "nonsense\r\n\r\n"]).await;
     let site = site(&format!("http://{address}/token?key=hush")).unwrap();
-    assert_eq!(site.get().await.as_deref(), Ok("{}"));
-    let error = site.post("Basic c2VjcmV0", "a=b".to_owned()).await.unwrap_err();
+    assert_eq!(site.fetch().await.as_deref(), Ok("{}"));
+    let error = site.post_form("Basic c2VjcmV0", "a=b").await.unwrap_err().to_string();
     assert!(error.contains("401") && !error.contains("secret") && !error.contains("hush"), "{error}");
-    let error = site.get().await.unwrap_err();
+    let error = site.fetch().await.unwrap_err().to_string();
     assert!(!error.contains("hush"), "{error}");
     let heads = server.await.unwrap();
     assert!(heads[0].starts_with("GET /token?key=hush HTTP/1.1") && heads[1].contains("Basic c2VjcmV0"));
@@ -65,10 +65,10 @@ fn unusable_urls_are_rejected() {
 async fn redirects_are_followed_up_to_a_limit() {
     let (other, _) = server(&[OK]).await;
     let (first, server_task) = server(&[&moved("../b"), &moved(&format!("http://{other}/keys"))]).await;
-    assert_eq!(site(&format!("http://{first}/x/a")).unwrap().get().await.as_deref(), Ok("{}"));
+    assert_eq!(site(&format!("http://{first}/x/a")).unwrap().fetch().await.as_deref(), Ok("{}"));
     assert!(server_task.await.unwrap()[1].starts_with("GET /b "));
     let (circle, _) = server(&[moved("/").as_str(); MAX_REDIRECTS + 1]).await;
-    let error = site(&format!("http://{circle}/")).unwrap().get().await.unwrap_err();
+    let error = site(&format!("http://{circle}/")).unwrap().fetch().await.unwrap_err().to_string();
     assert!(error.contains("more than 20 redirects"), "{error}");
 }
 
@@ -91,11 +91,11 @@ async fn an_oversized_response_is_rejected() {
     let huge = format!("200 OK\r\n\r\n{}", " ".repeat(MAX_RESPONSE_BYTES + 1));
     let chunked = "503 No\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n2\r\nbc\r\n0\r\n\r\n";
     let (address, _) = server(&[&huge, chunked, chunked]).await;
-    let error = site(&format!("http://{address}/")).unwrap().get().await.unwrap_err();
+    let error = site(&format!("http://{address}/")).unwrap().fetch().await.unwrap_err().to_string();
     assert!(error.contains("larger than"), "{error}");
     let deadline = Duration::from_secs(60);
-    assert_eq!(http_get(address, "/", 3, deadline).await, Ok((503, "abc".to_owned())));
-    assert!(http_get(address, "/", 2, deadline).await.is_err());
+    assert_eq!(fetch_http(address, "/", 3, deadline).await, Ok((503, "abc".to_owned())));
+    assert!(fetch_http(address, "/", 2, deadline).await.is_err());
 }
 
 #[tokio::test]
@@ -105,10 +105,10 @@ async fn requests_go_through_the_proxy() {
         format!("-DproxyHost=127.0.0.1 -DproxyPort={} -DproxyUser=me -DproxyPassword=p@%41", proxy.port());
     let site = |url| {
         let proxies = Proxies::read(&|name| (name == "KAFKA_OPTS").then(|| options.clone())).unwrap();
-        Site::with_proxies(url, &|_| None, proxies).unwrap()
+        HttpEndpoint::with_proxies(url, &|_| None, proxies).unwrap()
     };
-    assert_eq!(site("http://issuer.test/keys").get().await.as_deref(), Ok("{}"));
-    let error = site("https://issuer.test/keys").get().await.unwrap_err();
+    assert_eq!(site("http://issuer.test/keys").fetch().await.as_deref(), Ok("{}"));
+    let error = site("https://issuer.test/keys").fetch().await.unwrap_err().to_string();
     assert!(error.contains(&format!("through the proxy http://{proxy}/")), "{error}");
     let heads = server.await.unwrap();
     let starts = ["GET http://issuer.test/keys ", "GET http://other.test/keys ", "CONNECT issuer.test:443 "];

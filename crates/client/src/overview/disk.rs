@@ -24,7 +24,7 @@ pub struct Disk {
 
 impl Disk {
     /// Reports an offline, full or nearly full disk, using the default `ottla.disk.*` thresholds.
-    pub fn complaint(&self) -> Option<(Health, String)> {
+    pub fn problem(&self) -> Option<(Health, String)> {
         let Disk { broker, dir, total, free, .. } = self;
         if self.failed {
             return Some((Health::Degraded, format!("broker {broker}: the log directory {dir} is offline")));
@@ -48,7 +48,7 @@ impl Disk {
 
 /// Sends DescribeLogDirs to every unfenced broker. Unresponsive brokers are skipped; other checks report
 /// them.
-pub(super) async fn ask(cluster: &Cluster, brokers: &[Broker]) -> Vec<Disk> {
+pub(super) async fn fetch(cluster: &Cluster, brokers: &[Broker]) -> Vec<Disk> {
     let mut asked = JoinSet::new();
     for broker in brokers.iter().filter(|broker| !broker.fenced) {
         let (cluster, id) = (cluster.clone(), broker.id);
@@ -76,14 +76,14 @@ mod tests {
 
     #[test]
     fn a_disk_is_complained_of_before_it_is_full() {
-        let complaint = |free: i64, failed| {
-            Disk { broker: 2, dir: "/data".into(), failed, total: 100_000_000_000, free }.complaint()
+        let problem = |free: i64, failed| {
+            Disk { broker: 2, dir: "/data".into(), failed, total: 100_000_000_000, free }.problem()
         };
-        assert_eq!(complaint(50_000_000_000, false), None);
+        assert_eq!(problem(50_000_000_000, false), None);
         let low = "broker 2: the disk of /data is nearly full: 9.0 GB of 100.0 GB free";
-        assert_eq!(complaint(9_000_000_000, false), Some((Health::Healthy, low.to_owned())));
-        let (health, what) = complaint(900_000_000, false).unwrap();
+        assert_eq!(problem(9_000_000_000, false), Some((Health::Healthy, low.to_owned())));
+        let (health, what) = problem(900_000_000, false).unwrap();
         assert!(health == Health::Degraded && what.contains("is full: 0.9 GB of 100.0 GB free"), "{what}");
-        assert!(complaint(0, true).unwrap().1.contains("/data is offline"));
+        assert!(problem(0, true).unwrap().1.contains("/data is offline"));
     }
 }

@@ -1,6 +1,6 @@
 //! Cluster health rules, shared by the command-line tools and the console.
 
-use super::{Broker, Member, Quorum, Trouble, View};
+use super::{Broker, Member, PartitionHealth, Quorum, View};
 
 /// A voter counts as unavailable if it last caught up longer ago than this, by the leader's clock. Voters
 /// fetch every 500 ms, and a leader resigns after this long without a majority.
@@ -23,7 +23,7 @@ pub enum Health {
 
 impl Health {
     /// Returns the name in lower case.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Health::Healthy => "healthy",
             Health::Degraded => "degraded",
@@ -43,12 +43,12 @@ impl Quorum {
 
 impl View {
     /// Counts the partitions whose most severe problem is this one.
-    pub fn count(&self, trouble: Trouble) -> usize {
+    pub fn count(&self, trouble: PartitionHealth) -> usize {
         self.troubles.values().filter(|worst| **worst == trouble).count()
     }
 
     /// Returns one message per problem, most severe first. Empty if the cluster is healthy.
-    pub fn complaints(&self) -> Vec<(Health, String)> {
+    pub fn problems(&self) -> Vec<(Health, String)> {
         let mut out = Vec::new();
         if let Some(quorum) = &self.quorum
             && quorum.leader < 0
@@ -59,9 +59,13 @@ impl View {
             out.push((Health::Down, why.clone()));
         }
         for (trouble, health, what) in [
-            (Trouble::Offline, Health::Down, "without a leader"),
-            (Trouble::UnderMinIsr, Health::Down, "with fewer replicas in sync than min.insync.replicas"),
-            (Trouble::UnderReplicated, Health::Degraded, "with a replica missing or behind"),
+            (PartitionHealth::Offline, Health::Down, "without a leader"),
+            (
+                PartitionHealth::UnderMinIsr,
+                Health::Down,
+                "with fewer replicas in sync than min.insync.replicas",
+            ),
+            (PartitionHealth::UnderReplicated, Health::Degraded, "with a replica missing or behind"),
         ] {
             let count = self.count(trouble);
             if count > 0 {
@@ -147,6 +151,6 @@ impl View {
 
     /// Returns the severity of the worst problem.
     pub fn health(&self) -> Health {
-        self.complaints().iter().map(|(health, _)| *health).max().unwrap_or(Health::Healthy)
+        self.problems().iter().map(|(health, _)| *health).max().unwrap_or(Health::Healthy)
     }
 }

@@ -78,7 +78,7 @@ pub struct Quorum {
 
 /// The state of an unhealthy partition, most severe first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Trouble {
+pub enum PartitionHealth {
     /// The partition has no leader and can be neither read nor written.
     Offline,
     /// The ISR is smaller than `min.insync.replicas`, so writes with `acks=all` fail.
@@ -103,7 +103,7 @@ pub struct View {
     /// The total number of partitions.
     pub partitions: usize,
     /// The most severe problem of each unhealthy partition.
-    pub troubles: BTreeMap<(String, i32), Trouble>,
+    pub troubles: BTreeMap<(String, i32), PartitionHealth>,
 }
 
 impl View {
@@ -112,16 +112,16 @@ impl View {
     /// # Errors
     /// [`ClusterError`] if the nodes, topics or topic configurations cannot be fetched. A failed
     /// DescribeQuorum only leaves `quorum` empty.
-    pub async fn ask(cluster: &Cluster) -> Result<View, ClusterError> {
-        View::ask_of(cluster, true).await
+    pub async fn fetch(cluster: &Cluster) -> Result<View, ClusterError> {
+        View::fetch_with(cluster, true).await
     }
 
-    /// Like [`View::ask`]. Pass `quorum = false` if there is known to be no active controller, to skip
+    /// Like [`View::fetch`]. Pass `quorum = false` if there is known to be no active controller, to skip
     /// DescribeQuorum, which would wait for one.
     ///
     /// # Errors
-    /// As [`View::ask`].
-    pub async fn ask_of(cluster: &Cluster, quorum: bool) -> Result<View, ClusterError> {
+    /// As [`View::fetch`].
+    pub async fn fetch_with(cluster: &Cluster, quorum: bool) -> Result<View, ClusterError> {
         let mut nodes = cluster.describe(true, false).await?;
         // Controllers do not serve Metadata.
         let metadata = match cluster.of_controllers() {
@@ -229,11 +229,11 @@ impl View {
                 let is_up = |id: &&i32| brokers.get(id).is_none_or(|broker| !broker.fenced);
                 let in_sync = partition.isr_nodes.iter().filter(is_up).count();
                 let trouble = if !is_led {
-                    Trouble::Offline
+                    PartitionHealth::Offline
                 } else if in_sync < least {
-                    Trouble::UnderMinIsr
+                    PartitionHealth::UnderMinIsr
                 } else if in_sync < partition.replica_nodes.len() {
-                    Trouble::UnderReplicated
+                    PartitionHealth::UnderReplicated
                 } else {
                     continue;
                 };
@@ -318,4 +318,64 @@ fn quorum_of(response: &DescribeQuorumResponse) -> Option<Quorum> {
         high_watermark: partition.high_watermark,
         members: voters,
     })
+}
+
+/// Deprecated name of [`PartitionHealth`].
+#[deprecated(note = "renamed to `PartitionHealth`")]
+pub use self::PartitionHealth as Trouble;
+
+impl View {
+    /// Deprecated name of [`View::fetch`].
+    #[deprecated(note = "renamed to `fetch`")]
+    pub async fn ask(cluster: &Cluster) -> Result<View, ClusterError> {
+        View::fetch(cluster).await
+    }
+
+    /// Deprecated name of [`View::fetch_with`].
+    #[deprecated(note = "renamed to `fetch_with`")]
+    pub async fn ask_of(cluster: &Cluster, quorum: bool) -> Result<View, ClusterError> {
+        View::fetch_with(cluster, quorum).await
+    }
+
+    /// Deprecated name of [`View::problems`].
+    #[deprecated(note = "renamed to `problems`")]
+    pub fn complaints(&self) -> Vec<(Health, String)> {
+        self.problems()
+    }
+}
+
+impl Survey {
+    /// Deprecated name of [`Survey::fetch`].
+    #[deprecated(note = "renamed to `fetch`")]
+    pub async fn ask(cluster: &Cluster) -> Result<Survey, ClusterError> {
+        Survey::fetch(cluster).await
+    }
+
+    /// Deprecated name of [`Survey::fetch_with`].
+    #[deprecated(note = "renamed to `fetch_with`")]
+    pub async fn ask_of(cluster: &Cluster, quorum: bool) -> Result<Survey, ClusterError> {
+        Survey::fetch_with(cluster, quorum).await
+    }
+
+    /// Deprecated name of [`Survey::problems`].
+    #[deprecated(note = "renamed to `problems`")]
+    pub fn complaints(&self) -> Vec<(Health, String)> {
+        self.problems()
+    }
+}
+
+impl Disk {
+    /// Deprecated name of [`Disk::problem`].
+    #[deprecated(note = "renamed to `problem`")]
+    pub fn complaint(&self) -> Option<(Health, String)> {
+        self.problem()
+    }
+}
+
+impl Health {
+    /// Deprecated name of [`Health::as_str`].
+    #[deprecated(note = "renamed to `as_str`")]
+    pub fn word(self) -> &'static str {
+        self.as_str()
+    }
 }

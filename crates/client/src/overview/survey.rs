@@ -20,34 +20,34 @@ impl Survey {
     /// Queries the cluster.
     ///
     /// # Errors
-    /// As [`View::ask`].
-    pub async fn ask(cluster: &Cluster) -> Result<Survey, ClusterError> {
-        Survey::ask_of(cluster, true).await
+    /// As [`View::fetch`].
+    pub async fn fetch(cluster: &Cluster) -> Result<Survey, ClusterError> {
+        Survey::fetch_with(cluster, true).await
     }
 
-    /// As [`View::ask_of`].
+    /// As [`View::fetch_with`].
     ///
     /// # Errors
-    /// As [`View::ask`].
-    pub async fn ask_of(cluster: &Cluster, quorum: bool) -> Result<Survey, ClusterError> {
-        let mut survey = Survey::from(View::ask_of(cluster, quorum).await?);
+    /// As [`View::fetch`].
+    pub async fn fetch_with(cluster: &Cluster, quorum: bool) -> Result<Survey, ClusterError> {
+        let mut survey = Survey::from(View::fetch_with(cluster, quorum).await?);
         if !cluster.of_controllers() {
-            survey.disks = disk::ask(cluster, &survey.view.brokers).await;
+            survey.disks = disk::fetch(cluster, &survey.view.brokers).await;
         }
         Ok(survey)
     }
 
     /// Returns the problems of the view and of the disks, most severe first.
-    pub fn complaints(&self) -> Vec<(Health, String)> {
-        let mut all = self.view.complaints();
-        all.extend(self.disks.iter().filter_map(Disk::complaint));
+    pub fn problems(&self) -> Vec<(Health, String)> {
+        let mut all = self.view.problems();
+        all.extend(self.disks.iter().filter_map(Disk::problem));
         all.sort_by_key(|(health, _)| Reverse(*health));
         all
     }
 
     /// Returns the severity of the worst problem.
     pub fn health(&self) -> Health {
-        self.complaints().first().map_or(Health::Healthy, |(health, _)| *health)
+        self.problems().first().map_or(Health::Healthy, |(health, _)| *health)
     }
 }
 

@@ -47,7 +47,7 @@ fn the_worst_of_a_partition_counts() {
     assert_eq!(view(1, &[1, 2, 3], "2", false).health(), Health::Healthy);
     assert_eq!(view(1, &[1, 2], "2", false).health(), Health::Degraded);
     assert_eq!(view(1, &[1], "2", false).health(), Health::Down);
-    assert_eq!(view(-1, &[1], "1", false).count(Trouble::Offline), 1);
+    assert_eq!(view(-1, &[1], "1", false).count(PartitionHealth::Offline), 1);
     assert_eq!(view(1, &[1, 2, 3], "2", true).health(), Health::Degraded);
 }
 
@@ -57,7 +57,7 @@ fn min_insync_replicas_above_the_replicas_is_all_of_them() {
     let mut view = view(1, &[1, 2, 3], "5", false);
     assert_eq!(view.health(), Health::Healthy);
     view = self::view(1, &[1, 2], "5", false);
-    assert_eq!(view.count(Trouble::UnderMinIsr), 1);
+    assert_eq!(view.count(PartitionHealth::UnderMinIsr), 1);
 }
 
 #[test]
@@ -72,12 +72,12 @@ fn the_quorum_survives_what_its_living_voters_survive() {
     view.quorum = Some(quorum(vec![member(1, 100_000), member(2, 99_600), member(3, 90_000)]));
     assert_eq!((view.survives(), view.voters_away()), (Some(0), vec![3]));
     let what = "controller 3 is away: the metadata quorum survives no further failure".to_owned();
-    assert_eq!(view.complaints(), [(Health::Degraded, what)]);
+    assert_eq!(view.problems(), [(Health::Degraded, what)]);
     // Two are unresponsive, and the leader has not resigned yet.
     view.quorum = Some(quorum(vec![member(1, 100_000), member(2, 95_000), member(3, 90_000)]));
     assert_eq!((view.survives(), view.health()), (None, Health::Down));
     assert!(
-        view.complaints()[0].1.starts_with("controllers 2, 3 are away: the metadata quorum has no majority")
+        view.problems()[0].1.starts_with("controllers 2, 3 are away: the metadata quorum has no majority")
     );
     // Five voters. A voter whose broker is fenced counts as unavailable immediately.
     let five = (1..=5).map(|id| member(id, 100_000));
@@ -107,12 +107,16 @@ fn suspect_brokers_are_probed() {
 #[test]
 fn what_a_dead_broker_leads_is_not_served() {
     let mut view = view(3, &[1, 2, 3], "1", true);
-    assert_eq!((view.count(Trouble::Offline), view.health()), (1, Health::Down));
-    assert_eq!(self::view(1, &[1, 2, 3], "3", true).count(Trouble::UnderMinIsr), 1, "nor is it in sync");
+    assert_eq!((view.count(PartitionHealth::Offline), view.health()), (1, Health::Down));
+    assert_eq!(
+        self::view(1, &[1, 2, 3], "3", true).count(PartitionHealth::UnderMinIsr),
+        1,
+        "nor is it in sync"
+    );
     assert_eq!(view.state_of(&view.brokers[2]), "fenced");
     view.no_quorum = Some("no controller".to_owned());
     assert_eq!(view.state_of(&view.brokers[2]), "down");
-    assert!(view.complaints().iter().any(|(_, what)| what == "broker 3 (h:9093) does not answer"));
+    assert!(view.problems().iter().any(|(_, what)| what == "broker 3 (h:9093) does not answer"));
 }
 
 #[test]
@@ -123,7 +127,7 @@ fn a_cluster_without_a_controller_is_down_and_says_which_is_missing() {
     response.error_message = Some(gone.to_owned());
     let mut view = view(1, &[1, 2, 3], "1", false);
     view.no_quorum = no_quorum(&Ok(response));
-    assert_eq!(view.complaints(), [(Health::Down, gone.to_owned())]);
+    assert_eq!(view.problems(), [(Health::Down, gone.to_owned())]);
     assert_eq!(no_quorum(&Ok(DescribeQuorumResponse::default())), None);
 }
 
@@ -132,5 +136,5 @@ fn replicas_are_counted_per_broker() {
     let view = view(1, &[1, 2], "1", false);
     let carried: Vec<_> = view.brokers.iter().map(|b| (b.leads, b.replicas, b.behind)).collect();
     assert_eq!(carried, [(1, 1, 0), (0, 1, 0), (0, 1, 1)]);
-    assert_eq!(view.complaints()[0].1, "1 partition with a replica missing or behind: t-0");
+    assert_eq!(view.problems()[0].1, "1 partition with a replica missing or behind: t-0");
 }

@@ -30,23 +30,23 @@ fn defaults_are_those_of_kafka() {
 
 #[test]
 fn complaints_are_worded_as_kafka_words_them() {
-    let complaint = |key: &str, value: &str, role| {
+    let problem = |key: &str, value: &str, role| {
         Properties::new().with(key, value).check(role).unwrap_err().to_string()
     };
     assert_eq!(
-        complaint("linger.ms", "soon", Role::Producer),
+        problem("linger.ms", "soon", Role::Producer),
         "Invalid value soon for configuration linger.ms: Not a number of type LONG"
     );
     assert_eq!(
-        complaint("acks", "2", Role::Producer),
+        problem("acks", "2", Role::Producer),
         "Invalid value 2 for configuration acks: String must be one of: all, -1, 0, 1"
     );
     assert_eq!(
-        complaint("fetch.min.bytes", "-1", Role::Consumer),
+        problem("fetch.min.bytes", "-1", Role::Consumer),
         "Invalid value -1 for configuration fetch.min.bytes: Value must be at least 0"
     );
     assert!(
-        complaint("security.protocol", "SASL_SSL", Role::Admin)
+        problem("security.protocol", "SASL_SSL", Role::Admin)
             .contains("sasl.mechanism=GSSAPI is not supported")
     );
 }

@@ -9,7 +9,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use ottla_client::{Consumer, ConsumerRecord, Fetched, Polled, Seen, TopicPartition};
+use ottla_client::{ConsumedOffsets, Consumer, ConsumerRecord, Fetched, Polled, TopicPartition};
 
 use crate::clients::{self, Signals};
 use crate::runtime::{self, Out, Stop};
@@ -137,7 +137,7 @@ impl Console {
     /// Prints the fetched records. Returns true if the tool should stop.
     fn show(&mut self, consumer: &mut Consumer, fetched: &mut Fetched, out: &mut Out) -> Result<bool, Stop> {
         // Only printed records count as consumed.
-        let mut shown = Seen::default();
+        let mut shown = ConsumedOffsets::default();
         let seen = fetched.for_each(|record| {
             if self.options.max_messages.is_some_and(|most| self.count >= most) {
                 return Err(StopReason::Counted);
@@ -154,7 +154,7 @@ impl Console {
                 Ok(done)
             }
             Err(why) => {
-                consumer.give_back(fetched, &shown)?;
+                consumer.rewind(fetched, &shown)?;
                 match why {
                     StopReason::Counted => Ok(true),
                     StopReason::Output(error) => Self::closed(error),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ottla_client::{Properties, Start};
 
 use super::formatter::Formatter;
-use crate::args::jopt::{self, Found, Parser};
+use crate::args::jopt::{self, ParsedOptions, Parser};
 use crate::args::shared;
 use crate::runtime::{self, Out, Stop, java};
 
@@ -125,7 +125,7 @@ impl Options {
     }
 }
 
-fn check(p: &Parser, found: &Found) -> Result<(), Stop> {
+fn check(p: &Parser, found: &ParsedOptions) -> Result<(), Stop> {
     p.check_one_of(found, &["topic", "include"])?;
     if found.has("partition") {
         if !found.has("topic") {
@@ -146,7 +146,7 @@ fn check(p: &Parser, found: &Found) -> Result<(), Stop> {
     Ok(())
 }
 
-fn properties(p: &Parser, found: &Found) -> Result<Properties, Stop> {
+fn properties(p: &Parser, found: &ParsedOptions) -> Result<Properties, Stop> {
     let file = runtime::properties(found.either("command-config", "consumer.config").last().copied())?;
     let mut extra = Properties::new();
     for (key, value) in jopt::key_values(&found.either("command-property", "consumer-property")) {
@@ -196,7 +196,7 @@ fn properties(p: &Parser, found: &Found) -> Result<Properties, Stop> {
     Ok(properties)
 }
 
-fn offset(p: &Parser, found: &Found) -> Result<Start, Stop> {
+fn offset(p: &Parser, found: &ParsedOptions) -> Result<Start, Stop> {
     if !found.has("offset") {
         return Ok(if found.has("from-beginning") { Start::Earliest } else { Start::Latest });
     }
@@ -217,7 +217,7 @@ fn offset(p: &Parser, found: &Found) -> Result<Start, Stop> {
 }
 
 /// Creates the formatter that the options select.
-pub(crate) fn formatter(p: &Parser, found: &Found) -> Result<Formatter, Stop> {
+pub(crate) fn formatter(p: &Parser, found: &ParsedOptions) -> Result<Formatter, Stop> {
     let class = found.value("formatter").unwrap_or(DEFAULT_FORMATTER);
     let mut pairs: Vec<(String, String)> = Vec::new();
     if let Some(file) = found.value("formatter-config") {

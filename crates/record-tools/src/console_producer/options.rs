@@ -2,7 +2,7 @@
 
 use ottla_client::Properties;
 
-use crate::args::jopt::{self, Found, Parser};
+use crate::args::jopt::{self, ParsedOptions, Parser};
 use crate::runtime::{self, Out, Stop};
 
 /// The only supported `--line-reader`.
@@ -181,7 +181,7 @@ pub fn valid_bootstrap(list: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-fn reader_properties(found: &Found) -> Result<Vec<(String, String)>, Stop> {
+fn reader_properties(found: &ParsedOptions) -> Result<Vec<(String, String)>, Stop> {
     let file = found.value("reader-config");
     let mut pairs: Vec<(String, String)> = Vec::new();
     if file.is_some() {
@@ -191,7 +191,7 @@ fn reader_properties(found: &Found) -> Result<Vec<(String, String)>, Stop> {
     Ok(pairs)
 }
 
-fn producer_properties(found: &Found) -> Result<Properties, Stop> {
+fn producer_properties(found: &ParsedOptions) -> Result<Properties, Stop> {
     let file = found.either("command-config", "producer.config").last().copied();
     let mut properties = runtime::properties(file)?;
     for (key, value) in jopt::key_values(&found.either("command-property", "producer-property")) {

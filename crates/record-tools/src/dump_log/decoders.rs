@@ -3,7 +3,7 @@
 use ottla_records::Record;
 
 use super::thrown;
-use crate::args::jopt::Found;
+use crate::args::jopt::ParsedOptions;
 use crate::record_json::{self, CoordinatorError, Family, Json};
 use crate::runtime::Stop;
 
@@ -68,7 +68,7 @@ pub(super) struct PlainDecoders {
 type Shown = (Option<Vec<u8>>, Option<Vec<u8>>);
 
 impl Decoders {
-    pub(super) fn of(found: &Found) -> Result<Decoders, Stop> {
+    pub(super) fn of(found: &ParsedOptions) -> Result<Decoders, Stop> {
         Ok(if found.has("offsets-decoder") {
             Decoders::Coordinator(Family::Group)
         } else if found.has("transaction-log-decoder") {

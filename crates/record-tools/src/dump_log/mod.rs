@@ -13,7 +13,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::runtime::{self, Out, Stop};
 use decoders::Decoders;
 
@@ -79,7 +79,7 @@ struct DumpOptions {
 }
 
 impl DumpOptions {
-    fn of(found: &Found) -> DumpOptions {
+    fn of(found: &ParsedOptions) -> DumpOptions {
         let decoders = Decoders::of(found);
         let print = [
             "print-data-log",

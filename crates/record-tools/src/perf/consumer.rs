@@ -9,7 +9,7 @@ use std::time::Duration;
 use ottla_client::{Consumer, Polled, Properties, TopicPartition};
 
 use super::now_ms;
-use crate::args::jopt::{self, Found, Parser};
+use crate::args::jopt::{self, ParsedOptions, Parser};
 use crate::args::shared;
 use crate::clients::{self, Signals};
 use crate::java_format::{DateFormat, fixed};
@@ -99,7 +99,7 @@ fn options(args: &[String], out: &mut Out) -> Result<Options, Stop> {
     })
 }
 
-fn properties(found: &Found) -> Result<Properties, Stop> {
+fn properties(found: &ParsedOptions) -> Result<Properties, Stop> {
     let file = if found.has("consumer.config") { "consumer.config" } else { "command-config" };
     let mut properties = runtime::properties(found.value(file))?;
     for (key, value) in jopt::key_values(&found.values("command-property")) {

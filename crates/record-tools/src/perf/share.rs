@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::now_ms;
-use crate::args::jopt::{self, Found, Parser};
+use crate::args::jopt::{self, ParsedOptions, Parser};
 use crate::args::shared;
 use crate::clients::{self, Signals};
 use crate::java_format::{DateFormat, fixed};
@@ -88,7 +88,7 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
     run.go(out)
 }
 
-fn properties(found: &Found) -> Result<Properties, Stop> {
+fn properties(found: &ParsedOptions) -> Result<Properties, Stop> {
     let file = if found.has("consumer.config") { "consumer.config" } else { "command-config" };
     let mut properties = runtime::properties(found.value(file))?;
     for (key, value) in jopt::key_values(&found.values("command-property")) {

@@ -9,7 +9,7 @@ pub use value::{Json, java_double};
 
 /// A decoded record of a coordinator's internal topic.
 #[derive(Debug, PartialEq)]
-pub struct Coordinated {
+pub struct CoordinatorRecord {
     /// The record's type: the first two bytes of its key.
     pub record_type: i16,
     /// The key's fields.
@@ -17,6 +17,10 @@ pub struct Coordinated {
     /// The value's version and fields; `None` for a tombstone.
     pub value: Option<(i16, Json)>,
 }
+
+/// Deprecated name of [`CoordinatorRecord`].
+#[deprecated(note = "renamed to `CoordinatorRecord`")]
+pub type Coordinated = CoordinatorRecord;
 
 /// The failure to decode a coordinator record.
 #[derive(Debug, PartialEq, Eq)]
@@ -33,7 +37,7 @@ pub fn coordinator(
     family: Family,
     key: &[u8],
     value: Option<&[u8]>,
-) -> Result<Coordinated, CoordinatorError> {
+) -> Result<CoordinatorRecord, CoordinatorError> {
     let broken = CoordinatorError::Broken;
     let (record_type, rest) = prefix(key, "key").map_err(broken)?;
     let message =
@@ -45,7 +49,7 @@ pub fn coordinator(
     };
     // Keys are always version 0. Trailing bytes are ignored, as in Kafka.
     let (key, _) = walk::read(message, rest, 0).map_err(|cause| due(record_type, "key", cause))?;
-    let Some(value) = value else { return Ok(Coordinated { record_type, key, value: None }) };
+    let Some(value) = value else { return Ok(CoordinatorRecord { record_type, key, value: None }) };
     let message =
         family.keyed("coordinator-value", record_type).ok_or(CoordinatorError::UnknownType(record_type))?;
     let (version, rest) = prefix(value, "value").map_err(broken)?;
@@ -53,7 +57,7 @@ pub fn coordinator(
         return Err(broken(format!("Found an unknown record version {version} for {record_type} type")));
     }
     let (value, _) = walk::read(message, rest, version).map_err(|cause| due(version, "value", cause))?;
-    Ok(Coordinated { record_type, key, value: Some((version, value)) })
+    Ok(CoordinatorRecord { record_type, key, value: Some((version, value)) })
 }
 
 fn prefix<'a>(bytes: &'a [u8], name: &str) -> Result<(i16, &'a [u8]), String> {

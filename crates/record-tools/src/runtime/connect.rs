@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use ottla_client::{Cluster, ClusterError, ConnectError, Properties, Role};
 
-use super::elsewhere::{self, Elsewhere};
-use super::{Stop, Thrown, failure, log, warn};
+use super::elsewhere::{self, ProcessEnvironment};
+use super::{Stop, ToolException, failure, log, warn};
 
 const BOTH: &str = "You cannot specify both --bootstrap-controller and --bootstrap-server.";
 const NEITHER: &str = "You must specify either --bootstrap-controller or --bootstrap-server.";
@@ -23,7 +23,7 @@ pub fn properties(file: Option<&str>) -> Result<Properties, Stop> {
         Stop::error(format!("{file}: {error}\n    next: check the path given with --command-config"))
     })?;
     let properties = Properties::parse(file, &bytes).map_err(Stop::error)?;
-    let mut properties = properties.provided(&Elsewhere).map_err(Stop::error)?;
+    let mut properties = properties.provided(&ProcessEnvironment).map_err(Stop::error)?;
     if let Some((key, line)) = elsewhere::login_of_client(&properties).map_err(Stop::error)? {
         properties.set(key, &line);
     }
@@ -33,7 +33,7 @@ pub fn properties(file: Option<&str>) -> Result<Properties, Stop> {
 
 /// Connects to `--bootstrap-server`. Errors are returned as exceptions, for tools that format them
 /// themselves.
-pub async fn open(bootstrap: &str, properties: &Properties) -> Result<Cluster, Thrown> {
+pub async fn open(bootstrap: &str, properties: &Properties) -> Result<Cluster, ToolException> {
     check(properties)?;
     Ok(warn_of_bootstrap_failures(Cluster::connect(bootstrap, properties).await?))
 }
@@ -43,15 +43,15 @@ pub async fn open_either(
     server: Option<&str>,
     controller: Option<&str>,
     properties: &Properties,
-) -> Result<Cluster, Thrown> {
+) -> Result<Cluster, ToolException> {
     match (server, controller) {
-        (Some(_), Some(_)) => Err(Thrown::illegal_argument(BOTH)),
+        (Some(_), Some(_)) => Err(ToolException::illegal_argument(BOTH)),
         (Some(server), None) => open(server, properties).await,
         (None, Some(controller)) => {
             check(properties)?;
             Ok(warn_of_bootstrap_failures(Cluster::connect_controllers(controller, properties).await?))
         }
-        (None, None) => Err(Thrown::illegal_argument(NEITHER)),
+        (None, None) => Err(ToolException::illegal_argument(NEITHER)),
     }
 }
 
@@ -79,7 +79,7 @@ pub async fn connect_either(
 }
 
 /// Warns about unknown keys and rejects invalid values.
-fn check(properties: &Properties) -> Result<(), Thrown> {
+fn check(properties: &Properties) -> Result<(), ToolException> {
     let unknown = properties.check(Role::Admin).map_err(ClusterError::from)?;
     unknown.into_iter().for_each(warn);
     Ok(())

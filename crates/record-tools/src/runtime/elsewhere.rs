@@ -14,9 +14,9 @@ use ottla_security::jvm::SystemProperties;
 
 /// The files and the environment of this process.
 #[derive(Debug, Clone, Copy)]
-pub struct Elsewhere;
+pub struct ProcessEnvironment;
 
-impl Outside for Elsewhere {
+impl Outside for ProcessEnvironment {
     fn read(&self, path: &str) -> io::Result<Vec<u8>> {
         std::fs::read(path)
     }
@@ -183,6 +183,10 @@ fn of_listeners(settings: &Settings, file: &jaas::File) -> Vec<(String, String)>
     };
     unconfigured(settings).into_iter().filter_map(line).collect()
 }
+
+/// Deprecated name of [`ProcessEnvironment`].
+#[deprecated(note = "renamed to `ProcessEnvironment`")]
+pub use self::ProcessEnvironment as Elsewhere;
 
 #[cfg(test)]
 mod tests {

@@ -20,7 +20,7 @@ pub enum Reason {
 
 /// The equivalent of a Java exception in Kafka's tools. Each tool decides how to print it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Thrown {
+pub struct ToolException {
     /// The Java class.
     pub class: &'static str,
     /// Its message.
@@ -30,25 +30,31 @@ pub struct Thrown {
     /// The category that tools branch on.
     pub reason: Reason,
     /// The wrapped exception.
-    pub cause: Option<Box<Thrown>>,
+    pub cause: Option<Box<ToolException>>,
 }
 
-impl Thrown {
+impl ToolException {
     /// `java.lang.IllegalArgumentException`.
-    pub fn illegal_argument(message: impl Into<String>) -> Thrown {
-        Thrown::new("java.lang.IllegalArgumentException", message)
+    pub fn illegal_argument(message: impl Into<String>) -> ToolException {
+        ToolException::new("java.lang.IllegalArgumentException", message)
     }
 
     /// Creates an exception of the given Java class.
-    pub fn new(class: &'static str, message: impl Into<String>) -> Thrown {
-        Thrown { class, message: message.into(), causes: String::new(), reason: Reason::Other, cause: None }
+    pub fn new(class: &'static str, message: impl Into<String>) -> ToolException {
+        ToolException {
+            class,
+            message: message.into(),
+            causes: String::new(),
+            reason: Reason::Other,
+            cause: None,
+        }
     }
 
     /// Wraps this exception in one of `class`. As in Java, the new message is this one's `class: message`.
     #[must_use]
-    pub fn within(self, class: &'static str) -> Thrown {
+    pub fn within(self, class: &'static str) -> ToolException {
         let message = format!("{}: {}", self.class, self.message);
-        Thrown {
+        ToolException {
             class,
             message,
             causes: self.causes.clone(),
@@ -58,25 +64,25 @@ impl Thrown {
     }
 
     /// Returns the root cause.
-    pub fn innermost(&self) -> &Thrown {
-        self.cause.as_deref().map_or(self, Thrown::innermost)
+    pub fn innermost(&self) -> &ToolException {
+        self.cause.as_deref().map_or(self, ToolException::innermost)
     }
 
     /// Checks the error code of one item in a response.
     ///
     /// # Errors
     /// The exception that the Java client throws for a non-zero code.
-    pub fn of_item(code: i16, message: Option<&str>) -> Result<(), Thrown> {
+    pub fn of_item(code: i16, message: Option<&str>) -> Result<(), ToolException> {
         if code == 0 {
             return Ok(());
         }
         let code = ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError);
         let message = message.unwrap_or_else(|| exception::message(code));
-        Err(Thrown::new(exception::class(code), message))
+        Err(ToolException::new(exception::class(code), message))
     }
 
     /// Sets the additional lines printed after the message.
-    pub fn caused(mut self, causes: &str) -> Thrown {
+    pub fn caused(mut self, causes: &str) -> ToolException {
         self.causes = causes.to_owned();
         self
     }
@@ -88,7 +94,7 @@ impl Thrown {
     }
 
     /// Adds the call name to a node assignment timeout, as Kafka's admin client does.
-    pub fn calling(mut self, call: &str) -> Thrown {
+    pub fn calling(mut self, call: &str) -> ToolException {
         if self.reason == Reason::Unassigned {
             self.message = format!("{UNASSIGNED} Call: {call}");
         }
@@ -96,20 +102,20 @@ impl Thrown {
     }
 }
 
-impl From<ClusterError> for Thrown {
-    fn from(error: ClusterError) -> Thrown {
+impl From<ClusterError> for ToolException {
+    fn from(error: ClusterError) -> ToolException {
         let (class, message) = error.exception();
         let reason = match &error {
             ClusterError::Call { why: CallError::Unsupported { api, .. }, .. } => Reason::Unsupported(*api),
             error if error.is_unassigned() => Reason::Unassigned,
             _ => Reason::Other,
         };
-        Thrown { class, message, causes: causes(&error), reason, cause: None }
+        ToolException { class, message, causes: causes(&error), reason, cause: None }
     }
 }
 
-impl From<Thrown> for Stop {
-    fn from(thrown: Thrown) -> Stop {
+impl From<ToolException> for Stop {
+    fn from(thrown: ToolException) -> Stop {
         Stop::error(thrown.text())
     }
 }

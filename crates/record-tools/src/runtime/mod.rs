@@ -20,7 +20,7 @@ use std::process::ExitCode;
 use std::sync::OnceLock;
 
 pub use connect::{connect, connect_controllers, connect_either, open, open_either, properties};
-pub use exception::{Reason, Thrown};
+pub use exception::{Reason, ToolException};
 pub use explain::{causes, failure};
 pub use lines::{deprecated, java_list, log, table, warn};
 pub use out::Out;
@@ -59,7 +59,7 @@ impl Stop {
     }
 
     /// Prints a message to standard output and exits with status 1, as some of Kafka's tools do for errors.
-    pub fn said(message: impl std::fmt::Display) -> Stop {
+    pub fn on_stdout(message: impl std::fmt::Display) -> Stop {
         Stop { code: 1, out: message.to_string(), err: String::new() }
     }
 
@@ -123,4 +123,16 @@ pub fn block_on<F: Future>(future: F) -> F::Output {
     // Erase the type, so that the runtime code is compiled once for all tools.
     let future: Pin<&mut dyn Future<Output = F::Output>> = pin!(future);
     runtime.block_on(future)
+}
+
+/// Deprecated name of [`ToolException`].
+#[deprecated(note = "renamed to `ToolException`")]
+pub type Thrown = ToolException;
+
+impl Stop {
+    /// Deprecated name of [`Stop::on_stdout`].
+    #[deprecated(note = "renamed to `on_stdout`")]
+    pub fn said(message: impl std::fmt::Display) -> Stop {
+        Stop::on_stdout(message)
+    }
 }

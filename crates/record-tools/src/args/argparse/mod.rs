@@ -264,7 +264,7 @@ impl Parser {
     }
 
     /// Formats usage errors with this function and omits the usage text.
-    pub fn refusing(mut self, words: fn(&str) -> String) -> Parser {
+    pub fn error_format(mut self, words: fn(&str) -> String) -> Parser {
         self.format_error = Some(words);
         self
     }
@@ -368,5 +368,13 @@ impl Parser {
 
     fn positionals(&self) -> impl Iterator<Item = &Arg> {
         self.args.iter().filter(|arg| arg.flags.is_empty())
+    }
+}
+
+impl Parser {
+    /// Deprecated name of [`Parser::error_format`].
+    #[deprecated(note = "renamed to `error_format`")]
+    pub fn refusing(self, words: fn(&str) -> String) -> Parser {
+        self.error_format(words)
     }
 }

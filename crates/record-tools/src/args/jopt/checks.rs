@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use super::{Found, Parser};
+use super::{ParsedOptions, Parser};
 use crate::runtime::{KAFKA_VERSION, Out, Stop};
 
 impl Parser {
@@ -15,7 +15,7 @@ impl Parser {
     ///
     /// Without arguments it prints the help to standard error, as Kafka does. `--help` prints to standard
     /// output and exits with status 0, so that it can be piped (Kafka uses standard error and status 1).
-    pub fn help_or_version(&self, found: &Found, about: &str, out: &mut Out) -> Result<(), Stop> {
+    pub fn help_or_version(&self, found: &ParsedOptions, about: &str, out: &mut Out) -> Result<(), Stop> {
         if found.nothing {
             return Err(self.usage(about));
         }
@@ -31,7 +31,7 @@ impl Parser {
     }
 
     /// Fails unless all `required` options are given.
-    pub fn check_required(&self, found: &Found, required: &[&str]) -> Result<(), Stop> {
+    pub fn check_required(&self, found: &ParsedOptions, required: &[&str]) -> Result<(), Stop> {
         match required.iter().find(|name| !found.has(name)) {
             Some(name) => Err(self.usage(format!("Missing required argument \"{}\"", self.spell(name)))),
             None => Ok(()),
@@ -39,7 +39,7 @@ impl Parser {
     }
 
     /// Fails if `used` is combined with any of `invalid`.
-    pub fn check_invalid(&self, found: &Found, used: &str, invalid: &[&str]) -> Result<(), Stop> {
+    pub fn check_invalid(&self, found: &ParsedOptions, used: &str, invalid: &[&str]) -> Result<(), Stop> {
         if !found.has(used) {
             return Ok(());
         }
@@ -56,7 +56,7 @@ impl Parser {
     /// Fails if all of `used` are combined with any of `invalid`. `more` is appended to the message.
     pub fn check_invalid_set(
         &self,
-        found: &Found,
+        found: &ParsedOptions,
         used: &[&str],
         invalid: &[&str],
         more: &str,
@@ -78,7 +78,7 @@ impl Parser {
     }
 
     /// Fails unless exactly one of these options is given.
-    pub fn check_one_of(&self, found: &Found, names: &[&str]) -> Result<(), Stop> {
+    pub fn check_one_of(&self, found: &ParsedOptions, names: &[&str]) -> Result<(), Stop> {
         if names.iter().filter(|name| found.has(name)).count() == 1 {
             return Ok(());
         }

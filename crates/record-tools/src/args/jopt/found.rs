@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::{Misuse, Parser};
+use super::{Parser, UsageError};
 
 /// Parsed options and their defaults, like joptsimple's `OptionSet`.
 #[derive(Debug, Clone, Default)]
-pub struct Found {
+pub struct ParsedOptions {
     /// The values of each given option in order, keyed by its primary name.
     pub(super) given: BTreeMap<&'static str, Vec<String>>,
     pub(super) rest: Vec<String>,
@@ -19,9 +19,9 @@ pub struct Found {
     pub(super) nothing: bool,
 }
 
-impl Found {
-    pub(super) fn new(parser: &Parser) -> Found {
-        let mut found = Found { nothing: parser.arguments.is_empty(), ..Found::default() };
+impl ParsedOptions {
+    pub(super) fn new(parser: &Parser) -> ParsedOptions {
+        let mut found = ParsedOptions { nothing: parser.arguments.is_empty(), ..ParsedOptions::default() };
         for opt in &parser.options {
             if !opt.defaults.is_empty() {
                 found.defaults.insert(opt.names[0], opt.defaults.clone());
@@ -72,10 +72,10 @@ impl Found {
     }
 
     /// Returns the option's only value. As in joptsimple, several values are an error.
-    pub fn one(&self, name: &str) -> Result<Option<&str>, Misuse> {
+    pub fn one(&self, name: &str) -> Result<Option<&str>, UsageError> {
         let values = self.values(name);
         if values.len() > 1 {
-            return Err(Misuse::new(format!(
+            return Err(UsageError::new(format!(
                 "Found multiple arguments for option {name}, but you asked for only one"
             )));
         }

@@ -13,8 +13,8 @@ mod parse;
 mod tests;
 
 pub use checks::{key_values, key_values_strict};
-pub use found::Found;
-pub use parse::Misuse;
+pub use found::ParsedOptions;
+pub use parse::UsageError;
 
 pub use super::table::Kind;
 use super::table::{self, OptionSpec};
@@ -146,7 +146,7 @@ impl Parser {
         self.positional = Some(about.to_owned());
     }
 
-    /// Does nothing: non-option arguments are always accepted and kept in [`Found::rest`].
+    /// Does nothing: non-option arguments are always accepted and kept in [`ParsedOptions::rest`].
     pub fn positional(&mut self) {}
 
     /// Whether there is an option of this name.
@@ -220,3 +220,11 @@ impl Opt {
         format!("[{}]", self.names.join(", "))
     }
 }
+
+/// Deprecated name of [`ParsedOptions`].
+#[deprecated(note = "renamed to `ParsedOptions`")]
+pub type Found = ParsedOptions;
+
+/// Deprecated name of [`UsageError`].
+#[deprecated(note = "renamed to `UsageError`")]
+pub type Misuse = UsageError;

@@ -2,22 +2,22 @@
 
 use std::fmt;
 
-use super::{Found, Kind, Opt, Parser, Takes};
+use super::{Kind, Opt, ParsedOptions, Parser, Takes};
 use crate::args::nearest::nearest;
 use crate::args::removed;
 use crate::runtime::{self, Stop};
 
-/// An invalid command line. [`Misuse::message`] is joptsimple's text; [`fmt::Display`] appends any hints.
+/// An invalid command line. [`UsageError::message`] is joptsimple's text; [`fmt::Display`] appends any hints.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Misuse {
+pub struct UsageError {
     message: String,
     more: String,
     is_conversion: bool,
 }
 
-impl Misuse {
-    pub(super) fn new(message: String) -> Misuse {
-        Misuse { message, more: String::new(), is_conversion: false }
+impl UsageError {
+    pub(super) fn new(message: String) -> UsageError {
+        UsageError { message, more: String::new(), is_conversion: false }
     }
 
     /// Returns joptsimple's message without hints.
@@ -37,7 +37,7 @@ impl Misuse {
     }
 }
 
-impl fmt::Display for Misuse {
+impl fmt::Display for UsageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)?;
         if !self.more.is_empty() {
@@ -47,20 +47,20 @@ impl fmt::Display for Misuse {
     }
 }
 
-impl From<Misuse> for Stop {
-    fn from(misuse: Misuse) -> Stop {
+impl From<UsageError> for Stop {
+    fn from(misuse: UsageError) -> Stop {
         Stop::error(misuse)
     }
 }
 
 impl Parser {
     /// Reads the arguments.
-    pub fn parse(&mut self, args: &[String]) -> Result<Found, Misuse> {
+    pub fn parse(&mut self, args: &[String]) -> Result<ParsedOptions, UsageError> {
         self.arguments = args.to_vec();
         if self.knows("bootstrap-server") && !self.knows("broker-list") {
             self.old("broker-list", "bootstrap-server");
         }
-        let mut found = Found::new(self);
+        let mut found = ParsedOptions::new(self);
         let mut i = 0;
         let mut only_rest = false;
         while let Some(arg) = args.get(i) {
@@ -89,7 +89,13 @@ impl Parser {
     }
 
     /// `-abc` as `-a -b -c`, or `-avalue`.
-    fn cluster(&self, body: &str, args: &[String], i: &mut usize, found: &mut Found) -> Result<(), Misuse> {
+    fn cluster(
+        &self,
+        body: &str,
+        args: &[String],
+        i: &mut usize,
+        found: &mut ParsedOptions,
+    ) -> Result<(), UsageError> {
         for c in body.chars() {
             match self.spec(&c.to_string()) {
                 None => return Err(self.unknown_short(c, body, args)),
@@ -108,8 +114,8 @@ impl Parser {
         Ok(())
     }
 
-    fn unknown(&self, name: &str, args: &[String]) -> Misuse {
-        let mut misuse = Misuse::new(format!("{name} is not a recognized option"));
+    fn unknown(&self, name: &str, args: &[String]) -> UsageError {
+        let mut misuse = UsageError::new(format!("{name} is not a recognized option"));
         if name == "zookeeper"
             && let Some(more) = removed::zookeeper(&self.tool, self, args)
         {
@@ -120,13 +126,13 @@ impl Parser {
         misuse
     }
 
-    fn unknown_short(&self, c: char, body: &str, args: &[String]) -> Misuse {
+    fn unknown_short(&self, c: char, body: &str, args: &[String]) -> UsageError {
         let name = body.split_once('=').map_or(body, |(name, _)| name);
-        Misuse { message: format!("{c} is not a recognized option"), ..self.unknown(name, args) }
+        UsageError { message: format!("{c} is not a recognized option"), ..self.unknown(name, args) }
     }
 
     /// Replaces removed option names with their successors.
-    fn take_old_names(&self, found: &mut Found) {
+    fn take_old_names(&self, found: &mut ParsedOptions) {
         for opt in &self.options {
             let (old, Some(new)) = (opt.names[0], opt.stands_for) else { continue };
             let Some(values) = found.given.remove(old) else { continue };
@@ -137,7 +143,7 @@ impl Parser {
         }
     }
 
-    fn check_all(&self, found: &Found) -> Result<(), Misuse> {
+    fn check_all(&self, found: &ParsedOptions) -> Result<(), UsageError> {
         if !found.has("help") && !found.has("version") {
             let missing: Vec<String> = self
                 .options
@@ -146,7 +152,7 @@ impl Parser {
                 .map(|opt| opt.names.join("/"))
                 .collect();
             if !missing.is_empty() {
-                return Err(Misuse::new(format!("Missing required option(s) [{}]", missing.join(", "))));
+                return Err(UsageError::new(format!("Missing required option(s) [{}]", missing.join(", "))));
             }
         }
         for opt in &self.options {
@@ -155,7 +161,7 @@ impl Parser {
                 if !fits(value, kind) {
                     let message =
                         format!("Cannot parse argument '{value}' of option {}", opt.names.join("/"));
-                    return Err(Misuse { is_conversion: true, ..Misuse::new(message) });
+                    return Err(UsageError { is_conversion: true, ..UsageError::new(message) });
                 }
             }
         }
@@ -169,8 +175,8 @@ fn take(
     value: Option<&str>,
     args: &[String],
     i: &mut usize,
-    found: &mut Found,
-) -> Result<(), Misuse> {
+    found: &mut ParsedOptions,
+) -> Result<(), UsageError> {
     let key = opt.names[0];
     found.order.push(key);
     let given = found.given.entry(key).or_default();
@@ -179,7 +185,7 @@ fn take(
         (_, Some(value)) => value,
         (Takes::Value(_), None) => {
             let Some(next) = args.get(*i) else {
-                return Err(Misuse::new(format!("Option {} requires an argument", opt.names.join("/"))));
+                return Err(UsageError::new(format!("Option {} requires an argument", opt.names.join("/"))));
             };
             *i += 1;
             next

@@ -24,7 +24,7 @@ fn args(line: &str) -> Vec<String> {
     line.split_whitespace().map(str::to_owned).collect()
 }
 
-fn parse(line: &str) -> Result<Found, Misuse> {
+fn parse(line: &str) -> Result<ParsedOptions, UsageError> {
     sample().parse(&args(line))
 }
 
