@@ -33,6 +33,7 @@ const END: i64 = 110;
 
 #[derive(Default)]
 struct BrokerState {
+    fetches: u32,
     joins: u32,
     beats: u32,
     commits: Vec<(i32, i64)>,
@@ -101,6 +102,7 @@ async fn broker() -> (Cluster, Arc<Mutex<BrokerState>>) {
                 frame(head, &ListOffsetsResponse { topics: vec![topic], ..Default::default() })
             }
             Fetch => {
+                state.fetches += 1;
                 let request = FetchRequest::decode(body, v).unwrap();
                 let mut data = PartitionData::default();
                 match request.topics.first().map(|topic| topic.partitions[0].fetch_offset) {
@@ -229,6 +231,24 @@ async fn an_assigned_partition_is_read_sought_and_reset() {
     assert!(matches!(consumer.poll(Duration::from_millis(50)).await.unwrap(), Polled::Idle));
     let ends = consumer.end_offsets(std::slice::from_ref(&partition)).await.unwrap();
     assert_eq!(ends[&partition], END);
+}
+
+#[tokio::test]
+async fn a_cancelled_poll_skips_no_records() {
+    let (cluster, state) = broker().await;
+    let mut consumer = Consumer::new(cluster, &Properties::new()).unwrap();
+    let partition = TopicPartition::new("t", 0);
+    consumer.assign(vec![(partition.clone(), Start::Offset(BEGIN))]).await.unwrap();
+    // The second fetch is sent only after a poll has taken the records of the first.
+    while state.lock().fetches < 2 {
+        tokio::select! {
+            biased;
+            polled = consumer.poll(Duration::from_secs(600)) => panic!("{polled:?}"),
+            () = std::future::ready(()) => tokio::time::sleep(Duration::from_millis(1)).await,
+        }
+    }
+    assert_eq!(consumer.position(&partition), Some(BEGIN));
+    assert_eq!(offsets(&mut consumer).await, (BEGIN..END).collect::<Vec<_>>());
 }
 
 #[tokio::test]

@@ -199,7 +199,8 @@ impl Part {
                 batch.verify().map_err(|why| self.damaged(why))?;
             }
             let control = batch.attributes.is_control();
-            if control || aborted_transactions.hides(&batch) {
+            // A marker must start its transaction before it ends it: the fetch may not include the records.
+            if aborted_transactions.hides(&batch) || control {
                 if control && batch.last_offset() >= self.from {
                     self.control(&batch, decompressor, &mut aborted_transactions)?;
                 }
@@ -360,6 +361,16 @@ mod tests {
         let aborted = vec![AbortedTransaction { producer_id: 7, first_offset: 0 }];
         let seen = seen(vec![part(bytes, 0, Some(aborted))]);
         assert_eq!(seen, [(1, "yes".to_owned()), (3, "again".to_owned())]);
+    }
+
+    #[test]
+    fn a_fetch_that_starts_at_an_abort_marker_returns_the_producers_next_transaction() {
+        let mut marker = BatchBuilder::new(2).producer(7, 0, -1).transactional(true).control(true);
+        marker.append(&NewRecord::new(1, Some(&[0, 0, 0, 0]), Some(&[0, 0, 0, 0, 0, 0])));
+        let mut bytes = marker.build();
+        bytes.extend(batch(3, Some(7), &["committed"], Compression::None));
+        let aborted = vec![AbortedTransaction { producer_id: 7, first_offset: 0 }];
+        assert_eq!(seen(vec![part(bytes, 2, Some(aborted))]), [(3, "committed".to_owned())]);
     }
 
     #[test]

@@ -135,7 +135,8 @@ struct MetadataRefresh {
 /// next call, or rewind with [`rewind`](Consumer::rewind). Without auto-commit, call
 /// [`commit`](Consumer::commit), at the latest on [`Polled::Revoked`].
 ///
-/// `poll` is not cancel-safe: dropping its future can skip records. Use its timeout instead of `select!`.
+/// Dropping the future of `poll` loses no records, but can interrupt a rebalance. A group member should use
+/// the timeout of `poll` instead of `select!`.
 pub struct Consumer {
     cluster: Cluster,
     settings: Settings,
@@ -164,6 +165,21 @@ pub struct Consumer {
 impl fmt::Debug for Consumer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Consumer").field("assignment", &self.assignment()).finish_non_exhaustive()
+    }
+}
+
+/// Rewinds over records that `poll` has taken, if its future is dropped before it returns them.
+struct Undelivered<'a> {
+    consumer: &'a mut Consumer,
+    records: Option<Fetched>,
+}
+
+impl Drop for Undelivered<'_> {
+    fn drop(&mut self) {
+        if let Some(records) = self.records.take() {
+            // This fails only for unassigned partitions, and the assignment has not changed.
+            let _ = self.consumer.rewind(&records, &ConsumedOffsets::default());
+        }
     }
 }
 
@@ -285,8 +301,9 @@ impl Consumer {
             if let Some(fetched) = self.take_records() {
                 // Prefetch while the application processes these records.
                 self.fetch(now);
+                let mut undelivered = Undelivered { consumer: self, records: Some(fetched) };
                 tokio::task::yield_now().await;
-                return Ok(Polled::Records(fetched));
+                return Ok(undelivered.records.take().map_or(Polled::Idle, Polled::Records));
             }
             let wake = self.next_deadline(now).map_or(until, |then| then.min(until));
             tokio::select! {
