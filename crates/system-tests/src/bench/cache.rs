@@ -25,9 +25,9 @@ pub struct PageCache {
 impl PageCache {
     pub fn new() -> Result<PageCache> {
         let path = process::target().join("system-tests/page-cache");
-        fs::create_dir_all(path.parent().expect("it has one"))?;
+        fs::create_dir_all(path.parent().expect("the path has a parent"))?;
         let file = File::options().create(true).truncate(true).read(true).write(true).open(&path)?;
-        file.set_len(1 << 42).context("a sparse file of 4 TiB")?;
+        file.set_len(1 << 42).context("failed to create a sparse file of 4 TiB")?;
         Ok(PageCache { file, position: 0, buffer: vec![0; MIB as usize] })
     }
 

@@ -22,7 +22,7 @@ const PACE: &str = "200";
 
 /// All of it, on one cluster after the other.
 pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
-    figures.put("three nodes: from nothing to the first acknowledged record", "ms", first_record(system)?);
+    figures.put("three nodes: cold start to first acknowledged record", "ms", first_record(system)?);
     under_load(system, load, figures)?;
     killed(system, load, figures)
 }
@@ -44,7 +44,7 @@ fn first_record(system: System) -> Result<f64> {
             if wire::create_topic(port, "first", 1, COPIES).is_ok_and(|code| matches!(code, 0 | 36)) {
                 break Ledger::begin(&nodes, "first", 1, COPIES)?;
             }
-            ensure!(start.elapsed() < Duration::from_secs(120), "no topic after 120 s");
+            ensure!(start.elapsed() < Duration::from_secs(120), "failed to create a topic within 120 s");
             thread::sleep(Duration::from_millis(2));
         };
         ledger.until_more(1)?;
@@ -74,7 +74,7 @@ fn under_load(system: System, load: &Load, figures: &mut Figures) -> Result<()> 
     for (name, unit, value) in plain.into_rows() {
         figures.put(&format!("three nodes: {name}"), unit, value);
     }
-    figures.put("three nodes: RSS after the load", "MiB", target.resident_mib()?);
+    figures.put("three nodes: RSS after load", "MiB", target.resident_mib()?);
     nodes.no_panic()
 }
 
@@ -98,7 +98,10 @@ fn killed(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
         let topic = format!("killed-{round}");
         // Each node leads a partition of the book, so the killed one does.
         let ledger = Ledger::open(&nodes, &format!("book-{round}"), 3, COPIES)?;
-        ensure!(wire::create_topic(nodes.ports()[0], &topic, 1, COPIES)? == 0, "{topic} was not made");
+        ensure!(
+            wire::create_topic(nodes.ports()[0], &topic, 1, COPIES)? == 0,
+            "failed to create topic {topic}"
+        );
         nodes.whole(&topic)?;
         let java = Acknowledged::of(load, &nodes.bootstrap(), &topic)?;
         java.until(400)?;
@@ -120,7 +123,7 @@ fn killed(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
             }
             ensure!(
                 start.elapsed() < Duration::from_secs(60),
-                "no topic within 60 s of the controller's death"
+                "failed to create a topic within 60 s of killing the controller"
             );
             thread::sleep(Duration::from_millis(5));
         }
@@ -128,9 +131,13 @@ fn killed(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
     }
     let worst = |values: Vec<f64>| values.into_iter().fold(0.0, f64::max);
     let (java, own): (Vec<f64>, Vec<f64>) = silences.into_iter().unzip();
-    figures.put("three nodes: kill -9 of a leader, longest silence, Java", "ms", worst(java));
-    figures.put("three nodes: kill -9 of a leader, longest silence, wire", "ms", worst(own));
-    figures.put("three nodes: kill -9 of the controller, until a topic is made", "ms", worst(creations));
+    figures.put("three nodes: kill -9 of a leader, longest stall, Java producer", "ms", worst(java));
+    figures.put("three nodes: kill -9 of a leader, longest stall, test client", "ms", worst(own));
+    figures.put(
+        "three nodes: kill -9 of the controller, until a topic can be created",
+        "ms",
+        worst(creations),
+    );
     Ok(())
 }
 
@@ -155,7 +162,7 @@ impl Acknowledged {
             PACE,
         ]);
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
-        let out = BufReader::new(child.stdout.take().context("its output")?);
+        let out = BufReader::new(child.stdout.take().context("the child process has no stdout pipe")?);
         let (sender, lines) = mpsc::channel();
         thread::spawn(move || {
             for line in out.lines().map_while(Result::ok) {
@@ -193,6 +200,6 @@ impl Acknowledged {
         self.child.wait()?;
         let times = self.times.borrow();
         let gap = times.windows(2).map(|pair| pair[1] - pair[0]).max();
-        Ok(gap.context("two acknowledgements")? as f64)
+        Ok(gap.context("fewer than two acknowledgements")? as f64)
     }
 }

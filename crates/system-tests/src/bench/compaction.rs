@@ -44,8 +44,8 @@ const ALONE: [(&str, Keys, Place, &[&str]); 3] = [
         Place::Cache,
         &["random-1", "random-2", "random-3", "random-4", "random-5"],
     ),
-    ("compaction, keys in turn", Keys::InTurn, Place::Cache, &["turn-1", "turn-2", "turn-3"]),
-    ("compaction, read from the disk", Keys::AtRandom, Place::Disk, &["cold-1", "cold-2", "cold-3"]),
+    ("compaction, sequential keys", Keys::InTurn, Place::Cache, &["turn-1", "turn-2", "turn-3"]),
+    ("compaction, cold cache", Keys::AtRandom, Place::Disk, &["cold-1", "cold-2", "cold-3"]),
 ];
 /// Compacted beside a producer.
 const BESIDE: &str = "beside";
@@ -90,7 +90,7 @@ fn write(site: &Site, topic: &str, keys: Keys, records: u64) -> Result<()> {
     let mut command = Command::new(Need::Kcat.find().with_context(|| Need::Kcat.how())?);
     command.args(["-P", "-q", "-b", &site.bootstrap(), "-t", topic, "-K", "\t"]);
     let mut child = command.stdin(Stdio::piped()).spawn()?;
-    let mut lines = BufWriter::new(child.stdin.take().context("its input")?);
+    let mut lines = BufWriter::new(child.stdin.take().context("the child process has no stdin pipe")?);
     let value = "x".repeat(VALUE_BYTES);
     for record in 0..records {
         let key = match keys {
@@ -100,7 +100,7 @@ fn write(site: &Site, topic: &str, keys: Keys, records: u64) -> Result<()> {
         writeln!(lines, "key-{}\t{value}", key % (records / WRITES_OF_A_KEY))?;
     }
     drop(lines);
-    let status = process::wait(&mut child, LIMIT)?.context("kcat does not end")?;
+    let status = process::wait(&mut child, LIMIT)?.context("kcat did not exit")?;
     ensure!(status.success(), "kcat: {status}");
     Ok(())
 }
@@ -145,14 +145,18 @@ pub fn measure(system: System, load: &Load, segments: &Site, figures: &mut Figur
         // It sends when its JVM has started.
         std::thread::sleep(Duration::from_secs(3));
         let compacted = compact(&site, BESIDE);
-        let said = producer.join().expect("it does not panic")?;
+        let said = producer.join().expect("the thread does not panic")?;
         compacted.map(|_| said)
     })?;
     // ... 1 ms 50th, 4 ms 95th, 17 ms 99th, 30 ms 99.9th.
     let last = said.lines().rfind(|line| line.contains(" ms 99th")).context("no line with ms 99th")?;
-    let p99 = last.split(" ms 99th").next().and_then(|text| text.rsplit(' ').next()).context("a time")?;
-    figures.put("compaction: a producer beside it, p99", "ms", p99.parse()?);
-    figures.put("compaction: RSS at its peak", "MiB", peak_mib(server.pid())?);
+    let p99 = last
+        .split(" ms 99th")
+        .next()
+        .and_then(|text| text.rsplit(' ').next())
+        .context("failed to parse the latency")?;
+    figures.put("compaction: concurrent producer, p99", "ms", p99.parse()?);
+    figures.put("compaction: peak RSS", "MiB", peak_mib(server.pid())?);
     server.stop()?;
     Ok(fs::remove_dir_all(site.data())?)
 }

@@ -39,8 +39,8 @@ pub fn measure(load: &Load) -> Result<Figures> {
             })
             .collect::<Result<_>>()?;
         runs.sort_by(|a, b| a.1.total_cmp(&b.1));
-        figures.put(&format!("bare loop {size} B: rate"), "records/s", runs[1].0);
-        figures.put(&format!("bare loop {size} B: CPU"), "s per million", runs[1].1);
+        figures.put(&format!("baseline loop {size} B: rate"), "records/s", runs[1].0);
+        figures.put(&format!("baseline loop {size} B: CPU"), "s per million", runs[1].1);
     }
     Ok(figures)
 }
@@ -58,7 +58,7 @@ fn one(size: usize, records: u64) -> Result<(f64, f64)> {
         .args([&port_file, &data])
         .stdin(Stdio::null())
         .spawn()
-        .context("the bare loop")?;
+        .context("failed to start the baseline loop")?;
     let port: u16 = loop {
         if let Some(port) = fs::read_to_string(&port_file).ok().and_then(|t| t.trim().parse().ok()) {
             break port;

@@ -68,15 +68,15 @@ fn joins(java: &Java, bootstrap: &str, scale: Scale, figures: &mut Figures) -> R
         let mut first = times("first");
         first.drain(..first.len() / 2);
         first.sort_by(f64::total_cmp);
-        let median = first.get(first.len() / 2).context("a member that joined")?;
-        figures.put(&format!("{protocol} group: from joining to the first record"), "ms", *median);
+        let median = first.get(first.len() / 2).context("no member joined")?;
+        figures.put(&format!("{protocol} group: join to first record"), "ms", *median);
         if protocol == "streams" {
             continue;
         }
         let second = times("second");
-        ensure!(!second.is_empty(), "nobody joined another member: {said}");
+        ensure!(!second.is_empty(), "no second member joined: {said}");
         let mean = second.iter().sum::<f64>() / second.len() as f64;
-        figures.put(&format!("{protocol} group: joining another member, to the first record"), "ms", mean);
+        figures.put(&format!("{protocol} group: second member, join to first record"), "ms", mean);
     }
     Ok(())
 }
@@ -103,7 +103,7 @@ fn kills(java: &Java, nodes: &mut Nodes, figures: &mut Figures) -> Result<()> {
     for (protocol, ms) in next(&mut survivor, killed_ms)? {
         if read.keys().filter(|(of, _)| of == protocol).count() == PARTITIONS as usize {
             println!(
-                "{protocol} group: no figure for kill -9 of a member: the other one read all partitions"
+                "{protocol} group: no result for kill -9 of a member: the other one read all partitions"
             );
             continue;
         }
@@ -127,7 +127,7 @@ fn now_ms() -> i64 {
 fn groups_of_one_coordinator() -> [String; 4] {
     PROTOCOLS.map(|protocol| {
         let mut names = (0..).map(|at| format!("{protocol}-{at}"));
-        names.find(|name| partition_of(name, COORDINATORS) == 0).expect("one of so many")
+        names.find(|name| partition_of(name, COORDINATORS) == 0).expect("some name maps to the partition")
     })
 }
 
@@ -142,7 +142,7 @@ fn received(member: &Program, from_ms: i64) -> Result<BTreeMap<(String, i64), i6
     let (said, mut first) = (member.said(), BTreeMap::new());
     // The last line may be under way.
     for line in said[..said.rfind('\n').unwrap_or(0)].lines() {
-        let (protocol, numbers) = line.split_once(' ').context("a protocol")?;
+        let (protocol, numbers) = line.split_once(' ').context("the line names no protocol")?;
         let numbers: Vec<i64> = numbers.split(' ').map(str::parse).collect::<Result<_, _>>()?;
         let [partition, written_ms, received_ms] = numbers[..] else { continue };
         if written_ms >= from_ms {

@@ -142,7 +142,11 @@ impl Load {
         let spent = target.cpu_seconds()? - before;
         // 1000000 records sent, 415282.4 records/sec (39.60 MB/sec), 12.3 ms avg latency, ...
         let last = text.lines().rfind(|l| l.contains("records/sec")).context("no line with records/sec")?;
-        let rate = last.split(" records/sec").next().and_then(|l| l.rsplit(' ').next()).context("a rate")?;
+        let rate = last
+            .split(" records/sec")
+            .next()
+            .and_then(|l| l.rsplit(' ').next())
+            .context("failed to parse the rate")?;
         let name = format!("produce {size} B acks={acks}");
         figures.put(&format!("{name}: rate"), "records/s", rate.parse()?);
         figures.put(&format!("{name}: broker CPU"), "s per million", spent / records as f64 * 1e6);
@@ -167,7 +171,7 @@ impl Load {
         )?;
         let spent = target.cpu_seconds()? - before;
         let row: Vec<&str> = text.lines().last().context("no row")?.split(',').map(str::trim).collect();
-        ensure!(row.len() > 9, "kafka-consumer-perf-test says: {text}");
+        ensure!(row.len() > 9, "unexpected output of kafka-consumer-perf-test: {text}");
         let read: u64 = row[4].parse()?;
         ensure!(read >= records, "{read} records of {records} were read");
         figures.put(&format!("consume {size} B: rate"), "records/s", row[9].parse()?);
@@ -203,7 +207,7 @@ impl Load {
         let program = match librdkafka::performance() {
             Ok(program) => program,
             Err(error) => {
-                println!("rdkafka_performance is left out: {error:#}");
+                println!("skipping rdkafka_performance: {error:#}");
                 return Ok(());
             }
         };
@@ -225,8 +229,11 @@ impl Load {
                     .lines()
                     .rfind(|l| l.contains(" msgs/s"))
                     .with_context(|| format!("no rate in: {text}"))?;
-                let rate =
-                    line.split(" msgs/s").next().and_then(|l| l.rsplit(' ').next()).context("a rate")?;
+                let rate = line
+                    .split(" msgs/s")
+                    .next()
+                    .and_then(|l| l.rsplit(' ').next())
+                    .context("failed to parse the rate")?;
                 let acks = if acks == "-1" { "all" } else { acks };
                 let name = format!("rdkafka_performance {size} B acks={acks}");
                 figures.put(&format!("{name}: rate"), "records/s", rate.parse()?);

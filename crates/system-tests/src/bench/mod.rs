@@ -30,10 +30,10 @@ pub use security::storm::echo as serve_echo;
 const USAGE: &str = "\
 usage: cargo xtask bench [--quick] [--only start|load|floor|partitions|cluster|compaction|security|share|groups|tools|scale] [--against apache|ottla] [--program FILE] [--write]
 
-  --quick      a tenth of the records and partitions: shows that it runs, not what is true
-  --only PART  one part of it; group-joins and group-kills are the halves of groups
-  --program    another build of ours in place of the checkout's: the one before a change, for a paired run
-  --write      puts the figures into the tables of docs/results/tables.md
+  --quick      smoke test with a tenth of the records and partitions; results are not representative
+  --only PART  run one part; group-joins and group-kills are the two halves of groups
+  --program    measure this ottla binary instead of building one, to compare before and after a change
+  --write      write the results to docs/results/tables.md
 ";
 
 const PARTS: [&str; 11] = [
@@ -82,15 +82,18 @@ pub fn run(words: &[&str]) -> Result<()> {
             }
             "--only" => only = Some(*words.next().context(USAGE)?),
             "--against" => systems = vec![System::parse(words.next().context(USAGE)?)?],
-            other => bail!("bench: '{other}'?\n\n{USAGE}"),
+            other => bail!("bench: unknown argument '{other}'\n\n{USAGE}"),
         }
     }
     let half = only.filter(|part| groups::PARTS.contains(part));
     ensure!(half.is_some() || only.is_none_or(|part| PARTS.contains(&part)), "{USAGE}");
-    ensure!(!(quick && write), "--quick shows that it runs, not what is true: nothing to write");
+    ensure!(
+        !(quick && write),
+        "--write cannot be combined with --quick, whose results are not representative"
+    );
     let lacking = machine::lacking(&[Need::Jdk, Need::Maven]);
     if let Some(need) = lacking.first() {
-        bail!("lacking: {}", need.how());
+        bail!("missing prerequisite: {}", need.how());
     }
     let jars = peers::install()?;
     let wanted = |part: &str| only.is_none_or(|only| only == part);
@@ -135,12 +138,12 @@ pub fn run(words: &[&str]) -> Result<()> {
         }
         report.put(system, figures);
     }
-    ensure!(both || only != Some("tools"), "the tools are measured beside each other: without --against");
+    ensure!(both || only != Some("tools"), "--only tools measures both systems; omit --against");
     if wanted("tools") && both {
         tools::measure(&load, &mut report)?;
     }
     if wanted("floor") || wanted("load") {
-        println!("-- a bare loop of recv, pwritev and send");
+        println!("-- baseline loop of recv, pwritev and send");
         report.floor(floor::measure(&load)?);
     }
     report.print();
@@ -167,6 +170,6 @@ fn loaded(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
     }
     load.latency(&target, figures)?;
     load.foreign_producer(&target, &["1", "-1"], figures)?;
-    figures.put("RSS after the load", "MiB", target.resident_mib()?);
+    figures.put("RSS after load", "MiB", target.resident_mib()?);
     server.stop().map(drop)
 }

@@ -61,7 +61,7 @@ const GOALS: &[(&str, &str, Goal)] = &[
     ("three nodes: rdkafka_performance ", "CPU", Goal::AtMost(0.125)),
     ("three nodes: rdkafka_performance ", "rate", Goal::AtLeast(3.0)),
     ("three nodes: end to end", "p99", Goal::AtMost(1.0 / 3.0)),
-    ("three nodes: from nothing", "", Goal::Below(500.0)),
+    ("three nodes: cold start", "", Goal::Below(500.0)),
     ("three nodes: RSS idle", "", Goal::Below(60.0)),
     ("three nodes: kill -9", "", Goal::Below(1000.0)),
     ("kafka-topics --help", "wall time", Goal::Below(10.0)),
@@ -71,12 +71,12 @@ const GOALS: &[(&str, &str, Goal)] = &[
     ("compaction: ", "p99", Goal::AtMost(1.0)),
     ("TLS: produce ", "rate", Goal::AtLeast(2.0)),
     ("TLS: consume ", "rate", Goal::AtLeast(2.0)),
-    ("TLS: light clients: ", "rate", Goal::AtLeast(2.0)),
-    ("TLS, logins and authorizer: RSS", "", Goal::Below(2.0)),
-    ("ACLs: the authorizer's share", "", Goal::Below(3.0)),
+    ("TLS: minimal clients: ", "rate", Goal::AtLeast(2.0)),
+    ("TLS, SASL and authorizer: RSS", "", Goal::Below(2.0)),
+    ("ACLs: authorizer share", "", Goal::Below(3.0)),
     ("TLS: ", "broker CPU", Goal::AtMost(0.25)),
     ("TLS: ", "new connections", Goal::AtLeast(5.0)),
-    ("SCRAM", "logins", Goal::AtLeast(5.0)),
+    ("SCRAM", "authentications", Goal::AtLeast(5.0)),
     ("classic group: ", " record", Goal::AtMost(0.5)),
     ("consumer group: ", " record", Goal::AtMost(0.5)),
     ("share group: ", " record", Goal::AtMost(0.5)),
@@ -92,11 +92,11 @@ const GOALS: &[(&str, &str, Goal)] = &[
     ("consume 100 B", "broker CPU", Goal::AtMost(0.25)),
     ("consume 1024 B", "broker CPU", Goal::AtMost(0.5)),
     ("end to end", "p99", Goal::AtMost(1.0 / 3.0)),
-    ("start to first answer", "", Goal::Below(50.0)),
+    ("start to first response", "", Goal::Below(50.0)),
     ("start with ", "", Goal::Below(1000.0)),
     ("RSS idle", "", Goal::Below(15.0)),
     ("RSS per idle partition", "", Goal::Below(4.0)),
-    ("RSS after the load", "", Goal::Below(64.0)),
+    ("RSS after load", "", Goal::Below(64.0)),
     ("idle CPU", "", Goal::Below(0.2)),
 ];
 
@@ -145,14 +145,14 @@ impl Report {
         let Some(floor) = &self.floor else { return Vec::new() };
         let mut rows = Vec::new();
         for size in ["100 B", "1024 B"] {
-            let Some(bare) = floor.get(&format!("bare loop {size}: CPU")) else { continue };
+            let Some(bare) = floor.get(&format!("baseline loop {size}: CPU")) else { continue };
             if let Some(side) = self.sides.get(System::Ottla.name()) {
                 for acks in ["1", "all"] {
                     let Some(ours) = side.get(&format!("produce {size} acks={acks}: broker CPU")) else {
                         continue;
                     };
                     rows.push(Row {
-                        name: format!("produce {size} acks={acks}: CPU above the bare loop"),
+                        name: format!("produce {size} acks={acks}: CPU relative to the baseline loop"),
                         unit: "times",
                         apache: None,
                         ottla: Some(ours / bare),
@@ -227,10 +227,10 @@ fn goal(name: &str, apache: Option<f64>, ottla: Option<f64>) -> Option<(String, 
     let ours = ottla?;
     Some(match goal {
         Goal::AtMost(part) => {
-            (format!("at most {part:.2} of it"), apache.is_some_and(|theirs| ours <= theirs * part))
+            (format!("ratio at most {part:.2}"), apache.is_some_and(|theirs| ours <= theirs * part))
         }
         Goal::AtLeast(times) => {
-            (format!("at least {times:.0} times"), apache.is_some_and(|theirs| ours >= theirs * times))
+            (format!("ratio at least {times:.0}"), apache.is_some_and(|theirs| ours >= theirs * times))
         }
         Goal::Below(bound) => (format!("at most {bound}"), ours <= *bound),
     })
@@ -264,7 +264,7 @@ mod tests {
         assert_eq!(reached("rdkafka_performance 100 B acks=1: rate", 100.0, 290.0), Some(false));
         assert_eq!(reached("end to end: p99", 9.0, 3.0), Some(true));
         assert_eq!(reached("end to end: p99.9", 9.0, 9.0), None);
-        assert_eq!(reached("start to first answer", 3000.0, 51.0), Some(false));
+        assert_eq!(reached("start to first response", 3000.0, 51.0), Some(false));
         assert_eq!(reached("consume 100 B: rate", 1.0, 1.0), None);
     }
 }

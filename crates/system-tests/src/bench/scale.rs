@@ -34,29 +34,29 @@ pub fn measure(system: System, scale: Scale, figures: &mut Figures) -> Result<()
     for topic in 0..count / EACH {
         create(&nodes, &format!("many-{topic}"), EACH as i32)?;
     }
-    figures.put(&what("to create them"), "s", begun.elapsed().as_secs_f64());
+    figures.put(&what("creation time"), "s", begun.elapsed().as_secs_f64());
     whole(&nodes, count)?;
-    figures.put(&what("until all are in sync"), "s", begun.elapsed().as_secs_f64());
+    figures.put(&what("until all replicas are in sync"), "s", begun.elapsed().as_secs_f64());
     thread::sleep(Duration::from_secs(5));
     let kib = (resident(&nodes)? - empty) * 1024.0 / (count * COPIES as u64) as f64;
-    figures.put(&what("RSS a replica"), "KiB", kib);
+    figures.put(&what("RSS per replica"), "KiB", kib);
     let before = processor(&nodes)?;
     thread::sleep(Duration::from_secs(scale.idle));
     let spent = (processor(&nodes)? - before) / 3.0;
-    figures.put(&what("idle CPU of a node"), "% of a core", spent / scale.idle as f64 * 100.0);
+    figures.put(&what("idle CPU per node"), "% of a core", spent / scale.idle as f64 * 100.0);
 
     let leader = nodes.controller()?;
     let restarted = leader % 3 + 1;
     let begun = Instant::now();
     nodes.stop(restarted)?;
-    figures.put(&what("to stop a node"), "s", begun.elapsed().as_secs_f64());
+    figures.put(&what("node shutdown"), "s", begun.elapsed().as_secs_f64());
     thread::sleep(Duration::from_secs(2));
     let begun = Instant::now();
     nodes.start(restarted)?;
     until_serving(&nodes, restarted)?;
-    figures.put(&what("restart until a node answers"), "s", begun.elapsed().as_secs_f64());
+    figures.put(&what("restart until the node responds"), "s", begun.elapsed().as_secs_f64());
     whole(&nodes, count)?;
-    figures.put(&what("restart until all are in sync"), "s", begun.elapsed().as_secs_f64());
+    figures.put(&what("restart until all replicas are in sync"), "s", begun.elapsed().as_secs_f64());
 
     let mut silences = Vec::new();
     for round in 0..3 {

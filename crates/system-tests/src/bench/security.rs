@@ -82,8 +82,9 @@ pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()>
     connections(tls, whole)?;
     put(figures, "TLS: new connections", counted(&target, || connections(tls, whole))?);
     for (key, port) in [("RSA 2048", tls), ("ECDSA P-256", curve)] {
-        let shakes = || together(LIGHT, half, |_: &mut ()| handshake::shake(port).context("a handshake"));
-        put(figures, &format!("TLS: light clients: {key}: new connections"), settled(&target, shakes)?);
+        let shakes =
+            || together(LIGHT, half, |_: &mut ()| handshake::shake(port).context("TLS handshake failed"));
+        put(figures, &format!("TLS: minimal clients: {key}: new connections"), settled(&target, shakes)?);
     }
 
     let user = format!("{MECHANISM}=[iterations=4096,password={PASSWORD}]");
@@ -91,16 +92,22 @@ pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()>
     load.tool(&Target::one(&server), "kafka-configs", &alter)?;
     let logins = |time| {
         let mut user = User::default();
-        storm::run(login, time, |turn, answer| user.next(turn, answer)).context("a login")
+        storm::run(login, time, |turn, answer| user.next(turn, answer)).context("authentication failed")
     };
     logins(whole * 2)?;
-    put(figures, "SCRAM-SHA-256: light clients: plaintext: logins", settled(&target, || logins(half))?);
-    let logins = || together(LIGHT, half, |user: &mut User| user.log_in(both).context("a login over TLS"));
-    put(figures, "SCRAM-SHA-256: light clients: TLS, RSA 2048: logins", settled(&target, logins)?);
+    put(
+        figures,
+        "SCRAM-SHA-256: minimal clients: plaintext: authentications",
+        settled(&target, || logins(half))?,
+    );
+    let logins = || {
+        together(LIGHT, half, |user: &mut User| user.log_in(both).context("authentication over TLS failed"))
+    };
+    put(figures, "SCRAM-SHA-256: minimal clients: TLS, RSA 2048: authentications", settled(&target, logins)?);
     server.stop()?;
     if system == System::Ottla {
-        let name = "SCRAM-SHA-256: light clients: plaintext: a bare loop that echoes them";
-        figures.put(name, "a second", storm::bare(login::TURNS, half)?);
+        let name = "SCRAM-SHA-256: minimal clients: plaintext: baseline echo server";
+        figures.put(name, "per second", storm::bare(login::TURNS, half)?);
     }
     access::measure(system, load, &site.dir, figures)
 }
@@ -122,8 +129,12 @@ fn light_records(load: &Load, target: &Target, port: u16, figures: &mut Figures)
         let (before, began) = (target.cpu_seconds()?, Instant::now());
         let count = run()? as f64;
         let (took, spent) = (began.elapsed().as_secs_f64(), target.cpu_seconds()? - before);
-        figures.put(&format!("TLS: light clients: {name}: rate"), "records/s", count / took);
-        figures.put(&format!("TLS: light clients: {name}: broker CPU"), "s per million", spent / count * 1e6);
+        figures.put(&format!("TLS: minimal clients: {name}: rate"), "records/s", count / took);
+        figures.put(
+            &format!("TLS: minimal clients: {name}: broker CPU"),
+            "s per million",
+            spent / count * 1e6,
+        );
         Ok(())
     };
     let count = load.scale.records;
@@ -156,7 +167,7 @@ fn settled(target: &Target, round: impl Fn() -> Result<f64>) -> Result<[f64; 2]>
 }
 
 fn put(figures: &mut Figures, name: &str, [rate, cost]: [f64; 2]) {
-    figures.put(name, "a second", rate);
+    figures.put(name, "per second", rate);
     figures.put(&format!("{name}: broker CPU"), "s per thousand", cost);
 }
 
@@ -176,7 +187,7 @@ fn connections(port: u16, time: Duration) -> Result<f64> {
     let said = process::checked(&mut timer, LIMIT)?;
     // 4321 connections in 9 real seconds, 0 bytes read per connection
     let line = said.lines().find(|line| line.contains(" real seconds")).with_context(|| said.clone())?;
-    line.split(' ').next().context("a count")?.parse().with_context(|| line.to_owned())
+    line.split(' ').next().context("failed to parse the count")?.parse().with_context(|| line.to_owned())
 }
 
 /// How often `count` clients, each a thread with what it remembers, do something in this time.
@@ -196,6 +207,6 @@ fn together<C: Default>(
     };
     thread::scope(|scope| {
         let threads: Vec<_> = (0..count).map(|_| scope.spawn(one)).collect();
-        threads.into_iter().map(|t| t.join().expect("it does not panic").map(f64::from)).sum()
+        threads.into_iter().map(|t| t.join().expect("the thread does not panic").map(f64::from)).sum()
     })
 }

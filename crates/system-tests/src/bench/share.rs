@@ -48,7 +48,7 @@ fn on(target: &Target, load: &Load, figures: &mut Figures) -> Result<()> {
         light.args(["--threads", LIGHT]);
         // The brokers have one core, and leave the others to their clients.
         on_cores(target, 1)?;
-        let read = read(target, load, &topic, records, light, "share group: light members", figures);
+        let read = read(target, load, &topic, records, light, "share group: native consumers", figures);
         on_cores(target, thread::available_parallelism()?.get())?;
         read?;
     }
@@ -75,12 +75,12 @@ fn read(
     let spent = target.cpu_seconds()? - before;
     let busy = (children_cpu_seconds()? - clients) / began.elapsed().as_secs_f64();
     let row: Vec<&str> = text.lines().last().context("no row")?.split(',').map(str::trim).collect();
-    ensure!(row.len() > 5, "{TOOL} says: {text}");
+    ensure!(row.len() > 5, "unexpected output of {TOOL}: {text}");
     let read: u64 = row[5].parse()?;
     ensure!(read >= records, "{read} records of {records} were read");
     figures.put(&format!("{name}: rate"), "records/s", row[4].parse()?);
     figures.put(&format!("{name}: broker CPU"), "s per million", spent / records as f64 * 1e6);
-    figures.put(&format!("{name}: members keep busy"), "cores", busy);
+    figures.put(&format!("{name}: cores used by consumers"), "cores", busy);
     Ok(())
 }
 

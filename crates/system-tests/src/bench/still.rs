@@ -20,7 +20,7 @@ pub fn start(system: System, scale: Scale, figures: &mut Figures) -> Result<()> 
         times.push(server.ready.as_secs_f64() * 1000.0);
         server.stop()?;
     }
-    figures.put("start to first answer", "ms", median(&times[1..]));
+    figures.put("start to first response", "ms", median(&times[1..]));
     let server = Server::start(system, &site)?;
     thread::sleep(Duration::from_secs(5));
     figures.put("RSS idle", "MiB", resident_mib(server.pid())?);

@@ -28,7 +28,7 @@ pub fn write(report: &Report) -> Result<()> {
         let cells = [&*figure, &side(row.apache), &side(row.ottla), &side(ratio)];
         results::write(&format!("bench {}", table(&row.name)), &cells)?;
     }
-    println!("docs/results/tables.md has these figures now");
+    println!("updated docs/results/tables.md");
     Ok(())
 }
 

@@ -89,8 +89,8 @@ fn perf(system: System, load: &Load, target: &Target, topic: &str, figures: &mut
     let (_, cpu, _) = run(&mut command, File::create(&path)?.into())?;
     let text = fs::read_to_string(&path)?;
     let row: Vec<&str> = text.lines().last().context("no row")?.split(',').map(str::trim).collect();
-    ensure!(row.len() > 9, "kafka-consumer-perf-test says: {text}");
-    ensure!(row[4].parse::<u64>()? >= load.scale.records, "not all was read: {text}");
+    ensure!(row.len() > 9, "unexpected output of kafka-consumer-perf-test: {text}");
+    ensure!(row[4].parse::<u64>()? >= load.scale.records, "not all records were read: {text}");
     figures.put("kafka-consumer-perf-test 100 B: rate", "MB/s", row[8].parse()?);
     figures.put("kafka-consumer-perf-test 100 B: CPU", "s", cpu);
     Ok(())
@@ -107,7 +107,7 @@ fn run(command: &mut Command, stdout: Stdio) -> Result<(Duration, f64, String)> 
     let took = start.elapsed();
     let said = fs::read_to_string(&path)?;
     match status {
-        Some(status) => ensure!(status.success(), "{} ended with {status}: {said}", process::shown(command)),
+        Some(status) => ensure!(status.success(), "{} exited with {status}: {said}", process::shown(command)),
         None => {
             child.kill()?;
             child.wait()?;

@@ -59,16 +59,16 @@ pub fn measure(system: System, load: &Load, stores: &Path, figures: &mut Figures
         Target { bootstrap: format!("localhost:{both}"), client: Some(client), ..Target::one(&guarded) };
     let guarded_mib = idle_mib(load, &guarded, &target)?;
     let [more_mib, own_mib] = [0, 1].map(|at| guarded_mib[at] - plain_mib[at]);
-    figures.put("TLS, logins and authorizer: RSS idle beyond a plaintext node's", "MiB", more_mib);
-    figures.put("TLS, logins and authorizer: of that not pages of the program's file", "MiB", own_mib);
+    figures.put("TLS, SASL and authorizer: RSS idle above a plaintext node", "MiB", more_mib);
+    figures.put("TLS, SASL and authorizer: of which not pages of the binary", "MiB", own_mib);
 
     create_acls(site.port)?;
     let mut streams = [frame::connect(plain.site.port, LIMIT)?, frame::connect(login, LIMIT)?];
     login::plain(&mut streams[1], "secret")?;
     let [without, with] = produces(load, &mut streams, [plain.pid(), guarded.pid()])?;
     figures.put("ACLs: produce of 16 KiB, no authorizer: broker CPU", "us", without);
-    figures.put("ACLs: produce of 16 KiB among 10,000: broker CPU", "us", with);
-    figures.put("ACLs: the authorizer's share of that", "%", (with - without) / with * 100.0);
+    figures.put("ACLs: produce of 16 KiB, 10,000 ACLs: broker CPU", "us", with);
+    figures.put("ACLs: authorizer share of broker CPU", "%", (with - without) / with * 100.0);
     plain.kill()?;
     guarded.kill()
 }
@@ -94,7 +94,7 @@ fn create_acls(port: u16) -> Result<()> {
         });
         let answer = frame::ask(&mut stream, &frame::request(CREATE_ACLS, 1, 3, false, body), 3)?;
         // The throttle time and the count; then for each no error, and a message that is null or empty.
-        let results = answer.get(8..).context("an answer that breaks off")?;
+        let results = answer.get(8..).context("truncated response")?;
         let is_made = results.len() == 4 * numbers.len() && results.chunks(4).all(|it| it[..2] == [0, 0]);
         ensure!(is_made, "CreateAcls: {}", String::from_utf8_lossy(&results[..results.len().min(200)]));
     }
@@ -106,7 +106,7 @@ fn produces(load: &Load, streams: &mut [TcpStream; 2], pids: [u32; 2]) -> Result
     let (short, full) = (produce_request(TOPIC, 1), produce_request(TOPIC, BATCH_RECORDS));
     let began = Instant::now();
     while produce(&mut streams[1], &short)? != 0 {
-        ensure!(began.elapsed() < LIMIT, "{USER} may not write");
+        ensure!(began.elapsed() < LIMIT, "{USER} is not authorized to write");
         thread::sleep(Duration::from_millis(50));
     }
     let mut by_turns = |request: &[u8], count: u64| -> Result<()> {
@@ -134,7 +134,7 @@ fn produces(load: &Load, streams: &mut [TcpStream; 2], pids: [u32; 2]) -> Result
 fn produce(stream: &mut TcpStream, request: &[u8]) -> Result<i16> {
     let at = 4 + 2 + TOPIC.len() + 4 + 4;
     let answer = frame::ask(stream, request, 21)?;
-    Ok(i16::from_be_bytes(answer.get(at..at + 2).context("an answer that breaks off")?.try_into()?))
+    Ok(i16::from_be_bytes(answer.get(at..at + 2).context("truncated response")?.try_into()?))
 }
 
 /// For how many nanoseconds each thread of a process has run: its ticks are too coarse for a few percent.
@@ -146,6 +146,6 @@ fn threads(pid: u32) -> Result<HashMap<OsString, u64>> {
         let Ok(text) = fs::read_to_string(thread.path().join("schedstat")) else { continue };
         all.insert(thread.file_name(), text.split(' ').next().unwrap_or_default().parse()?);
     }
-    ensure!(!all.is_empty(), "this kernel does not tell /proc/{pid}/task/*/schedstat");
+    ensure!(!all.is_empty(), "this kernel does not provide /proc/{pid}/task/*/schedstat");
     Ok(all)
 }

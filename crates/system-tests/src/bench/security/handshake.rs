@@ -34,7 +34,7 @@ pub fn connect(port: u16, piece_bytes: usize) -> Result<Tunnel> {
     let mut wire = Wire::connect(port, piece_bytes)?;
     wire.send_plain(HANDSHAKE, &said)?;
     let (kind, answer) = wire.record()?;
-    ensure!(kind == HANDSHAKE, "no hello of the server's: {answer:?}");
+    ensure!(kind == HANDSHAKE, "expected a ServerHello: {answer:?}");
     said.extend_from_slice(answer);
     let early = signed(&ZEROS, &ZEROS);
     let theirs = UnparsedPublicKey::new(&X25519, key_share(answer)?);
@@ -82,7 +82,7 @@ fn key_share(mut hello: &[u8]) -> Result<&[u8]> {
         let (kind, length) = (number(&mut hello)?, number(&mut hello)?);
         let extension = take(&mut hello, length.into())?;
         if kind == KEY_SHARE {
-            return extension.get(4..).context("the server wants another group than X25519");
+            return extension.get(4..).context("the server did not select X25519");
         }
     }
 }

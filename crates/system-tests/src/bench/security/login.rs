@@ -35,7 +35,7 @@ impl User {
             2 => Some(saying(&self.proof(&bare(), &heard(answer)?)?)),
             _ => {
                 let end = heard(answer)?;
-                ensure!(end.starts_with("v="), "the server says {end}");
+                ensure!(end.starts_with("v="), "unexpected SCRAM server-final message: {end}");
                 None
             }
         })
@@ -112,8 +112,8 @@ fn saying(message: &str) -> Vec<u8> {
 fn heard(answer: &[u8]) -> Result<String> {
     ensure!(answer.starts_with(&[0, 0]), "SaslAuthenticate: {}", String::from_utf8_lossy(answer));
     // Behind the error code a message, which may be null or empty, and bytes behind their length.
-    let message = answer.get(2..4).context("an answer that breaks off")?;
+    let message = answer.get(2..4).context("truncated response")?;
     let length = i16::from_be_bytes([message[0], message[1]]).max(0) as usize;
-    let said = answer.get(8 + length..).context("an answer that breaks off")?;
+    let said = answer.get(8 + length..).context("truncated response")?;
     Ok(String::from_utf8_lossy(said).into_owned())
 }

@@ -59,7 +59,7 @@ pub fn consume(port: u16, topic: &str, records: u64) -> Result<u64> {
 fn answer<T>(tunnel: &mut Tunnel, frames: &mut Vec<u8>, read: impl FnOnce(&[u8]) -> Result<T>) -> Result<T> {
     tunnel.receive(frames)?;
     let length = 4 + number(&mut &frames[..])? as usize;
-    let said = read(frames.get(8..length).context("an answer that breaks off")?);
+    let said = read(frames.get(8..length).context("truncated response")?);
     frames.drain(..length);
     said
 }

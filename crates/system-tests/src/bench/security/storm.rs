@@ -32,11 +32,11 @@ pub fn run(
     time: Duration,
     mut next: impl FnMut(usize, &[u8]) -> Result<Option<Vec<u8>>>,
 ) -> Result<f64> {
-    let first = next(0, &[])?.context("a first request")?;
+    let first = next(0, &[])?.context("no initial request")?;
     let (mut talks, mut begun, began) = (Vec::new(), 0, Instant::now());
     let mut piece = [0; 4096];
     while began.elapsed() < time || !talks.is_empty() {
-        ensure!(began.elapsed() < time + LIMIT, "{} connections have no answer", talks.len());
+        ensure!(began.elapsed() < time + LIMIT, "{} connections received no response", talks.len());
         while talks.len() < AT_ONCE && began.elapsed() < time {
             let mut stream =
                 dial(Ipv4Addr::from_bits(Ipv4Addr::LOCALHOST.to_bits() + 1 + begun % ADDRESSES), port)?;
@@ -48,7 +48,7 @@ pub fn run(
         for at in readable(streams.collect(), Some(&Timespec::default()))? {
             let Talk { stream, turn, answer } = &mut talks[at];
             let read = stream.read(&mut piece)?;
-            ensure!(read > 0, "the server has left");
+            ensure!(read > 0, "the server closed the connection");
             answer.extend_from_slice(&piece[..read]);
             if answer
                 .first_chunk()
@@ -56,7 +56,7 @@ pub fn run(
             {
                 continue;
             }
-            match next(*turn, answer.get(8..).context("an answer that breaks off")?)? {
+            match next(*turn, answer.get(8..).context("truncated response")?)? {
                 Some(request) => {
                     stream.write_all(&request)?;
                     answer.clear();
@@ -88,7 +88,7 @@ pub fn bare(turns: usize, time: Duration) -> Result<f64> {
     let port = listener.local_addr()?.port();
     let mut echo = Command::new(std::env::current_exe()?);
     echo.args(["bench", "--serve-echo"]).stdin(Stdio::from(std::os::fd::OwnedFd::from(listener)));
-    let mut echo = echo.spawn().context("the bare loop")?;
+    let mut echo = echo.spawn().context("failed to start the baseline loop")?;
     let request = frame::framed(&[0; 100]);
     let count =
         cores::apart(&[echo.id()], || run(port, time, |turn, _| Ok((turn < turns).then(|| request.clone()))));
@@ -106,7 +106,7 @@ pub fn echo() -> Result<()> {
         let all = streams.iter().map(|stream| PollFd::new(stream, PollFlags::IN));
         let all = all.chain([PollFd::new(&listener, PollFlags::IN)]).collect();
         let ready = readable(all, Some(&LIMIT.try_into()?))?;
-        ensure!(!ready.is_empty(), "nobody comes");
+        ensure!(!ready.is_empty(), "no client connected");
         for at in ready {
             match streams.get_mut(at) {
                 None => streams.extend(listener.incoming().map_while(Result::ok)),

@@ -42,7 +42,7 @@ impl Tunnel {
                 // A ticket.
                 (HANDSHAKE, _) => {}
                 (kind, contents) => {
-                    ensure!(kind == DATA, "an alert: {contents:?}");
+                    ensure!(kind == DATA, "TLS alert: {contents:?}");
                     frames.extend_from_slice(contents);
                 }
             }
@@ -86,7 +86,7 @@ impl Wire {
             let head = self.take(HEAD_BYTES).context("no record")?;
             let (kind, length) =
                 (self.read[head], u16::from_be_bytes([self.read[head + 3], self.read[head + 4]]));
-            let at = self.take(length.into()).context("a record that breaks off")?;
+            let at = self.take(length.into()).context("truncated TLS record")?;
             if kind != CHANGE {
                 return Ok((kind, &mut self.read[at..self.begin]));
             }
@@ -100,7 +100,7 @@ impl Wire {
             (self.begin, self.end) = (0, self.end - self.begin);
             self.read.resize(self.read.len().max(count), 0);
             let read = self.socket.read(&mut self.read[self.end..])?;
-            ensure!(read > 0, "the server has left");
+            ensure!(read > 0, "the server closed the connection");
             self.end += read;
         }
         self.begin += count;
@@ -113,7 +113,7 @@ fn head(kind: u8, length: usize) -> [u8; HEAD_BYTES] {
 }
 
 pub fn failed(_: aws_lc_rs::error::Unspecified) -> anyhow::Error {
-    anyhow!("a key or a record is wrong")
+    anyhow!("invalid TLS key or record")
 }
 
 /// What seals or opens the records of one direction in one stage.
@@ -154,7 +154,7 @@ impl Keys {
         let head = Aad::from(head(kind, sealed.len()));
         let opened = self.key.open_in_place(nonce, head, sealed).map_err(failed)?;
         // Zeros may follow the kind.
-        let end = opened.iter().rposition(|byte| *byte != 0).context("a record of no kind")?;
+        let end = opened.iter().rposition(|byte| *byte != 0).context("TLS record without a content type")?;
         Ok((opened[end], &opened[..end]))
     }
 }
