@@ -1,17 +1,18 @@
-//! Bugs put in on purpose. Each must be found within its budget of seeds, or the simulator is blind to its kind.
+//! Mutants: deliberately injected bugs. The simulator must detect each one within its budget of seeds; otherwise it
+//! cannot detect that kind of bug.
 
 use crate::case::Kind;
 
-/// A bug that can be put in.
+/// A bug that can be injected.
 #[derive(Debug, Clone, Copy)]
 pub struct Mutant {
-    /// Its name, as the machines ask for it.
+    /// The name that the production code checks at the place of the bug.
     pub name: &'static str,
-    /// What is wrong.
+    /// The affected crate and a description, as `crate: description`.
     pub bug: &'static str,
-    /// In how many seeds it must show.
+    /// The number of seeds within which the bug must be detected.
     pub seeds: u64,
-    /// In which kind of world.
+    /// The kind of world that detects the bug.
     pub kind: Kind,
 }
 
@@ -51,210 +52,254 @@ const fn in_principals(name: &'static str, bug: &'static str, seeds: u64) -> Mut
     Mutant { name, bug, seeds, kind: Kind::Principals }
 }
 
-/// All of them. `docs/SIMULATOR.md` lists them for people.
+/// All mutants. The table in `docs/SIMULATOR.md` is generated from this list.
 pub const MUTANTS: &[Mutant] = &[
-    mutant("vote-unsynced", "quorum: a vote is written and not synced", 200),
-    mutant("vote-unwritten", "raft: a vote is answered and never written", 200),
-    mutant("vote-twice", "raft: a second candidate of an epoch gets a vote, too", 400),
-    mutant("vote-for-stale-log", "raft: a vote for a candidate whose log is behind", 400),
+    mutant("vote-unsynced", "quorum: a vote is written but not fsynced", 200),
+    mutant("vote-unwritten", "raft: a vote is granted but never written", 200),
+    mutant("vote-twice", "raft: a voter votes for two candidates in one epoch", 400),
+    mutant("vote-for-stale-log", "raft: a voter votes for a candidate whose log is behind its own", 400),
     mutant("half-is-a-majority", "raft: half of the votes win an election", 200),
-    mutant("fetch-unsynced", "quorum: a follower fetches on without a sync", 200),
-    mutant("leader-unsynced", "quorum: a leader counts itself without a sync", 200),
-    mutant("commit-before-majority", "raft: the watermark follows the fastest voter", 200),
-    mutant("commit-old-epoch", "raft: records of an older epoch are committed by counting", 2000),
-    mutant("count-observers", "raft: what is not a voter counts for the watermark", 400),
-    mutant("truncate-too-little", "raft: after divergence one record too many is left", 400),
-    mutant("divergence-unchecked", "raft: a follower's position is taken as valid", 400),
+    mutant("fetch-unsynced", "quorum: a follower reports records that it has not fsynced", 200),
+    mutant("leader-unsynced", "quorum: a leader counts its own records before the fsync", 200),
+    mutant("commit-before-majority", "raft: the high watermark follows the fastest voter", 200),
+    mutant("commit-old-epoch", "raft: records of an older epoch are committed by counting replicas", 2000),
+    mutant("count-observers", "raft: observers count towards the high watermark", 400),
+    mutant("truncate-too-little", "raft: truncation leaves one diverging record", 400),
+    mutant("divergence-unchecked", "raft: the leader does not validate a follower's fetch position", 400),
     mutant("epoch-forgotten", "raft: a restarted node takes its epoch from the log alone", 400),
-    mutant("resumes-lead", "raft: a restarted leader goes on in its epoch", 400),
-    mutant("two-changes", "raft: a voter change on top of one that is not committed", 2000),
-    mutant("acknowledge-early", "quorum: a proposal is answered when it is appended", 200),
-    mutant("lost-lead-acknowledged", "quorum: proposals are acknowledged when the lead is lost", 400),
-    mutant("snapshot-skipped", "quorum: a snapshot is put in place and not given to the state machine", 400),
+    mutant("resumes-lead", "raft: a restarted leader resumes leading in its old epoch", 400),
+    mutant("two-changes", "raft: a voter change starts before the previous one is committed", 2000),
+    mutant("acknowledge-early", "quorum: a proposal is acknowledged when it is appended", 200),
     mutant(
-        "cut-batches-delivered",
-        "quorum: batches that were cut off are given to the state machine all the same",
-        2000,
+        "lost-lead-acknowledged",
+        "quorum: pending proposals are acknowledged when leadership is lost",
+        400,
     ),
-    in_cluster("ack-before-watermark", "replication: acks=all is answered when it is appended", 200),
-    in_cluster("watermark-one-ahead", "replication: the watermark counts one record a follower has not", 200),
+    mutant("snapshot-skipped", "quorum: a snapshot is installed but not applied to the state machine", 400),
+    mutant("cut-batches-delivered", "quorum: truncated batches are applied to the state machine", 2000),
+    in_cluster("ack-before-watermark", "replication: acks=all is acknowledged on append", 200),
+    in_cluster(
+        "watermark-one-ahead",
+        "replication: the high watermark covers one record that a follower lacks",
+        200,
+    ),
     in_cluster(
         "joining-not-awaited",
-        "replication: the watermark does not wait for who is joining the ISR",
+        "replication: the high watermark ignores a replica that is joining the ISR",
         2000,
     ),
     in_cluster(
         "joins-behind-watermark",
-        "replication: who lacks committed records is proposed for the ISR",
+        "replication: a replica that lacks committed records is proposed for the ISR",
         400,
     ),
     in_cluster(
         "joins-behind-epoch-start",
-        "replication: who lacks records of before the epoch is proposed",
+        "replication: a replica behind the leader epoch's start offset is proposed for the ISR",
         2000,
     ),
-    in_cluster("shrinks-at-once", "replication: a shrink of the ISR counts before it is committed", 400),
-    in_cluster("divergence-unseen", "replication: a fetch behind a divergence is served", 400),
-    in_cluster("cut-to-watermark", "replication: a new follower cuts its log to its own watermark", 400),
-    in_cluster("cut-too-little", "replication: after divergence one record too many is left", 400),
+    in_cluster("shrinks-at-once", "replication: an ISR shrink takes effect before it is committed", 400),
+    in_cluster("divergence-unseen", "replication: the leader serves a fetch from a diverged follower", 400),
+    in_cluster("cut-to-watermark", "replication: a new follower truncates to its own high watermark", 400),
+    in_cluster("cut-too-little", "replication: truncation leaves one diverging record", 400),
     in_cluster(
         "duplicate-acknowledged-at-once",
-        "replica: a write that is sent again is answered before it is committed",
+        "replica: a retried batch is acknowledged before it is committed",
         400,
     ),
-    in_cluster("watermark-unheard", "replica: who waits is not woken by the high watermark", 200),
+    in_cluster("watermark-unheard", "replica: a high watermark advance does not wake delayed requests", 200),
     in_cluster(
         "truncation-leaves-waiters",
-        "replica: a write waits on at a leader that was deposed, and for an offset that was cut off",
+        "replica: a delayed produce keeps waiting at a deposed leader, for a truncated offset",
         400,
     ),
-    in_cluster(
-        "former-leader-heard",
-        "replica: who follows another leader takes an answer of the one before",
-        400,
-    ),
+    in_cluster("former-leader-heard", "replica: a follower accepts a response from its previous leader", 400),
     in_cluster(
         "checkpoint-outlives-truncation",
-        "replica: the checkpoint goes on to vouch for what was cut off",
+        "replica: the checkpoint still covers truncated records",
         400,
     ),
     in_cluster(
         "checkpoint-of-before-a-cut",
-        "replica: what a log said before it was cut is written to the checkpoint",
+        "replica: an offset read before a truncation is written to the checkpoint",
         2000,
     ),
-    in_cluster("duplicates-unknown", "log: a batch that is sent again is not known again", 200),
-    in_cluster("sequences-unchecked", "log: any sequence follows on any other", 2000),
+    in_cluster("duplicates-unknown", "log: a retried batch is not recognized as a duplicate", 200),
+    in_cluster("sequences-unchecked", "log: producer sequence numbers are not checked", 2000),
     in_cluster(
         "producers-outlive-truncation",
-        "log: a truncation leaves the sequences of what it cut off",
+        "log: truncation keeps the producer state of removed batches",
         400,
     ),
     in_cluster(
         "ineligible-joins",
-        "metadata: AlterPartition brings a fenced or former broker into the ISR",
+        "metadata: AlterPartition adds a fenced broker or a stale broker epoch to the ISR",
         2000,
     ),
-    in_cluster("unclean-stays-eligible", "metadata: who may have lost records stays in the ELR", 400),
     in_cluster(
-        "every-stop-is-clean",
-        "metadata: a broker without a clean stop is taken for one with it",
+        "unclean-stays-eligible",
+        "metadata: a broker that may have lost records stays in the ELR",
         400,
     ),
+    in_cluster("every-stop-is-clean", "metadata: an unclean shutdown is treated as clean", 400),
     in_cluster(
         "anybody-is-elected",
-        "metadata: a replica outside of ISR and ELR is elected as if it were in",
+        "metadata: a replica outside the ISR and ELR is elected as if it were in sync",
         400,
     ),
     in_cluster("fenced-stays-in-sync", "metadata: a fenced broker stays in the ISR", 200),
-    in_cluster("epoch-not-raised", "metadata: a new leader goes on in the old leader epoch", 200),
-    in_cluster("snapshot-without-elr", "metadata: a snapshot leaves out the ELR", 2000),
-    in_cluster(
-        "uncommitted-kept",
-        "metadata: a controller that lost its lead keeps what was not committed",
-        2000,
-    ),
+    in_cluster("epoch-not-raised", "metadata: a new leader keeps the old leader epoch", 200),
+    in_cluster("snapshot-without-elr", "metadata: a snapshot omits the ELR", 2000),
+    in_cluster("uncommitted-kept", "metadata: a deposed controller keeps its uncommitted state", 2000),
     in_cluster(
         "answered-before-commit",
-        "controller: an answer leaves before its records are committed",
+        "controller: a response is sent before its records are committed",
         200,
     ),
     in_cluster(
         "uncommitted-told",
-        "controller: an answer without records tells of what is not committed",
+        "controller: a response that writes no records exposes uncommitted state",
         400,
     ),
-    in_cluster("standby-answers", "controller: who does not lead decides all the same", 200),
-    in_cluster("lost-lead-answered", "controller: what is lost with the lead is answered as committed", 400),
-    in_cluster("lost-lead-unnoticed", "controller: it goes on when its records are refused", 200),
-    in_groups("stored-before-committed", "coordinator: what groups append counts as committed", 200),
-    in_groups("lost-lead-stores", "groups: who loses the partition acknowledges what was on its way", 400),
-    in_groups("loading-stops-early", "replica: a new coordinator reads its log up to its own watermark", 400),
-    in_groups("tail-not-awaited", "coordinator: a new one serves before what it found is committed", 400),
-    in_groups("offsets-shown-early", "groups: an offset is shown before it is committed", 200),
-    in_groups("generation-unwritten", "groups: an assignment is handed out and never written", 200),
-    in_groups("generation-forgotten", "groups: a new coordinator begins with generation 0", 200),
-    in_groups("old-generation-commits", "groups: commits of an older generation are taken", 2000),
+    in_cluster("standby-answers", "controller: a standby controller handles requests", 200),
+    in_cluster(
+        "lost-lead-answered",
+        "controller: records lost with the leadership are reported as committed",
+        400,
+    ),
+    in_cluster(
+        "lost-lead-unnoticed",
+        "controller: the controller stays active after its append is rejected",
+        200,
+    ),
+    in_groups("stored-before-committed", "coordinator: a group's records count as committed on append", 200),
+    in_groups("lost-lead-stores", "groups: a deposed coordinator acknowledges its in-flight writes", 400),
+    in_groups(
+        "loading-stops-early",
+        "replica: a new coordinator loads its log only up to its own high watermark",
+        400,
+    ),
+    in_groups(
+        "tail-not-awaited",
+        "coordinator: a new coordinator serves before the loaded records are committed",
+        400,
+    ),
+    in_groups(
+        "offsets-shown-early",
+        "groups: OffsetFetch returns an offset before its record is committed",
+        200,
+    ),
+    in_groups("generation-unwritten", "groups: an assignment is sent to members but never written", 200),
+    in_groups("generation-forgotten", "groups: a new coordinator restarts at generation 0", 200),
+    in_groups("old-generation-commits", "groups: offset commits from an older generation are accepted", 2000),
     in_transactions(
         "stored-before-committed",
-        "coordinator: a step of a transaction counts when its record is appended",
+        "coordinator: a transaction state change takes effect on append",
         200,
     ),
     in_transactions(
         "decided-not-resumed",
-        "transactions: a new coordinator leaves decided transactions without their markers",
+        "transactions: a new coordinator writes no markers for prepared transactions",
+        200,
+    ),
+    in_transactions("refused-marker-counts", "transactions: a rejected marker is not retried", 200),
+    in_transactions(
+        "timeout-unseen",
+        "transactions: a dead producer's open transaction never times out",
         200,
     ),
     in_transactions(
-        "refused-marker-counts",
-        "transactions: a marker that was refused is not sent again",
+        "old-process-not-fenced",
+        "transactions: a new producer of a transactional id gets the old epoch",
         200,
     ),
-    in_transactions("timeout-unseen", "transactions: nobody ends what a dead worker has left open", 200),
-    in_transactions("old-process-not-fenced", "transactions: who takes an id over gets the old epoch", 200),
     in_transactions(
         "fenced-goes-on",
-        "transactions: a fenced producer is given the epoch of the old client that has its place",
+        "transactions: a fenced producer gets the epoch of the older client that replaced it",
         2000,
     ),
-    in_transactions(
-        "late-end-counts",
-        "transactions: an EndTxn that comes late ends the next transaction",
-        400,
-    ),
-    in_transactions("aborted-offsets-count", "groups: offsets of an aborted transaction count", 200),
+    in_transactions("late-end-counts", "transactions: a late EndTxn ends the next transaction", 400),
+    in_transactions("aborted-offsets-count", "groups: offsets of an aborted transaction take effect", 200),
     in_transactions(
         "marker-counts-at-once",
-        "coordinator: a new one takes the end of a transaction for committed",
+        "coordinator: a new coordinator treats a loaded transaction marker as committed",
         2000,
     ),
-    in_transactions("uncommitted-shown", "replica: clients read to the log's end", 200),
-    in_transactions("marker-not-awaited", "log: readers see a transaction before its end is replicated", 200),
-    in_transactions("aborted-unlisted", "log: readers are not told of aborted transactions", 200),
+    in_transactions("uncommitted-shown", "replica: consumers read up to the log end offset", 200),
+    in_transactions(
+        "marker-not-awaited",
+        "log: a transaction is visible before its marker is replicated",
+        200,
+    ),
+    in_transactions("aborted-unlisted", "log: fetches do not list aborted transactions", 200),
     in_cluster("follower-roll-unflushed", "replica: a follower does not flush a segment when it rolls", 200),
     in_compaction("lost-tail-taken-for-gap", "log: recovery accepts every gap in a compacted log", 400),
-    in_compaction("tombstone-too-early", "log: deletions are compacted away before their time", 200),
-    in_compaction("marker-by-key", "log: compaction takes the end of a transaction for a key's record", 200),
-    in_compaction("aborted-is-newest", "log: a key's older record goes for one that was aborted", 200),
-    in_compaction("undecided-compacted", "log: what lies in open transactions is compacted, too", 400),
-    in_compaction("producer-compacted-away", "log: the last batch of a producer leaves no trace", 4000),
+    in_compaction("tombstone-too-early", "log: tombstones are removed before their delete horizon", 200),
+    in_compaction("marker-by-key", "log: compaction treats a transaction marker as a keyed record", 200),
+    in_compaction("aborted-is-newest", "log: an aborted record supersedes a key's older record", 200),
+    in_compaction("undecided-compacted", "log: records of open transactions are compacted", 400),
+    in_compaction(
+        "producer-compacted-away",
+        "log: compaction removes a producer's last batch entirely",
+        4000,
+    ),
     in_compaction(
         "compaction-outlives-truncation",
-        "replica: the cleaner's checkpoint goes on to vouch for what was cut off",
+        "replica: the cleaner checkpoint still covers truncated records",
         2000,
     ),
-    in_consumers("given-while-owned", "groups: a partition is given to the next before it is free", 200),
-    in_consumers("revocation-not-awaited", "groups: what a member is to give up counts as given up", 200),
-    in_consumers("stranger-commits", "groups: offsets are taken from who is no member any more", 200),
-    in_consumers("silent-member-stays", "groups: who is silent keeps its partitions for ever", 200),
-    in_consumers("clock-believed", "groups: nothing is assigned until a wrong clock's time has come", 400),
-    in_streams("revoked-task-is-free", "groups: a task is free as soon as its member is to give it up", 200),
-    in_streams("task-twice-in-process", "groups: a process has a task, and a copy of its state", 200),
-    in_streams("orphans-left", "groups: tasks of who is gone are given to nobody", 200),
-    in_streams("copy-outlives-its-use", "groups: who is active for a task keeps its copy, too", 200),
+    in_consumers(
+        "given-while-owned",
+        "groups: a partition is assigned before its owner has released it",
+        200,
+    ),
+    in_consumers("revocation-not-awaited", "groups: a revocation counts before the member confirms it", 200),
+    in_consumers("stranger-commits", "groups: offset commits from a removed member are accepted", 200),
+    in_consumers("silent-member-stays", "groups: a member's session never expires", 200),
+    in_consumers(
+        "clock-believed",
+        "groups: an assignment timestamp in the future delays all assignments",
+        400,
+    ),
+    in_streams(
+        "revoked-task-is-free",
+        "groups: a task is reassigned before its revocation is confirmed",
+        200,
+    ),
+    in_streams("task-twice-in-process", "groups: one process has a task as both active and standby", 200),
+    in_streams("orphans-left", "groups: the tasks of a departed member are not reassigned", 200),
+    in_streams(
+        "copy-outlives-its-use",
+        "groups: a member that becomes active for a task keeps its standby",
+        200,
+    ),
     in_streams(
         "warm-up-without-end",
         "groups: a task never moves to the member that has warmed up for it",
         200,
     ),
-    in_shares("given-while-held", "share: records that a member has are given to the next", 200),
-    in_shares("acknowledged-unstored", "share: what a member says is acknowledged before it is stored", 400),
-    in_shares("deliveries-forgotten", "share: a new leader counts deliveries from 0 on", 200),
-    in_shares("former-leader-stores", "share: the coordinator takes the state of a former leader", 2000),
-    in_shares("late-write-counts", "share: a write that comes late takes back what was stored since", 2000),
-    in_shares("locks-never-end", "share: who is silent keeps its records for ever", 200),
-    in_principals("denial-overlooked", "security: an entry that denies counts as none", 200),
-    in_principals("prefixes-overlooked", "security: entries for the beginning of a name do not count", 200),
-    in_principals("snapshot-without-acls", "metadata: a snapshot leaves out access control", 400),
+    in_shares("given-while-held", "share: acquired records are delivered to another member", 200),
+    in_shares("acknowledged-unstored", "share: an acknowledgement succeeds before it is persisted", 400),
+    in_shares("deliveries-forgotten", "share: a new leader resets delivery counts to 0", 200),
+    in_shares(
+        "former-leader-stores",
+        "share: the share coordinator accepts state from a former leader",
+        2000,
+    ),
+    in_shares("late-write-counts", "share: a late write overwrites newer state", 2000),
+    in_shares("locks-never-end", "share: acquisition locks never expire", 200),
+    in_principals("denial-overlooked", "security: DENY ACLs are ignored", 200),
+    in_principals("prefixes-overlooked", "security: prefixed ACLs are ignored", 200),
+    in_principals("snapshot-without-acls", "metadata: a snapshot omits the ACLs", 400),
 ];
 
-/// Puts one in on this thread.
+/// Enables the named mutant on this thread, or disables it for `None`.
 #[cfg(feature = "mutants")]
 pub fn choose(name: Option<&'static str>) {
     ottla_records::mutant::choose(name);
 }
 
-/// There are none in this build.
+/// Panics if a mutant is named, because this build has none.
 #[cfg(not(feature = "mutants"))]
 pub fn choose(name: Option<&'static str>) {
     assert!(name.is_none(), "this build has no mutants: cargo build --features mutants");
@@ -270,21 +315,21 @@ mod tests {
     const BEGIN: &str = "<!-- mutants: begin; UPDATE_DOCS=1 cargo test -p ottla-sim mutants -->\n";
     const END: &str = "<!-- mutants: end -->";
 
-    /// The table of the page is this one. `UPDATE_DOCS=1` writes it.
+    /// `UPDATE_DOCS=1` regenerates the table.
     #[test]
     fn the_documentation_lists_them() {
-        let mut table = "| Mutant | In | The bug | Found within |\n| --- | --- | --- | --- |\n".to_owned();
+        let mut table = "| Mutant | Crate | Bug | Detected within |\n| --- | --- | --- | --- |\n".to_owned();
         for mutant in MUTANTS {
-            let (place, bug) = mutant.bug.split_once(": ").expect("the crate in front of the bug");
+            let (place, bug) = mutant.bug.split_once(": ").expect("the description starts with the crate");
             writeln!(table, "| `{}` | {place} | {bug} | {} seeds |", mutant.name, mutant.seeds).unwrap();
         }
         let page = std::fs::read_to_string(PAGE).expect("docs/SIMULATOR.md");
-        let (head, rest) = page.split_once(BEGIN).expect("the mark in front of the table");
-        let (said, tail) = rest.split_once(END).expect("the mark behind the table");
+        let (head, rest) = page.split_once(BEGIN).expect("the begin marker");
+        let (documented, tail) = rest.split_once(END).expect("the end marker");
         if std::env::var_os("UPDATE_DOCS").is_some() {
             std::fs::write(PAGE, format!("{head}{BEGIN}{table}{END}{tail}")).unwrap();
             return;
         }
-        assert!(said == table, "docs/SIMULATOR.md has another table; UPDATE_DOCS=1 writes it");
+        assert!(documented == table, "docs/SIMULATOR.md is out of date; regenerate it with UPDATE_DOCS=1");
     }
 }
