@@ -88,7 +88,7 @@ fn ephemeral() -> Result<()> {
     ensure!(frame::brokers(port, Duration::from_secs(60))? == 1, "it serves");
     node.end("INT")?;
     let said = fs::read_to_string(dir.join("out"))?;
-    ensure!(said.contains("the data go away") && !said.contains("the same data"), "{said}");
+    ensure!(said.contains("the data is deleted") && !said.contains("the same data"), "{said}");
     ensure!(!dir.join("ottla-data").exists(), "no ./ottla-data");
     let left: Vec<_> = fs::read_dir(&temporary)?.flatten().map(|e| e.path()).collect();
     ensure!(left.iter().all(|p| p.ends_with("ottla-logs")), "nothing is left, not {left:?}");

@@ -161,7 +161,7 @@ fn api(port: u16) -> Result<()> {
     ensure!(get(port, "/api/topics/none")?.status == 404);
     ensure!(get(port, "/api/topics/letters/messages?partition=7")?.status == 404);
     let wrong = get(port, "/api/topics/letters/messages?from=yesterday")?;
-    ensure!(wrong.status == 400 && wrong.body.contains("from=yesterday: it takes latest"), "{}", wrong.body);
+    ensure!(wrong.status == 400 && wrong.body.contains("invalid from=yesterday: use latest"), "{}", wrong.body);
     Ok(())
 }
 
@@ -220,7 +220,7 @@ fn drawn(port: u16) -> Result<()> {
     );
     ensure!(page.contains("&lt;script&gt;alert(1)&lt;/script&gt;"), "markup stays text: {page}");
     let page = look("messages?from=yesterday")?;
-    ensure!(page.contains("<form>") && page.contains("from=yesterday: it takes latest"), "{page}");
+    ensure!(page.contains("<form>") && page.contains("invalid from=yesterday: use latest"), "{page}");
     Ok(())
 }
 

@@ -131,7 +131,7 @@ fn exercise() -> Result<()> {
 
     dev.child.stdin.as_mut().context("its input")?.write_all(b"\n")?;
     dev.until(&format!("node {leader} starts again"))?;
-    dev.until(&format!("node {leader} is back and serves"))?;
+    dev.until(&format!("node {leader} is back and serves clients"))?;
     dev.end()?;
     let running = pids.iter().filter(|(_, pid)| process::signal(*pid, "0"));
     ensure!(running.count() == 0, "a node is still there");

@@ -293,7 +293,7 @@ fn rebalanced() -> Result<()> {
     child.kill()?;
     child.wait()?;
     let said = process::checked(&mut rebalance(&["--execute", "--throttle", "200M"])?, SOON)?;
-    ensure!(said.contains("move already") && said.ends_with("done\n"), "{said}");
+    ensure!(said.contains("that are already moving") && said.ends_with("done\n"), "{said}");
     let said = process::checked(&mut rebalance(&["--plan"])?, SOON)?;
     ensure!(said.contains("balanced: nothing to move"), "{said}");
     let used = |dir: PathBuf| -> Result<u64> {

@@ -17,7 +17,7 @@ fn section<'a>(screen: &'a str, title: &str) -> Result<&'a str> {
     let (_, rest) =
         screen.split_once(&format!("--- {title}")).with_context(|| format!("no {title}:\n{screen}"))?;
     let (_, text) = rest.split_once('\n').context("nothing below it")?;
-    Ok(text.split("\n--- ").next().unwrap_or(text).split("\nkill -9").next().unwrap_or(text))
+    Ok(text.split("\n--- ").next().unwrap_or(text).split("\nTo see a failover").next().unwrap_or(text))
 }
 
 pub(super) fn run(screen: &str, dir: &Path, (port, bob): (u16, &str)) -> Result<()> {

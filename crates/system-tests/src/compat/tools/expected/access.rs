@@ -59,8 +59,8 @@ pub const ENTRIES: &[Expected] = &[
         "kafka-acls",
         "*/wrong.properties *",
         What::Lines(&[
-            "+err| the bootstrap server did not answer:",
-            "+err|   localhost:{sport}: the login is refused: *",
+            "+err| failed to connect to the bootstrap server:",
+            "+err|   localhost:{sport}: authentication failed: *",
         ]),
         REFUSED,
     ),
@@ -95,8 +95,8 @@ pub const ENTRIES: &[Expected] = &[
         "kafka-delegation-tokens",
         "*/token.properties --describe #2",
         What::Lines(&[
-            "+err| the bootstrap server did not answer:",
-            "+err|   localhost:{sport}: the login is refused: *",
+            "+err| failed to connect to the bootstrap server:",
+            "+err|   localhost:{sport}: authentication failed: *",
         ]),
         REFUSED,
     ),

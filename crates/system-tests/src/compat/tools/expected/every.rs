@@ -31,8 +31,8 @@ pub const ENTRIES: &[Expected] = &[
         "*",
         "*",
         What::Lines(&[
-            "+err| the bootstrap server did not answer:",
-            "+err|   localhost:1: connection refused (127.0.0.1:1): nobody listens there",
+            "+err| failed to connect to the bootstrap server:",
+            "+err|   localhost:1: connection refused (127.0.0.1:1): no server is listening there",
             "+err|   no.such.host.invalid:9092: the host name does not resolve: *",
         ]),
         "each address that does not answer is named with its own cause",

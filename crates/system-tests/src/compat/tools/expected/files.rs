@@ -28,7 +28,7 @@ pub const ENTRIES: &[Expected] = &[
             "+err| Invalid cluster.id in: *",
             "+err| No feature:group.version with feature level 99",
             "+err| Can't parse feature=level string group.version: *",
-            "+err| 'nonsense' is no initial controller; *",
+            "+err| 'nonsense' is not a valid initial controller; *",
             "+err| {dir}/*.properties:*",
             "+err| controller.listener.names is missing: *",
             "+err|     Missing required configuration *",
@@ -89,7 +89,7 @@ pub const ENTRIES: &[Expected] = &[
         What::Lines(&[
             "+err| {dir}/missing.properties: cannot read the configuration file: No such file or directory (os error 2)",
             "+err| controller.listener.names is missing: brokers and controllers need the name of the controllers' listener",
-            "+err| node.id is missing: every node has a number of its own",
+            "+err| node.id is missing: every node needs a unique id",
             "+err|     Missing required configuration \"*\" which has no default value.",
             "+err| {dir}/wrong.properties:1: process.roles=nonsense is not allowed",
             "+err|     Invalid value nonsense for configuration process.roles: String must be one of: broker, controller",
