@@ -122,7 +122,7 @@ pub fn brokers(port: u16, limit: Duration) -> Result<i32> {
 
 /// The (key, lowest, highest) versions that the server names.
 pub fn api_versions(port: u16) -> Result<Vec<(i16, i16, i16)>> {
-    let mut stream = connect(port, Duration::from_secs(5))?;
+    let mut stream = connect(port, Duration::from_secs(60))?;
     let body = ask(&mut stream, &request(API_VERSIONS, 0, 9, false, Bytes::new()), 9)?;
     ensure!(body.len() >= 6 && body[..2] == [0, 0], "ApiVersions v0 answers with an error");
     let rows = body[6..].chunks_exact(6).map(|row| {

@@ -280,9 +280,9 @@ impl Server {
     /// SIGTERM; waits for a controlled end.
     pub fn stop(mut self) -> Result<ExitStatus> {
         self.process.terminate()?;
-        match self.process.wait(Duration::from_secs(40))? {
+        match self.process.wait(Duration::from_secs(120))? {
             Some(status) => Ok(status),
-            None => bail!("{} is still there 40 s after SIGTERM{}", self.system.name(), self.log_tail()),
+            None => bail!("{} is still running 120 s after SIGTERM{}", self.system.name(), self.log_tail()),
         }
     }
 

@@ -56,7 +56,7 @@ public class Counts {
             counts = read(streams);
         }
         // What it has counted is committed before it goes.
-        streams.close(Duration.ofSeconds(20));
+        streams.close(Duration.ofSeconds(60));
         counts.forEach((key, count) -> System.out.println(key + "\t" + count));
         System.out.println("restored " + restored);
     }

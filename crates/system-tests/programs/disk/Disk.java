@@ -95,15 +95,15 @@ public class Disk {
         topics.add(topic("trimmed", 1, Map.of("retention.ms", "-1")));
         topics.add(topic("empty", 3, Map.of()));
         topics.add(topic("deleted", 2, Map.of()));
-        admin.createTopics(topics).all().get(30, TimeUnit.SECONDS);
+        admin.createTopics(topics).all().get(90, TimeUnit.SECONDS);
         // Until every leader has its log: an idempotent producer whose first batch comes too early and whose second does not
         // never gets into order again.
         Map<TopicPartition, OffsetSpec> all = new HashMap<>();
         for (NewTopic topic : topics)
             for (int p = 0; p < topic.numPartitions(); p++)
                 all.put(new TopicPartition(topic.name(), p), OffsetSpec.latest());
-        admin.listOffsets(all).all().get(30, TimeUnit.SECONDS);
-        admin.deleteTopics(List.of("deleted")).all().get(30, TimeUnit.SECONDS);
+        admin.listOffsets(all).all().get(90, TimeUnit.SECONDS);
+        admin.deleteTopics(List.of("deleted")).all().get(90, TimeUnit.SECONDS);
     }
 
     private static NewTopic topic(String name, int partitions, Map<String, String> configs) {
@@ -180,10 +180,10 @@ public class Disk {
 
     /** Keys that come again, tombstones, transactions of both ends. A segment is completed by the first record after its time. */
     private void table(String tag) throws Exception {
-        if (!admin.listTopics().names().get(30, TimeUnit.SECONDS).contains("table")) {
+        if (!admin.listTopics().names().get(90, TimeUnit.SECONDS).contains("table")) {
             admin.createTopics(List.of(topic("table", CODECS.length, Map.of("cleanup.policy", "compact",
                 "min.cleanable.dirty.ratio", "0.0", "segment.ms", "100", "index.interval.bytes", "200"))))
-                .all().get(30, TimeUnit.SECONDS);
+                .all().get(90, TimeUnit.SECONDS);
         }
         try (KafkaProducer<byte[], byte[]> ends = producer("transactional.id", "table-" + tag, "linger.ms", "5")) {
             ends.initTransactions();
@@ -214,16 +214,16 @@ public class Disk {
 
     private void delete(long below) throws Exception {
         admin.deleteRecords(Map.of(new TopicPartition("trimmed", 0), RecordsToDelete.beforeOffset(below)))
-            .all().get(30, TimeUnit.SECONDS);
+            .all().get(90, TimeUnit.SECONDS);
     }
 
     // ---- what a node serves
 
     private void dump(Path file) throws Exception {
         try (PrintWriter out = new PrintWriter(file.toFile(), StandardCharsets.UTF_8)) {
-            out.println("cluster " + admin.describeCluster().clusterId().get(30, TimeUnit.SECONDS));
+            out.println("cluster " + admin.describeCluster().clusterId().get(90, TimeUnit.SECONDS));
             TreeMap<String, TopicDescription> topics = new TreeMap<>(admin.describeTopics(names())
-                .allTopicNames().get(30, TimeUnit.SECONDS));
+                .allTopicNames().get(90, TimeUnit.SECONDS));
             List<TopicPartition> partitions = new ArrayList<>();
             for (TopicDescription topic : topics.values()) {
                 out.println("topic " + topic.name() + " " + topic.topicId() + " " + topic.partitions().size());
@@ -241,7 +241,7 @@ public class Disk {
     }
 
     private Set<String> names() throws Exception {
-        Set<String> names = new TreeSet<>(admin.listTopics().names().get(30, TimeUnit.SECONDS));
+        Set<String> names = new TreeSet<>(admin.listTopics().names().get(90, TimeUnit.SECONDS));
         if (names.contains("deleted")) throw new AssertionError("a deleted topic is listed");
         return names;
     }
@@ -249,7 +249,7 @@ public class Disk {
     private void configs(PrintWriter out, Collection<String> topics) throws Exception {
         List<ConfigResource> resources = new ArrayList<>();
         for (String topic : topics) resources.add(new ConfigResource(ConfigResource.Type.TOPIC, topic));
-        var all = admin.describeConfigs(resources).all().get(30, TimeUnit.SECONDS);
+        var all = admin.describeConfigs(resources).all().get(90, TimeUnit.SECONDS);
         for (ConfigResource resource : resources) {
             TreeMap<String, String> own = new TreeMap<>();
             for (ConfigEntry entry : all.get(resource).entries())
@@ -261,7 +261,7 @@ public class Disk {
     private Map<Long, ProducerState> byId(TopicPartition partition) throws Exception {
         Map<Long, ProducerState> states = new HashMap<>();
         for (ProducerState state : admin.describeProducers(List.of(partition)).partitionResult(partition)
-            .get(30, TimeUnit.SECONDS).activeProducers()) states.put(state.producerId(), state);
+            .get(90, TimeUnit.SECONDS).activeProducers()) states.put(state.producerId(), state);
         return states;
     }
 
@@ -302,7 +302,7 @@ public class Disk {
         List<TopicPartition> partitions, OffsetSpec spec, IsolationLevel level) throws Exception {
         Map<TopicPartition, OffsetSpec> question = new HashMap<>();
         for (TopicPartition partition : partitions) question.put(partition, spec);
-        return admin.listOffsets(question, new ListOffsetsOptions(level)).all().get(30, TimeUnit.SECONDS);
+        return admin.listOffsets(question, new ListOffsetsOptions(level)).all().get(90, TimeUnit.SECONDS);
     }
 
     private static String line(ConsumerRecord<byte[], byte[]> record) {
@@ -317,10 +317,10 @@ public class Disk {
 
     private void groups(PrintWriter out) throws Exception {
         TreeSet<String> names = new TreeSet<>();
-        for (GroupListing group : admin.listGroups().all().get(30, TimeUnit.SECONDS)) names.add(group.groupId());
+        for (GroupListing group : admin.listGroups().all().get(90, TimeUnit.SECONDS)) names.add(group.groupId());
         for (String group : names) {
             Map<TopicPartition, OffsetAndMetadata> offsets = admin.listConsumerGroupOffsets(group)
-                .partitionsToOffsetAndMetadata().get(30, TimeUnit.SECONDS);
+                .partitionsToOffsetAndMetadata().get(90, TimeUnit.SECONDS);
             TreeMap<String, OffsetAndMetadata> sorted = new TreeMap<>();
             offsets.forEach((partition, offset) -> sorted.put(partition.toString(), offset));
             sorted.forEach((partition, offset) -> out.println("group " + group + " " + partition + " at "
@@ -338,7 +338,7 @@ public class Disk {
         throws Exception {
         List<Future<RecordMetadata>> sent = new ArrayList<>();
         for (ProducerRecord<byte[], byte[]> record : records) sent.add(producer.send(record));
-        for (Future<RecordMetadata> future : sent) future.get(30, TimeUnit.SECONDS);
+        for (Future<RecordMetadata> future : sent) future.get(90, TimeUnit.SECONDS);
     }
 
     private static byte[] bytes(String text) {

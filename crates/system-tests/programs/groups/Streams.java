@@ -84,7 +84,7 @@ public class Streams {
         });
         streams.start();
         while (!ended.get()) Thread.sleep(50);
-        streams.close(Duration.ofSeconds(20));
+        streams.close(Duration.ofSeconds(60));
     }
 
     // ---- the script

@@ -166,7 +166,7 @@ public class Mixed {
     /** `TOPIC PARTITION OFFSET` of all that a group has committed, whatever kind of group it is. */
     private static void offsets(String bootstrap, String group) throws Exception {
         try (Admin admin = Admin.create(Map.of("bootstrap.servers", bootstrap))) {
-            admin.listConsumerGroupOffsets(group).partitionsToOffsetAndMetadata().get(30, TimeUnit.SECONDS).forEach(
+            admin.listConsumerGroupOffsets(group).partitionsToOffsetAndMetadata().get(90, TimeUnit.SECONDS).forEach(
                 (at, offset) -> System.out.println(at.topic() + " " + at.partition() + " " + offset.offset()));
         }
     }
@@ -182,27 +182,27 @@ public class Mixed {
         void everything(String prefix) throws Exception {
             String topic = prefix + "-shaped";
             done("create", () -> admin.createTopics(List.of(new NewTopic(topic,
-                Map.of(0, List.of(1, 2), 1, List.of(2, 3), 2, List.of(3, 1))))).all().get(30, TimeUnit.SECONDS));
+                Map.of(0, List.of(1, 2), 1, List.of(2, 3), 2, List.of(3, 1))))).all().get(90, TimeUnit.SECONDS));
             until("created", () -> shape(topic).equals("0=1,2 1=2,3 2=3,1"));
 
             Map<TopicPartition, Optional<NewPartitionReassignment>> moves = new HashMap<>();
             moves.put(new TopicPartition(topic, 0), Optional.of(new NewPartitionReassignment(List.of(3, 2))));
             moves.put(new TopicPartition(topic, 1), Optional.of(new NewPartitionReassignment(List.of(1, 3))));
             moves.put(new TopicPartition(topic, 2), Optional.of(new NewPartitionReassignment(List.of(2, 1))));
-            done("reassign", () -> admin.alterPartitionReassignments(moves).all().get(30, TimeUnit.SECONDS));
+            done("reassign", () -> admin.alterPartitionReassignments(moves).all().get(90, TimeUnit.SECONDS));
             until("reassigned", () -> shape(topic).equals("0=3,2 1=1,3 2=2,1")
                 && admin.listPartitionReassignments().reassignments().get(10, TimeUnit.SECONDS).isEmpty());
             until("whole after the reassignment", () -> whole(topic));
 
             done("grow", () -> admin.createPartitions(Map.of(topic,
-                NewPartitions.increaseTo(5, List.of(List.of(1, 2), List.of(2, 3))))).all().get(30, TimeUnit.SECONDS));
+                NewPartitions.increaseTo(5, List.of(List.of(1, 2), List.of(2, 3))))).all().get(90, TimeUnit.SECONDS));
             until("grown", () -> shape(topic).equals("0=3,2 1=1,3 2=2,1 3=1,2 4=2,3") && whole(topic));
 
             ConfigResource resource = new ConfigResource(ConfigResource.Type.TOPIC, topic);
             set(resource, "retention.ms", "123456789");
             until("the topic's configuration at every broker", () -> everyBroker(resource, "retention.ms", "123456789"));
             done("delete config", () -> admin.incrementalAlterConfigs(Map.of(resource, List.of(new AlterConfigOp(
-                new ConfigEntry("retention.ms", ""), AlterConfigOp.OpType.DELETE)))).all().get(30, TimeUnit.SECONDS));
+                new ConfigEntry("retention.ms", ""), AlterConfigOp.OpType.DELETE)))).all().get(90, TimeUnit.SECONDS));
             until("the default again", () -> everyBroker(resource, "retention.ms", "604800000"));
             for (int id = 1; id <= 3; id++) {
                 ConfigResource broker = new ConfigResource(ConfigResource.Type.BROKER, String.valueOf(id));
@@ -216,21 +216,21 @@ public class Mixed {
                 until("the cluster's default at " + id, () -> value(broker, "message.max.bytes").equals("1234567"));
             }
 
-            done("elect", () -> admin.electLeaders(ElectionType.PREFERRED, null).partitions().get(30, TimeUnit.SECONDS));
+            done("elect", () -> admin.electLeaders(ElectionType.PREFERRED, null).partitions().get(90, TimeUnit.SECONDS));
             until("preferred leaders", () -> preferred(topic));
 
             String gone = prefix + "-gone";
             done("create what goes", () -> admin.createTopics(List.of(new NewTopic(gone, 3, (short) 3))).all()
-                .get(30, TimeUnit.SECONDS));
+                .get(90, TimeUnit.SECONDS));
             until("there", () -> whole(gone));
-            done("delete", () -> admin.deleteTopics(List.of(gone)).all().get(30, TimeUnit.SECONDS));
+            done("delete", () -> admin.deleteTopics(List.of(gone)).all().get(90, TimeUnit.SECONDS));
             until("gone", () -> !admin.listTopics().names().get(10, TimeUnit.SECONDS).contains(gone));
             System.out.println("everything done");
         }
 
         private void set(ConfigResource resource, String key, String value) throws Exception {
             done("set " + key, () -> admin.incrementalAlterConfigs(Map.of(resource, List.of(new AlterConfigOp(
-                new ConfigEntry(key, value), AlterConfigOp.OpType.SET)))).all().get(30, TimeUnit.SECONDS));
+                new ConfigEntry(key, value), AlterConfigOp.OpType.SET)))).all().get(90, TimeUnit.SECONDS));
         }
 
         private TopicDescription describe(String topic) throws Exception {

@@ -29,7 +29,7 @@ const ANSWER: Duration = Duration::from_secs(3);
 const STOPPING: Duration = Duration::from_secs(10);
 /// How long everything that was acknowledged may take to be shown: who leads since a moment ago shows the last records when its
 /// followers have confirmed them. What is lost stays lost.
-const SHOWN: Duration = Duration::from_secs(20);
+const SHOWN: Duration = Duration::from_secs(60);
 /// Between two records of one writer: a full speed race would hide nothing, but fill the disk.
 const PACE: Duration = Duration::from_millis(2);
 /// NOT_ENOUGH_REPLICAS_AFTER_APPEND and its like, and leaders that moved: the same record again.

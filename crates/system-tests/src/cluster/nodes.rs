@@ -295,8 +295,8 @@ impl Nodes {
     pub fn stop(&mut self, id: i32) -> Result<()> {
         let mut process = self.at(id).process.take().with_context(|| format!("node {id} does not run"))?;
         process.terminate()?;
-        let Some(status) = process.wait(Duration::from_secs(40))? else {
-            bail!("node {id} is there 40 s after SIGTERM{}", self.at(id).tail());
+        let Some(status) = process.wait(Duration::from_secs(120))? else {
+            bail!("node {id} is still running 120 s after SIGTERM{}", self.at(id).tail());
         };
         // A JVM ends with 128 + 15.
         ensure!(status.success() || status.code() == Some(143), "{status}{}", self.at(id).tail());
@@ -414,7 +414,14 @@ impl Nodes {
 
     /// As the first broker that answers sees it.
     pub fn view(&self) -> Result<View> {
-        self.ports().iter().find_map(|port| wire::view(*port).ok()).context("no broker answers")
+        let (ports, start) = (self.ports(), Instant::now());
+        loop {
+            if let Some(view) = ports.iter().find_map(|port| wire::view(*port).ok()) {
+                return Ok(view);
+            }
+            ensure!(!ports.is_empty() && start.elapsed() < wire::REQUEST_TIMEOUT, "no broker responds");
+            thread::sleep(Duration::from_millis(10));
+        }
     }
 
     pub fn leader(&self, topic: &str, partition: i32) -> Result<i32> {

@@ -14,6 +14,10 @@ const INIT_PRODUCER_ID: i16 = 22;
 const DESCRIBE_QUORUM: i16 = 55;
 /// A node that stands still shall not hold the judge up.
 const PATIENCE: Duration = Duration::from_millis(1500);
+/// Hang guard for a request that must succeed on the first attempt.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
+/// The timeout that admin requests pass to the broker.
+const OPERATION_TIMEOUT_MS: i32 = 60_000;
 
 #[derive(Debug, Clone)]
 pub struct Partition {
@@ -69,7 +73,16 @@ pub fn view(port: u16) -> Result<View> {
 
 /// The same, of another host.
 pub fn view_at(at: SocketAddr) -> Result<View> {
-    let mut stream = frame::connect_to(at, PATIENCE)?;
+    view_within(at, PATIENCE)
+}
+
+/// Like [`view`], but waits for a slow broker. Use it outside of retry loops.
+pub fn view_blocking(port: u16) -> Result<View> {
+    view_within(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), REQUEST_TIMEOUT)
+}
+
+fn view_within(at: SocketAddr, timeout: Duration) -> Result<View> {
+    let mut stream = frame::connect_to(at, timeout)?;
     let body = frame::ask(&mut stream, &frame::request(METADATA, 1, 31, false, Bytes::new().i32(-1)), 31)?;
     let mut at = Reader(&body);
     let mut view = View::default();
@@ -96,7 +109,12 @@ pub fn view_at(at: SocketAddr) -> Result<View> {
 
 /// (epoch, id) of the quorum's leader, if the controller at `port` is it.
 pub fn quorum_leader(port: u16) -> Result<Option<(i32, i32)>> {
-    let mut stream = frame::connect(port, PATIENCE)?;
+    quorum_leader_within(port, PATIENCE)
+}
+
+/// Like [`quorum_leader`], with an explicit timeout.
+pub fn quorum_leader_within(port: u16, timeout: Duration) -> Result<Option<(i32, i32)>> {
+    let mut stream = frame::connect(port, timeout)?;
     let name = "__cluster_metadata";
     let body = Bytes::new().varint(2).compact_string(name).varint(2).i32(0).raw(&[0, 0, 0]);
     let answer = frame::ask(&mut stream, &frame::request(DESCRIBE_QUORUM, 0, 32, true, body), 32)?;
@@ -133,7 +151,7 @@ pub fn producer_id_at(at: SocketAddr) -> Result<(i64, i16)> {
 
 /// The broker that coordinates a group.
 pub fn coordinator(port: u16, group: &str) -> Result<i32> {
-    let mut stream = frame::connect(port, PATIENCE)?;
+    let mut stream = frame::connect(port, REQUEST_TIMEOUT)?;
     let body = Bytes::new().string(group);
     let answer = frame::ask(&mut stream, &frame::request(FIND_COORDINATOR, 0, 35, false, body), 35)?;
     let mut at = Reader(&answer);
@@ -149,9 +167,9 @@ pub fn create_topic(port: u16, name: &str, partitions: i32, copies: i16) -> Resu
 
 /// The same, of another host.
 pub fn create_topic_at(at: SocketAddr, name: &str, partitions: i32, copies: i16) -> Result<i16> {
-    let mut stream = frame::connect_to(at, Duration::from_secs(15))?;
+    let mut stream = frame::connect_to(at, REQUEST_TIMEOUT)?;
     let body = Bytes::new().i32(1).string(name).i32(partitions).i16(copies);
-    let body = body.i32(0).i32(0).i32(10_000).i8(0);
+    let body = body.i32(0).i32(0).i32(OPERATION_TIMEOUT_MS).i8(0);
     let answer = frame::ask(&mut stream, &frame::request(CREATE_TOPICS, 2, 34, false, body), 34)?;
     let mut at = Reader(&answer);
     at.take(4 + 4 + 2 + name.len())?;
@@ -160,8 +178,8 @@ pub fn create_topic_at(at: SocketAddr, name: &str, partitions: i32, copies: i16)
 
 /// The error code of DeleteTopics.
 pub fn delete_topic(port: u16, name: &str) -> Result<i16> {
-    let mut stream = frame::connect(port, Duration::from_secs(15))?;
-    let body = Bytes::new().i32(1).string(name).i32(10_000);
+    let mut stream = frame::connect(port, REQUEST_TIMEOUT)?;
+    let body = Bytes::new().i32(1).string(name).i32(OPERATION_TIMEOUT_MS);
     let answer = frame::ask(&mut stream, &frame::request(DELETE_TOPICS, 1, 20, false, body), 20)?;
     let mut at = Reader(&answer);
     // Throttle time, one topic, its name.

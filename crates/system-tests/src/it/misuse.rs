@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use super::cluster::nodes::{Nodes, Shape, Voters};
 use super::cluster::wire;
 use super::{Background, config, contents, good, own_config, refused, scratch, script};
+use crate::programs::until;
 use crate::server::{CLUSTER, System, free_ports};
 use crate::tally::Tally;
 
@@ -207,12 +208,13 @@ fn unbound() -> Result<()> {
 fn missing() -> Result<()> {
     let mut nodes = Nodes::make(O, "misuse-missing", Shape::Combined(3), Voters::Static)?;
     nodes.start(1)?;
+    let expected =
+        ["Waiting for controller quorum: 1 of 3 reachable, need 2. Missing: 2@localhost:", "refused"];
+    until("logged", SOON, || Ok(!nodes.node(1).log().is_empty()))?;
+    // Long enough for many connection attempts, which must not each log a line.
     std::thread::sleep(Duration::from_secs(8));
+    until("logged", SOON, || says(&nodes.node(1).log(), &expected).map(|()| true))?;
     let log = nodes.node(1).log();
-    says(
-        &log,
-        &["Waiting for controller quorum: 1 of 3 reachable, need 2. Missing: 2@localhost:", "refused"],
-    )?;
     let of_peers = |log: &str| {
         let words = ["cannot be reached", "Waiting for controller quorum", "was broken", "cannot resolve"];
         log.lines().filter(|line| words.iter().any(|word| line.contains(word))).count()
@@ -220,7 +222,7 @@ fn missing() -> Result<()> {
     ensure!(of_peers(&log) <= 6, "{} lines in 8 s:\n{log}", of_peers(&log));
     nodes.start(2)?;
     nodes.ready()?;
-    says(&nodes.node(1).log(), &["Quorum formed: leader "])?;
+    until("logged", SOON, || says(&nodes.node(1).log(), &["Quorum formed: leader "]).map(|()| true))?;
     nodes.start(3)?;
     nodes.ready()?;
     created(&nodes, "all", 3)

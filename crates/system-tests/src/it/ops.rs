@@ -161,7 +161,11 @@ fn api(port: u16) -> Result<()> {
     ensure!(get(port, "/api/topics/none")?.status == 404);
     ensure!(get(port, "/api/topics/letters/messages?partition=7")?.status == 404);
     let wrong = get(port, "/api/topics/letters/messages?from=yesterday")?;
-    ensure!(wrong.status == 400 && wrong.body.contains("invalid from=yesterday: use latest"), "{}", wrong.body);
+    ensure!(
+        wrong.status == 400 && wrong.body.contains("invalid from=yesterday: use latest"),
+        "{}",
+        wrong.body
+    );
     Ok(())
 }
 

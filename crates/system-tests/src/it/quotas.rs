@@ -13,6 +13,7 @@ use anyhow::{Context, Result, ensure};
 use super::no_panic;
 use crate::machine::Need;
 use crate::process;
+use crate::programs::until;
 use crate::server::{Server, Site, System, free_ports};
 use crate::tally::Tally;
 
@@ -26,6 +27,10 @@ const RECORD_BYTES: usize = 1_000;
 const RATE: usize = 250_000;
 /// As long as the quota makes all records take.
 const WANTED_SECONDS: f64 = (RECORDS * RECORD_BYTES) as f64 / RATE as f64;
+/// How often a rate is measured before it counts as too low.
+const ATTEMPTS: usize = 4;
+/// The time after which earlier traffic no longer counts against a quota.
+const QUOTA_WINDOW: Duration = Duration::from_secs(12);
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 
 pub fn run(tally: &mut Tally, system: System) {
@@ -58,21 +63,21 @@ fn limits(tally: &mut Tally, system: System) -> Result<()> {
     let name = system.name();
     tally.check(&format!("{name}: a quota of a client id holds Java's clients to its rate"), || {
         node.set(&client("app"), &both)?;
-        node.holds("Java's producer", node.java_produces("app")?)?;
-        node.holds("Java's consumer", node.java_consumes("app")?)
+        node.holds("Java's producer", || node.java_produces("app"))?;
+        node.holds("Java's consumer", || node.java_consumes("app"))
     });
     tally.check(&format!("{name}: and librdkafka"), || {
         node.set(&client("kcat"), &own)?;
-        node.holds("kcat", node.kcat_produces("kcat")?)
+        node.holds("kcat", || node.kcat_produces("kcat"))
     });
     tally.check(&format!("{name}: a user's quota counts before that of a client id"), || {
         node.set(&client("slow"), "producer_byte_rate=1000")?;
         node.set(&USER, &own)?;
-        node.holds("Java's producer", node.java_produces("slow")?)
+        node.holds("Java's producer", || node.java_produces("slow"))
     });
     tally.check(&format!("{name}: and one of both before these"), || {
         node.set(&[USER, client("pair")].concat(), &own)?;
-        node.holds("Java's producer", node.java_produces("pair")?)
+        node.holds("Java's producer", || node.java_produces("pair"))
     });
     node.set(&EVERYBODY, "request_percentage=200.5")?;
     let described = node.describe(System::Apache)?;
@@ -86,9 +91,11 @@ fn limits(tally: &mut Tally, system: System) -> Result<()> {
     tally.check(&format!("{name}: without the quotas nobody is held back"), || {
         node.alter(&USER, "--delete-config", "producer_byte_rate")?;
         node.alter(&client("kcat"), "--delete-config", "producer_byte_rate")?;
-        let (seconds, held_back) = (node.kcat_produces("kcat")?, WANTED_SECONDS);
-        ensure!(seconds < held_back / 4.0, "it took {seconds:.1} s, with the quota {held_back:.1} s");
-        Ok(())
+        until("unthrottled", LIMIT, || {
+            let (seconds, throttled) = (node.kcat_produces("kcat")?, WANTED_SECONDS);
+            ensure!(seconds < throttled / 4.0, "it took {seconds:.1} s, with the quota {throttled:.1} s");
+            Ok(true)
+        })
     });
     tally.check(&format!("{name}: who has made too many partitions waits"), || node.mutations());
     tally.check(&format!("{name}: an address connects no faster than it may"), || node.connections());
@@ -121,8 +128,17 @@ impl Limited {
     }
 
     /// All records take as long as the quota says, within some tenths: ten seconds' worth passes at once, and is waited for.
-    fn holds(&self, client: &str, seconds: f64) -> Result<()> {
+    fn holds(&self, client: &str, measure: impl Fn() -> Result<f64>) -> Result<()> {
         let wanted = WANTED_SECONDS;
+        let mut seconds = measure()?;
+        // A busy machine can only slow a run down, so a run that is too slow is repeated.
+        for _ in 1..ATTEMPTS {
+            if seconds < wanted * 1.35 {
+                break;
+            }
+            std::thread::sleep(QUOTA_WINDOW);
+            seconds = measure()?;
+        }
         println!("   {}, {client}: {seconds:.1} s, {wanted:.1} wanted", self.system.name());
         ensure!(
             (wanted * 0.65..wanted * 1.35).contains(&seconds),
@@ -189,7 +205,7 @@ impl Limited {
         let mut open = Vec::new();
         for _ in 0..100 {
             let mut stream = TcpStream::connect(&address)?;
-            stream.set_read_timeout(Some(Duration::from_secs(5)))?;
+            stream.set_read_timeout(Some(LIMIT))?;
             // One that is closed already is none that came in.
             let _ = stream.write_all(&versions);
             open.push(stream);

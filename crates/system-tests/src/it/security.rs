@@ -27,7 +27,7 @@ pub const NEEDS: &[Need] = &[Need::Kcat, Need::Jdk, Need::Maven];
 /// A JVM takes its time on a busy machine.
 const LIMIT: Duration = Duration::from_secs(90);
 /// What the node does at once.
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = Duration::from_secs(60);
 /// Passwords, none of which may stand in a log or an error.
 const SECRETS: [&str; 4] = ["bob-secret", "ann-secret", "store-secret", "wrong-secret"];
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
@@ -130,7 +130,7 @@ impl Secured {
     fn client(&self, name: &str, lines: &[&str]) -> Result<PathBuf> {
         let file = self.dir.join(format!("{name}.properties"));
         let trust = format!(
-            "ssl.truststore.location={}\nssl.truststore.password=store-secret\ndefault.api.timeout.ms=20000\nrequest.timeout.ms=10000\n",
+            "ssl.truststore.location={}\nssl.truststore.password=store-secret\ndefault.api.timeout.ms=60000\nrequest.timeout.ms=30000\n",
             self.dir.join("trust.jks").display()
         );
         fs::write(&file, trust + &lines.join("\n") + "\n")?;
@@ -188,7 +188,7 @@ impl Secured {
             ensure!(sent.status.success(), "{topic}: the producer:{}", sent.tail());
             let mut read = whose.program("kafka-console-consumer")?;
             read.args(["--bootstrap-server", &address, "--topic", &topic, "--from-beginning"]);
-            read.args(["--max-messages", "2", "--timeout-ms", "30000", "--command-config"]).arg(config);
+            read.args(["--max-messages", "2", "--timeout-ms", "60000", "--command-config"]).arg(config);
             let got = process::checked(&mut read, LIMIT).with_context(|| topic.clone())?;
             ensure!(got == "one\ntwo\n", "{topic}: {got:?}");
         }

@@ -44,7 +44,7 @@ impl Client {
         java.arg(format!("{}:{}", self.classes.display(), self.jars.class_path()));
         java.arg("Disk").arg(server.bootstrap()).args(steps);
         let what = || format!("{} with {}", steps.join(" "), server.system.name());
-        process::checked(&mut java, Duration::from_secs(180)).map(drop).with_context(what)
+        process::checked(&mut java, Duration::from_secs(300)).map(drop).with_context(what)
     }
 
     /// What the node serves, line by line.

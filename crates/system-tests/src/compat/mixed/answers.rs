@@ -14,7 +14,7 @@ use crate::peers;
 use crate::server::{CLUSTER, System};
 use crate::tally::Tally;
 
-const LIMIT: Duration = Duration::from_secs(10);
+const LIMIT: Duration = Duration::from_secs(60);
 const METADATA_TOPIC: &str = "__cluster_metadata";
 const TOPIC: &str = "asked";
 const NOBODY: [u8; 16] = [7; 16];

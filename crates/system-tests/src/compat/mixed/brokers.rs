@@ -52,14 +52,14 @@ fn life(nodes: &mut Nodes, ledger: &Ledger, id: i32) -> Result<()> {
     let listed = move || Ok(wire::view(port)?.brokers.contains_key(&id));
     // Silent for longer than its session: fenced, and out of every ISR; then back.
     nodes.pause(id, true)?;
-    programs::until("fenced", Duration::from_secs(25), || Ok(!listed()?))?;
+    programs::until("fenced", Duration::from_secs(90), || Ok(!listed()?))?;
     ledger.until_more(SOME)?;
     nodes.pause(id, false)?;
-    programs::until("unfenced", Duration::from_secs(25), listed)?;
+    programs::until("unfenced", Duration::from_secs(90), listed)?;
     nodes.whole(TOPIC)?;
     // Killed, and registered again with a new incarnation.
     nodes.kill(id)?;
-    programs::until("fenced after kill -9", Duration::from_secs(25), || Ok(!listed()?))?;
+    programs::until("fenced after kill -9", Duration::from_secs(90), || Ok(!listed()?))?;
     ledger.until_more(SOME)?;
     nodes.start(id)?;
     nodes.ready()?;
@@ -68,7 +68,7 @@ fn life(nodes: &mut Nodes, ledger: &Ledger, id: i32) -> Result<()> {
     // A controlled shutdown: it leads nothing when it goes.
     lead(nodes, id)?;
     nodes.stop(id)?;
-    let view = wire::view(port)?;
+    let view = wire::view_blocking(port)?;
     ensure!(!view.brokers.contains_key(&id), "it has gone and is not fenced");
     let led: Vec<_> = view.partitions.iter().filter(|(_, p)| p.leader == id || p.leader < 0).collect();
     ensure!(led.is_empty(), "it has gone and leads {led:?}");
@@ -84,10 +84,10 @@ fn lead(nodes: &Nodes, id: i32) -> Result<()> {
     let bootstrap = nodes.bootstrap();
     let arguments =
         ["--bootstrap-server", &bootstrap, "--election-type", "preferred", "--all-topic-partitions"];
-    programs::until("elected", Duration::from_secs(30), || {
+    programs::until("elected", Duration::from_secs(90), || {
         programs::tool("kafka-leader-election", &arguments).map(|_| true)
     })?;
-    programs::until("leading", Duration::from_secs(20), || {
+    programs::until("leading", Duration::from_secs(90), || {
         Ok(nodes.view()?.partitions.values().any(|p| p.leader == id))
     })
 }

@@ -128,13 +128,13 @@ pub(super) fn reassign(nodes: &Nodes, (topic, partition): (&str, i32), replicas:
     let (bootstrap, file) = (nodes.bootstrap(), file.display().to_string());
     let arguments = ["--bootstrap-server", &bootstrap, "--reassignment-json-file", &file, "--execute"];
     programs::tool("kafka-reassign-partitions", &arguments)?;
-    programs::until("reassigned", Duration::from_secs(30), || {
+    programs::until("reassigned", Duration::from_secs(90), || {
         let view = nodes.view()?;
         let found = view.partitions.get(&(topic.to_owned(), partition)).context("the partition")?;
         Ok(found.replicas == replicas)
     })?;
     elect(nodes)?;
-    programs::until("led by the first", Duration::from_secs(30), || {
+    programs::until("led by the first", Duration::from_secs(90), || {
         Ok(nodes.leader(topic, partition)? == replicas[0])
     })
 }

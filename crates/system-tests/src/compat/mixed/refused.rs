@@ -271,7 +271,7 @@ fn killed(system: System, site: &Site, after: u64) -> Result<()> {
 /// It serves what is there, and ends well.
 fn opens(system: System, site: &Site) -> Result<()> {
     let server = Server::start(system, site)?;
-    let view = wire::view(site.port)?;
+    let view = wire::view_blocking(site.port)?;
     let there = view.partitions.keys().filter(|(topic, _)| topic == "there").count();
     ensure!(there == 3, "{:?}", view.partitions);
     server.stop().map(drop)

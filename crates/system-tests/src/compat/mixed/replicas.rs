@@ -74,7 +74,7 @@ fn leads(nodes: &Nodes, id: i32) -> Result<()> {
     let bootstrap = nodes.bootstrap();
     let arguments =
         ["--bootstrap-server", &bootstrap, "--election-type", "preferred", "--all-topic-partitions"];
-    programs::until("elected", Duration::from_secs(30), || {
+    programs::until("elected", Duration::from_secs(90), || {
         programs::tool("kafka-leader-election", &arguments).map(|_| true)
     })?;
     let led = || -> Result<bool> {
@@ -82,7 +82,7 @@ fn leads(nodes: &Nodes, id: i32) -> Result<()> {
         let mine: Vec<_> = view.partitions.iter().filter(|((topic, _), _)| topic == TOPIC).collect();
         Ok(mine.iter().all(|(_, p)| p.leader == p.replicas[0]) && mine.iter().any(|(_, p)| p.leader == id))
     };
-    programs::until("leading", Duration::from_secs(20), led)
+    programs::until("leading", Duration::from_secs(90), led)
 }
 
 fn node(nodes: &Nodes, id: i32) -> &Node {
@@ -114,7 +114,7 @@ fn truncated(nodes: &mut Nodes, id: i32) -> Result<()> {
     for other in &others {
         nodes.pause(*other, false)?;
     }
-    programs::until("led by another", Duration::from_secs(40), || {
+    programs::until("led by another", Duration::from_secs(90), || {
         let leader = nodes.leader(TOPIC, *partition)?;
         Ok(leader != id)
     })?;

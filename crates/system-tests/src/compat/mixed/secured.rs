@@ -260,7 +260,7 @@ impl People {
     fn hold(&self, id: i32) -> Result<()> {
         for login in &self.come_in {
             let who = login.file_stem().unwrap_or_default().to_string_lossy();
-            programs::until(&format!("open to {who}"), Duration::from_secs(20), || {
+            programs::until(&format!("open to {who}"), Duration::from_secs(90), || {
                 let (taken, said) = self.writes(login, id)?;
                 ensure!(taken, "{}", said.tail());
                 Ok(true)
@@ -316,7 +316,7 @@ impl People {
         expire.args(["--expire", "--expiry-time-period", "-1", "--hmac", &self.token]);
         process::checked(&mut expire, LIMIT)?;
         for id in 1..=3 {
-            programs::until("closed to who holds it", Duration::from_secs(20), || {
+            programs::until("closed to who holds it", Duration::from_secs(90), || {
                 let (taken, said) = self.writes(&self.come_in[1], id)?;
                 Ok(!taken && said.stderr.contains("invalid credentials"))
             })?;

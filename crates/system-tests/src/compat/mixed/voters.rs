@@ -53,7 +53,7 @@ fn joins(old: System, new: System) -> Result<()> {
     programs::until("added", Duration::from_secs(60), || {
         programs::tool("kafka-metadata-quorum", &add).map(|_| true)
     })?;
-    programs::until("a voter", Duration::from_secs(30), || Ok(status(4)? != "Observer"))?;
+    programs::until("a voter", Duration::from_secs(90), || Ok(status(4)? != "Observer"))?;
     ledger.until_more(SOME)?;
 
     // It counts: with one of the old ones gone, the quorum needs it.
@@ -92,7 +92,7 @@ fn joins(old: System, new: System) -> Result<()> {
     programs::until("added again", Duration::from_secs(60), || {
         programs::tool("kafka-metadata-quorum", &add).map(|_| true)
     })?;
-    programs::until("a voter again", Duration::from_secs(30), || Ok(status(4)? != "Observer"))?;
+    programs::until("a voter again", Duration::from_secs(90), || Ok(status(4)? != "Observer"))?;
     ledger.until_more(SOME)?;
     // A voter that moved tells the leader where it is now (UpdateRaftVoter).
     nodes.stop(4)?;

@@ -138,7 +138,9 @@ fn controller(nodes: &Nodes) -> Result<()> {
     for _ in 0..ELECTIONS {
         let id = nodes.controller()?;
         let port = nodes.node(id).controller_port.context("a controller")?;
-        let leads = || Ok::<_, anyhow::Error>(super::wire::quorum_leader(port)?.map(|(epoch, _)| epoch));
+        let leads = || {
+            Ok::<_, anyhow::Error>(super::wire::quorum_leader_within(port, LIMIT)?.map(|(epoch, _)| epoch))
+        };
         let Some(epoch) = leads()? else { continue };
         let faults = faults(port, id, epoch);
         if faults.is_empty() {

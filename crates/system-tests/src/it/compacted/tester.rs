@@ -25,7 +25,7 @@ pub fn run(system: System) -> Result<()> {
     java.arg(format!("-Djava.io.tmpdir={}", site.dir.display())).arg("kafka.tools.LogCompactionTester");
     java.args(["--bootstrap-server", &site.bootstrap(), "--messages", &MESSAGES.to_string()]);
     java.args(["--duplicates", &DUPLICATES.to_string(), "--percent-deletes", "20"]);
-    java.args(["--compression-type", "lz4", "--sleep", "3"]);
+    java.args(["--compression-type", "lz4", "--sleep", "15"]);
     let said = process::checked(&mut java, PATIENCE)?;
     ensure!(said.contains(" 0 mismatches.") && said.contains("Data verification is completed"), "{said}");
     // "400000 rows of data produced, 78636 rows of data consumed (80.3% reduction)."

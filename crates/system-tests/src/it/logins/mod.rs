@@ -61,7 +61,7 @@ fn secured(tally: &mut Tally) -> Result<()> {
             "--max-messages",
             "4",
             "--timeout-ms",
-            "20000",
+            "60000",
         ]);
         let got = process::checked(&mut read, LIMIT)?;
         ensure!(got.lines().count() == 4, "{got:?}");

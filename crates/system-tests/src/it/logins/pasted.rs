@@ -62,7 +62,7 @@ pub(super) fn run(screen: &str, dir: &Path, (port, bob): (u16, &str)) -> Result<
         "--max-messages",
         "4",
         "--timeout-ms",
-        "30000",
+        "60000",
         "--group",
         "greetings-judge",
     ]);

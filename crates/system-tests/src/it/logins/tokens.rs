@@ -63,7 +63,7 @@ fn login(dir: &Path, name: &str, endpoint: &str) -> Result<String> {
     let text = format!(
         "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url={endpoint}\n\
          sasl.login.callback.handler.class=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler\n\
-         sasl.jaas.config={MODULE} clientId=\"judge\" clientSecret=\"issuer-secret\";\ndefault.api.timeout.ms=15000\n"
+         sasl.jaas.config={MODULE} clientId=\"judge\" clientSecret=\"issuer-secret\";\ndefault.api.timeout.ms=60000\n"
     );
     fs::write(&file, text)?;
     Ok(file.display().to_string())
@@ -84,7 +84,7 @@ fn java(whose: System, dir: &Path, address: &str, issuer: &str) -> Result<()> {
     let sent = fed(&mut tool("kafka-console-producer")?, "one\ntwo\n")?;
     ensure!(sent.status.success() && !sent.stderr.contains("ERROR"), "the producer:{}", sent.tail());
     let mut read = tool("kafka-console-consumer")?;
-    read.args(["--from-beginning", "--max-messages", "2", "--timeout-ms", "30000"]);
+    read.args(["--from-beginning", "--max-messages", "2", "--timeout-ms", "60000"]);
     let got = process::checked(&mut read, LIMIT)?;
     ensure!(got == "one\ntwo\n", "{got:?}");
     Ok(())
@@ -99,10 +99,10 @@ producer = Producer({
     "bootstrap.servers": address, "security.protocol": "SASL_PLAINTEXT", "sasl.mechanisms": "OAUTHBEARER",
     "sasl.oauthbearer.method": "oidc", "sasl.oauthbearer.token.endpoint.url": issuer + "/token",
     "sasl.oauthbearer.client.id": "judge", "sasl.oauthbearer.client.secret": "issuer-secret",
-    "message.timeout.ms": 15000,
+    "message.timeout.ms": 60000,
 })
 producer.produce("librdkafka", "one", on_delivery=lambda error, _: failures.append(error) if error else None)
-left = producer.flush(20)
+left = producer.flush(70)
 sys.exit(f"not sent: {left}, {failures}" if left or failures else 0)
 "#;
 

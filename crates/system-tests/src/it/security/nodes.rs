@@ -117,7 +117,7 @@ pub(super) fn lose_one(systems: [System; 3]) -> Result<()> {
     let write = |lines: &str| {
         let mut write = tool("kafka-console-producer", "--command-config")?;
         let sent = fed(
-            write.args(["--topic", "t", "--request-timeout-ms", "30000", "--command-property", "acks=all"]),
+            write.args(["--topic", "t", "--request-timeout-ms", "60000", "--command-property", "acks=all"]),
             lines,
             LIMIT,
         )?;
@@ -128,7 +128,7 @@ pub(super) fn lose_one(systems: [System; 3]) -> Result<()> {
     drop(servers.remove(0));
     write("three\nfour\n")?;
     let mut read = tool("kafka-console-consumer", "--command-config")?;
-    read.args(["--topic", "t", "--from-beginning", "--max-messages", "4", "--timeout-ms", "30000"]);
+    read.args(["--topic", "t", "--from-beginning", "--max-messages", "4", "--timeout-ms", "60000"]);
     let got = process::checked(&mut read, LIMIT)?;
     let mut got: Vec<&str> = got.lines().collect();
     got.sort_unstable();

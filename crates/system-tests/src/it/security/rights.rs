@@ -100,7 +100,7 @@ fn denied_and_allowed(node: &Secured, whose: System) -> Result<()> {
             "--max-messages",
             "2",
             "--timeout-ms",
-            "20000",
+            "60000",
             "--group",
             group,
         ]);

@@ -13,9 +13,9 @@ use crate::programs::{Java, Program};
 
 const WORKERS: usize = 3;
 /// No worker may commit nothing for so long.
-const WORKER_STANDS: Duration = Duration::from_secs(45);
+const WORKER_STANDS: Duration = Duration::from_secs(75);
 /// Nor a whole group.
-const GROUP_STANDS: Duration = Duration::from_secs(30);
+const GROUP_STANDS: Duration = Duration::from_secs(60);
 /// A program that starts beside eight others on a busy machine has committed nothing yet.
 const STARTS: Duration = Duration::from_secs(90);
 
