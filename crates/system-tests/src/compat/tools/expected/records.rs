@@ -78,7 +78,7 @@ pub const ENTRIES: &[Expected] = &[
         "kafka-console-consumer",
         "*",
         What::Lines(&["-err| The consumer rebalance protocol (KIP-848) is production-ready! *"]),
-        "the notice recommends a protocol that our consumer does not speak yet",
+        "Ottla does not print the notice that recommends KIP-848",
     ),
     tool(
         "kafka-console-consumer",
@@ -124,23 +124,6 @@ pub const ENTRIES: &[Expected] = &[
             "+err| org.apache.kafka.common.config.ConfigException: *",
         ]),
         "an error is said in one sentence; Apache's tool dies of an exception that nobody catches",
-    ),
-    tool(
-        "kafka-verifiable-consumer",
-        "*--group-protocol consumer*",
-        What::Lines(&[
-            "-exit 0",
-            "-out| {*",
-            "+exit 1",
-            "+err| *group.protocol=consumer (KIP-848) is not served by this client yet: use classic",
-        ]),
-        "the consumer protocol of KIP-848 comes later",
-    ),
-    server(
-        "kafka-verifiable-consumer",
-        "*--group-protocol consumer*",
-        What::Lines(&["-out| {*"]),
-        "the consumer protocol of KIP-848 comes later",
     ),
     // kafka-console-consumer
     tool(
