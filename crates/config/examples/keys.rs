@@ -1,7 +1,8 @@
-//! Prints every configuration key as Markdown tables: what it means, its default, when it may change, and what this
-//! product does with it. `cargo run -p ottla-config --example keys [-- --summary]`
+//! Prints every configuration key as Markdown tables: description, default, update mode and support in Ottla.
+//! Run `cargo run -p ottla-config --example keys [-- --summary]`.
 //!
-//! The test `status_doc` holds `docs/CONFIGURATION.md` and the summary in `docs/STATUS.md` to what this prints.
+//! The `status_doc` test compares this output with `docs/CONFIGURATION.md` and the summary in
+//! `docs/STATUS.md`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -31,7 +32,7 @@ fn row(key: &Key, changes: bool) -> String {
     format!("| `{}` | {} | {default} |{change} {support} |", key.name, key.doc)
 }
 
-/// The families of keys, and whether a change of a key may need a restart.
+/// Returns the key families: title, keys, and whether the table has an update mode column.
 fn families() -> Vec<(&'static str, &'static [Key], bool)> {
     let mut all: Vec<_> = keys::NODE_FAMILIES.iter().map(|(title, list)| (*title, *list, true)).collect();
     all.push(("Topics", keys::topic_keys(), false));
@@ -40,7 +41,7 @@ fn families() -> Vec<(&'static str, &'static [Key], bool)> {
     all
 }
 
-/// Every key with all there is to say of it, a table for each family.
+/// Returns the full reference, with one table per family.
 pub(crate) fn reference() -> String {
     let mut out = String::new();
     for (title, list, changes) in families() {
@@ -54,7 +55,7 @@ pub(crate) fn reference() -> String {
     out
 }
 
-/// How many keys there are of each kind.
+/// Returns the number of keys at each level of support.
 pub(crate) fn summary() -> String {
     let mut kinds: BTreeMap<(u8, &str), usize> = BTreeMap::new();
     for key in families().into_iter().flat_map(|(_, list, _)| list) {

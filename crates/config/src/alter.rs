@@ -1,5 +1,4 @@
-//! Changing the configuration of a resource: what the operations of AlterConfigs and IncrementalAlterConfigs make
-//! of the values that are set, and whether the outcome is allowed.
+//! Applies and validates the operations of AlterConfigs and IncrementalAlterConfigs.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +9,14 @@ use crate::refusal::Refusal;
 use crate::topic::{Overrides, validate_topic};
 use crate::{client_metrics, group};
 
-/// What has a configuration.
+/// A type of configuration resource (Kafka's `ConfigResource.Type`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Resource {
     /// A topic.
     Topic,
     /// A broker or controller by its id, or all of them by the empty name.
     Broker,
-    /// The loggers of a broker; kept in no metadata.
+    /// The loggers of a broker. Their levels are not stored in the metadata log.
     BrokerLogger,
     /// A client metrics subscription.
     ClientMetrics,
@@ -26,7 +25,7 @@ pub enum Resource {
 }
 
 impl Resource {
-    /// The resource of this number in requests and in ConfigRecords.
+    /// Returns the resource type with this id in requests and ConfigRecords.
     #[must_use]
     pub fn of_wire(number: i8) -> Option<Self> {
         match number {
@@ -39,7 +38,7 @@ impl Resource {
         }
     }
 
-    /// Its number in requests and in ConfigRecords.
+    /// Returns the id used in requests and ConfigRecords.
     #[must_use]
     pub fn wire(self) -> i8 {
         match self {
@@ -51,7 +50,7 @@ impl Resource {
         }
     }
 
-    /// The key of this name, if the table has it. Loggers have none.
+    /// Looks up a key definition. Loggers have no defined keys.
     #[must_use]
     pub fn key(self, name: &str) -> Option<&'static Key> {
         match self {
@@ -63,44 +62,44 @@ impl Resource {
         }
     }
 
-    /// Whether entries can be appended to a key and subtracted from it. Kafka knows the lists of topics and
-    /// brokers only: the lists of a client metrics subscription are set as a whole.
+    /// Returns whether APPEND and SUBTRACT apply to a key. As in Kafka, they apply only to topic and broker
+    /// lists; the lists of a client metrics subscription are set as a whole.
     #[must_use]
     pub fn is_list(self, name: &str) -> bool {
         matches!(self, Self::Topic | Self::Broker) && self.key(name).is_some_and(|key| key.kind == Kind::List)
     }
 
-    /// The default of a key as Kafka prints it: what APPEND and SUBTRACT begin with where nothing is set.
+    /// Returns a key's default as Kafka prints it. APPEND and SUBTRACT start from it when the key is not set.
     #[must_use]
     pub fn default_text(self, name: &str) -> Option<&'static str> {
         self.key(name)?.default_text()
     }
 
-    /// Whether the value of a key must not be shown. Keys nobody knows count as secrets.
+    /// Returns whether a key's value must be hidden. Unknown keys are treated as sensitive.
     #[must_use]
     pub fn is_sensitive(self, name: &str) -> bool {
         self.key(name).is_none_or(Key::is_sensitive)
     }
 }
 
-/// What IncrementalAlterConfigs does to a key.
+/// An IncrementalAlterConfigs operation (Kafka's `AlterConfigOp.OpType`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Operation {
-    /// Set it.
+    /// Sets the value.
     Set,
-    /// Take it away, so that the default counts.
+    /// Removes the override, so that the default applies.
     Delete,
-    /// Add entries to a list, those it has not.
+    /// Adds the entries that a list does not contain yet.
     Append,
-    /// Take entries out of a list.
+    /// Removes entries from a list.
     Subtract,
 }
 
 impl Operation {
-    /// The operation of this number in requests.
+    /// Returns the operation with this id in requests.
     ///
     /// # Errors
-    /// There is none.
+    /// The id is unknown.
     pub fn of_wire(number: i8) -> Result<Self, Refusal> {
         match number {
             0 => Ok(Self::Set),
@@ -117,16 +116,16 @@ impl Operation {
 pub struct Change {
     /// The key.
     pub name: String,
-    /// What happens to it.
+    /// The operation to apply.
     pub operation: Operation,
     /// The operand; [`Operation::Delete`] needs none.
     pub value: Option<String>,
 }
 
-/// The checks that come before anything else: no key twice, a value wherever one is needed.
+/// Checks that a request has no duplicate keys and no missing values. Call it before [`apply`].
 ///
 /// # Errors
-/// Kafka's message.
+/// INVALID_REQUEST, with Kafka's message.
 pub fn check_changes(changes: &[Change]) -> Result<(), Refusal> {
     let names = changes.iter().map(|change| change.name.as_str());
     let missing = changes.iter().filter(|c| c.value.is_none() && c.operation != Operation::Delete);
@@ -162,10 +161,10 @@ fn well_formed<'a>(
     Err(Refusal::request(format!("Null value not supported for : {}", missing.join(", "))))
 }
 
-/// Applies changes to the values a resource has set.
+/// Applies changes to a resource's overrides and returns the result.
 ///
 /// # Errors
-/// APPEND or SUBTRACT to a key that is no list.
+/// APPEND or SUBTRACT names a key that is not a list.
 pub fn apply(resource: Resource, before: &Overrides, changes: &[Change]) -> Result<Overrides, Refusal> {
     let mut after = before.clone();
     for Change { name, operation, value } in changes {
@@ -202,7 +201,8 @@ pub fn apply(resource: Resource, before: &Overrides, changes: &[Change]) -> Resu
     Ok(after)
 }
 
-/// Brokers look at changes of broker configuration first, and say it in other words than controllers do.
+/// Builds the error for APPEND or SUBTRACT on a non-list key. In Kafka, brokers validate broker configs first
+/// and use a different message from the controller's.
 fn no_list(resource: Resource, name: &str, operation: Operation) -> Refusal {
     let (upper, lower) =
         if operation == Operation::Append { ("APPEND", "append") } else { ("SUBTRACT", "subtract") };
@@ -213,13 +213,15 @@ fn no_list(resource: Resource, name: &str, operation: Operation) -> Refusal {
     })
 }
 
-/// Checks what a resource shall have set, as the active controller does (Kafka's
-/// `ControllerConfigurationValidator`): `before` is what it has. `node` is the controller's own configuration,
-/// whose defaults lie under a topic's and a group's values. Values of brokers are checked by the broker itself
-/// ([`crate::dynamic::validate_broker`]), names of resources by the caller.
+/// Validates a resource's new overrides as the active controller does (Kafka's
+/// `ControllerConfigurationValidator`).
+///
+/// `before` holds the current overrides. `node` is the controller's own configuration, which supplies topic
+/// and group defaults. Broker configs are validated by the broker itself
+/// ([`crate::dynamic::validate_broker`]), and resource names by the caller.
 ///
 /// # Errors
-/// The first thing that is wrong, in Kafka's words.
+/// The first violation, with Kafka's message.
 pub fn validate(
     node: &NodeConfig,
     resource: Resource,
@@ -236,17 +238,17 @@ pub fn validate(
     }
 }
 
-/// Whether a stored key is still applied when metadata is replayed (Kafka's `SupportedConfigChecker`): brokers'
-/// keys always, since listeners and plug-ins have names of their own.
+/// Returns whether a stored key is applied when metadata is replayed (Kafka's `SupportedConfigChecker`).
+/// Broker keys always are, because listeners and plug-ins define their own names.
 #[must_use]
 pub fn is_supported(resource: Resource, name: &str) -> bool {
     resource == Resource::Broker || resource.key(name).is_some()
 }
 
-/// The key and value pairs of `text` as `--add-config` writes them: `k=v,k2=[a,b]`.
+/// Parses the `--add-config` syntax: `k=v,k2=[a,b]`.
 ///
 /// # Errors
-/// The part that is no pair.
+/// The remaining text, starting at the first malformed pair.
 pub fn parse_pairs(text: &str) -> Result<BTreeMap<String, String>, String> {
     let mut out = BTreeMap::new();
     let mut rest = text.trim();

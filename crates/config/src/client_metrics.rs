@@ -1,4 +1,4 @@
-//! The configuration of client metrics subscriptions (KIP-714): which clients push which metrics how often.
+//! Validation of client metrics subscriptions (KIP-714).
 
 use ottla_pattern::{JavaPattern, PatternError};
 use regex_lite::Regex;
@@ -8,7 +8,7 @@ use crate::refusal::Refusal;
 use crate::topic::Overrides;
 use crate::value::{Value, split_list};
 
-/// What a subscription may match clients by.
+/// The client attributes that a subscription may match on.
 const MATCHERS: [&str; 6] = [
     "client_instance_id",
     "client_id",
@@ -18,10 +18,10 @@ const MATCHERS: [&str; 6] = [
     "client_source_port",
 ];
 
-/// Checks the values a subscription shall have (Kafka's `ClientMetricsConfigs.validate`).
+/// Validates a subscription's new values (Kafka's `ClientMetricsConfigs.validate`).
 ///
 /// # Errors
-/// The first thing that is wrong, in Kafka's words.
+/// The first violation, with Kafka's message.
 pub fn validate(subscription: &str, after: &Overrides) -> Result<(), Refusal> {
     if subscription.is_empty() {
         return Err(Refusal::request("Subscription name can't be empty"));
@@ -51,10 +51,10 @@ pub fn validate(subscription: &str, after: &Overrides) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The matchers of `match`: what is looked at, and the regular expression that all of it must match.
+/// Parses `match` into pairs of a client attribute and the regular expression that must match all of it.
 ///
 /// # Errors
-/// An entry that is no `name=pattern`, a name that nothing is known by, or a pattern that cannot be read.
+/// An entry is not `name=pattern`, names an unknown attribute, or has an invalid pattern.
 pub fn matchers(text: &str) -> Result<Vec<(String, String)>, Refusal> {
     split_list(text).iter().map(|entry| matcher(entry)).collect()
 }
@@ -67,10 +67,10 @@ pub fn match_pattern(pattern: &str) -> Result<JavaPattern, PatternError> {
     JavaPattern::new(pattern)
 }
 
-/// A pattern of `match`, which has to match the whole of a text.
+/// Compiles a `match` pattern, anchored at both ends.
 ///
 /// # Errors
-/// What cannot be read as a regular expression.
+/// The pattern is not a valid regular expression.
 #[deprecated(note = "use `match_pattern`, which accepts Java's syntax")]
 pub fn expression(pattern: &str) -> Result<Regex, regex_lite::Error> {
     Regex::new(&format!("^(?:{pattern})$"))
@@ -79,7 +79,7 @@ pub fn expression(pattern: &str) -> Result<Regex, regex_lite::Error> {
 fn matcher(entry: &str) -> Result<(String, String), Refusal> {
     let illegal = || Refusal::config(format!("Illegal client matching pattern: {entry}"));
     let (name, pattern) = entry.split_once('=').ok_or_else(illegal)?;
-    // Java's split leaves out what is empty at the end, and two parts are needed.
+    // Java's `split` drops trailing empty strings, and Kafka requires exactly two parts.
     let pattern = pattern.trim_end_matches('=');
     if pattern.is_empty() || pattern.contains('=') || !MATCHERS.contains(&name.trim()) {
         return Err(illegal());

@@ -1,8 +1,8 @@
-//! Which value of a key counts, where it comes from, and what else would have counted: the answers of
-//! DescribeConfigs, with Kafka's precedence and Kafka's oddities, since tools print what they find here.
+//! Builds DescribeConfigs results: each key's effective value, source and synonyms. Kafka's precedence and
+//! quirks are reproduced exactly, because tools print these results.
 //!
-//! A broker's value comes from its own dynamic configuration, else the cluster's, else the file, else the default;
-//! a topic's own value goes before all of them.
+//! Precedence, highest first: topic override, per-broker dynamic config, cluster-wide dynamic default,
+//! properties file, built-in default.
 
 use crate::alter::Resource;
 use crate::dynamic;
@@ -21,18 +21,18 @@ use crate::topic::{Overrides, default_value};
 /// The key of the node's operations port.
 pub const OPS_LISTENER: &str = "ottla.ops.listener";
 
-/// Where a value comes from.
+/// The source of a value (Kafka's `ConfigSource`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Source {
     /// Set for the topic (DYNAMIC_TOPIC_CONFIG).
     Topic,
-    /// Set for this broker while it runs (DYNAMIC_BROKER_CONFIG).
+    /// Set dynamically for this broker (DYNAMIC_BROKER_CONFIG).
     Broker,
-    /// Set for all brokers while they run (DYNAMIC_DEFAULT_BROKER_CONFIG).
+    /// Set dynamically for all brokers (DYNAMIC_DEFAULT_BROKER_CONFIG).
     Cluster,
     /// From the file (STATIC_BROKER_CONFIG).
     File,
-    /// Nobody set it (DEFAULT_CONFIG).
+    /// The built-in default (DEFAULT_CONFIG).
     Default,
     /// The level of a logger (DYNAMIC_BROKER_LOGGER_CONFIG).
     Logger,
@@ -74,39 +74,40 @@ impl Source {
     }
 }
 
-/// A value that counts or would count.
+/// A value of a key at one level of precedence (Kafka's `ConfigSynonym`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Synonym {
-    /// The key it stands under.
+    /// The key under which the value is set.
     pub name: String,
     /// The value, `None` for secrets.
     pub value: Option<String>,
-    /// Where it stands.
+    /// The source of the value.
     pub source: Source,
 }
 
-/// One key of a resource, as DescribeConfigs answers it.
+/// One entry of a DescribeConfigs result (Kafka's `ConfigEntry`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Described {
     /// The key.
     pub name: String,
-    /// The value that counts; `None` for secrets and where there is no value.
+    /// The effective value; `None` if it is sensitive or unset.
     pub value: Option<String>,
-    /// Where it comes from.
+    /// The source of the effective value.
     pub source: Source,
     /// Whether it must not be shown.
     pub is_sensitive: bool,
-    /// Whether it cannot be changed while the broker runs.
+    /// Whether dynamic updates are rejected.
     pub read_only: bool,
-    /// Every value that was found, the one that counts first.
+    /// All values found, in order of precedence.
     pub synonyms: Vec<Synonym>,
-    /// The type as a DescribeConfigs response numbers it; 0 for keys nobody knows.
+    /// The `ConfigType` id; 0 for unknown keys.
     pub kind: i8,
-    /// What the key means.
+    /// The key's description.
     pub documentation: Option<&'static str>,
 }
 
-/// The levels of a broker's configuration: its file, and what was set for it and for the cluster.
+/// A broker's configuration by level: properties file, cluster-wide dynamic defaults and per-broker dynamic
+/// overrides.
 #[derive(Debug, Clone, PartialEq)]
 pub struct BrokerConfigs {
     file: NodeConfig,
@@ -116,19 +117,20 @@ pub struct BrokerConfigs {
 }
 
 impl BrokerConfigs {
-    /// A broker for which nothing was set while it runs.
+    /// Creates a configuration with no dynamic values.
     #[must_use]
     pub fn new(file: NodeConfig) -> Self {
         Self { current: file.clone(), file, cluster: Overrides::new(), broker: Overrides::new() }
     }
 
-    /// Takes over what the metadata says for the cluster (the resource with the empty name) and for this broker.
-    /// Entries that cannot be applied are left out and come back as problems, to be logged.
+    /// Replaces the dynamic levels with the values from the metadata. Entries that cannot be applied are
+    /// skipped and returned for logging.
     pub fn set_dynamic(&mut self, cluster: &Overrides, broker: &Overrides) -> Vec<Problem> {
         let mut problems = Vec::new();
         let over = dynamic::applicable(self.file.settings(), cluster, false, &mut problems);
         let own = dynamic::applicable(self.file.settings(), broker, true, &mut problems);
-        // What is described is what was set, and not what a reference leads to.
+        // Keep the values as written, so that DescribeConfigs shows a provider reference and not the secret
+        // it resolves to.
         let set = |values: &Overrides, applied: &Overrides| -> Overrides {
             let applied = values.iter().filter(|(name, _)| applied.contains_key(*name));
             applied.map(|(name, value)| (name.clone(), value.clone())).collect()
@@ -149,28 +151,28 @@ impl BrokerConfigs {
         &self.file
     }
 
-    /// The configuration that counts now.
+    /// Returns the effective configuration.
     #[must_use]
     pub fn current(&self) -> &NodeConfig {
         &self.current
     }
 
-    /// What of the values that are set for a broker (`per_broker`) or for the cluster can be applied: changes begin with
-    /// these, so that a value that is not applied does not keep others from being set.
+    /// Filters per-broker (`per_broker`) or cluster-wide values down to those that can be applied. Updates
+    /// start from the result, so that one stored invalid value does not block changes to other keys.
     #[must_use]
     pub fn applicable(values: &Overrides, per_broker: bool) -> Overrides {
         dynamic::applicable(&Settings::default(), values, per_broker, &mut Vec::new()).values
     }
 
-    /// Checks what shall be set for this broker (`per_broker`) or for the cluster, in place of what is.
+    /// Validates `after` as the new per-broker (`per_broker`) or cluster-wide level.
     ///
     /// # Errors
-    /// The first thing that is wrong, in Kafka's words.
+    /// The first violation, with Kafka's message.
     pub fn validate(&self, after: &Overrides, per_broker: bool) -> Result<NodeConfig, Refusal> {
         dynamic::validate_broker(&self.file, &self.cluster, &self.broker, after, per_broker)
     }
 
-    /// Every key of this broker in the order of names: the resource named by its id.
+    /// Describes every key of this broker, sorted by name.
     #[must_use]
     pub fn describe_broker(&self) -> Vec<Described> {
         let settings = self.current.settings();
@@ -189,7 +191,8 @@ impl BrokerConfigs {
             out.push(self.describe_node_key(key.name, value, true));
         }
         for (name, setting) in settings.iter() {
-            // Kafka shows every line, also one of a private key that has lost the backslash before it.
+            // Kafka lists every entry, even a line of a PEM key whose continuation backslash is missing.
+            // Those are omitted here.
             if node_key(name).is_none() && looks_like_a_key(name) {
                 let value = Some(setting.value.clone()).filter(|_| !settings.is_provided(name));
                 out.push(self.describe_node_key(name, value.or_else(|| self.set_to(name)), true));
@@ -199,19 +202,20 @@ impl BrokerConfigs {
         out
     }
 
-    /// What a key was set to while the node runs, as it is written.
+    /// Returns a key's dynamic value as written.
     fn set_to(&self, name: &str) -> Option<String> {
         self.broker.get(name).or_else(|| self.cluster.get(name)).cloned()
     }
 
-    /// Where the node's operations port is, for who asks for [`OPS_LISTENER`] by its name; nothing where there is none.
+    /// Describes [`OPS_LISTENER`] for a request that names it. Returns `None` unless the listener has a fixed
+    /// address.
     #[must_use]
     pub fn describe_ops_listener(&self) -> Option<Described> {
         let OpsListener::At(at) = &self.file.ops_listener else { return None };
         Some(self.describe_node_key(OPS_LISTENER, Some(at.to_string()), true))
     }
 
-    /// What is set for all brokers: the broker resource with the empty name.
+    /// Describes the cluster-wide dynamic defaults (the broker resource with an empty name).
     #[must_use]
     pub fn describe_cluster(&self) -> Vec<Described> {
         self.cluster
@@ -222,7 +226,7 @@ impl BrokerConfigs {
 
     fn describe_node_key(&self, name: &str, value: Option<String>, per_broker: bool) -> Described {
         let key = node_key(name).or_else(|| node_key(listener_base(name)?));
-        // What a provider put into the file is hidden, whatever it is.
+        // A file value resolved by a config provider is always sensitive.
         let is_sensitive = key.is_none_or(Key::is_sensitive) || self.file.settings().is_provided(name);
         let mut synonyms = self.synonyms(name, is_sensitive);
         synonyms.retain(|synonym| per_broker || synonym.source == Source::Cluster);
@@ -238,9 +242,9 @@ impl BrokerConfigs {
         }
     }
 
-    /// Every value found for a node key, level by level. What stands before the first value under the key's own
-    /// name is left out, as in Kafka: `log.retention.hours` in the file does not make `log.retention.ms` a value
-    /// from the file.
+    /// Returns a node key's synonyms in order of precedence. As in Kafka, entries before the first one with
+    /// the key's own name are dropped, so `log.retention.hours` in the file does not make `log.retention.ms`
+    /// a static config.
     fn synonyms(&self, name: &str, is_sensitive: bool) -> Vec<Synonym> {
         let names = node_synonyms(name, true);
         let mut out = Vec::new();
@@ -255,7 +259,7 @@ impl BrokerConfigs {
         level(Source::Broker, &|name| self.broker.get(name).cloned());
         level(Source::Cluster, &|name| self.cluster.get(name).cloned());
         level(Source::File, &|name| self.file.settings().raw(name).map(str::to_owned));
-        // Keys that exist only as dynamic configuration have a default, but no level of defaults.
+        // Dynamic-only keys have a default value but no DEFAULT_CONFIG synonym.
         level(Source::Default, &|name| {
             let key = node_key(name).filter(|_| !is_dynamic_only(name))?;
             key.default_text().map(str::to_owned)
@@ -264,7 +268,7 @@ impl BrokerConfigs {
         out.split_off(first)
     }
 
-    /// Every key of a topic with these values of its own, in the order of names.
+    /// Describes every key of a topic with the overrides `own`, sorted by name.
     #[must_use]
     pub fn describe_topic(&self, own: &Overrides) -> Vec<Described> {
         let settings = self.current.settings();
@@ -301,7 +305,7 @@ impl BrokerConfigs {
         out
     }
 
-    /// Every key of a group with these values of its own, in the order of names.
+    /// Describes every key of a group with the overrides `own`, sorted by name.
     #[must_use]
     pub fn describe_group(&self, own: &Overrides) -> Vec<Described> {
         let settings = self.current.settings();
@@ -332,7 +336,7 @@ impl BrokerConfigs {
     }
 }
 
-/// Every key of a client metrics subscription with these values, in the order of names.
+/// Describes every key of a client metrics subscription, sorted by name.
 #[must_use]
 pub fn describe_client_metrics(own: &Overrides) -> Vec<Described> {
     let one = |key: &'static Key| {
@@ -371,23 +375,24 @@ fn described(
     }
 }
 
-/// A value of a topic as the controller reports it when it creates the topic.
+/// A topic config entry in a CreateTopics response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Effective {
     /// The key.
     pub name: &'static str,
     /// The value in the topic's unit.
     pub value: Option<String>,
-    /// Where it comes from.
+    /// The source of the value.
     pub source: Source,
     /// Whether it must not be shown.
     pub is_sensitive: bool,
 }
 
-/// Every key of a topic as it counts, in the order of names, given what is set for the topic, for the controller's
-/// node and for all brokers (Kafka's `KafkaConfigSchema.resolveEffectiveTopicConfigs`, which the answer of
-/// CreateTopics shows). Unlike in DescribeConfigs, `log.retention.hours` of the file makes `retention.ms` a value
-/// from the file.
+/// Resolves a topic's effective configuration for a CreateTopics response, sorted by name (Kafka's
+/// `KafkaConfigSchema.resolveEffectiveTopicConfigs`).
+///
+/// `node` holds the dynamic values of the controller's own node. Unlike in DescribeConfigs,
+/// `log.retention.hours` in the file makes `retention.ms` a static config.
 #[must_use]
 pub fn effective_topic(
     file: &NodeConfig,
@@ -415,7 +420,7 @@ pub fn effective_topic(
         .collect()
 }
 
-/// A value in the topic's unit. Texts that are no number count as 0 where a unit is changed, as in Kafka.
+/// Converts a value to the topic key's unit. As in Kafka, a non-numeric value converts to 0.
 fn scaled(value: String, scale: i64) -> Option<String> {
     if scale == 1 {
         return Some(value);

@@ -6,7 +6,7 @@ pub fn is_iso_duration(text: &str) -> bool {
     iso_nanos(text).is_some_and(|nanos| nanos >= 0)
 }
 
-/// The duration in nanoseconds, or `None` where Java refuses the text.
+/// Parses a duration into nanoseconds. Returns `None` if Java would reject the text.
 #[must_use]
 pub fn iso_nanos(text: &str) -> Option<i128> {
     let upper = text.to_ascii_uppercase();

@@ -1,5 +1,8 @@
-//! Broker configuration that changes while the broker runs: which keys may, at which level, and what a new
-//! value must fulfil (Kafka's `DynamicBrokerConfig`).
+//! Dynamic broker configuration (Kafka's `DynamicBrokerConfig`): which keys may be updated, at which level,
+//! and how new values are validated.
+//!
+//! This module decides whether an update is accepted. A few accepted updates are not applied by a running
+//! broker; `docs/CONFIGURATION.md` lists them.
 
 mod components;
 mod level;
@@ -14,7 +17,8 @@ use crate::topic::Overrides;
 use crate::value::ValueError;
 pub(crate) use level::Level;
 
-/// TLS stores: they change only through a listener's prefix (Kafka's `SslConfigs.RECONFIGURABLE_CONFIGS`).
+/// Keystore and truststore keys, which can be updated only with a listener prefix (Kafka's
+/// `SslConfigs.RECONFIGURABLE_CONFIGS`).
 const STORES: [&str; 10] = [
     "ssl.key.password",
     "ssl.keystore.certificate.chain",
@@ -28,12 +32,12 @@ const STORES: [&str; 10] = [
     "ssl.truststore.type",
 ];
 
-/// Keys that may be set for a listener as the default of the cluster.
+/// Keys that may be set with a listener prefix as a cluster-wide default.
 const CLUSTER_LISTENER_KEYS: [&str; 3] =
     ["max.connections", "max.connection.creation.rate", "num.network.threads"];
 
-/// Whether a broker key may change while the broker runs, and at which level. A listener's own keys stand for
-/// their base key; keys outside the table belong to plug-ins and may change anywhere.
+/// Returns the update mode of a broker key, including keys with a listener prefix. Unknown keys are assumed
+/// to belong to plug-ins and may be set at any level.
 #[must_use]
 pub fn update_mode(name: &str) -> Update {
     match (node_key(name), listener_base(name)) {
@@ -44,7 +48,7 @@ pub fn update_mode(name: &str) -> Update {
     }
 }
 
-/// Why `name` cannot be set at a level at all.
+/// Returns the error message if `name` cannot be set at this level.
 fn misplaced(name: &str, per_broker: bool) -> Option<&'static str> {
     if update_mode(name) == Update::ReadOnly {
         return Some("Cannot update these configs dynamically");
@@ -64,7 +68,7 @@ fn base_key(name: &str) -> Option<&'static Key> {
     node_key(listener_base(name).unwrap_or(name))
 }
 
-/// The entries of a level that can be applied; the others are named in `problems`.
+/// Returns the entries of a level that can be applied, and reports the others in `problems`.
 pub(crate) fn applicable(
     file: &Settings,
     values: &Overrides,
@@ -99,12 +103,11 @@ pub(crate) fn applicable(
     out
 }
 
-/// Checks what a level of the broker configuration shall be: `after` replaces the values of this broker
-/// (`per_broker`) or of the cluster. `file` is the configuration from the file, `cluster` and `broker` are the
-/// levels as they are now.
+/// Validates a dynamic update and returns the resulting configuration. `after` replaces the per-broker
+/// (`per_broker`) or cluster-wide level; `cluster` and `broker` are the current levels.
 ///
 /// # Errors
-/// The first thing that is wrong, in Kafka's words.
+/// The first violation, with Kafka's message.
 pub fn validate_broker(
     file: &NodeConfig,
     cluster: &Overrides,
@@ -125,7 +128,9 @@ pub fn validate_broker(
     }
     for (name, value) in &after.values {
         let refusal = |error: ValueError| match after.provided.contains(name) {
-            true => format!("Invalid value for configuration {name}: what its provider tells is not allowed"),
+            true => format!(
+                "Invalid value for configuration {name}: the value resolved by its config provider is not allowed"
+            ),
             false => error.to_string(),
         };
         if let Some(key) = base_key(name) {
@@ -147,7 +152,8 @@ pub fn validate_broker(
     })?;
     let invalid = |why: String| Refusal::request(format!("Invalid dynamic configuration: {why}"));
     components::check(&now, &next, &after.values).map_err(invalid)?;
-    // Only what changes is judged: a file may hold values that matter once remote storage is on.
+    // Validate retention only if it changes: the file may hold values that are invalid only with remote
+    // storage enabled.
     let retention = |config: &NodeConfig| {
         let topic = &config.topic_defaults;
         (topic.retention_ms, topic.retention_bytes, topic.local_retention_ms, topic.local_retention_bytes)

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-/// How bytes are protected on a listener. The numbers are Kafka's ids on the wire.
+/// A listener's security protocol. The discriminants are Kafka's wire ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(i16)]
 pub enum SecurityProtocol {
@@ -60,14 +60,14 @@ impl SecurityProtocol {
 /// One listener: a name, where it binds (or is advertised), and its protocol.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Listener {
-    /// The name in upper case, as everything compares it.
+    /// The normalized (upper-case) name.
     pub name: String,
     /// The host as written; `None` where it was left out: all interfaces for a listener, and for an
     /// advertised address the name of this machine.
     pub host: Option<String>,
     /// The port; 0 lets the system choose.
     pub port: u16,
-    /// How it is protected.
+    /// The security protocol.
     pub protocol: SecurityProtocol,
 }
 
@@ -83,7 +83,7 @@ pub fn host_port(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// A host and a port that some node listens on, not resolved.
+/// An unresolved host and port.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct HostPort {
     /// Name or address; never empty for a voter that can be reached.
@@ -103,7 +103,7 @@ impl fmt::Display for HostPort {
 pub struct Voter {
     /// The node id of the controller.
     pub id: i32,
-    /// Where its controller listener is.
+    /// The address of its controller listener.
     pub address: HostPort,
 }
 
@@ -117,11 +117,11 @@ fn is_host_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '-' | '%' | '.' | '_' | ':')
 }
 
-/// Reads `host:port`, an IPv6 host with or without brackets, a `scheme://` before it ignored, with the rules
-/// of Kafka's `Utils.getHost`.
+/// Parses `host:port` like Kafka's `Utils.getHost`. IPv6 brackets are optional and a `scheme://` prefix is
+/// ignored.
 ///
 /// # Errors
-/// Names the part that cannot be read: `name` or `port`.
+/// The malformed part: `name` or `port`.
 pub fn parse_host_port(text: &str) -> Result<HostPort, &'static str> {
     let address = match text.split_once("://") {
         Some((scheme, rest)) if scheme.chars().all(|c| is_host_char(c) && c != ':') => rest,
@@ -186,7 +186,7 @@ pub(crate) fn parse_listener(entry: &str) -> Result<RawListener, String> {
     Ok(RawListener { name: name.to_uppercase(), host, port })
 }
 
-/// Reads `key:value` pairs separated by commas, cut at the last colon of each, as Kafka's `Csv.parseCsvMap`.
+/// Parses comma-separated `key:value` pairs, splitting each at its last colon (Kafka's `Csv.parseCsvMap`).
 ///
 /// # Errors
 /// The entry that has no colon.

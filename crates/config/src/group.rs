@@ -1,4 +1,5 @@
-//! The configuration of one group: the node's values with the group's own on top, held within the node's bounds.
+//! Group configuration (Kafka's `GroupConfig`): group overrides on top of broker defaults, clamped to the
+//! broker's bounds.
 
 use crate::keys::{group_key, group_keys, group_synonym};
 use crate::problem::Problem;
@@ -10,7 +11,7 @@ use crate::value::Value;
 /// The key of a group that names one of the node's assignors.
 const ASSIGNOR: &str = "streams.assignor.name";
 
-/// The node keys that bound a group key: the least and the most it may be.
+/// Returns the names of the broker keys that hold a group key's minimum and maximum.
 fn bounds(name: &str) -> (Option<String>, Option<String>) {
     let Some((group, what)) = name.split_once('.') else { return (None, None) };
     let bound = |which: &str, what: &str| Some(format!("group.{group}.{which}.{what}"));
@@ -28,12 +29,12 @@ fn bounds(name: &str) -> (Option<String>, Option<String>) {
     }
 }
 
-/// The value of a group key on a node where the group sets nothing itself.
+/// Returns the value of a group key when the group does not override it.
 #[must_use]
 pub fn group_default(settings: &Settings, name: &str) -> Option<Value> {
     match group_synonym(name) {
         Some(node_key) => match settings.value(node_key.name).ok().flatten()? {
-            // Of the assignors that a node has, a group has the first one.
+            // The broker's first assignor is the default.
             Value::List(assignors) if name == ASSIGNOR => assignors.into_iter().next().map(Value::Text),
             value => Some(value),
         },
@@ -41,10 +42,10 @@ pub fn group_default(settings: &Settings, name: &str) -> Option<Value> {
     }
 }
 
-/// Checks the values a group shall have (Kafka's `GroupConfig.validate`).
+/// Validates a group's new overrides (Kafka's `GroupConfig.validate`).
 ///
 /// # Errors
-/// The first thing that is wrong, in Kafka's words.
+/// The first violation, with Kafka's message.
 pub fn validate_group(settings: &Settings, after: &Overrides) -> Result<(), Refusal> {
     for name in after.keys() {
         if group_key(name).is_none() {
@@ -99,8 +100,8 @@ pub fn validate_group(settings: &Settings, after: &Overrides) -> Result<(), Refu
     Ok(())
 }
 
-/// The value of a group key that counts: the group's own, brought within the node's bounds, else the node's. What
-/// was brought within bounds is said in `problems`.
+/// Returns the effective value of a group key: the group's override, clamped to the broker's bounds, or else
+/// the broker default. Clamping is reported in `problems`.
 #[must_use]
 pub fn group_value(
     settings: &Settings,
@@ -121,7 +122,7 @@ pub fn group_value(
             key: Some(name.to_owned()),
             value: Some(number.to_string()),
             ..Problem::new(format!(
-                "{name}={number} of the group lies outside the node's bounds; {held} counts"
+                "group config {name}={number} is outside the broker's bounds; using {held}"
             ))
         });
     }

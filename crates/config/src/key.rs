@@ -1,5 +1,5 @@
-//! What one configuration key is: its type, default, check, importance, when it may change, whether this
-//! product serves it, and what it means.
+//! The definition of a configuration key (Kafka's `ConfigDef.ConfigKey`), plus its update mode and its
+//! support in Ottla.
 
 use crate::value::{Value, ValueError};
 
@@ -8,7 +8,7 @@ use crate::value::{Value, ValueError};
 pub enum Kind {
     /// `true` or `false`, in any case.
     Boolean,
-    /// Any text; blanks around it are dropped.
+    /// Any text; surrounding whitespace is trimmed.
     String,
     /// A 32-bit signed integer.
     Int,
@@ -18,7 +18,7 @@ pub enum Kind {
     Long,
     /// A 64-bit floating point number.
     Double,
-    /// Texts separated by commas; blanks around the commas are dropped.
+    /// Comma-separated values; whitespace around the commas is trimmed.
     List,
     /// The name of a Java class.
     Class,
@@ -74,18 +74,18 @@ impl Kind {
     }
 }
 
-/// What a key is when nobody sets it.
+/// The default of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fallback {
     /// It must be set.
     Required,
-    /// It has no value of its own; other keys decide.
+    /// Null: the key has no value unless it is set.
     Null,
     /// This text, in the form Kafka prints it.
     Text(&'static str),
 }
 
-/// Which values are allowed beyond the type: one variant for each kind of validator in Kafka's definitions.
+/// The validator of a key. There is one variant for each kind of `ConfigDef.Validator` that Kafka uses.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Check {
     /// Every value of the type.
@@ -100,7 +100,7 @@ pub enum Check {
     OneOfAnyCase(&'static [&'static str]),
     /// A text that is not empty, or no value at all.
     NonEmpty,
-    /// Some value must be there.
+    /// Any non-null value.
     NonNull,
     /// A list of distinct, non-empty entries; duplicates are dropped before the check.
     Entries {
@@ -123,7 +123,7 @@ pub enum Check {
     ShareOffsetReset,
 }
 
-/// How much Kafka's documentation says a key matters.
+/// The importance of a key in Kafka's documentation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Importance {
     /// Read it before production.
@@ -134,28 +134,29 @@ pub enum Importance {
     Low,
 }
 
-/// When a broker key may change.
+/// The update mode of a broker key, as in Kafka's documentation. It decides which AlterConfigs requests are
+/// accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Update {
-    /// With a restart of the node.
+    /// `read-only`: changing it requires a restart.
     ReadOnly,
-    /// While running, for one broker at a time.
+    /// `per-broker`: may be updated dynamically for one broker.
     PerBroker,
-    /// While running, for one broker or as the default of the cluster.
+    /// `cluster-wide`: may be updated dynamically for one broker or as the cluster default.
     ClusterWide,
 }
 
-/// What this product does with a key.
+/// The level of support for a key in Ottla.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Support {
-    /// It works.
+    /// Supported.
     Served,
-    /// It is read and checked, and changes nothing; why.
+    /// Accepted and validated, but without effect, for the given reason.
     NoEffect(&'static str),
-    /// It is read and checked, and will work with the feature named here.
+    /// Accepted and validated, but without effect until the named feature is implemented.
     Later(&'static str),
-    /// A value other than the default would promise something that is not there yet: a server refuses to start on it. The
-    /// feature that is missing.
+    /// A non-default value requires the named feature, which is not implemented, so the server does not
+    /// start.
     Refused(&'static str),
 }
 
@@ -166,33 +167,33 @@ pub struct Key {
     pub name: &'static str,
     /// The type of its value.
     pub kind: Kind,
-    /// What it is when not set.
+    /// The default.
     pub fallback: Fallback,
-    /// Which values are allowed.
+    /// The validator.
     pub check: Check,
     /// Kafka's importance.
     pub importance: Importance,
-    /// When it may change (broker keys; other resources' keys can always be changed).
+    /// The update mode of a broker key. Keys of other resources can always be updated.
     pub update: Update,
     /// Whether Kafka hides it from its documentation.
     pub internal: bool,
-    /// What this product does with it.
+    /// The level of support in Ottla.
     pub support: Support,
-    /// One line on what it means.
+    /// A one-line description, which DescribeConfigs returns as `documentation`.
     pub doc: &'static str,
 }
 
 impl Key {
-    /// Reads and checks `text` as a value of this key.
+    /// Parses and validates `text` as a value of this key.
     ///
     /// # Errors
-    /// The type or the check refuses it; the error prints Kafka's message.
+    /// The text has the wrong type or fails validation. The error prints Kafka's message.
     pub fn parse(&self, text: &str) -> Result<Value, ValueError> {
         let value = Value::parse(self.name, self.kind, text)?;
         self.check.allow(self.name, value, text)
     }
 
-    /// The value when nobody sets the key: `None` where Kafka's default is null or the key is mandatory.
+    /// Returns the default value, or `None` if the default is null or the key is required.
     #[must_use]
     pub fn default_value(&self) -> Option<Value> {
         let Fallback::Text(text) = self.fallback else { return None };
@@ -217,13 +218,13 @@ impl Key {
         self.kind == Kind::Password
     }
 
-    /// Whether it can be changed while the broker runs.
+    /// Returns whether dynamic updates are accepted.
     #[must_use]
     pub fn is_dynamic(&self) -> bool {
         self.update != Update::ReadOnly
     }
 
-    /// What may be written for this key, in plain words: "an integer from 1 to 17".
+    /// Describes the allowed values, such as "an integer from 1 to 17".
     #[must_use]
     pub fn allowed(&self) -> String {
         self.check.words(self.kind)

@@ -1,14 +1,12 @@
 #![doc = include_str!("../README.md")]
+//! ## Entry points
 //!
-//! ## Inside
+//! [`NodeConfig::load`] turns `server.properties` and command-line overrides into a typed, validated
+//! configuration, or returns every error with its location. [`alter`] and [`describe`] implement AlterConfigs
+//! and DescribeConfigs. [`TopicConfig`] is the typed configuration of a topic.
 //!
-//! The way in for a server or tool is [`NodeConfig::load`], which turns the bytes of `server.properties` and the
-//! overrides of the command line into a typed, checked configuration, or into a list of everything that is wrong
-//! with its places. The way in for the rooms that serve AlterConfigs and DescribeConfigs is [`alter`] and
-//! [`describe`]; topics have their [`TopicConfig`].
-//!
-//! The crate touches no file, prints nothing and knows no protocol structs: numbers that go on the wire (types,
-//! sources, resources, operations) are given by methods called `wire`.
+//! The crate does no I/O and does not depend on protocol structs. Methods named `wire` return the protocol
+//! ids of types, sources and resources.
 
 pub mod alter;
 pub mod client_metrics;

@@ -1,28 +1,27 @@
-//! What is wrong, or merely odd, about a configuration: where it stands, what it says, what may stand there,
-//! and what to do next. Nothing is printed here; a [`Problem`] prints itself.
+//! Configuration errors and warnings, each with a location, the allowed values and a suggested fix.
 
 use std::fmt;
 
-/// Stands in the next step of a [`Problem`] where an address of this machine may be written. This crate does not know the machine;
-/// whoever prints a problem may put its addresses in.
+/// A placeholder for this machine's address in a [`Problem`]'s suggested fix. The caller may replace it
+/// before printing.
 pub const OWN_ADDRESS: &str = "HOST";
 
 /// One error or warning.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Problem {
-    /// `file:line`, `--override` or `environment`; `None` for what no single line says.
+    /// `file:line`, `--override` or `environment`; `None` if no single setting is at fault.
     pub place: Option<String>,
     /// The key in question.
     pub key: Option<String>,
     /// Its value as written, `[hidden]` for passwords.
     pub value: Option<String>,
-    /// What is wrong, in one sentence.
+    /// A one-sentence description.
     pub message: String,
     /// The message of Apache Kafka for the same thing, where it differs from ours.
     pub kafka: Option<String>,
-    /// What may stand there.
+    /// The allowed values.
     pub allowed: Option<String>,
-    /// What to type or change next.
+    /// The suggested fix.
     pub next: Option<String>,
 }
 
@@ -67,9 +66,9 @@ impl fmt::Display for Problem {
 /// A configuration that cannot be used: every error that was found, and the warnings beside them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problems {
-    /// What must be changed; never empty.
+    /// The errors; never empty.
     pub errors: Vec<Problem>,
-    /// What should be looked at.
+    /// The warnings.
     pub warnings: Vec<Problem>,
 }
 

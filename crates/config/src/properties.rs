@@ -1,14 +1,14 @@
-//! The `.properties` file format with the semantics of `java.util.Properties`, plus what Java forgets: the
-//! line of every entry, the order of the file, and which entries were overwritten.
+//! A `.properties` parser with the semantics of `java.util.Properties`. It also keeps line numbers, entry
+//! order and overwritten entries.
 //!
-//! Files in UTF-8 and UTF-16 are read as what they are, with or without a byte-order mark; anything else is read as
-//! ISO-8859-1, which is what Java assumes.
+//! UTF-8 and UTF-16 are detected, with or without a byte-order mark. Anything else is read as ISO-8859-1, as
+//! in Java.
 
 use std::fmt::Write as _;
 
 use crate::text;
 
-/// One `key=value` of a file, unescaped, blanks at the end of the value kept as in Java.
+/// One unescaped `key=value` entry. Trailing whitespace in the value is kept, as in Java.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     /// The key, unescaped.
@@ -35,15 +35,16 @@ pub struct PropertiesError {
     pub file: String,
     /// Line (from 1) of the logical line that is malformed.
     pub line: u32,
-    /// What is wrong with it.
+    /// The cause.
     pub what: &'static str,
 }
 
 impl Properties {
-    /// Parses `bytes`; `file` is only used in messages.
+    /// Parses `bytes`. `file` is used only in messages.
     ///
     /// # Errors
-    /// A malformed `\uXXXX` escape, as in Java; and what Java takes for strange letters: a file that is UTF-16 in part.
+    /// A `\uXXXX` escape is malformed, as in Java, or part of the file is UTF-16, which Java would silently
+    /// misread.
     pub fn parse(file: &str, bytes: &[u8]) -> Result<Self, PropertiesError> {
         let refused = |line, what| PropertiesError { file: file.to_owned(), line, what };
         let text = text::decode_properties(bytes).map_err(|error| refused(error.line, error.what))?;
@@ -77,19 +78,19 @@ impl Properties {
         &self.entries
     }
 
-    /// The entry that counts for `key`: the last one, as in Java.
+    /// Returns the effective entry for `key`: the last one, as in Java.
     #[must_use]
     pub fn entry(&self, key: &str) -> Option<&Entry> {
         self.entries.iter().rev().find(|entry| entry.key == key)
     }
 
-    /// The value that counts for `key`.
+    /// Returns the effective value of `key`.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&str> {
         self.entry(key).map(|entry| entry.value.as_str())
     }
 
-    /// Entries that a later entry of the same key overwrites, each with the line of the one that counts.
+    /// Returns the entries that a later entry overwrites, each with the line of the effective one.
     pub fn overwritten(&self) -> impl Iterator<Item = (&Entry, u32)> {
         self.entries.iter().filter_map(|entry| {
             let last = self.entry(&entry.key).expect("the key is in the list, so a last entry exists");
@@ -97,8 +98,8 @@ impl Properties {
         })
     }
 
-    /// Lines that end in a backslash and a blank: the blank is what the backslash stands before, so that the next line does
-    /// not belong to them, although its author thought so.
+    /// Returns the lines that end in a backslash followed by whitespace. The backslash escapes the
+    /// whitespace, so the intended line continuation does not happen.
     #[must_use]
     pub fn broken_continuations(&self) -> &[u32] {
         &self.broken
@@ -241,7 +242,7 @@ fn unescape(text: &str) -> Result<String, &'static str> {
         return Ok(text.to_owned());
     }
     let mut out = String::with_capacity(text.len());
-    // UTF-16 units of `\u` escapes that stand side by side, so that surrogate pairs come together.
+    // Collect adjacent `\u` escapes, so that surrogate pairs are decoded together.
     let mut units: Vec<u16> = Vec::new();
     let mut chars = text.chars();
     while let Some(c) = chars.next() {

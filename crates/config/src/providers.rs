@@ -1,6 +1,6 @@
-//! `${file:path:key}`, `${dir:path:key}` and `${env:NAME}` in values: what stands elsewhere, as Kafka's `ConfigTransformer`
-//! and its three providers put it in. Files and the environment are reached through [`Outside`], so that nothing here
-//! opens one.
+//! Config providers: resolves `${file:path:key}`, `${dir:path:key}` and `${env:NAME}` like Kafka's
+//! `ConfigTransformer` and its three built-in providers. The caller supplies file and environment access
+//! through [`Outside`].
 
 use std::fmt;
 use std::io;
@@ -13,22 +13,22 @@ use thiserror::Error;
 use crate::properties::Properties;
 use crate::value::split_list;
 
-/// What providers read.
+/// File and environment access for config providers.
 pub trait Outside {
-    /// The bytes of a file.
+    /// Reads a whole file.
     ///
     /// # Errors
-    /// What the system says.
+    /// The file cannot be read.
     fn read(&self, path: &str) -> io::Result<Vec<u8>>;
 
     /// An environment variable.
     fn variable(&self, name: &str) -> Option<String>;
 }
 
-/// A provider that cannot be used, or a reference that it cannot follow. No value is in it.
+/// An invalid provider declaration or an unresolvable reference. It never contains a resolved value.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ProviderError {
-    /// A class of somebody's own.
+    /// A custom provider class, which cannot be loaded.
     #[error(
         "{key}={class} is a Java class, which cannot run here: FileConfigProvider, DirectoryConfigProvider and EnvVarConfigProvider of org.apache.kafka.common.config.provider are known"
     )]
@@ -38,32 +38,32 @@ pub enum ProviderError {
         /// The class.
         class: String,
     },
-    /// `allowlist.pattern` is none.
-    #[error("{key} is no pattern that is understood here: {why}")]
+    /// `allowlist.pattern` is not a valid regular expression.
+    #[error("{key} is not a supported regular expression: {why}")]
     Pattern {
         /// The key.
         key: String,
-        /// What is wrong with it.
+        /// The cause.
         why: String,
     },
-    /// A file that a value refers to.
+    /// A referenced file cannot be read.
     #[error("Could not read properties from file {path}: {why}")]
     File {
         /// The file.
         path: String,
-        /// Why.
+        /// The cause.
         why: String,
     },
-    /// `${env:PATH:NAME}`.
+    /// An environment reference has a path, as in `${env:PATH:NAME}`.
     #[error("Path is not supported for EnvVarConfigProvider, invalid value '{0}'")]
     Path(String),
 }
 
-/// What the providers of a running node read; nothing where nobody has said.
+/// File and environment access for resolving dynamic values; `None` until the caller supplies it.
 #[derive(Clone, Default)]
 pub(crate) struct Reach(pub(crate) Option<Arc<dyn Outside + Send + Sync>>);
 
-/// What is read does not change here, and a panic leaves nothing half done.
+/// Access is read-only, so a panic cannot leave inconsistent state.
 impl UnwindSafe for Reach {}
 impl RefUnwindSafe for Reach {}
 
@@ -73,7 +73,7 @@ impl fmt::Debug for Reach {
     }
 }
 
-/// It says where values are read, and is no value.
+/// Always equal: this is a means of access, not part of the configuration's value.
 impl PartialEq for Reach {
     fn eq(&self, _: &Reach) -> bool {
         true
@@ -99,9 +99,9 @@ const CLASSES: [(&str, Kind); 3] = [
 struct Provider {
     name: String,
     kind: Kind,
-    /// Where files may lie; anywhere when it is empty.
+    /// `allowed.paths`; empty allows every path.
     paths: Vec<String>,
-    /// Which variables may be told.
+    /// `allowlist.pattern`: the environment variables that may be read.
     variables: Option<JavaPattern>,
 }
 
@@ -112,7 +112,7 @@ pub struct Providers(Vec<Provider>);
 /// A reference in a value: `${provider:path:key}`, or without a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reference<'a> {
-    /// All of it, as it stands.
+    /// The full text of the reference.
     pub text: &'a str,
     /// The name of the provider.
     pub provider: &'a str,
@@ -136,15 +136,15 @@ pub fn references(value: &str) -> Vec<Reference<'_>> {
 }
 
 impl Providers {
-    /// Reads `config.providers` and what belongs to it.
+    /// Reads the provider declarations under `config.providers`.
     ///
     /// # Errors
-    /// [`ProviderError`] for a class that is none of Kafka's own, or a pattern that cannot be read.
+    /// [`ProviderError`] for a class that is not one of Kafka's built-in providers, or an invalid pattern.
     pub fn declared<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Result<Providers, ProviderError> {
         let mut all = Vec::new();
         for name in get("config.providers").map(split_list).unwrap_or_default() {
             let key = format!("config.providers.{name}.class");
-            // Without a class Kafka passes over it.
+            // Kafka skips a provider that has no class.
             let Some(class) = get(&key).map(str::trim) else { continue };
             let Some((_, kind)) = CLASSES.iter().find(|(known, _)| *known == class) else {
                 return Err(ProviderError::Class { key, class: class.to_owned() });
@@ -163,7 +163,7 @@ impl Providers {
         Ok(Providers(all))
     }
 
-    /// Whether there is none.
+    /// Returns whether no provider is declared.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -175,11 +175,11 @@ impl Providers {
         self.0.iter().any(|provider| provider.name == name)
     }
 
-    /// `value` with what its references stand for; nothing when it has none that a provider answers. What a provider does
-    /// not know stays as it is written, and what is put in is not looked at again.
+    /// Returns `value` with its references replaced, or `None` if none was resolved. Unknown references stay
+    /// as written, and replacement is not recursive.
     ///
     /// # Errors
-    /// [`ProviderError`] for a file that cannot be read.
+    /// [`ProviderError`] if a file cannot be read.
     pub fn resolve(&self, value: &str, outside: &dyn Outside) -> Result<Option<String>, ProviderError> {
         let (mut out, mut rest, mut changed) = (String::new(), value, false);
         for reference in references(value) {
@@ -214,7 +214,7 @@ impl Provider {
                     Properties::parse(path, &bytes).map_err(|error| unreadable(path, error.to_string()))?;
                 Ok(file.get(key).map(str::to_owned))
             }
-            // A key is the name of a file there, and leads nowhere else.
+            // The key must be a plain file name, which prevents path traversal.
             Kind::Directory if key.is_empty() || key.contains('/') || key == "." || key == ".." => Ok(None),
             Kind::Directory => {
                 let path = format!("{}/{key}", path.trim_end_matches('/'));
@@ -227,7 +227,7 @@ impl Provider {
         }
     }
 
-    /// Whether `path` lies below one of the allowed ones, without a way out of it.
+    /// Returns whether `path` is under an allowed path after `..` components are resolved lexically.
     fn allows(&self, path: &str) -> bool {
         let parts = |path: &str| -> Option<Vec<String>> {
             let mut parts = Vec::new();

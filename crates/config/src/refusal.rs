@@ -1,7 +1,7 @@
-//! A change of configuration that is refused, with the family of Kafka's error, from which whoever answers the
-//! client takes the code: INVALID_CONFIG or INVALID_REQUEST.
+//! The error for a rejected configuration change.
 
-/// Why a change is refused. Prints the message for the client, which is Kafka's.
+/// A rejected configuration change. The variant selects the error code, and `Display` prints Kafka's message
+/// for the client.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The values are wrong: INVALID_CONFIG (40).

@@ -1,5 +1,4 @@
-//! The values a node was given, each with the place it came from, read through the table: a key that is not
-//! set gives its default.
+//! A node's raw settings with their origins. Reading an unset key returns its default from the key table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,7 +10,7 @@ use crate::problem::Problem;
 use crate::providers::Reach;
 use crate::value::{Value, ValueError, java_trim};
 
-/// Where a value was written.
+/// The origin of a setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
     /// A line of a file.
@@ -41,33 +40,33 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A value as written, and where.
+/// A raw value and its origin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Setting {
     /// The text, not trimmed.
     pub value: String,
-    /// Where it stands.
+    /// The origin of the value.
     pub place: Origin,
 }
 
-/// Everything that was set, known keys or not, by key.
+/// All explicitly set keys, including unknown ones.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Settings {
     values: BTreeMap<String, Setting>,
-    /// Keys whose values came from a provider: they are shown nowhere.
+    /// Keys whose values came from a config provider and must be hidden.
     provided: BTreeSet<String>,
-    /// Where providers read what is set while the node runs.
+    /// File and environment access for resolving dynamic values.
     pub(crate) reach: Reach,
 }
 
 impl Settings {
-    /// Sets `key`, over whatever it was.
+    /// Sets `key`, replacing any previous value.
     pub fn set(&mut self, key: &str, value: &str, place: Origin) {
         self.provided.remove(key);
         self.values.insert(key.to_owned(), Setting { value: value.to_owned(), place });
     }
 
-    /// Puts what a provider knows in the place of what refers to it.
+    /// Replaces the value of `key` with the one that a config provider resolved.
     pub(crate) fn provide(&mut self, key: &str, value: String) {
         if let Some(setting) = self.values.get_mut(key) {
             setting.value = value;
@@ -75,24 +74,25 @@ impl Settings {
         }
     }
 
-    /// The value of `key` came from a provider.
+    /// Marks the value of `key` as resolved by a config provider.
     pub(crate) fn conceal(&mut self, key: &str) {
         self.provided.insert(key.to_owned());
     }
 
-    /// Whether a provider told the value of `key`.
+    /// Returns whether a config provider supplied the value of `key`.
     #[must_use]
     pub fn is_provided(&self, key: &str) -> bool {
         self.provided.contains(key)
     }
 
-    /// Whether the value of `key` must not be shown: a password, a key that nobody knows, or what a provider told.
+    /// Returns whether the value of `key` must be hidden: it is a password, the key is unknown, or a config
+    /// provider supplied it.
     #[must_use]
     pub fn is_hidden(&self, key: &str) -> bool {
         self.provided.contains(key) || node_key(key).is_none_or(|known| known.is_sensitive())
     }
 
-    /// Takes `key` away, so that its default counts.
+    /// Removes `key`, so that its default applies.
     pub fn remove(&mut self, key: &str) {
         self.values.remove(key);
     }
@@ -108,22 +108,25 @@ impl Settings {
         self.values.contains_key(key)
     }
 
-    /// What `key` was set to, as written.
+    /// Returns the value of `key` as written.
     #[must_use]
     pub fn raw(&self, key: &str) -> Option<&str> {
         self.values.get(key).map(|setting| setting.value.as_str())
     }
 
-    /// Where `key` was set.
+    /// Returns the origin of `key`.
     #[must_use]
     pub fn place(&self, key: &str) -> Option<&Origin> {
         self.values.get(key).map(|setting| &setting.place)
     }
 
-    /// The value of a key of the table, set or default; `None` where it has neither.
+    /// Returns the value of a known key or its default; `None` if it has neither.
     ///
     /// # Errors
-    /// What was set is no value of the key.
+    /// The configured value is invalid.
+    ///
+    /// # Panics
+    /// If `key` is not in the key table.
     pub fn value(&self, key: &str) -> Result<Option<Value>, ValueError> {
         let known = node_key(key).unwrap_or_else(|| panic!("CONFIG-3: {key} is not in the table"));
         match self.raw(key) {
@@ -132,10 +135,10 @@ impl Settings {
         }
     }
 
-    /// The value of a key for one listener: `listener.name.<listener>.<key>` where set, else the key itself.
+    /// Returns the value of `listener.name.<listener>.<key>` if it is set, or else that of `key`.
     ///
     /// # Errors
-    /// What was set is no value of the key.
+    /// The configured value is invalid.
     pub fn value_for_listener(&self, listener: &str, key: &str) -> Result<Option<Value>, ValueError> {
         let known = node_key(key).unwrap_or_else(|| panic!("CONFIG-3: {key} is not in the table"));
         match self.raw(&format!("listener.name.{}.{key}", listener.to_lowercase())) {
@@ -144,9 +147,8 @@ impl Settings {
         }
     }
 
-    /// Lays the entries of `over` on top, as Kafka lays dynamic values over static ones: a value that is set
-    /// takes away every other key that sets the same thing, so `log.retention.hours` from above beats
-    /// `log.retention.ms` from below.
+    /// Returns these settings with the dynamic values `over` on top. As in Kafka, an override removes all
+    /// synonyms of its key, so `log.retention.hours` in `over` replaces an underlying `log.retention.ms`.
     #[must_use]
     pub fn overlaid(&self, over: &BTreeMap<String, String>) -> Self {
         let mut out = self.clone();
@@ -159,7 +161,7 @@ impl Settings {
         out
     }
 
-    /// A problem at the place where `key` stands.
+    /// Creates a problem located at the setting of `key`.
     #[must_use]
     pub fn problem(&self, key: &str, message: impl Into<String>) -> Problem {
         let setting = self.values.get(key).filter(|setting| setting.place != Origin::Synonym);
@@ -173,13 +175,14 @@ impl Settings {
         }
     }
 
-    /// The problem of a value that its key refuses.
+    /// Creates the problem for an invalid value of `key`.
     #[must_use]
     pub fn value_problem(&self, key: &str, error: &ValueError) -> Problem {
         self.value_problem_of(key, key, error)
     }
 
-    /// The same for what stands under `written`: `key`, or `key` behind the name of a listener.
+    /// Like `value_problem`, for a value set under `written`, which is `key` with an optional listener
+    /// prefix.
     pub(crate) fn value_problem_of(&self, key: &str, written: &str, error: &ValueError) -> Problem {
         let known = node_key(key).unwrap_or_else(|| panic!("CONFIG-3: {key} is not in the table"));
         let raw = java_trim(self.raw(written).unwrap_or_default());
@@ -188,7 +191,7 @@ impl Settings {
         let number = matches!(known.kind, Kind::Int | Kind::Short | Kind::Long | Kind::Double);
         let not_a_number = number && Value::parse(key, known.kind, raw).is_err();
         let message = match known.kind {
-            // Too many digits are still an integer to the one who reads the message.
+            // An overflowing integer is reported as out of range, not as a wrong type.
             _ if not_a_number && raw.parse::<i128>().is_ok() => format!("{written}={got} is out of range"),
             _ if not_a_number || known.kind == Kind::Boolean => {
                 format!("{written} must be {}, got '{got}'", known.kind.words())
@@ -210,7 +213,8 @@ impl Settings {
     }
 }
 
-/// Typed reading of settings that were checked before: a value that does not parse is a broken promise.
+/// Typed getters for validated settings. They panic if the key is unknown, has another type or has an invalid
+/// value.
 impl Settings {
     fn checked(&self, key: &str) -> Option<Value> {
         self.value(key)

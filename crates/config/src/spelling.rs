@@ -1,7 +1,7 @@
-//! What stands in a value without being meant: quotes, a comment behind it, letters that look like others or like nothing.
-//! Kafka takes all of them as they are, and so must this crate; who reads the message should not have to guess.
+//! Detects accidental content in values: quotes, trailing comments, and look-alike or invisible characters.
+//! Kafka takes them literally, and so must this crate, but the error message should name the cause.
 
-/// What is odd about the way a value is written, and the value as it was probably meant.
+/// A likely typing mistake in a value, with the probably intended value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Odd {
     pub(crate) cause: String,
@@ -10,32 +10,32 @@ pub(crate) struct Odd {
 
 const QUOTES: [char; 2] = ['"', '\''];
 
-/// Looks at a value that did not do, or that nobody checks.
+/// Looks for a likely typing mistake in a value that failed validation or has no validator.
 pub(crate) fn odd(value: &str) -> Option<Odd> {
     let mut meant: String = value.chars().filter_map(plain).collect();
     let mut cause = look_alike(value).map(|letter| format!("there is {letter} in the value"));
     if let Some(at) = meant.find(" #").or_else(|| meant.find("\t#")) {
         meant.truncate(at);
         cause.get_or_insert_with(|| {
-            "what stands behind the # is part of the value: a comment has a line of its own".to_owned()
+            "the text after the # is part of the value: put comments on their own line".to_owned()
         });
     }
     let mut meant = meant.trim().to_owned();
     // Around the whole or around an entry of a list.
     let bare: Vec<&str> = meant.split(',').map(|entry| entry.trim().trim_matches(QUOTES)).collect();
     if meant.split(',').zip(&bare).any(|(entry, bare)| entry.trim() != *bare) {
-        cause.get_or_insert_with(|| "the quotes are part of the value: it is written without".to_owned());
+        cause.get_or_insert_with(|| "the quotes are part of the value: remove them".to_owned());
         meant = bare.join(",");
     }
     cause.map(|cause| Odd { cause, meant })
 }
 
-/// The same for a value that should be a list: whether something else than commas stands between its entries.
+/// Checks whether the entries of a list are separated by something other than commas.
 pub(crate) fn odd_list(value: &str) -> Option<Odd> {
     const BLANKS: [char; 2] = [' ', '\t'];
     let entries: Vec<&str> =
         value.split([',', ';', BLANKS[0], BLANKS[1]]).filter(|entry| !entry.is_empty()).collect();
-    // A blank may as well stand within an entry; then the parts are not of the same kind.
+    // Whitespace may also occur inside an entry. In that case the parts have different forms.
     let kind = |entry: &str| ["://", "@", ":"].iter().position(|mark| entry.contains(mark));
     let is_alike = entries.iter().all(|entry| kind(entry) == kind(entries[0]));
     let is_parted = value.contains(';') || value.split(',').any(|entry| entry.trim().contains(BLANKS));
@@ -43,13 +43,13 @@ pub(crate) fn odd_list(value: &str) -> Option<Odd> {
         .then(|| Odd { cause: "entries are separated by commas".to_owned(), meant: entries.join(",") })
 }
 
-/// What is odd about the way a value is written: quotes, a comment behind it, letters that look like others.
+/// Describes a likely typing mistake in a value: quotes, a trailing comment or a look-alike character.
 #[must_use]
 pub fn odd_spelling(value: &str) -> Option<String> {
     odd(value).map(|odd| odd.cause)
 }
 
-/// The first letter of a text that looks like another one or like nothing, with its number.
+/// Describes the first look-alike or invisible character in `text`, with its code point.
 #[must_use]
 pub fn look_alike(text: &str) -> Option<String> {
     let letter = text.chars().find(|&letter| plain(letter) != Some(letter))?;
@@ -62,7 +62,7 @@ pub fn look_alike(text: &str) -> Option<String> {
     })
 }
 
-/// The letter that is meant; none for what cannot be seen.
+/// Maps a look-alike character to its ASCII equivalent, and an invisible one to `None`.
 fn plain(letter: char) -> Option<char> {
     match letter {
         '\u{a0}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{205f}' | '\u{3000}' => Some(' '),
@@ -77,7 +77,8 @@ fn plain(letter: char) -> Option<char> {
     }
 }
 
-/// Why nobody can have meant a directory of this name, if so; what shells and Windows would make of it is not made here.
+/// Explains why a directory name looks like a mistake, such as shell or Windows syntax, which is not
+/// expanded.
 #[must_use]
 pub fn unmeant_directory(dir: &str) -> Option<String> {
     let is_drive =
@@ -89,11 +90,11 @@ pub fn unmeant_directory(dir: &str) -> Option<String> {
         })
     };
     let said = if dir.starts_with('~') {
-        "~ is a shell's word for the home directory, and stands for itself here"
+        "~ is a shell's shorthand for the home directory and is not expanded here"
     } else if has_variable("$") || dir.contains("{{") || dir.matches('%').count() > 1 {
         "a variable is not replaced here"
     } else if is_drive(dir) || dir.contains('\\') {
-        "it is a path of Windows, and a backslash in the file stands for what follows it"
+        "it is a Windows path, and a backslash in the file escapes the next character"
     } else if dir.contains("://") || dir.starts_with("file:") {
         "it is a URL, not a path"
     } else if [":/", ";/", " /", "\u{ff0c}/", "\u{3001}/"].iter().any(|between| dir.contains(between)) {

@@ -1,7 +1,7 @@
-//! Did-you-mean: the known word nearest to one that nobody knows.
+//! "Did you mean" suggestions for misspelled words.
 
-/// The candidate nearest to `word`, if one is near enough to be a slip of the fingers: at most one edit in
-/// seven characters (two at least), an edit being a letter added, lost, changed, or two swapped.
+/// Returns the candidate closest to `word`, if it is close enough to be a typo: at most one edit per seven
+/// characters, but two are always allowed. See [`edits`].
 #[must_use]
 pub fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let word = normal(word);
@@ -25,8 +25,8 @@ fn normal(word: &str) -> String {
     word.trim().chars().map(|c| if matches!(c, '_' | '-') { '.' } else { c.to_ascii_lowercase() }).collect()
 }
 
-/// Edits between two words, letters added, lost, changed or swapped with their neighbours: the restricted
-/// Damerau-Levenshtein distance.
+/// Returns the restricted Damerau-Levenshtein distance: the number of insertions, deletions, substitutions
+/// and adjacent swaps.
 #[must_use]
 pub fn edits(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());

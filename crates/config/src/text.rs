@@ -1,5 +1,5 @@
-//! Text as people save it: Notepad and Excel put a mark before it, PowerShell writes UTF-16, old editors the code page of
-//! their machine. Every file that a person writes comes in here.
+//! Decodes user-edited text files. Notepad and Excel add a byte-order mark, PowerShell writes UTF-16, and old
+//! editors use the local code page.
 
 use std::borrow::Cow;
 
@@ -9,16 +9,16 @@ use std::borrow::Cow;
 pub struct NotText {
     /// The line (from 1) with the first byte that cannot be read.
     pub line: u32,
-    /// The encoding in question, and what to do.
+    /// The encoding problem and how to fix it.
     pub what: &'static str,
-    /// Whether the file says that it is UTF-16, and is not.
+    /// Whether the file looks like UTF-16 but is malformed.
     pub is_utf16: bool,
-    /// How many bytes before it, the mark among them, are UTF-8.
+    /// The length of the valid UTF-8 prefix, including any byte-order mark.
     pub readable: usize,
 }
 
 impl NotText {
-    /// What to do about `file`, with the command that may do it.
+    /// Returns the advice for `file`, with a conversion command if one applies.
     #[must_use]
     pub fn advice(&self, file: &str) -> String {
         match self.is_utf16 {
@@ -63,23 +63,23 @@ pub fn decode_properties(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     }
 }
 
-/// Every byte is the character of its number.
+/// Decodes ISO-8859-1.
 #[must_use]
 pub fn latin1(bytes: &[u8]) -> String {
     bytes.iter().map(|&byte| char::from(byte)).collect()
 }
 
-/// Whether bytes at the beginning of a stream say that it is UTF-16.
+/// Returns whether the first bytes of a stream indicate UTF-16.
 #[must_use]
 pub fn is_utf16(bytes: &[u8]) -> bool {
     utf16(bytes).is_some()
 }
 
-/// How two bytes become one number.
+/// A byte order, as the function that decodes a UTF-16 code unit.
 type Order = fn([u8; 2]) -> u16;
 
-/// The byte order of UTF-16, and what follows the mark. Without a mark it shows in the zero beside the first letter: no text
-/// in another encoding has one.
+/// Detects UTF-16 and returns the byte order and the data after the byte-order mark. Without a mark it relies
+/// on the zero bytes beside the first characters, which other encodings do not have.
 fn utf16(bytes: &[u8]) -> Option<(Order, &[u8])> {
     match *bytes {
         [0xff, 0xfe, ..] => Some((u16::from_le_bytes, &bytes[2..])),

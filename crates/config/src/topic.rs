@@ -1,5 +1,5 @@
-//! The configuration of one topic: typed, with the node's defaults under the topic's own values, and the rules
-//! that CreateTopics and AlterConfigs check.
+//! Topic configuration (Kafka's `LogConfig`): topic overrides on top of broker defaults, and the validation
+//! for CreateTopics and AlterConfigs.
 
 mod rules;
 
@@ -14,7 +14,7 @@ pub use rules::TopicRules;
 /// Values that were set for one resource, by key.
 pub type Overrides = BTreeMap<String, String>;
 
-/// What becomes of old segments. Neither means they are kept for ever.
+/// `cleanup.policy`. If neither flag is set, segments are kept forever.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cleanup {
     /// Older records of a key are dropped.
@@ -40,7 +40,7 @@ pub enum Compression {
     Zstd(i32),
 }
 
-/// Whose clock stamps records.
+/// `message.timestamp.type`: the source of record timestamps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimestampType {
     /// The producer's.
@@ -123,17 +123,17 @@ impl Default for TopicConfig {
 }
 
 impl TopicConfig {
-    /// The configuration of a topic that sets nothing itself on a node with these settings, which were checked.
+    /// Returns the configuration of a topic without overrides. `settings` must have been validated.
     #[must_use]
     pub fn of_node(settings: &Settings) -> Self {
         Self::read(&|key| default_value(settings, key))
     }
 
-    /// The configuration of a topic with these values of its own on such a node. Unknown keys are left out, as
-    /// records of a newer version may hold them.
+    /// Returns the configuration of a topic with `overrides`. Unknown keys are ignored, because a newer
+    /// version may have written them.
     ///
     /// # Errors
-    /// A value its key refuses.
+    /// An override is invalid.
     pub fn of_topic(settings: &Settings, overrides: &Overrides) -> Result<Self, ValueError> {
         TopicRules::of_topic(settings, overrides).map(|rules| rules.config)
     }
@@ -190,7 +190,7 @@ impl TopicConfig {
         }
     }
 
-    /// The age at which a segment is closed: compaction must be able to reach its records in time.
+    /// Returns the age at which a segment is rolled. For compacted topics, `max.compaction.lag.ms` caps it.
     #[must_use]
     pub fn max_segment_ms(&self) -> i64 {
         if self.cleanup.compact && self.max_compaction_lag_ms > 0 {
@@ -214,8 +214,8 @@ impl TopicConfig {
         Ok(())
     }
 
-    /// The retention rules of a topic, or of a node's defaults, with remote storage. `local` and `total` name
-    /// the keys, since a node's have other names than a topic's.
+    /// Validates local against total retention for remote storage. `ms` and `bytes` hold the local and total
+    /// key names, which differ between topics and brokers.
     pub(crate) fn remote_retention(&self, ms: [&str; 2], bytes: [&str; 2]) -> Result<(), Refusal> {
         for ([local_key, total_key], local, total, unlimited) in [
             (bytes, self.local_retention_bytes, self.retention_bytes, self.retention_bytes <= -1),
@@ -239,8 +239,8 @@ impl TopicConfig {
     }
 }
 
-/// The default of a topic key on a node: the first of the node's keys that is set counts, in the topic's unit.
-/// `None` where there is no default.
+/// Returns the default of a topic key: the first broker synonym that is set, converted to the topic key's
+/// unit. Returns `None` if there is no default.
 #[must_use]
 pub fn default_value(settings: &Settings, topic_key_name: &str) -> Option<Value> {
     let synonyms = topic_synonyms(topic_key_name);
@@ -267,12 +267,11 @@ pub fn default_value(settings: &Settings, topic_key_name: &str) -> Option<Value>
     }
 }
 
-/// Checks the values a topic shall have, all of them, against the keys and against each other, as
-/// CreateTopics, AlterConfigs and IncrementalAlterConfigs do (Kafka's `LogConfig.validate`). `before` is what
-/// the topic has now. Gives back the configuration the topic will have.
+/// Validates a topic's complete new overrides and returns the resulting configuration (Kafka's
+/// `LogConfig.validate`). `before` holds the current overrides.
 ///
 /// # Errors
-/// The first thing that is wrong, in Kafka's words.
+/// The first violation, with Kafka's message.
 pub fn validate_topic(
     settings: &Settings,
     before: &Overrides,

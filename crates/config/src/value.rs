@@ -1,5 +1,5 @@
-//! Values: reading them with the rules of Kafka's `ConfigDef.parseType`, checking them with the rules of its
-//! validators, printing them as Java prints them. The messages are Kafka's, since people search for them.
+//! Parses, validates and prints values like Kafka's `ConfigDef`. The error messages are Kafka's, because
+//! users search for them.
 
 use crate::duration::is_iso_duration;
 use crate::endpoint::{parse_host_port, parse_voter};
@@ -32,7 +32,7 @@ pub enum ValueError {
         name: String,
         /// The value as it was given.
         value: String,
-        /// Why it is refused, in Kafka's words.
+        /// The cause, with Kafka's wording.
         why: String,
     },
     /// Kafka's `ConfigException(message)`: the message stands alone.
@@ -46,7 +46,7 @@ impl ValueError {
     }
 }
 
-/// Java's `String.trim`: every character up to the blank goes, at both ends.
+/// Trims like Java's `String.trim`: removes all characters up to U+0020 from both ends.
 #[must_use]
 pub fn java_trim(text: &str) -> &str {
     text.trim_matches(|c: char| c <= ' ')
@@ -147,7 +147,7 @@ fn bound(number: f64) -> String {
 }
 
 impl Check {
-    /// Checks `value`, which was read from `text`; gives it back with a list's duplicates dropped.
+    /// Validates `value`, which was parsed from `text`, and returns it with duplicate list entries removed.
     ///
     /// # Errors
     /// The value is not allowed.
@@ -231,7 +231,7 @@ impl Check {
         }
     }
 
-    /// What is allowed for a key of type `kind` with this check, in plain words.
+    /// Describes the values that this validator allows for a key of type `kind`.
     #[must_use]
     pub fn words(&self, kind: Kind) -> String {
         let list = |texts: &[&str]| texts.join(", ");
@@ -265,7 +265,7 @@ impl Check {
 }
 
 fn in_range(name: &str, value: Value, least: f64, most: f64) -> Result<Value, ValueError> {
-    // Kafka compares as doubles too, so that a long near its end behaves alike.
+    // Kafka also compares as doubles, so very large longs behave the same.
     #[allow(clippy::cast_precision_loss, reason = "the rule that is followed compares doubles")]
     let number = match &value {
         Value::Integer(number) => *number as f64,

@@ -1,5 +1,5 @@
-//! What we answer to AlterConfigs, DescribeConfigs and CreateTopics against what a running Apache Kafka answers:
-//! values, sources, synonyms, flags, and the words of every refusal. Needs a JDK, so it only runs when asked for:
+//! Compares AlterConfigs, DescribeConfigs and CreateTopics results with those of a running Apache Kafka:
+//! values, sources, synonyms, flags and error messages. It needs a JDK, so it is ignored by default:
 //!
 //! `KAFKA_LIBS=<directory of Kafka's jars> cargo test -p ottla-config --test answers_vs_broker -- --ignored`
 
@@ -33,7 +33,7 @@ metric.reporters=
 group.consumer.heartbeat.interval.ms=6000
 ";
 
-/// What is asked, in order. The answers depend on what was changed before.
+/// The requests, in order. Each response depends on the earlier changes.
 const QUESTIONS: &str = "\
 describe BROKER 1
 create t segment.bytes=2000000;retention.ms=5000
@@ -162,7 +162,7 @@ impl Drop for Node {
     }
 }
 
-/// Below those that outgoing connections take theirs from: one of these may be gone before a JVM listens.
+/// Picks ports below the ephemeral range, where an outgoing connection could take one before the JVM listens.
 fn free_ports() -> [u16; 2] {
     let first = 20_000 + (std::process::id() % 1_000) as u16 * 10;
     let mut free = (first..32_000).filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
@@ -224,7 +224,7 @@ fn ask(libs: &str, port: u16, questions: &str) -> Vec<String> {
     answers
 }
 
-/// Our side: the state that the questions change.
+/// The state on Ottla's side, which the requests change.
 struct Ours {
     configs: BrokerConfigs,
     cluster: Overrides,
@@ -389,7 +389,7 @@ fn answers_are_kafkas() {
     let file = NodeConfig::load("server.properties", text.as_bytes(), &[]).expect("the file is good").config;
     let mut ours = Ours {
         configs: BrokerConfigs::new(file),
-        // Kafka writes this one itself when it forms a cluster whose leader election remembers eligible replicas.
+        // Kafka sets this itself when it bootstraps a cluster with eligible leader replicas.
         cluster: Overrides::from([("min.insync.replicas".to_owned(), "1".to_owned())]),
         broker: Overrides::new(),
         others: BTreeMap::new(),

@@ -1,4 +1,4 @@
-//! Files with what people leave in them: the message names the cause, not what follows from it.
+//! Common typing mistakes in properties files: the message must name the cause, not its consequences.
 
 use ottla_config::{Loaded, NodeConfig, Problems};
 

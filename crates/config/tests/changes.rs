@@ -1,4 +1,4 @@
-//! Configuration that changes while a node runs: topics, brokers, and what DescribeConfigs says about both.
+//! Dynamic topic and broker configuration, and how DescribeConfigs reports it.
 
 use std::sync::Arc;
 
@@ -56,7 +56,7 @@ fn a_topics_own_values_lie_over_the_nodes() {
     assert_eq!(TopicConfig::of_topic(node.settings(), &lag).unwrap().max_segment_ms(), 1000);
     let tiny = map(&[("internal.segment.bytes", "100")]);
     assert_eq!(TopicConfig::of_topic(node.settings(), &tiny).unwrap().segment_bytes, 100);
-    // A key from the future does no harm where metadata is read.
+    // An unknown key from a newer version is ignored when metadata is read.
     assert!(TopicConfig::of_topic(node.settings(), &map(&[("from.the.future", "1")])).is_ok());
 }
 
@@ -162,7 +162,7 @@ fn dynamic_values_lie_over_the_file_broker_over_cluster() {
     );
     assert!(find(&broker, "node.id").read_only);
     assert_eq!(configs.describe_cluster().len(), 3);
-    // Gone again, the file counts.
+    // Once the override is removed, the file's value applies.
     assert!(configs.set_dynamic(&Overrides::new(), &Overrides::new()).is_empty());
     assert_eq!(configs.current(), configs.file());
 }
@@ -232,7 +232,7 @@ fn what_would_lock_everybody_out_is_refused_and_not_applied() {
         for name in [key.to_owned(), format!("listener.name.plaintext.{key}")] {
             assert_eq!(said(&configs, &name, "0"), refused, "{name}");
             assert_eq!(said(&configs, &name, "1"), Ok(()), "{name}");
-            // What a version before has stored is left out, and other keys can be set beside it.
+            // An invalid value stored by an earlier version is skipped and does not block other keys.
             let stored = map(&[(&name, "0"), ("log.segment.bytes", "2000000")]);
             let problems = configs.set_dynamic(&stored, &Overrides::new());
             assert!(problems.len() == 1 && problems[0].to_string().contains(&format!("Invalid {key} 0")));
@@ -391,7 +391,7 @@ fn providers_of_the_file_follow_references_that_are_set_later() {
     let said = refused("${file:/run/told:password}");
     assert!(said.contains("max.connections") && !said.contains("hush"), "{said}");
     assert!(refused("${file:/run/gone:x}").contains("Could not read properties from file /run/gone"));
-    // Who declares a provider from afar has none.
+    // A dynamically declared provider is ignored.
     let own = map(&[
         ("config.providers", "env"),
         ("config.providers.env.class", "org.apache.kafka.common.config.provider.EnvVarConfigProvider"),

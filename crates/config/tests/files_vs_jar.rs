@@ -1,5 +1,5 @@
-//! Which files Apache Kafka takes and which it refuses, and with which words, against ours. Needs a JDK, so it only
-//! runs when asked for:
+//! Compares which properties files Apache Kafka and Ottla accept, and their error messages. It needs a JDK,
+//! so it is ignored by default:
 //!
 //! `KAFKA_LIBS=<directory of Kafka's jars> cargo test -p ottla-config --test files_vs_jar -- --ignored`
 
@@ -204,7 +204,7 @@ fn edited(stock: &str, edits: &str) -> String {
     lines.join("\n")
 }
 
-/// Where our words differ from Kafka's by decision, or where we refuse at once what fails in Kafka later.
+/// The deliberate differences: another message, or an immediate error where Kafka fails later.
 fn deliberate(edits: &str) -> Option<&'static str> {
     match edits {
         "controller.quorum.voters=1@localhost:99999" => Some(

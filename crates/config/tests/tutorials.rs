@@ -1,5 +1,5 @@
-//! What the tutorials type, file by file: the stock files with their edits load as they should, and their slips
-//! are named.
+//! The stock properties files with the edits that tutorials make: they load, and common mistakes are
+//! reported.
 
 use ottla_config::{Loaded, NodeConfig, Problems};
 
@@ -174,7 +174,7 @@ fn the_wrong_port_among_the_voters_is_named() {
     );
 }
 
-/// Brokers talk on a listener that is advertised, and nobody reaches 0.0.0.0.
+/// The inter-broker listener must be advertised, and 0.0.0.0 must not be.
 #[test]
 fn listener_names_and_advertised_addresses_are_checked() {
     bad(
@@ -265,7 +265,7 @@ fn a_zookeeper_era_file_is_explained() {
     assert!(migrated.changes.iter().any(|change| change.contains("removed zookeeper.connect")));
 }
 
-/// How many controllers survive what.
+/// Fault tolerance by number of controllers.
 #[test]
 fn the_number_of_controllers_is_commented() {
     warns(&good(KRAFT_SERVER), "no fault tolerance for metadata");
@@ -286,7 +286,7 @@ fn listeners_without_a_host_bind_everything() {
     )
     .config;
     assert!(config.listeners.bound.iter().all(|listener| listener.host.is_none()));
-    // What a controller tells others comes from its own entry among the voters.
+    // A controller's advertised address comes from its own voter entry.
     assert_eq!(config.listeners.advertised_controllers[0].to_string(), "CONTROLLER://172.17.20.57:9093");
     assert_eq!(config.groups.offsets_replication_factor, 3, "the default, since the file does not say");
 }
@@ -517,7 +517,7 @@ fn duplicates_and_unknown_keys_are_warned() {
     assert!(secret.warnings.iter().all(|warning| !warning.to_string().contains("hunter2")));
 }
 
-/// What would be a promise that is not kept: Java classes, tiered storage.
+/// Unsupported features: Java classes and tiered storage.
 #[test]
 fn what_is_not_served_is_named_for_the_server_to_refuse() {
     let loaded = good(&edited(

@@ -1,8 +1,8 @@
-//! The controller of one node: standby while it follows the log, active while its node leads the quorum.
+//! The controller state machine of one node (the core of Kafka's `QuorumController`).
 //!
-//! Standby, it replays what is committed. Active, its decisions' records are replayed on its image at once, before
-//! they are committed, so that the next decision sees them; should the node lose leadership, the image goes back to
-//! the last committed batch. Replies must wait for the commit.
+//! A standby controller replays committed records. The active controller replays its own records immediately,
+//! before they are committed, so that the next request sees them. If it loses leadership, the image reverts
+//! to the last committed batch. The caller must hold back each response until its records are committed.
 
 use ottla_base::mutant;
 use std::collections::{BTreeMap, VecDeque};
@@ -23,17 +23,26 @@ use crate::delta::{Changes, LoadError, replay};
 use crate::error::MetadataError;
 use crate::image::Image;
 
-/// State that records determine and that going back must restore.
+/// The state derived from records, which is restored on loss of leadership.
 #[derive(Debug, Clone, Default)]
 struct State {
     image: Image,
-    /// Offset of each broker's registration: a broker that has not read its own may not be unfenced.
+    /// The offset of each broker's registration record. A broker stays fenced until it has caught up to it.
     registrations: BTreeMap<i32, i64>,
-    /// Image before the transaction that is open, if one is.
+    /// The image from before the open metadata transaction, if there is one.
     transaction: Option<Image>,
 }
 
-/// The controller machine of one node.
+/// The controller state machine of one node. It does no I/O and never blocks.
+///
+/// 1. While standby, feed it [`Controller::load_snapshot`] and [`Controller::replay_committed`].
+/// 2. On becoming the Raft leader, call [`Controller::activate`].
+/// 3. Pass the records of every [`Decision`] to [`Controller::append`], write them to the metadata log, and
+///    call [`Controller::commit`] as the high watermark advances.
+/// 4. On losing leadership, call [`Controller::deactivate`].
+///
+/// # Panics
+/// Methods for the active controller that use broker sessions panic on a standby.
 pub struct Controller {
     settings: Settings,
     rules: Box<dyn ConfigRules + Send + Sync>,
@@ -58,8 +67,8 @@ impl Controller {
         }
     }
 
-    /// What decisions are made on. Call its methods for every request that needs no session; then
-    /// [`Controller::append`] the records.
+    /// Returns the view that handles requests that need no broker session. Pass the resulting records to
+    /// [`Controller::append`].
     pub fn view(&self) -> View<'_> {
         View { image: &self.state.image, settings: &self.settings, rules: &*self.rules }
     }
@@ -69,7 +78,8 @@ impl Controller {
         &self.state.image
     }
 
-    /// The image at the last committed batch; inside an open transaction with what it did so far.
+    /// Returns the image at the last committed batch, including the committed part of an open metadata
+    /// transaction.
     pub fn committed_image(&self) -> &Image {
         &self.committed.image
     }
@@ -84,18 +94,18 @@ impl Controller {
         &mut self.settings
     }
 
-    /// Whether this controller decides.
+    /// Returns whether this is the active controller.
     pub fn is_active(&self) -> bool {
         self.sessions.is_some()
     }
 
-    /// What this controller remembers about brokers; nothing while standby.
+    /// Returns the broker sessions; `None` on a standby.
     pub fn sessions(&self) -> Option<&Sessions> {
         self.sessions.as_ref()
     }
 
-    /// Standby: replays a committed batch. Records already replayed on this controller's own account must not be
-    /// given again; call [`Controller::commit`] for those.
+    /// Standby: replays a committed batch. For records that were already passed to [`Controller::append`],
+    /// call [`Controller::commit`] instead.
     pub fn replay_committed(
         &mut self,
         base_offset: i64,
@@ -108,7 +118,8 @@ impl Controller {
         Ok(())
     }
 
-    /// Standby: replaces everything by a snapshot's image. Registrations count as read at its offset.
+    /// Standby: replaces the state with a snapshot's image. Its offset is used as every broker's registration
+    /// offset.
     pub fn load_snapshot(&mut self, image: Image) {
         let registrations = image.brokers.keys().map(|&id| (id, image.provenance.offset)).collect();
         self.state = State { image, registrations, transaction: None };
@@ -116,8 +127,8 @@ impl Controller {
         self.pending.clear();
     }
 
-    /// Becomes active, once everything up to the begin of this node's term was replayed. The records are to be
-    /// appended like any other decision's.
+    /// Makes this the active controller. Call it once everything before this node's leader epoch has been
+    /// replayed, and append the returned records like those of any other decision.
     pub fn activate(&mut self, bootstrap: &Bootstrap, now_ms: i64) -> Decision<()> {
         assert!(!self.is_active(), "an active controller cannot become active");
         self.sessions = Some(Sessions::begin(&self.state.image, self.settings.session_timeout_ms, now_ms));
@@ -129,7 +140,7 @@ impl Controller {
         )
     }
 
-    /// Becomes standby: goes back to what is committed.
+    /// Becomes standby and reverts to the committed state.
     pub fn deactivate(&mut self) {
         self.sessions = None;
         self.pending.clear();
@@ -138,11 +149,12 @@ impl Controller {
         }
     }
 
-    /// Active: replays a decision's records, which were or are about to be appended from `base_offset` on, in as
-    /// many batches as [`batches`] cuts them into.
+    /// Active: replays a decision's records, which are written from `base_offset` on in the batches that
+    /// [`batches`] produces.
     ///
-    /// Panics if a record does not fit: a decision whose records cannot be replayed is a broken one, and every
-    /// other node would stumble over them.
+    /// # Panics
+    /// If a record cannot be replayed. That is a controller bug, and every other node would fail on the same
+    /// record.
     pub fn append(&mut self, base_offset: i64, records: &[Record], atomic: bool) {
         let mut offset = base_offset;
         for batch in batches(records, atomic) {
@@ -192,7 +204,7 @@ impl Controller {
         Ok(())
     }
 
-    /// Keeps registrations and sessions in step with the brokers.
+    /// Updates registration offsets and sessions after a broker record.
     fn follow_brokers(&mut self, offset: i64, record: &MetadataRecord, changes: &Changes) {
         for &id in &changes.brokers {
             match self.state.image.broker(id) {
@@ -220,8 +232,8 @@ impl Controller {
         (view, sessions, &self.state.registrations)
     }
 
-    /// Notes that a broker was heard of, as soon as its heartbeat arrives and whatever becomes of it. What is said in
-    /// the name of a life that is not registered counts for nothing: anybody can invent epochs.
+    /// Records the arrival of a heartbeat, before it is processed. Heartbeats with an unregistered broker
+    /// epoch are ignored, so that made-up epochs cannot create sessions.
     pub fn contact(&mut self, broker: i32, epoch: i64, now_ms: i64) {
         let is_known = self.state.image.broker(broker).is_some_and(|known| known.epoch == epoch);
         if let Some(sessions) = &mut self.sessions
@@ -231,15 +243,15 @@ impl Controller {
         }
     }
 
-    /// Notes that a broker may be gone: its connection broke. Its session goes on, but the broker's next life need not
-    /// wait for the end of it, unless a heartbeat says that it lives.
+    /// Marks a broker's session as suspect because its connection broke. The session continues, but a new
+    /// incarnation on the same log directories may register before it expires. A heartbeat clears the mark.
     pub fn doubt(&mut self, broker: i32, epoch: i64) {
         if let Some(sessions) = &mut self.sessions {
             sessions.doubt(broker, epoch);
         }
     }
 
-    /// Active: decides on a heartbeat. `next_offset` is where its records will go.
+    /// Active: handles BrokerHeartbeat. `next_offset` is the offset that its first record will get.
     pub fn broker_heartbeat(
         &mut self,
         request: &BrokerHeartbeatRequest,
@@ -252,7 +264,7 @@ impl Controller {
         view.broker_heartbeat(request, sessions, registration, next_offset)
     }
 
-    /// Active: decides on a broker's registration.
+    /// Active: handles BrokerRegistration.
     pub fn register_broker(
         &mut self,
         request: &BrokerRegistrationRequest,
@@ -262,15 +274,15 @@ impl Controller {
         view.register_broker(request, sessions, context)
     }
 
-    /// Active: takes a broker that is known to be gone out of everything it led and followed. It is fenced, and with that
-    /// vanishes from what clients are told, when its session expires.
+    /// Active: removes a broker that is known to be down from partition leadership and ISRs. It is fenced,
+    /// and disappears from Metadata responses, only when its session expires.
     pub fn fence_lost_broker(&mut self, id: i32, epoch: i64) -> Decision<bool> {
         let (view, sessions, _) = self.active();
         view.fence_lost_broker(sessions, id, epoch)
     }
 
-    /// Active: elects leaders on request. Which directories had no room for a leader is remembered until their broker says
-    /// that they have.
+    /// Active: handles ElectLeaders. A log directory that gave up leadership because its disk is full is
+    /// remembered until the broker reports free space.
     pub fn elect_leaders(&mut self, request: &ElectLeadersRequest) -> Decision<ElectLeadersResponse> {
         let (view, sessions, _) = self.active();
         if request.election_type == AWAY {
@@ -287,23 +299,23 @@ impl Controller {
         view.elect_leaders(request)
     }
 
-    /// Active: gives partitions back to their preferred leaders, but for those that left a full disk. True in the reply:
-    /// the pass was full, run it again at once.
+    /// Active: runs preferred leader election, skipping replicas on full disks. The reply is true if the pass
+    /// reached its limit and should be repeated immediately.
     pub fn balance_leaders(&mut self) -> Decision<bool> {
         let (view, sessions, _) = self.active();
         view.balance_leaders_but(|broker, directory| sessions.is_full(broker, directory))
     }
 
-    /// Active: fences at most one broker whose session has expired; call it again at once while the reply is true,
-    /// otherwise every eighth of the session timeout.
+    /// Active: fences at most one broker whose session has expired. Call it again immediately while the reply
+    /// is true, and otherwise every eighth of the session timeout.
     pub fn fence_stale_broker(&mut self, now_ms: i64) -> Decision<bool> {
         let (view, sessions, _) = self.active();
         view.fence_stale_broker(sessions, now_ms)
     }
 }
 
-/// A decision's records as the batches they are appended in: one if they are atomic, else of
-/// [`MAX_RECORDS_PER_BATCH`] records at most.
+/// Splits a decision's records into batches: one if they are atomic, or else of at most
+/// [`MAX_RECORDS_PER_BATCH`] records each.
 pub fn batches(records: &[Record], atomic: bool) -> impl Iterator<Item = &[Record]> {
     let size = if atomic { records.len().max(1) } else { MAX_RECORDS_PER_BATCH };
     records.chunks(size)

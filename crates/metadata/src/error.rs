@@ -1,4 +1,4 @@
-//! Why a record could not be replayed.
+//! Errors from replaying metadata records.
 
 use uuid::Uuid;
 
@@ -50,7 +50,7 @@ pub enum MetadataError {
         /// The epoch the record gives.
         epoch: i64,
     },
-    /// A field holds a value that means nothing.
+    /// A field has an invalid value.
     #[error("{record}: field {field} cannot be {value}")]
     BadField {
         /// Kind of record.
@@ -70,7 +70,7 @@ pub enum MetadataError {
         /// How many replicas the partition has.
         replicas: usize,
     },
-    /// A feature level this node cannot serve.
+    /// A feature level that this node does not support.
     #[error(
         "FeatureLevelRecord: {name} level {level} is not supported by this node, which supports {min} to {max}"
     )]
@@ -89,7 +89,7 @@ pub enum MetadataError {
     Missing {
         /// Kind of record.
         record: &'static str,
-        /// What was to be removed.
+        /// The entity to remove.
         what: String,
     },
     /// The next producer id goes backwards.

@@ -13,8 +13,8 @@ pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 
 /// A level of `metadata.version`, between [`MetadataVersion::MINIMUM`] and [`MetadataVersion::TESTED`].
 ///
-/// A new cluster gets [`MetadataVersion::LATEST`], which nodes and tools of Apache Kafka 4.3 can run, too, and goes on to
-/// [`MetadataVersion::HIGHEST`] when it is asked to: most levels cannot be taken back.
+/// A new cluster starts at [`MetadataVersion::LATEST`], which Apache Kafka 4.3 nodes and tools also support.
+/// Upgrading to [`MetadataVersion::HIGHEST`] is explicit, because most levels cannot be downgraded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MetadataVersion(i16);
 
@@ -53,11 +53,11 @@ const VERSIONS: [(&str, bool); 28] = [
 impl MetadataVersion {
     /// The lowest level 4.x can run (3.3-IV3).
     pub const MINIMUM: MetadataVersion = MetadataVersion(7);
-    /// What a new cluster is formatted with that asks for nothing else: the latest level of 4.3 (4.3-IV0).
+    /// The default for a new cluster: the latest level of 4.3 (4.3-IV0).
     pub const LATEST: MetadataVersion = MetadataVersion(30);
     /// The highest level that a cluster can be raised to: the latest of 4.4 (4.4-IV2).
     pub const HIGHEST: MetadataVersion = MetadataVersion(33);
-    /// What 4.4 is tested with beyond that (4.5-IV0): offered with `unstable.feature.versions.enable` alone.
+    /// The unstable level in Kafka 4.4 (4.5-IV0), available only with `unstable.feature.versions.enable`.
     pub const TESTED: MetadataVersion = MetadataVersion(34);
 
     /// The version with this level, if this release knows it.
@@ -70,7 +70,7 @@ impl MetadataVersion {
         Self::from_tested_release(name).filter(|version| *version <= Self::HIGHEST)
     }
 
-    /// As [`MetadataVersion::from_release`], with those that are only tested.
+    /// Like [`MetadataVersion::from_release`], but also accepts unstable versions.
     pub fn from_tested_release(name: &str) -> Option<MetadataVersion> {
         let mut dots = name.match_indices('.').map(|(at, _)| at);
         let release = match dots.nth(1) {
@@ -138,12 +138,12 @@ impl MetadataVersion {
         self.0 >= 30
     }
 
-    /// Blocks of addresses as the hosts of access control entries (KIP-1276, 4.4-IV1).
+    /// CIDR blocks as ACL hosts (KIP-1276, 4.4-IV1).
     pub fn has_host_blocks(self) -> bool {
         self.0 >= 32
     }
 
-    /// Controllers that are forgotten on request (KIP-1312, 4.4-IV2).
+    /// Controller unregistration (KIP-1312, 4.4-IV2).
     pub fn has_controller_unregistration(self) -> bool {
         self.0 >= 33
     }
@@ -207,7 +207,7 @@ impl std::fmt::Display for LevelRange {
 }
 
 impl LevelRange {
-    /// What a node that does not know a feature supports: only its being off.
+    /// The range of a node that does not know a feature: only level 0 (disabled).
     pub const DISABLED: LevelRange = LevelRange { min: 0, max: 0 };
 
     /// True when `level` lies in the range.
@@ -251,7 +251,7 @@ impl Feature {
         self.defaults.iter().rfind(fits).map_or(0, |&(level, _)| level)
     }
 
-    /// Why `level` cannot be set while the cluster is at `version`; nothing if it can (Kafka's wording).
+    /// Returns Kafka's message if `level` needs a higher metadata version than `version`.
     pub fn unmet_dependency(&self, level: i16, version: Option<MetadataVersion>) -> Option<String> {
         if level < 1 {
             return None;
@@ -274,23 +274,23 @@ impl Feature {
     }
 }
 
-/// The levels this node supports, by feature name: what ApiVersions, registrations and feature updates use.
+/// Returns the supported levels by feature name, for ApiVersions, registrations and feature updates.
 pub fn supported() -> BTreeMap<String, LevelRange> {
     supported_by(Offer::Finished)
 }
 
-/// [`supported`] by a node with this offer.
+/// Like [`supported`], optionally including unstable levels.
 pub fn supported_by(offer: Offer) -> BTreeMap<String, LevelRange> {
     let names = FEATURES.iter().map(|feature| feature.name).chain([METADATA_VERSION]);
     names.map(|name| (name.to_owned(), offer.range(name))).collect()
 }
 
-/// [`supported`], as a broker tells it when it registers.
+/// Returns [`supported`] in the form of a BrokerRegistration request.
 pub fn registered() -> Vec<broker_registration_request::Feature> {
     registered_by(Offer::Finished)
 }
 
-/// [`registered`] by a node with this offer.
+/// Like [`registered`], optionally including unstable levels.
 pub fn registered_by(offer: Offer) -> Vec<broker_registration_request::Feature> {
     let feature = |(name, range): (String, LevelRange)| broker_registration_request::Feature {
         name,
@@ -305,18 +305,18 @@ pub fn supported_range(name: &str) -> LevelRange {
     Offer::Finished.range(name)
 }
 
-/// Which feature levels a node offers: `unstable.feature.versions.enable`.
+/// The set of feature levels that a node supports (`unstable.feature.versions.enable`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Offer {
-    /// Those of a release.
+    /// Only production-ready levels.
     #[default]
     Finished,
-    /// Those that are still being worked on, too.
+    /// Unstable levels too.
     Unstable,
 }
 
 impl Offer {
-    /// The offer of a node whose setting says whether unstable levels are enabled.
+    /// Converts the value of `unstable.feature.versions.enable`.
     pub fn of(unstable: bool) -> Offer {
         if unstable { Offer::Unstable } else { Offer::Finished }
     }
@@ -329,7 +329,7 @@ impl Offer {
         }
     }
 
-    /// What a cluster is formatted with that asks for no metadata version.
+    /// Returns the default metadata version for formatting a new cluster.
     pub fn newest(self) -> MetadataVersion {
         match self {
             Offer::Finished => MetadataVersion::LATEST,

@@ -1,17 +1,16 @@
 #![doc = include_str!("../README.md")]
+//! ## Modules
 //!
-//! ## Inside
+//! The crate does no I/O and reads no clock. A *decision* reads an [`image::Image`] and some in-memory state,
+//! and returns records and a response. *Replay* turns records into the next image. Only replay changes the
+//! image, so standby controllers and brokers reach the same state as the active controller.
 //!
-//! Nothing here opens a socket, a file or a clock. A *decision* reads an [`image::Image`] plus a little volatile
-//! state and answers with records and a reply; *replay* turns records into the next image. The two never mix: a
-//! decision changes nothing by itself, so what a follower replays is all that ever happened.
-//!
-//! * [`image`]: the cluster's metadata at one offset; immutable for its readers, cheap to clone.
-//! * [`delta`]: replaying records, what changed between two images, metadata transactions.
-//! * [`snapshot`]: an image as records, in the order Kafka's own nodes write them.
-//! * [`decide`]: one file per kind of request.
-//! * [`controller`]: the active or standby controller that holds all of it together.
-//! * [`features`]: the metadata versions and feature levels of Kafka 4.3.
+//! * [`image`]: the cluster's metadata at one offset; immutable for readers and cheap to clone.
+//! * [`delta`]: record replay, differences between images, and metadata transactions.
+//! * [`snapshot`]: conversion between an image and records, in Kafka's order.
+//! * [`decide`]: the request handlers.
+//! * [`controller`]: the active or standby controller.
+//! * [`features`]: the metadata versions and feature levels of Kafka 4.4.
 
 pub mod controller;
 pub mod decide;

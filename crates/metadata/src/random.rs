@@ -10,7 +10,7 @@ pub trait Random {
 
     /// A number in `0..bound`. `bound` must be above zero.
     fn below(&mut self, bound: usize) -> usize {
-        assert!(bound > 0, "a random number below zero was asked for");
+        assert!(bound > 0, "the bound of a random number must be positive");
         // Multiply-shift; the bias of 2^-64 times the bound is far below what placement could notice.
         ((u128::from(self.next_u64()) * bound as u128) >> 64) as usize
     }

@@ -1,8 +1,8 @@
-//! An image as records, and back.
+//! Converts an image to snapshot records and back.
 //!
-//! The order is the one Kafka's own nodes write: features (the metadata version first, because it says how the rest
-//! is encoded), brokers, controllers, each topic with its partitions, configurations, quotas, producer ids, access
-//! control entries, SCRAM credentials, delegation tokens. Framing, batches, header and footer are the log's affair.
+//! The order is Kafka's: features (the metadata version first, because it determines how the rest is
+//! encoded), brokers, controllers, each topic with its partitions, configs, quotas, producer ids, ACLs, SCRAM
+//! credentials and delegation tokens. The log layer handles framing, batches, header and footer.
 
 use ottla_base::mutant;
 use ottla_protocol::metadata_records::MetadataRecord;
@@ -18,8 +18,8 @@ use crate::error::MetadataError;
 use crate::features::METADATA_VERSION;
 use crate::image::{Image, Provenance};
 
-/// The records that make up an image, made one at a time, each with the version to write it in. Things the image's
-/// metadata version has no records for are left out.
+/// Lazily produces an image's records, each with its version. Anything that the image's metadata version
+/// cannot express is omitted.
 pub fn records(image: &Image) -> impl Iterator<Item = Record> + '_ {
     features(image)
         .chain(cluster(image))
@@ -121,7 +121,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Takes in the next record. Transaction records have no place in a snapshot.
+    /// Replays the next record. Transaction records are an error in a snapshot.
     pub fn record(&mut self, record: &MetadataRecord) -> Result<(), LoadError> {
         let kind = match record {
             MetadataRecord::BeginTransactionRecord(_) => Some("BeginTransactionRecord"),
@@ -138,7 +138,7 @@ impl Reader {
         Ok(())
     }
 
-    /// The image, standing where the snapshot's name and header say.
+    /// Returns the image, positioned at the offset, epoch and time from the snapshot's name and header.
     pub fn finish(mut self, offset: i64, epoch: i32, timestamp_ms: i64) -> Image {
         self.image.provenance = Provenance { offset, epoch, timestamp_ms, batch_aligned: true };
         self.image

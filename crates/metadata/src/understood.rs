@@ -48,7 +48,7 @@ mod tests {
         let newer = level("metadata.version", MetadataVersion::HIGHEST.level() + 1).unwrap_err();
         assert!(newer.contains("metadata.version level 34 is not supported"), "{newer}");
         assert!(level("quite.new.version", 1).unwrap_err().contains("quite.new.version"));
-        // Of a kind that is not known, and in a version that is not.
+        // An unknown record type, and an unknown version.
         assert!(understood(&[1, 99, 0, 0]).unwrap_err().contains("99"));
         assert!(understood(&[1, 2, 7, 0]).is_err());
     }

@@ -1,6 +1,8 @@
-//! A metadata log and two snapshots that Apache Kafka 4.3.1 wrote (two combined nodes; topics made, altered, deleted;
-//! a quota, a credential; one node killed and back; both shut down): replayed here, they give the same image, and
-//! what we would have written for it is what Kafka wrote.
+//! Replays a metadata log and two snapshots written by Apache Kafka 4.3.1. They must give the same image, and
+//! Ottla must produce the same records for it.
+//!
+//! The log comes from two combined nodes: topics were created, altered and deleted, a quota and a credential
+//! were set, one node was killed and restarted, and both were shut down.
 
 mod support;
 

@@ -20,7 +20,7 @@ use ottla_protocol::metadata_records::MetadataRecord;
 use support::{Cluster, directory, incarnation};
 use uuid::Uuid;
 
-/// The leader of partition 0 asks for an ISR.
+/// Sends AlterPartition as the leader of partition 0.
 fn alter_as(
     cluster: &mut Cluster,
     leader: i32,
@@ -293,7 +293,7 @@ fn a_leader_comes_back_to_a_disk_once_it_has_room() {
     assert_eq!(balanced(&mut cluster), Some(2), "it would leave again");
     cordon(&mut cluster, false);
     assert_eq!(balanced(&mut cluster), Some(1), "there is room");
-    // Who cordons a directory wants no new replicas there, and nothing else.
+    // Cordoning a directory only keeps new replicas off it.
     cluster.expire_except(&[2]);
     cordon(&mut cluster, true);
     assert_eq!(alter(&mut cluster, "t", &[2, 1]).isr, [2, 1]);
@@ -338,7 +338,7 @@ fn a_leaving_broker_gets_new_replicas_only_where_there_are_too_few_others() {
     assert_eq!(results[0].error_code, 0);
     assert_eq!(cluster.partition("v", 0).replicas.len(), 3);
     assert!(!cluster.partition("v", 0).isr.contains(&1));
-    // As any that is stopped for a while.
+    // Like any broker that is temporarily stopped.
     cluster.expire_except(&[2, 3]);
     assert_eq!(cluster.create(vec![support::topic("w", 1, 3)])[0].error_code, 0);
 }
@@ -573,7 +573,7 @@ fn a_new_controller_gives_every_broker_a_full_session() {
     cluster.check();
 }
 
-/// What becomes of the next life of broker 2, which asks from afar.
+/// Registers a new incarnation of broker 2 from another process, and returns the error code.
 fn registers_again(cluster: &mut Cluster, life: u32, dir: Uuid) -> i16 {
     let mut next_life = cluster.registration(2);
     next_life.incarnation_id = incarnation(2, life);
@@ -594,9 +594,9 @@ fn whoever_holds_the_directories_of_a_doubted_life_need_not_wait_for_its_session
     let mut cluster = Cluster::latest();
     cluster.start(&[1, 2, 3]);
     cluster.create_on("t", &[&[2, 1]], &[]);
-    // A broker that was heard of lives, whoever has its directory.
+    // A broker with a recent heartbeat is alive, even if another one claims its directory.
     assert_eq!(registers_again(&mut cluster, 2, directory(2, 1)), duplicate);
-    // A new controller knows no more than that it lived once.
+    // A new controller has not yet had a heartbeat from it.
     cluster.controller.deactivate();
     let decision = cluster.controller.activate(&Bootstrap::missing(), cluster.now_ms);
     cluster.run(decision);
@@ -634,7 +634,7 @@ fn invented_heartbeats_are_not_remembered() {
     assert_eq!(cluster.controller.sessions(), Some(&before));
 }
 
-/// The brokers that clients are told of.
+/// Returns the brokers advertised to clients.
 fn shown(cluster: &Cluster) -> Vec<i32> {
     cluster.image().alive_brokers("PLAINTEXT").map(|(broker, _)| broker.id).collect()
 }
@@ -743,7 +743,7 @@ fn a_restart_within_the_session_never_shows() {
         assert!(!cluster.image().is_active(2) && cluster.partition("t", 0).leader == 1);
         pass(&mut cluster, 1_000, 2);
         assert!(cluster.alive(2) && cluster.image().is_active(2));
-        // The sessions of former lives end unnoticed, also while a later life is lost.
+        // Sessions of previous incarnations expire without effect, even while a later incarnation is down.
         pass(&mut cluster, 3_000, 0);
         assert_eq!(shown(&cluster), [1, 2, 3]);
     }

@@ -1,6 +1,6 @@
-//! Random histories: brokers come, go, crash and lie about, leaders shrink and grow their ISRs, topics are made,
-//! moved and deleted, controllers fail over. After every step the standby has followed, a snapshot loses nothing and
-//! no invariant is broken.
+//! Random histories: brokers start, stop and crash, leaders shrink and expand ISRs, topics are created,
+//! reassigned and deleted, and controllers fail over. After every step, the standby must match, a snapshot
+//! must round-trip, and all invariants must hold.
 
 mod support;
 

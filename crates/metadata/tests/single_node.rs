@@ -1,4 +1,4 @@
-//! One broker, one controller: everything a single node asks of the controller.
+//! Controller behavior with one broker and one controller.
 
 mod support;
 
@@ -108,7 +108,7 @@ fn a_broker_is_registered_fenced_and_unfenced_once_it_has_read_its_registration(
     assert!(response.is_fenced && response.is_caught_up);
     assert!(cluster.alive(1));
     assert!(cluster.image().is_active(1));
-    // The same life registers again: epoch and state stay.
+    // The same incarnation registers again, and keeps its epoch and state.
     let again = cluster.register(&request);
     assert_eq!(again.broker_epoch, epoch);
     assert!(cluster.image().is_active(1));
@@ -165,7 +165,7 @@ fn a_node_that_was_killed_and_a_broker_that_stopped_are_back_at_once() {
     assert_eq!(cluster.state("t").0, None);
     assert!(cluster.alive(1));
     assert_eq!(cluster.state("t").0, Some(1));
-    // Another broker that is killed has to wait for its session, one that was told to stop has not.
+    // A killed broker must wait for its session to expire; one that completed a controlled shutdown need not.
     assert!(cluster.alive(2));
     let mut next_life = cluster.registration(2);
     next_life.incarnation_id = support::incarnation(2, 2);

@@ -1,4 +1,4 @@
-//! Delegation tokens: who may do what with them, and until when they count.
+//! Delegation tokens: permissions and expiry.
 
 mod support;
 

@@ -1,5 +1,5 @@
-//! Golden transcripts: `testscripts/*.txt` hold commands (lines that begin with `>`) and what the controller answers
-//! and writes. A change in behaviour shows as a changed transcript; `UPDATE_TRANSCRIPTS=1` writes them anew.
+//! Golden transcripts: `testscripts/*.txt` hold commands (lines that start with `>`) and the controller's
+//! responses and records. `UPDATE_TRANSCRIPTS=1` regenerates them.
 
 mod support;
 

@@ -1,5 +1,5 @@
-//! What Kafka's components ask of a change by themselves, beside the definitions of the keys (its
-//! `BrokerReconfigurable`s and `ListenerReconfigurable`s).
+//! Component-specific validation of dynamic updates (Kafka's `BrokerReconfigurable` and
+//! `ListenerReconfigurable` implementations).
 
 use crate::endpoint::Listener;
 use crate::key::Update;
@@ -10,7 +10,7 @@ use crate::value::Value;
 
 use super::{CLUSTER_LISTENER_KEYS, STORES};
 
-/// Limits of connections: at 0 nobody could take them back again.
+/// Connection limits. A limit of 0 would block the connection needed to revert it.
 const QUOTAS: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
 
 /// Thread pools: a change may at most halve or double them.
@@ -25,22 +25,22 @@ const POOLS: [&str; 8] = [
     "remote.log.reader.threads",
 ];
 
-/// Reports figures to JMX; no other reporter can be loaded.
+/// The default JMX reporter. No other reporter class can be loaded.
 const REPORTER: &str = "org.apache.kafka.common.metrics.JmxReporter";
 
-/// Whether a stored value leaves the way open to change it.
+/// Rejects a connection limit that would lock out all clients.
 pub(super) fn admits_connections(name: &str, value: &str) -> Result<(), String> {
     let base = listener_base(name).unwrap_or(name);
     let is_closed = QUOTAS.contains(&base) && value.trim().parse::<i64>().is_ok_and(|limit| limit <= 0);
     if is_closed { Err(format!("Invalid {base} {}", value.trim())) } else { Ok(()) }
 }
 
-/// Checks a change from `now` to `next`, for which `after` was set.
+/// Validates the change from `now` to `next`; `after` holds the new values of the updated level.
 pub(super) fn check(now: &NodeConfig, next: &NodeConfig, after: &Overrides) -> Result<(), String> {
     for (name, value) in after.iter().filter(|(name, _)| QUOTAS.contains(&name.as_str())) {
         admits_connections(name, value)?;
     }
-    // A listener that does not exist yet has no limits and no threads that could be wrong.
+    // Only existing listeners have connection limits and threads to validate.
     for listener in now.listeners.brokers() {
         let of = |config: &NodeConfig, key: &str| match config
             .settings()
@@ -112,8 +112,8 @@ fn reporters(now: &NodeConfig, next: &NodeConfig) -> Result<(), String> {
         .to_owned())
 }
 
-/// Listeners may come and go, but what is advertised must stay, and an existing one keeps its protocol and whatever it
-/// has of its own.
+/// Validates a listener update. Listeners may be added or removed, but advertised ones must remain, and an
+/// existing listener keeps its security protocol and its listener-prefixed settings.
 fn listeners(now: &NodeConfig, next: &NodeConfig) -> Result<(), String> {
     let names = |list: &[Listener]| {
         format!(
@@ -146,7 +146,7 @@ fn listeners(now: &NodeConfig, next: &NodeConfig) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a key changes that all listeners share; a listener's own keys alone are not looked at.
+/// Returns whether a key shared by all listeners changes. Listener-prefixed keys are not considered.
 fn concerns_listeners(now: &NodeConfig, next: &NodeConfig) -> bool {
     let of_listeners = |name: &str| {
         let per_broker = node_key(name).is_some_and(|key| key.update == Update::PerBroker);
@@ -160,7 +160,7 @@ fn concerns_listeners(now: &NodeConfig, next: &NodeConfig) -> bool {
     differs(now, next) || differs(next, now)
 }
 
-/// What a listener has of its own that counts from its start on.
+/// Returns the listener-prefixed settings that are fixed once the listener has started.
 fn fixed<'a>(config: &'a NodeConfig, listener: &str) -> Vec<(&'a str, &'a str)> {
     let prefix = format!("listener.name.{}.", listener.to_lowercase());
     let own = config.settings().iter().filter_map(|(name, set)| Some((name.strip_prefix(&prefix)?, set)));

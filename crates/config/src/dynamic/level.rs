@@ -1,5 +1,5 @@
-//! One level of the values that are set while a node runs. References in them (`${file:path:key}`, `${env:NAME}`) are followed
-//! by the providers that the node's own file declares: nobody can declare one from afar.
+//! One level of dynamic configuration. References (`${file:path:key}`, `${env:NAME}`) are resolved only by
+//! config providers declared in the node's properties file, so a remote client cannot add a provider.
 
 use std::collections::BTreeSet;
 
@@ -7,22 +7,22 @@ use crate::providers::{ProviderError, Providers};
 use crate::settings::Settings;
 use crate::topic::Overrides;
 
-/// The values of a level, references followed.
+/// The values of a level, with references resolved.
 #[derive(Debug)]
 pub(crate) struct Level {
     pub(crate) values: Overrides,
-    /// The keys whose values a provider has told: they are shown nowhere.
+    /// Keys whose values came from a config provider and must be hidden.
     pub(crate) provided: BTreeSet<String>,
 }
 
 impl Level {
-    /// `values` over those of `file`. Where a reference leads to a file that cannot be read, the value stays as it is written,
-    /// and the reason comes back.
+    /// Resolves `values` with the providers declared in `file`. If a reference cannot be resolved, the value
+    /// stays as written and the error is returned.
     pub(crate) fn of(file: &Settings, values: &Overrides) -> (Level, Vec<(String, ProviderError)>) {
         let mut level = Level { values: values.clone(), provided: BTreeSet::new() };
         let mut errors = Vec::new();
         let Some(outside) = &file.reach.0 else { return (level, errors) };
-        // They were read when the node started.
+        // The provider declarations were validated at startup.
         let Ok(providers) = Providers::declared(|key| file.raw(key)) else { return (level, errors) };
         for (key, value) in values {
             match providers.resolve(value, &**outside) {
@@ -37,7 +37,7 @@ impl Level {
         (level, errors)
     }
 
-    /// Lies over `below`.
+    /// Returns `below` with this level's values on top.
     pub(crate) fn over(&self, below: &Settings) -> Settings {
         let mut settings = below.overlaid(&self.values);
         self.provided.iter().for_each(|key| settings.conceal(key));

@@ -1,4 +1,4 @@
-//! Consumer groups and the topic that holds their offsets.
+//! Consumer groups and the offsets topic.
 
 keys! {
     GROUPS
@@ -33,7 +33,7 @@ keys! {
     Int "group.consumer.session.timeout.ms" = "45000", AtLeast(1.0), Medium, ReadOnly, Served,
         "A member that is silent for this long leaves its group.";
     Int "group.coordinator.append.linger.ms" = "-1", AtLeast(-1.0), Medium, ReadOnly,
-        NoEffect("what arrives together is written together"),
+        NoEffect("records that arrive together are written together"),
         "How long group records are gathered before they are written; -1 adapts.";
     Int "group.coordinator.background.threads" = "2", AtLeast(1.0), High, ReadOnly,
         NoEffect("large assignments are computed one at a time"),
@@ -45,7 +45,7 @@ keys! {
         "classic,consumer,streams", Entries { empty: false, null: false, of: &["consumer", "classic", "share", "streams"] }, Medium, ReadOnly, Served,
         "Group protocols on offer; to be dropped in 5.0, where features decide.";
     Int "group.coordinator.threads" = "4", AtLeast(1.0), High, ReadOnly,
-        NoEffect("a coordinator shard belongs to the thread that serves it"),
+        NoEffect("each coordinator shard runs on the thread that serves it"),
         "Threads of the group coordinator.";
     Int "group.initial.rebalance.delay.ms" = "3000", Any, Medium, ReadOnly, Served,
         "How long the first rebalance of an empty group waits for more members.";
@@ -60,14 +60,14 @@ keys! {
     Int "offsets.commit.timeout.ms" = "5000", AtLeast(1.0), High, ReadOnly, Served,
         "How long an offset commit waits for the replicas of __consumer_offsets.";
     Int "offsets.load.buffer.size" = "5242880", AtLeast(1.0), High, ReadOnly,
-        NoEffect("the log is read in steps of a fixed size"),
+        NoEffect("the log is read in fixed-size chunks"),
         "Bytes read at once while groups are loaded from __consumer_offsets.";
     Long "offsets.retention.check.interval.ms" = "600000", AtLeast(1.0), High, ReadOnly, Served,
         "How often expired offsets are looked for.";
     Int "offsets.retention.minutes" = "10080", AtLeast(1.0), High, ReadOnly, Served,
         "Offsets of a group without members are kept this long.";
     Int "offsets.topic.compression.codec" = "0", Any, High, ReadOnly,
-        NoEffect("records of groups are written uncompressed"),
+        NoEffect("group records are written uncompressed"),
         "Compression of __consumer_offsets by number: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.";
     Int "offsets.topic.num.partitions" = "50", AtLeast(1.0), High, ReadOnly, Served,
         "Partitions of __consumer_offsets; not to be changed once it exists.";

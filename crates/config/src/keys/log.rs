@@ -1,4 +1,4 @@
-//! Topic data on disk: the defaults of topics, and the log directories.
+//! Log storage: topic defaults and log directories.
 
 keys! {
     LOG
@@ -72,7 +72,7 @@ keys! {
     Int "log.index.size.max.bytes" = "10485760", AtLeast(4.0), Medium, ClusterWide, Served,
         "Largest size of an offset or time index; a full index closes the segment.";
     Long internal "log.initial.task.delay.ms" = "30000", AtLeast(0.0), Low, ReadOnly,
-        NoEffect("background work begins one interval after the start"),
+        NoEffect("background tasks first run one interval after startup"),
         "Pause after the start before retention and flushing begin.";
     Long "log.message.timestamp.after.max.ms" = "3600000", AtLeast(0.0), Medium, ClusterWide, Served,
         "Records whose time is further in the future than this are refused.";

@@ -1,14 +1,15 @@
-//! The one table of every configuration key of Apache Kafka 4.3.1 and 4.4.0, one file for each family.
+//! The definitions of all configuration keys of Apache Kafka 4.3.1 and 4.4.0, with one file per family.
 //!
-//! A row reads `Type "name" = default, check, importance, when it changes, what we do with it, meaning`. The
-//! facts were taken from Kafka's own definitions by `tests/java/ConfigDump.java`, and the test
-//! `table_equals_the_jar` compares them again; the meanings are ours. Everything is `static`: the table costs
-//! nothing when a process starts.
+//! A row reads `Type "name" = default, validator, importance, update mode, support, description`.
+//! `tests/java/ConfigDump.java` extracts the definitions from Kafka's jars and the test
+//! `table_equals_the_jar` compares them; the descriptions are Ottla's own. The table is `static`, so it adds
+//! nothing to startup time.
 
 use crate::key::{Check, Key};
 use crate::suggest::nearest;
 
-/// Lists of distinct entries: may be empty; must not; may also be missing.
+/// Validators for lists of distinct entries: `ANY_` may be empty, `SOME_` may not, and `_OR_NULL` may be
+/// unset.
 const ANY_LIST: Check = Check::Entries { empty: true, null: false, of: &[] };
 const SOME_LIST: Check = Check::Entries { empty: false, null: false, of: &[] };
 const ANY_LIST_OR_NULL: Check = Check::Entries { empty: true, null: true, of: &[] };
@@ -68,18 +69,18 @@ mod transactions;
 
 pub use newer::is_since_4_4;
 
-/// The families of node keys with what each is about, in the order in which documentation shows them.
+/// The families of node keys with their titles, in documentation order.
 pub const NODE_FAMILIES: [(&str, &[Key]); 11] = [
-    ("Process, identity and the nodes' start", roles::ROLES),
-    ("The controllers' quorum and its log", quorum::QUORUM),
-    ("Listeners, sockets and limits of connections and requests", network::NETWORK),
-    ("Topic data on disk: the defaults of topics, and the log directories", log::LOG),
-    ("Replicas, their leaders, and who follows them", replication::REPLICATION),
-    ("Consumer groups and the topic that holds their offsets", groups::GROUPS),
-    ("Share groups, streams groups, and the state they keep", share::SHARE),
-    ("Transactions and the topic that holds them", transactions::TRANSACTIONS),
+    ("Process roles, node identity and startup", roles::ROLES),
+    ("KRaft controller quorum and metadata log", quorum::QUORUM),
+    ("Listeners, sockets, and connection and request limits", network::NETWORK),
+    ("Log storage, retention, compaction and topic defaults", log::LOG),
+    ("Replication and leader election", replication::REPLICATION),
+    ("Consumer groups and offsets", groups::GROUPS),
+    ("Share groups and streams groups", share::SHARE),
+    ("Transactions", transactions::TRANSACTIONS),
     ("Quotas, metrics and telemetry", quota::QUOTA),
-    ("Authentication, encryption and access control", security::SECURITY),
+    ("Security: SASL, TLS and authorization", security::SECURITY),
     ("Tiered storage", remote::REMOTE),
 ];
 
@@ -93,7 +94,7 @@ const NODE_KEYS: usize = {
     count
 };
 
-/// Every node key in the order of names, merged from the sorted families while compiling.
+/// All node keys sorted by name, merged from the sorted families at compile time.
 static NODE: [Key; NODE_KEYS] = {
     let mut out = [NODE_FAMILIES[0].1[0]; NODE_KEYS];
     let mut taken = [0; NODE_FAMILIES.len()];
@@ -130,8 +131,8 @@ const fn sorts_before(a: &str, b: &str) -> bool {
     a.len() < b.len()
 }
 
-/// Every key of a broker or controller, in the order of names. The three throttle rates that can only be set
-/// while running are among them ([`is_dynamic_only`]).
+/// Returns all broker and controller keys, sorted by name. This includes the three dynamic-only throttle
+/// rates ([`is_dynamic_only`]).
 #[must_use]
 pub fn node_keys() -> &'static [Key] {
     &NODE
@@ -194,23 +195,23 @@ pub fn is_dynamic_only(name: &str) -> bool {
     )
 }
 
-/// Keys that the authorizer reads by itself; they stand in no definition of Kafka's.
+/// Keys that the authorizer reads directly. They are not in any `ConfigDef` of Kafka.
 pub const AUTHORIZER_KEYS: [&str; 2] = ["super.users", "allow.everyone.if.no.acl.found"];
 
-/// Whether it is written as keys are. A line of a private key or of a login that has lost the backslash before it is read as a key
-/// too, and must not be shown.
+/// Returns whether `name` has the form of a configuration key. A line of a PEM key or JAAS entry with a
+/// missing continuation backslash is also parsed as a key, and must not be shown.
 #[must_use]
 pub fn looks_like_a_key(name: &str) -> bool {
     name.contains('.') && name.chars().all(|letter| letter.is_alphanumeric() || ".-_".contains(letter))
 }
 
-/// The node key that someone meant who wrote `name`.
+/// Suggests the node key closest to a misspelled `name`.
 #[must_use]
 pub fn suggest_node_key(name: &str) -> Option<&'static str> {
     nearest(name, NODE.iter().map(|key| key.name))
 }
 
-/// The topic key that someone meant who wrote `name`.
+/// Suggests the topic key closest to a misspelled `name`.
 #[must_use]
 pub fn suggest_topic_key(name: &str) -> Option<&'static str> {
     nearest(name, topic::TOPIC.iter().map(|key| key.name))
@@ -228,14 +229,14 @@ pub fn listener_base(name: &str) -> Option<&str> {
         "connections.max.reauth.ms",
     ];
     let (_, base) = name.strip_prefix("listener.name.")?.split_once('.')?;
-    // Of OAUTHBEARER every key of its own may be set so.
+    // Every `sasl.oauthbearer.*` key may also take the mechanism prefix.
     let bearer = base.strip_prefix("oauthbearer.").filter(|rest| rest.starts_with("sasl.oauthbearer."));
     Some(bearer.or_else(|| BY_MECHANISM.into_iter().find(|key| base.ends_with(key))).unwrap_or(base))
 }
 
-/// Where the value of a broker key may come from, first wins: several keys set the same thing in different
-/// units (Kafka's `DynamicBrokerConfig.brokerConfigSynonyms`). `name` itself stands in the list; a listener's
-/// own key is followed by its base key if `listeners` is set.
+/// Returns the synonyms of a broker key in order of precedence, including `name` itself (Kafka's
+/// `DynamicBrokerConfig.brokerConfigSynonyms`). Synonyms set the same value in different units. If
+/// `listeners` is true, a listener-prefixed key is followed by its base key.
 #[must_use]
 pub fn node_synonyms(name: &str, listeners: bool) -> Vec<&str> {
     const ROLL: [&str; 2] = ["log.roll.ms", "log.roll.hours"];
@@ -259,7 +260,7 @@ pub fn node_synonyms(name: &str, listeners: bool) -> Vec<&str> {
     }
 }
 
-/// A node key that supplies a topic's default, and what its number is multiplied by to get the topic's unit.
+/// A node key that supplies a topic default, with the factor that converts it to the topic key's unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TopicSynonym {
     /// The node key.

@@ -12,12 +12,12 @@ keys! {
     Long "connections.max.reauth.ms" = "0", Any, Medium, ReadOnly, Served,
         "Longest life of a SASL session before the client must authenticate again; 0 is no limit.";
     Int "delete.records.purgatory.purge.interval.requests" = "1", Any, Medium, ReadOnly,
-        NoEffect("waiting requests leave nothing behind"),
+        NoEffect("completed requests leave no purgatory entries"),
         "Finished DeleteRecords requests that may pile up before they are cleared.";
     Int "fetch.max.bytes" = "57671680", AtLeast(1024.0), Medium, ReadOnly, Served,
         "Most bytes in the answer to one fetch; one batch always fits.";
     Int "fetch.purgatory.purge.interval.requests" = "1000", Any, Medium, ReadOnly,
-        NoEffect("waiting requests leave nothing behind"),
+        NoEffect("completed requests leave no purgatory entries"),
         "Finished fetches that may pile up before they are cleared.";
     String "inter.broker.listener.name" = null, Any, Medium, ReadOnly, Served,
         "Listener that brokers use among themselves.";
@@ -42,13 +42,13 @@ keys! {
     Int "num.network.threads" = "3", AtLeast(1.0), High, ClusterWide, Served,
         "Threads that read requests and write answers, for each listener.";
     Int "producer.purgatory.purge.interval.requests" = "1000", Any, Medium, ReadOnly,
-        NoEffect("waiting requests leave nothing behind"),
+        NoEffect("completed requests leave no purgatory entries"),
         "Finished produce requests that may pile up before they are cleared.";
     Long "queued.max.request.bytes" = "-1", Any, Medium, ReadOnly,
-        NoEffect("a request is served on the thread that read it, so none queue up"),
+        NoEffect("requests are handled on the thread that reads them, so there is no request queue"),
         "Most bytes of requests that wait.";
     Int "queued.max.requests" = "500", AtLeast(1.0), High, ReadOnly,
-        NoEffect("a request is served on the thread that read it, so none queue up"),
+        NoEffect("requests are handled on the thread that reads them, so there is no request queue"),
         "Most requests that wait for a thread.";
     String "security.inter.broker.protocol" =
         "PLAINTEXT", OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]), Medium, ReadOnly,

@@ -1,6 +1,7 @@
-//! Which keys are newer than others.
+//! Identifies the keys added in Apache Kafka 4.4.
 
-/// Whether Apache Kafka has a key, of whatever kind, from 4.4 on: older nodes and tools do not know it.
+/// Returns whether a key of any resource type was added in Apache Kafka 4.4, so that older nodes and tools do
+/// not know it.
 #[must_use]
 pub fn is_since_4_4(name: &str) -> bool {
     let name = name.strip_prefix("group.").unwrap_or(name);

@@ -1,4 +1,4 @@
-//! The controllers' quorum and its log.
+//! The KRaft controller quorum and the metadata log.
 
 keys! {
     QUORUM
@@ -6,13 +6,13 @@ keys! {
     List "controller.listener.names" = required, SOME_LIST, High, ReadOnly, Served,
         "Names of the listeners that controllers use; needed on brokers too, so that they find them.";
     Long internal "controller.performance.always.log.threshold.ms" = "2000", AtLeast(0.0), Medium, ReadOnly,
-        Later("metrics"),
+        Later("slow controller event logging"),
         "Controller events slower than this are logged at once.";
     Long internal "controller.performance.sample.period.ms" = "60000", AtLeast(100.0), Medium, ReadOnly,
-        Later("metrics"),
+        Later("slow controller event logging"),
         "Period over which slow controller events are summed up.";
     Int "controller.quorum.append.linger.ms" = "25", AtLeast(0.0), Medium, ReadOnly,
-        NoEffect("records are written at once; what waits for the disk is flushed together"),
+        NoEffect("records are written immediately, and pending writes are flushed together"),
         "How long the leader gathers records before it writes and flushes them together.";
     Boolean "controller.quorum.auto.join.enable" = "false", Any, Low, ReadOnly, Served,
         "Whether a controller adds itself to the voters of its cluster.";

@@ -4,10 +4,10 @@ keys! {
     QUOTA
 
     Int "alter.log.dirs.replication.quota.window.num" = "11", AtLeast(1.0), Low, ReadOnly,
-        NoEffect("copies go at an even pace, without windows"),
+        NoEffect("copies are paced evenly, without quota windows"),
         "Windows kept for the quota of moves between log directories.";
     Int "alter.log.dirs.replication.quota.window.size.seconds" = "1", AtLeast(1.0), Low, ReadOnly,
-        NoEffect("copies go at an even pace, without windows"),
+        NoEffect("copies are paced evenly, without quota windows"),
         "Length of a window for the quota of moves between log directories.";
     Class "client.quota.callback.class" = null, Any, Low, ReadOnly, Refused("plug-in classes"),
         "Java class that decides the quotas of clients.";
@@ -16,12 +16,12 @@ keys! {
     Int "controller.quota.window.size.seconds" = "1", AtLeast(1.0), Low, ReadOnly, Served,
         "Length of a window for the quota of topic changes.";
     Int "kafka.metrics.polling.interval.secs" = "10", AtLeast(1.0), Low, ReadOnly,
-        NoEffect("there is no JMX here"),
+        NoEffect("Ottla has no JMX"),
         "How often Yammer reporters are called.";
-    List "kafka.metrics.reporters" = "", ANY_LIST, Low, ReadOnly, NoEffect("there is no JMX here"),
+    List "kafka.metrics.reporters" = "", ANY_LIST, Low, ReadOnly, NoEffect("Ottla has no JMX"),
         "Java classes that report Yammer metrics.";
     List "metric.reporters" = "org.apache.kafka.common.metrics.JmxReporter", ANY_LIST, Low, ClusterWide,
-        NoEffect("there is no JMX here"),
+        NoEffect("Ottla has no JMX"),
         "Java classes that report metrics.";
     Int "metrics.num.samples" = "2", AtLeast(1.0), Low, ReadOnly,
         NoEffect("metrics are counters and histograms, not sampled windows"),

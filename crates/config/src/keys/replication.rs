@@ -1,4 +1,4 @@
-//! Replicas, their leaders, and who follows them.
+//! Replication and leader election.
 
 keys! {
     REPLICATION

@@ -1,10 +1,10 @@
-//! Process, identity and the nodes' start.
+//! Process roles, node identity and startup.
 
 keys! {
     ROLES
 
     Int "background.threads" = "10", AtLeast(1.0), High, ClusterWide,
-        NoEffect("background work shares a small pool of its own size"),
+        NoEffect("background tasks share a small, separately sized pool"),
         "Threads for background work such as retention.";
     Int "broker.heartbeat.interval.ms" = "2000", Any, Medium, ReadOnly, Served,
         "Time between a broker's heartbeats to the active controller.";
@@ -21,7 +21,7 @@ keys! {
     Boolean "delete.topic.enable" = "true", Any, High, ReadOnly, Served,
         "Whether topics may be deleted at all.";
     List "early.start.listeners" = null, ANY_LIST_OR_NULL, High, ReadOnly,
-        NoEffect("clients are answered once the access control lists are there"),
+        NoEffect("clients are served once the ACLs are loaded"),
         "Listeners that accept connections before the authorizer is ready; controllers' by default.";
     Int "initial.broker.registration.timeout.ms" = "60000", Any, Medium, ReadOnly, Served,
         "How long a starting broker tries to register before the process gives up.";
@@ -37,7 +37,7 @@ keys! {
     Int "request.timeout.ms" = "30000", Any, High, ReadOnly, Served,
         "Longest wait of a broker for another broker's answer about transactions, and for the topics it creates for clients.";
     Long internal "server.max.startup.time.ms" = "9223372036854775807", AtLeast(0.0), Medium, ReadOnly,
-        NoEffect("a start that hangs reports what it waits for instead"),
+        NoEffect("a stalled startup logs what it is waiting for instead of failing"),
         "Longest time a start may take.";
     Boolean internal "unstable.api.versions.enable" = "false", Any, High, ReadOnly, Served,
         "Offer request versions that are still being worked on.";

@@ -24,7 +24,7 @@ keys! {
     Password "sasl.jaas.config" = null, Any, Medium, PerBroker, Served,
         "Login module and its options, as one line of a JAAS file.";
     String "sasl.kerberos.kinit.cmd" = "/usr/bin/kinit", Any, Medium, PerBroker,
-        NoEffect("tickets are renewed without an outside command"),
+        NoEffect("Kerberos is not supported"),
         "Path of kinit.";
     Long "sasl.kerberos.min.time.before.relogin" = "60000", Any, Medium, PerBroker, Later("Kerberos"),
         "Shortest time between two attempts to renew a ticket.";
@@ -40,17 +40,17 @@ keys! {
         "Java class that answers the questions of a login.";
     Class "sasl.login.class" = null, Any, Medium, ReadOnly, Refused("plug-in classes"),
         "Java class that logs in.";
-    Int "sasl.login.connect.timeout.ms" = null, Any, Low, ReadOnly, NoEffect("an issuer has ten seconds to answer"),
+    Int "sasl.login.connect.timeout.ms" = null, Any, Low, ReadOnly, NoEffect("requests to the issuer time out after 10 seconds"),
         "Time limit of connecting to an identity provider.";
-    Int "sasl.login.read.timeout.ms" = null, Any, Low, ReadOnly, NoEffect("an issuer has ten seconds to answer"),
+    Int "sasl.login.read.timeout.ms" = null, Any, Low, ReadOnly, NoEffect("requests to the issuer time out after 10 seconds"),
         "Time limit of reading from an identity provider.";
-    Short "sasl.login.refresh.buffer.seconds" = "300", Any, Medium, PerBroker, NoEffect("a new token is fetched after four fifths of the old one's life"),
+    Short "sasl.login.refresh.buffer.seconds" = "300", Any, Medium, PerBroker, NoEffect("tokens are refreshed at 80% of their lifetime"),
         "Time before its expiry by which a credential should be refreshed.";
-    Short "sasl.login.refresh.min.period.seconds" = "60", Any, Medium, PerBroker, NoEffect("a new token is fetched after four fifths of the old one's life"),
+    Short "sasl.login.refresh.min.period.seconds" = "60", Any, Medium, PerBroker, NoEffect("tokens are refreshed at 80% of their lifetime"),
         "Shortest time between two refreshes of a credential.";
-    Double "sasl.login.refresh.window.factor" = "0.8", Any, Medium, PerBroker, NoEffect("a new token is fetched after four fifths of the old one's life"),
+    Double "sasl.login.refresh.window.factor" = "0.8", Any, Medium, PerBroker, NoEffect("tokens are refreshed at 80% of their lifetime"),
         "Share of a credential's life after which it is refreshed.";
-    Double "sasl.login.refresh.window.jitter" = "0.05", Any, Medium, PerBroker, NoEffect("a new token is fetched after four fifths of the old one's life"),
+    Double "sasl.login.refresh.window.jitter" = "0.05", Any, Medium, PerBroker, NoEffect("tokens are refreshed at 80% of their lifetime"),
         "Random share added to the time of a refresh.";
     Long "sasl.login.retry.backoff.max.ms" = "10000", Any, Low, ReadOnly, Served,
         "Longest pause before a failed login is tried again.";
@@ -59,36 +59,36 @@ keys! {
     String "sasl.mechanism.inter.broker.protocol" = "GSSAPI", Any, Medium, PerBroker, Served,
         "SASL mechanism among brokers.";
     Boolean "sasl.oauthbearer.allow.unverified.audience" = "false", Any, Medium, ReadOnly,
-        NoEffect("an audience is asked for where sasl.oauthbearer.expected.audience names one"),
+        NoEffect("the audience is checked only if sasl.oauthbearer.expected.audience is set"),
         "Whether a node starts that takes tokens for any audience.";
     Boolean "sasl.oauthbearer.allow.unverified.issuer" = "false", Any, Medium, ReadOnly,
-        NoEffect("an issuer is asked for where sasl.oauthbearer.expected.issuer names one"),
+        NoEffect("the issuer is checked only if sasl.oauthbearer.expected.issuer is set"),
         "Whether a node starts that takes tokens of any issuer.";
     String "sasl.oauthbearer.assertion.algorithm" =
         "RS256", OneOfAnyCase(&["ES256", "RS256"]), Medium, ReadOnly,
-        Later("tokens for signed assertions"),
+        Later("the OAuth JWT bearer grant"),
         "Algorithm that signs the assertion a token is asked for with.";
-    String "sasl.oauthbearer.assertion.claim.aud" = null, Any, Medium, ReadOnly, Later("tokens for signed assertions"),
+    String "sasl.oauthbearer.assertion.claim.aud" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
         "Audience in the assertion.";
     Int "sasl.oauthbearer.assertion.claim.exp.seconds" = "300", Between(0.0, 86400.0), Low, ReadOnly,
-        Later("tokens for signed assertions"),
+        Later("the OAuth JWT bearer grant"),
         "Life of the assertion from its creation.";
-    String "sasl.oauthbearer.assertion.claim.iss" = null, Any, Medium, ReadOnly, Later("tokens for signed assertions"),
+    String "sasl.oauthbearer.assertion.claim.iss" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
         "Issuer in the assertion.";
-    Boolean "sasl.oauthbearer.assertion.claim.jti.include" = "false", Any, Medium, ReadOnly, Later("tokens for signed assertions"),
+    Boolean "sasl.oauthbearer.assertion.claim.jti.include" = "false", Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
         "Whether the assertion carries an id of its own.";
     Int "sasl.oauthbearer.assertion.claim.nbf.seconds" = "60", Between(0.0, 3600.0), Low, ReadOnly,
-        Later("tokens for signed assertions"),
+        Later("the OAuth JWT bearer grant"),
         "How far before its creation the assertion is already valid.";
-    String "sasl.oauthbearer.assertion.claim.sub" = null, Any, Medium, ReadOnly, Later("tokens for signed assertions"),
+    String "sasl.oauthbearer.assertion.claim.sub" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
         "Subject in the assertion.";
-    String "sasl.oauthbearer.assertion.file" = null, Any, Medium, ReadOnly, Later("tokens for signed assertions"),
+    String "sasl.oauthbearer.assertion.file" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
         "File with a ready assertion.";
-    String "sasl.oauthbearer.assertion.private.key.file" = null, Any, Medium, ReadOnly, Later("tokens for signed assertions"),
+    String "sasl.oauthbearer.assertion.private.key.file" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
         "File with the key that signs the assertion.";
-    Password "sasl.oauthbearer.assertion.private.key.passphrase" = null, Any, Medium, ReadOnly, Later("tokens for signed assertions"),
+    Password "sasl.oauthbearer.assertion.private.key.passphrase" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
         "Password of the key that signs the assertion.";
-    String "sasl.oauthbearer.assertion.template.file" = null, Any, Medium, ReadOnly, Later("tokens for signed assertions"),
+    String "sasl.oauthbearer.assertion.template.file" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
         "File with headers and claims that go into every assertion.";
     String "sasl.oauthbearer.client.credentials.client.id" = null, Any, Medium, ReadOnly, Served,
         "Client id that a token is asked for with.";
@@ -128,11 +128,11 @@ keys! {
         "Java class that checks credentials.";
     Int "sasl.server.max.receive.size" = "524288", Any, Medium, ReadOnly, Served,
         "Largest message while a client authenticates.";
-    String "security.providers" = null, Any, Low, ReadOnly, NoEffect("there is no JVM here"),
+    String "security.providers" = null, Any, Low, ReadOnly, NoEffect("Ottla has no JVM"),
         "Java classes that provide security algorithms.";
-    Boolean "ssl.allow.dn.changes" = "false", Any, Low, ReadOnly, NoEffect("a new key store may carry any names"),
+    Boolean "ssl.allow.dn.changes" = "false", Any, Low, ReadOnly, NoEffect("a replacement keystore may always have different names"),
         "Whether a new key store may carry another distinguished name.";
-    Boolean "ssl.allow.san.changes" = "false", Any, Low, ReadOnly, NoEffect("a new key store may carry any names"),
+    Boolean "ssl.allow.san.changes" = "false", Any, Low, ReadOnly, NoEffect("a replacement keystore may always have different names"),
         "Whether a new key store may carry other alternative names.";
     List "ssl.cipher.suites" = "", ANY_LIST, Medium, PerBroker, Served,
         "Cipher suites that may be used; empty is the library's choice.";
@@ -147,7 +147,7 @@ keys! {
         "Java class that makes TLS engines.";
     Password "ssl.key.password" = null, Any, Medium, PerBroker, Served,
         "Password of the private key.";
-    String "ssl.keymanager.algorithm" = "SunX509", Any, Medium, PerBroker, NoEffect("there is no JVM here"),
+    String "ssl.keymanager.algorithm" = "SunX509", Any, Medium, PerBroker, NoEffect("Ottla has no JVM"),
         "Java algorithm that manages keys.";
     Password "ssl.keystore.certificate.chain" = null, Any, Medium, PerBroker, Served,
         "Certificates in PEM, in place of a file.";
@@ -161,13 +161,13 @@ keys! {
         "Format of the key store: JKS, PKCS12 or PEM.";
     String "ssl.principal.mapping.rules" = "DEFAULT", Any, Low, ReadOnly, Served,
         "Rules that turn the name in a certificate into a user name.";
-    String "ssl.protocol" = "TLSv1.3", Any, Medium, PerBroker, NoEffect("the newest version that both sides speak is taken"),
+    String "ssl.protocol" = "TLSv1.3", Any, Medium, PerBroker, NoEffect("the highest TLS version that both sides support is used"),
         "TLS version that is preferred.";
-    String "ssl.provider" = null, Any, Medium, PerBroker, NoEffect("there is no JVM here"),
+    String "ssl.provider" = null, Any, Medium, PerBroker, NoEffect("Ottla has no JVM"),
         "Java provider of TLS.";
-    String "ssl.secure.random.implementation" = null, Any, Low, PerBroker, NoEffect("there is no JVM here"),
+    String "ssl.secure.random.implementation" = null, Any, Low, PerBroker, NoEffect("Ottla has no JVM"),
         "Java source of random numbers.";
-    String "ssl.trustmanager.algorithm" = "PKIX", Any, Medium, PerBroker, NoEffect("there is no JVM here"),
+    String "ssl.trustmanager.algorithm" = "PKIX", Any, Medium, PerBroker, NoEffect("Ottla has no JVM"),
         "Java algorithm that manages trust.";
     Password "ssl.truststore.certificates" = null, Any, Medium, PerBroker, Served,
         "Trusted certificates in PEM, in place of a file.";

@@ -1,4 +1,4 @@
-//! Share groups, streams groups, and the state they keep.
+//! Share groups, streams groups and the share coordinator.
 
 keys! {
     SHARE
@@ -17,7 +17,7 @@ keys! {
         "Times a record is handed out before it is given up.";
     String internal "group.share.dlq.manager.class.name" =
         "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager", Any, Medium, ReadOnly,
-        NoEffect("the leader of a partition writes its dead letters"),
+        NoEffect("the partition leader writes to the dead-letter queue"),
         "Java class that writes dead letters.";
     Int "group.share.heartbeat.interval.ms" = "5000", AtLeast(1.0), Medium, ReadOnly, Served,
         "Time between heartbeats that members are told.";
@@ -117,7 +117,7 @@ keys! {
     Class "group.streams.topology.description.plugin.class" = null, Any, Medium, ReadOnly, Refused("plug-in classes"),
         "Java class that stores the descriptions of topologies.";
     Int "share.coordinator.append.linger.ms" = "-1", AtLeast(-1.0), Medium, ReadOnly,
-        NoEffect("what arrives together is written together"),
+        NoEffect("records that arrive together are written together"),
         "How long share records are gathered before they are written; -1 adapts.";
     Int "share.coordinator.cached.buffer.max.bytes" = "1048588", AtLeast(524288.0), Medium, ClusterWide,
         NoEffect("buffers are not kept for reuse"),
@@ -126,13 +126,13 @@ keys! {
         "300000", AtLeast(1.0), Low, ReadOnly, Served,
         "How often share partitions without traffic write a snapshot.";
     Int "share.coordinator.load.buffer.size" = "5242880", AtLeast(1.0), High, ReadOnly,
-        NoEffect("the log is read in steps of a fixed size"),
+        NoEffect("the log is read in fixed-size chunks"),
         "Bytes read at once while state is loaded from __share_group_state.";
     Int "share.coordinator.snapshot.update.records.per.snapshot" =
         "500", Between(0.0, 500.0), Medium, ReadOnly, Served,
         "Changes written between two full snapshots of a share partition's state.";
     Int "share.coordinator.state.topic.compression.codec" = "0", Any, High, ReadOnly,
-        NoEffect("records of share groups are written uncompressed"),
+        NoEffect("share group records are written uncompressed"),
         "Compression of __share_group_state by number.";
     Short "share.coordinator.state.topic.min.isr" = "2", AtLeast(1.0), High, ReadOnly, Served,
         "min.insync.replicas of __share_group_state.";
@@ -145,11 +145,11 @@ keys! {
     Int "share.coordinator.state.topic.segment.bytes" = "104857600", AtLeast(1.0), High, ReadOnly, Served,
         "Segment size of __share_group_state.";
     Int "share.coordinator.threads" = "1", AtLeast(1.0), Medium, ReadOnly,
-        NoEffect("a coordinator shard belongs to the thread that serves it"),
+        NoEffect("each coordinator shard runs on the thread that serves it"),
         "Threads of the share coordinator.";
     Int "share.coordinator.write.timeout.ms" = "5000", AtLeast(1.0), High, ReadOnly, Served,
         "How long a write waits for the replicas of __share_group_state.";
     Int "share.fetch.purgatory.purge.interval.requests" = "1000", Any, Medium, ReadOnly,
-        NoEffect("finished fetches leave nothing behind"),
+        NoEffect("completed requests leave no purgatory entries"),
         "Finished share fetches that may pile up before they are cleared.";
 }

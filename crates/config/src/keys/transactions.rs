@@ -1,4 +1,4 @@
-//! Transactions and the topic that holds them.
+//! Transactions and the transaction state topic.
 
 keys! {
     TRANSACTIONS
@@ -20,7 +20,7 @@ keys! {
         Served,
         "How often expired transactional ids are looked for.";
     Int "transaction.state.log.load.buffer.size" = "5242880", AtLeast(1.0), High, ReadOnly,
-        NoEffect("the log is read in steps of a fixed size"),
+        NoEffect("the log is read in fixed-size chunks"),
         "Bytes read at once while transactions are loaded from __transaction_state.";
     Int "transaction.state.log.min.isr" = "2", AtLeast(1.0), High, ReadOnly, Served,
         "min.insync.replicas of __transaction_state.";

@@ -1,4 +1,5 @@
-//! Warnings: what starts, but perhaps not as its author meant.
+//! Warnings about valid but probably unintended settings, and errors for settings that need unsupported
+//! features.
 
 use super::{NodeConfig, legacy};
 use crate::endpoint::Listener;
@@ -12,19 +13,19 @@ use crate::settings::{Origin, Settings};
 use crate::spelling::{self, unmeant_directory};
 use crate::value::{java_trim, split_list};
 
-/// The authorizer that is served, by the name of its Java class.
+/// The Java class name of the only supported authorizer.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// Words by which people name what is secret.
+/// Substrings that suggest that a key holds a secret.
 const SECRET_WORDS: [&str; 5] = ["credential", "jaas", "pass", "pw", "secret"];
 
 /// Prefixes under which plug-ins and providers have keys of their own.
 const OPEN_PREFIXES: [&str; 2] = ["rlmm.config.", "rsm.config."];
 
-/// Keys of topics that are only created once their feature is used: every stock file sets them.
+/// Keys of internal topics that are created only on first use. Every stock properties file sets them.
 const QUIET_PREFIXES: [&str; 2] = ["transaction.state.log.", "share.coordinator.state.topic."];
 
-/// What is odd about single keys, whatever else the file says.
+/// Returns warnings about individual keys.
 pub(super) fn keys(settings: &Settings) -> Vec<Problem> {
     let mut out = Vec::new();
     for (name, setting) in settings.iter() {
@@ -66,7 +67,7 @@ pub(super) fn keys(settings: &Settings) -> Vec<Problem> {
                 }
                 Support::Later(feature) if changed && !QUIET_PREFIXES.iter().any(|p| name.starts_with(p)) => {
                     out.push(warn(format!(
-                        "{name} is accepted and waits for {feature}, which is not served yet"
+                        "{name} is accepted and waits for {feature}, which is not supported yet"
                     )));
                 }
                 _ => {}
@@ -82,7 +83,7 @@ pub(super) fn keys(settings: &Settings) -> Vec<Problem> {
             if settings.text("authorizer.class.name").is_none_or(|class| class.is_empty()) {
                 let next = format!("write authorizer.class.name={STANDARD_AUTHORIZER}");
                 out.push(
-                    warn(format!("{name} has no effect: without an authorizer everybody may do everything"))
+                    warn(format!("{name} has no effect: without an authorizer, all operations are allowed"))
                         .next(next),
                 );
             }
@@ -95,7 +96,7 @@ pub(super) fn keys(settings: &Settings) -> Vec<Problem> {
     out
 }
 
-/// `config.providers.<name>.*` of a provider that is declared.
+/// Returns whether `name` is `config.providers.<name>.*` for a declared provider.
 fn is_provider_key(settings: &Settings, name: &str) -> bool {
     let Some(rest) = name.strip_prefix("config.providers.") else { return false };
     let declared = settings.raw("config.providers").map(split_list).unwrap_or_default();
@@ -113,33 +114,37 @@ fn duplicates(name: &str, kind: crate::key::Kind, settings: &Settings, out: &mut
     if let Some((_, entry)) = twice {
         let kafka =
             format!("Configuration key \"{name}\" contains duplicate values. Duplicates will be removed.");
-        out.push(settings.problem(name, format!("{name} names {entry} twice; once counts")).kafka(kafka));
+        out.push(
+            settings
+                .problem(name, format!("{name} lists {entry} twice; the duplicate is ignored"))
+                .kafka(kafka),
+        );
     }
 }
 
-/// A key nobody knows. What follows from it being ignored is said too.
+/// Builds the warning for an unknown key, including the consequence of ignoring it.
 fn unknown(settings: &Settings, name: &str) -> Problem {
     let line = match settings.place(name) {
         Some(Origin::File(_, line)) => format!(" (line {line})"),
         _ => String::new(),
     };
     let value = settings.raw(name).map(|raw| java_trim(raw).to_owned()).unwrap_or_default();
-    // The value of a key nobody knows may be a secret: it is only repeated in what to type next.
+    // The value of an unknown key may be a secret, so it appears only in the suggested fix.
     let Some(meant) = suggest_node_key(name) else {
         if looks_like_a_key(name) {
             return settings.problem(name, format!("unknown key {name}{line} is ignored"));
         }
         let message =
             format!("unknown key{line} is ignored, and not repeated here: it may be a part of a secret");
-        let next = "if it goes on from the line before, end that one with a backslash";
+        let next = "if it continues the previous line, end that line with a backslash";
         return Problem { key: None, ..settings.problem(name, message).next(next) };
     };
     let meanwhile = if settings.is_set(meant) {
-        format!("{meant} is set as well and counts")
+        format!("{meant} is also set, and its value is used")
     } else {
         match (meant, node_key(meant).map(|key| key.fallback)) {
             ("advertised.listeners", _) => {
-                "it is ignored, so clients are told the addresses in listeners".to_owned()
+                "it is ignored, so the addresses in listeners are advertised to clients".to_owned()
             }
             (_, Some(Fallback::Text(text))) if !text.is_empty() => {
                 format!("it is ignored, {meant} is {text}")
@@ -155,7 +160,7 @@ fn unknown(settings: &Settings, name: &str) -> Problem {
     problem.next(if secret { format!("write {meant}=...") } else { format!("write {meant}={value}") })
 }
 
-/// What is odd about the whole.
+/// Returns warnings that depend on several keys.
 pub(super) fn whole(config: &NodeConfig) -> Vec<Problem> {
     let mut out = Vec::new();
     voters(config, &mut out);
@@ -192,8 +197,8 @@ pub(super) fn whole(config: &NodeConfig) -> Vec<Problem> {
         out.push(settings.problem(
             "log.flush.interval.messages",
             format!(
-                "log.flush.interval.messages={}: every partition waits for the disk that often; replication is the \
-                 cheaper way to keep records",
+                "log.flush.interval.messages={}: every partition waits for the disk that often; replication \
+provides durability at a lower cost",
                 topic.flush_messages
             ),
         ));
@@ -201,15 +206,15 @@ pub(super) fn whole(config: &NodeConfig) -> Vec<Problem> {
     if settings.is_set("group.coordinator.rebalance.protocols") {
         out.push(settings.problem(
             "group.coordinator.rebalance.protocols",
-            "group.coordinator.rebalance.protocols is deprecated: from Kafka 5.0 on, features decide alone",
+            "group.coordinator.rebalance.protocols is deprecated: from Kafka 5.0 on, only feature versions enable protocols",
         ));
     }
     for listener in &config.listeners.advertised {
         if matches!(listener.host.as_deref(), Some("::" | "0:0:0:0:0:0:0:0")) {
-            out.push(
-                settings
-                    .problem("advertised.listeners", format!("{listener} is no address others can reach")),
-            );
+            out.push(settings.problem(
+                "advertised.listeners",
+                format!("{listener} is a wildcard address, which clients cannot connect to"),
+            ));
         }
     }
     if config.listeners.controller_names.len() > 1 && !config.roles.controller {
@@ -222,7 +227,7 @@ pub(super) fn whole(config: &NodeConfig) -> Vec<Problem> {
     out
 }
 
-/// References to what stands elsewhere that nothing was put in for.
+/// Warns about config provider references that were not resolved.
 fn unprovided(settings: &Settings, out: &mut Vec<Problem>) {
     const USUAL: [&str; 3] = ["file", "dir", "env"];
     let declared = settings.raw("config.providers").map(split_list).unwrap_or_default();
@@ -231,11 +236,11 @@ fn unprovided(settings: &Settings, out: &mut Vec<Problem>) {
             let (text, provider) = (reference.text, reference.provider);
             if declared.iter().any(|known| known == provider) {
                 let message =
-                    format!("{key}: {text} stands as it is: the provider {provider} does not know it");
+                    format!("{key}: {text} is left unresolved: the provider {provider} has no value for it");
                 out.push(settings.problem(key, message));
             } else if USUAL.contains(&provider) {
                 let message =
-                    format!("{key}: {text} stands as it is: config.providers does not name {provider}");
+                    format!("{key}: {text} is left unresolved: config.providers does not name {provider}");
                 let class = match provider {
                     "file" => "File",
                     "dir" => "Directory",
@@ -250,7 +255,7 @@ fn unprovided(settings: &Settings, out: &mut Vec<Problem>) {
     }
 }
 
-/// Names that no directory was meant to have.
+/// Warns about directory names that look like mistakes.
 fn directories(settings: &Settings, out: &mut Vec<Problem>) {
     for key in ["log.dirs", "log.dir", "metadata.log.dir"] {
         for dir in settings.raw(key).map(split_list).unwrap_or_default() {
@@ -261,8 +266,8 @@ fn directories(settings: &Settings, out: &mut Vec<Problem>) {
     }
 }
 
-/// What is to be said of a number of controllers that buys nothing: one, or an even number; `None` for the others. The
-/// one home of the sentence, for the log, the health of a node and its console, and the tools.
+/// Returns a warning if the quorum has one controller or an even number of them, which adds no fault
+/// tolerance. The log, health checks, the console and the tools all use this text.
 #[must_use]
 pub fn fault_tolerance(controllers: usize) -> Option<String> {
     if controllers == 1 {
@@ -291,7 +296,7 @@ fn voters(config: &NodeConfig, out: &mut Vec<Problem>) {
     for (at, id) in ids.iter().enumerate() {
         if ids[..at].contains(id) {
             out.push(
-                settings.problem(key, format!("{key} has two entries for node {id}; the last one counts")),
+                settings.problem(key, format!("{key} has two entries for node {id}; the last one is used")),
             );
         }
     }
@@ -311,8 +316,8 @@ fn voters(config: &NodeConfig, out: &mut Vec<Problem>) {
         out.push(settings.problem(
             key,
             format!(
-                "{key} says node {} is at {}, but its controller listener is on port {}: right only if something \
-                 forwards {said} to it",
+                "{key} says node {} is at {}, but its controller listener is on port {}: this works only if something \
+forwards {said} to it",
                 voter.id,
                 voter.address,
                 ports.join(", ")
@@ -321,7 +326,7 @@ fn voters(config: &NodeConfig, out: &mut Vec<Problem>) {
     }
 }
 
-/// Keys that belong to the controllers, on a node that is none.
+/// Warns about controller-only keys on a broker-only node.
 fn roles_of_keys(config: &NodeConfig, out: &mut Vec<Problem>) {
     let settings = &config.settings;
     for key in ["create.topic.policy.class.name", "alter.config.policy.class.name"] {
@@ -334,7 +339,7 @@ fn roles_of_keys(config: &NodeConfig, out: &mut Vec<Problem>) {
     }
 }
 
-/// Values that promise something which is not served yet: a server must not start on them.
+/// Returns errors for values that need an unsupported feature. A server must not start with them.
 pub(super) fn unserved(config: &NodeConfig) -> Vec<Problem> {
     let settings = &config.settings;
     let mut out = Vec::new();
@@ -346,14 +351,14 @@ pub(super) fn unserved(config: &NodeConfig) -> Vec<Problem> {
             continue;
         }
         if !value.is_empty() && key.default_text() != Some(value) {
-            let message = format!("{name}={value} asks for {feature}, which this version does not serve");
+            let message = format!("{name}={value} requires {feature}, which this version does not support");
             out.push(settings.problem(name, message).next(format!("remove {name}")));
         }
     }
     const AUTHORIZER: &str = "authorizer.class.name";
     let class = settings.text(AUTHORIZER).unwrap_or_default();
     if !class.is_empty() && class != STANDARD_AUTHORIZER {
-        let message = format!("{AUTHORIZER}={class} asks for a Java class, which cannot run here");
+        let message = format!("{AUTHORIZER}={class} requires a Java class, which cannot run here");
         let next = format!("write {AUTHORIZER}={STANDARD_AUTHORIZER}, which reads the same ACLs");
         out.push(settings.problem(AUTHORIZER, message).next(next));
     }
@@ -361,13 +366,14 @@ pub(super) fn unserved(config: &NodeConfig) -> Vec<Problem> {
     out
 }
 
-/// What Kafka's own classes for OAUTHBEARER do is done here, too, but for tokens that signed assertions are exchanged for.
+/// Returns whether Ottla has a built-in equivalent of a class. That covers Kafka's OAUTHBEARER classes except
+/// the JWT bearer retriever.
 fn is_served_class(key: &str, class: &str) -> bool {
     let is_own = class.starts_with("org.apache.kafka.common.security.oauthbearer.");
     key.starts_with("sasl.") && is_own && !class.ends_with(".JwtBearerJwtRetriever")
 }
 
-/// What keeps a listener from asking its clients for what it is to ask them for.
+/// Returns an error if a TLS listener has no keystore or a SASL listener enables an unsupported mechanism.
 fn unsecured(settings: &Settings, listener: &Listener) -> Option<Problem> {
     const MAP: &str = "listener.security.protocol.map";
     const MECHANISMS: &str = "sasl.enabled.mechanisms";
@@ -388,7 +394,7 @@ fn unsecured(settings: &Settings, listener: &Listener) -> Option<Problem> {
         .find(|mechanism| !mechanism.is_empty() && !SERVED.contains(mechanism))?;
     protocol.uses_sasl().then(|| {
         let message =
-            format!("the listener {name} uses {word} with {other}, which this version does not serve");
+            format!("the listener {name} uses {word} with {other}, which this version does not support");
         settings.problem(MAP, message).next(format!("set {MECHANISMS} to some of {}", SERVED.join(",")))
     })
 }

@@ -1,4 +1,4 @@
-//! From checked settings to the typed configuration.
+//! Builds the typed configuration from validated settings.
 
 use super::{
     Broker, Cleaner, Dirs, Groups, Log, Metadata, NodeConfig, OpsListener, OpsPorts, Quorum, Replication,
@@ -12,10 +12,10 @@ use crate::settings::{Origin, Settings};
 use crate::topic::TopicConfig;
 
 impl NodeConfig {
-    /// The configuration of a node with exactly these settings.
+    /// Builds a node's configuration from exactly these settings.
     ///
     /// # Errors
-    /// Everything that is wrong: first the values by themselves; where those are right, the rules between them.
+    /// All invalid values or, if each value is valid on its own, all violated rules between keys.
     pub fn of_settings(mut settings: Settings) -> Result<Self, Vec<Problem>> {
         let mut errors = Vec::new();
         one_id(&mut settings, &mut errors);
@@ -61,7 +61,7 @@ impl NodeConfig {
     }
 }
 
-/// `broker.id` and `node.id` are one number: each stands for the other where only one is set.
+/// Makes `broker.id` and `node.id` agree: if only one is set, the other is derived from it.
 fn one_id(settings: &mut Settings, errors: &mut Vec<Problem>) {
     let (node, broker) = (settings.raw("node.id"), settings.raw("broker.id"));
     match (node.map(str::trim), broker.map(str::trim)) {
@@ -83,7 +83,7 @@ fn one_id(settings: &mut Settings, errors: &mut Vec<Problem>) {
     }
 }
 
-/// Every value by itself: its type, its check, and that mandatory keys are there.
+/// Validates each value on its own, and checks that required keys are set.
 fn check_values(settings: &Settings, errors: &mut Vec<Problem>) {
     for key in node_keys() {
         if key.fallback == crate::key::Fallback::Required && !settings.is_set(key.name) {
@@ -91,11 +91,11 @@ fn check_values(settings: &Settings, errors: &mut Vec<Problem>) {
                 format!("Missing required configuration \"{}\" which has no default value.", key.name);
             let (message, next) = match key.name {
                 "process.roles" => (
-                    "process.roles is missing: it says what this process is",
+                    "process.roles is missing: it makes this process a broker, a controller or both",
                     "add process.roles=broker,controller for a node that does everything",
                 ),
                 "node.id" => (
-                    "node.id is missing: every node has a number of its own",
+                    "node.id is missing: every node needs a unique id",
                     "add node.id=1 (another number on every node)",
                 ),
                 _ => (
@@ -133,10 +133,10 @@ fn check_values(settings: &Settings, errors: &mut Vec<Problem>) {
     }
 }
 
-/// What to write where a value is wrong, for the keys that tutorials make people edit.
+/// Returns a suggested fix for the keys that tutorials tell users to edit.
 fn advice(key: &str) -> Option<String> {
     let text = match key {
-        "node.id" | "broker.id" => "give this node a number of its own, for example node.id=1",
+        "node.id" | "broker.id" => "give this node a unique id, for example node.id=1",
         "process.roles" => "write process.roles=broker,controller, or one of the two",
         "controller.quorum.voters" => {
             "write one id@host:port for each controller, for example 1@localhost:9093"
@@ -171,7 +171,7 @@ fn quorum(settings: &Settings) -> Quorum {
     let mut voters: Vec<crate::endpoint::Voter> = Vec::new();
     for entry in settings.list("controller.quorum.voters") {
         let voter = parse_voter(&entry).expect(checked);
-        // Of two entries with one id the last one counts, as in Kafka; a warning names them.
+        // As in Kafka, the last entry for an id wins. A warning reports the duplicate.
         voters.retain(|other| other.id != voter.id);
         voters.push(voter);
     }
@@ -233,7 +233,10 @@ fn sockets(settings: &Settings, errors: &mut Vec<Problem>) -> Sockets {
                     Ok(limit) if limit >= 0 => overrides.push((host, limit)),
                     _ => errors.push(
                         settings
-                            .problem(OVERRIDES, format!("{OVERRIDES}: '{limit}' is no number of connections"))
+                            .problem(
+                                OVERRIDES,
+                                format!("{OVERRIDES}: '{limit}' is not a valid connection limit"),
+                            )
                             .allowed("host:number pairs, for example 127.0.0.1:200"),
                     ),
                 }
@@ -241,7 +244,7 @@ fn sockets(settings: &Settings, errors: &mut Vec<Problem>) -> Sockets {
         }
         Err(entry) => errors.push(
             settings
-                .problem(OVERRIDES, format!("{OVERRIDES}: '{entry}' is no host:number pair"))
+                .problem(OVERRIDES, format!("{OVERRIDES}: '{entry}' is not a host:number pair"))
                 .kafka(format!("Error parsing configuration property '{OVERRIDES}'"))
                 .allowed("host:number pairs, for example 127.0.0.1:200"),
         ),
@@ -264,7 +267,8 @@ fn sockets(settings: &Settings, errors: &mut Vec<Problem>) -> Sockets {
     }
 }
 
-/// Where nothing can be read in the value, the node is to be refused: nobody looks for a console that silently is not there.
+/// Parses `ottla.ops.listener`. A malformed value is an error, because a silently missing console is easy to
+/// overlook.
 fn ops_listener(settings: &Settings, node_id: i32, errors: &mut Vec<Problem>) -> OpsListener {
     let default = OpsListener::AnyOf(OpsPorts::of(node_id));
     let Some(text) = settings.text(OPS_LISTENER) else { return default };
@@ -274,21 +278,23 @@ fn ops_listener(settings: &Settings, node_id: i32, errors: &mut Vec<Problem>) ->
     match parse_host_port(&text) {
         Ok(at) if !at.host.is_empty() => OpsListener::At(at),
         _ => {
-            let problem = settings.problem(OPS_LISTENER, format!("{OPS_LISTENER}: '{text}' is no host:port"));
+            let problem = settings
+                .problem(OPS_LISTENER, format!("{OPS_LISTENER}: '{text}' is not in the form host:port"));
             errors.push(problem.allowed("host:port, for example 127.0.0.1:8780 or 0.0.0.0:8780, or off"));
             default
         }
     }
 }
 
-/// Metrics that go nowhere would be missed too late.
+/// Parses `ottla.telemetry.collector`. A malformed value is an error, because lost metrics would be noticed
+/// too late.
 fn telemetry_collector(settings: &Settings, errors: &mut Vec<Problem>) -> Option<HostPort> {
     const KEY: &str = "ottla.telemetry.collector";
     let text = settings.text(KEY)?;
     match parse_host_port(&text) {
         Ok(at) if !at.host.is_empty() && at.port != 0 => Some(at),
         _ => {
-            let problem = settings.problem(KEY, format!("{KEY}: '{text}' is no host:port"));
+            let problem = settings.problem(KEY, format!("{KEY}: '{text}' is not in the form host:port"));
             errors.push(
                 problem.allowed("host:port of an OTLP collector's gRPC port, for example localhost:4317"),
             );
@@ -351,7 +357,8 @@ fn replication(settings: &Settings) -> Replication {
         fetch_response_max_bytes: settings.int("replica.fetch.response.max.bytes"),
         fetch_backoff_ms: settings.int("replica.fetch.backoff.ms"),
         socket_timeout_ms: settings.int("replica.socket.timeout.ms"),
-        // Kafka's default would hold a follower to 64 KiB for each way to its leader and back.
+        // Kafka's default would limit a follower to 64 KiB per round trip, so it applies only when set
+        // explicitly.
         socket_receive_buffer_bytes: u32::try_from(settings.int(receive_buffer))
             .ok()
             .filter(|_| settings.is_set(receive_buffer)),

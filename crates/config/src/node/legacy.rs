@@ -1,32 +1,34 @@
-//! Files from Kafka's past: keys of the ZooKeeper era and others that Kafka dropped, and how to turn such a
-//! file into one of today.
+//! Keys that Kafka has removed, and migration of ZooKeeper-era properties files to KRaft.
 
 use crate::properties::{Properties, write_entry};
 use crate::settings::Settings;
 use crate::value::split_list;
 
-/// Keys that once meant something, each with what to know about it now.
+/// Removed keys, each with its replacement or the reason for the removal.
 const DROPPED: &[(&str, &str)] = &[
-    ("advertised.host.name", "advertised.listeners says it now"),
-    ("advertised.port", "advertised.listeners says it now"),
+    ("advertised.host.name", "use advertised.listeners"),
+    ("advertised.port", "use advertised.listeners"),
     ("auto.include.jmx.reporter", "there is no JMX here"),
     ("broker.id.generation.enable", "set node.id"),
     ("control.plane.listener.name", "controllers have listeners of their own: controller.listener.names"),
-    ("controlled.shutdown.max.retries", "a stop waits until the controller has moved the leaderships"),
-    ("controlled.shutdown.retry.backoff.ms", "a stop waits until the controller has moved the leaderships"),
+    (
+        "controlled.shutdown.max.retries",
+        "controlled shutdown waits until the controller has moved partition leadership",
+    ),
+    (
+        "controlled.shutdown.retry.backoff.ms",
+        "controlled shutdown waits until the controller has moved partition leadership",
+    ),
     ("delegation.token.master.key", "its name is delegation.token.secret.key now"),
     ("eligible.leader.replicas.enable", "the feature eligible.leader.replicas.version decides"),
     ("group.coordinator.new.enable", "there is one coordinator only"),
     ("group.share.enable", "the feature share.version decides"),
-    ("host.name", "listeners says it now"),
+    ("host.name", "use listeners"),
     ("inter.broker.protocol.version", "the feature metadata.version decides"),
     ("leader.imbalance.per.broker.percentage", "every leader that is not the preferred replica is moved"),
     ("log.message.downconversion.enable", "clients that old are no longer served"),
     ("log.message.format.version", "there is one record format only"),
-    (
-        "log.message.timestamp.difference.max.ms",
-        "log.message.timestamp.before.max.ms and .after.max.ms say it now",
-    ),
+    ("log.message.timestamp.difference.max.ms", "use log.message.timestamp.before.max.ms and .after.max.ms"),
     ("offsets.commit.required.acks", "offset commits always wait for all in-sync replicas"),
     ("password.encoder.cipher.algorithm", "passwords are no longer kept in ZooKeeper"),
     ("password.encoder.iterations", "passwords are no longer kept in ZooKeeper"),
@@ -34,7 +36,7 @@ const DROPPED: &[(&str, &str)] = &[
     ("password.encoder.keyfactory.algorithm", "passwords are no longer kept in ZooKeeper"),
     ("password.encoder.old.secret", "passwords are no longer kept in ZooKeeper"),
     ("password.encoder.secret", "passwords are no longer kept in ZooKeeper"),
-    ("port", "listeners says it now"),
+    ("port", "use listeners"),
     ("producer.metrics.enable", "it never took effect in a release"),
     ("quota.consumer.default", "set quotas with kafka-configs.sh --entity-type users or clients"),
     ("quota.producer.default", "set quotas with kafka-configs.sh --entity-type users or clients"),
@@ -47,24 +49,25 @@ pub(super) fn is_zookeeper(key: &str) -> bool {
     key.starts_with("zookeeper.")
 }
 
-/// What to know about a key that Kafka dropped.
+/// Returns the explanation for a key that Kafka has removed.
 pub(super) fn dropped(key: &str) -> Option<&'static str> {
     DROPPED.iter().find(|(name, _)| *name == key).map(|(_, reason)| *reason)
 }
 
-/// Whether a file was written for ZooKeeper: it has a ZooKeeper, and no roles.
+/// Returns whether a file was written for ZooKeeper mode: it has no `process.roles`, and has ZooKeeper keys
+/// or only `broker.id`.
 pub(super) fn is_zookeeper_era(settings: &Settings) -> bool {
     !settings.is_set("process.roles")
         && (settings.iter().any(|(key, _)| is_zookeeper(key))
             || (settings.is_set("broker.id") && !settings.is_set("node.id")))
 }
 
-/// A file of the ZooKeeper era turned into one of today.
+/// The result of converting a ZooKeeper-era file to KRaft.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Migration {
     /// The new file.
     pub text: String,
-    /// What was changed, one sentence each.
+    /// The changes made, one sentence each.
     pub changes: Vec<String>,
 }
 

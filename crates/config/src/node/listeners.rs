@@ -13,11 +13,10 @@ use crate::settings::Settings;
 pub struct Listeners {
     /// `listeners`: what this node binds, in the order of the file, the controllers' included.
     pub bound: Vec<Listener>,
-    /// What clients and brokers are told, never the controllers'. A host of `None` stands for the name of
-    /// this machine, a port of 0 for the port that the listener of this name got.
+    /// The advertised broker listeners, without controller listeners. A host of `None` means this machine's
+    /// host name, and port 0 means the port that the listener was bound to.
     pub advertised: Vec<Listener>,
-    /// What other nodes are told about this controller's listeners, the default listener first. Empty on a
-    /// node that is a broker only.
+    /// The advertised controller listeners, the default one first. Empty on a broker-only node.
     pub advertised_controllers: Vec<Listener>,
     /// `controller.listener.names` in upper case; the first one is used to reach controllers.
     pub controller_names: Vec<String>,
@@ -29,7 +28,7 @@ pub struct Listeners {
     pub inter_broker_protocol: SecurityProtocol,
     /// `early.start.listeners`, by default the controllers'.
     pub early_start: Vec<String>,
-    /// Protocols by listener name, as they count after the defaults.
+    /// The effective security protocol of each listener name.
     pub protocols: Vec<(String, SecurityProtocol)>,
 }
 
@@ -117,8 +116,8 @@ pub(super) fn build(
     })
 }
 
-/// A controller listener that is not advertised in words: its own entry among the voters says where it is,
-/// where the listener itself binds every interface.
+/// Derives the advertised address of a controller listener that is not in `advertised.listeners`. If it binds
+/// all interfaces, the node's entry in `controller.quorum.voters` supplies the address.
 fn advertised_controller(bound: &Listener, own_voter: Option<&Voter>) -> Listener {
     let everywhere = bound.host.as_deref().is_none_or(|host| host == "0.0.0.0");
     match own_voter {
@@ -148,7 +147,7 @@ fn protocols(
     let pairs = parse_map(&text).unwrap_or_else(|entry| {
         errors.push(
             settings
-                .problem(MAP, format!("{MAP}: '{entry}' is no NAME:PROTOCOL pair"))
+                .problem(MAP, format!("{MAP}: '{entry}' is not a NAME:PROTOCOL pair"))
                 .kafka(format!("Error parsing configuration property '{MAP}'"))
                 .allowed("NAME:PROTOCOL pairs, PROTOCOL being PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"),
         );
@@ -183,7 +182,7 @@ fn protocols(
     out
 }
 
-/// How Kafka begins whatever it says about a list of listeners.
+/// Wraps `why` in Kafka's message for an invalid listener list.
 fn not_created(entries: &[String], why: &str) -> String {
     format!("Error creating broker listeners from '[{}]': {why}", entries.join(", "))
 }
@@ -201,7 +200,7 @@ fn endpoints(
         match parse_listener(entry) {
             Err(why) => errors.push(
                 settings
-                    .problem(key, format!("{key}: '{entry}' is no NAME://host:port"))
+                    .problem(key, format!("{key}: '{entry}' is not in the form NAME://host:port"))
                     .kafka(created(&why))
                     .next(format!("write for example {key}=PLAINTEXT://localhost:9092")),
             ),
@@ -239,7 +238,8 @@ fn endpoints(
     out
 }
 
-/// Without a map the controllers' listener is known by `controller.listener.names` alone; here that is no listener's name.
+/// Suggests a fix when there is no protocol map and `controller.listener.names` matches no listener, which
+/// usually means that it is misspelled.
 fn misnamed_controllers(settings: &Settings, listeners: &[String], name: &str) -> Option<String> {
     const KEY: &str = "controller.listener.names";
     if settings.is_set(MAP) || !settings.list("process.roles").iter().any(|role| role == "controller") {
@@ -252,7 +252,7 @@ fn misnamed_controllers(settings: &Settings, listeners: &[String], name: &str) -
             .any(|(other, _)| other.eq_ignore_ascii_case(name))
     };
     let other = settings.list(KEY).into_iter().find(|name| !is_called(name))?;
-    Some(format!("{KEY} is {other}, and no listener is called so: write {KEY}={name}"))
+    Some(format!("{KEY} is {other}, but no listener has that name: write {KEY}={name}"))
 }
 
 /// Two listeners may share a port only if one is bound to an IPv4 address and the other to an IPv6 address.
@@ -302,7 +302,7 @@ fn check_ports(settings: &Settings, bound: &[Listener], errors: &mut Vec<Problem
     }
 }
 
-/// The listener by which brokers reach each other; `clients` are the names that are advertised to clients and brokers.
+/// Resolves the inter-broker listener. `clients` are the names of the advertised broker listeners.
 fn inter_broker(
     settings: &Settings,
     protocols: &[(String, SecurityProtocol)],

@@ -1,4 +1,4 @@
-//! Loading: file, environment and command line become one configuration, or a list of everything that is wrong.
+//! Loads a configuration from the properties file, the environment and the command line.
 
 use std::sync::Arc;
 
@@ -16,15 +16,15 @@ use crate::{keys::node_key, spelling};
 /// Keys with their values.
 type Pairs = [(String, String)];
 
-/// A configuration that can be used.
+/// A valid configuration with its warnings.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Loaded {
     /// The configuration.
     pub config: NodeConfig,
-    /// What should be shown at the start, in the order of the file.
+    /// Warnings to print at startup, in file order.
     pub warnings: Vec<Problem>,
-    /// Values that promise what is not served yet (TLS listeners, an authorizer ...). Tools that only read the
-    /// file may go on; a server must refuse to start and show these.
+    /// Values that need an unsupported feature, such as a Java plug-in class. Tools that only read the file
+    /// may continue; a server must print these and exit.
     pub unserved: Vec<Problem>,
 }
 
@@ -42,20 +42,21 @@ impl Loaded {
 }
 
 impl NodeConfig {
-    /// Reads `server.properties`. `file` is the name that messages show; `overrides` are the `key=value` pairs
-    /// of `--override`, which win.
+    /// Loads `server.properties`. `file` is the name shown in messages. `overrides` are the `--override`
+    /// pairs, which take precedence.
     ///
     /// # Errors
-    /// Everything that is wrong, each with its place.
+    /// Every error found, each with its location.
     pub fn load(file: &str, bytes: &[u8], overrides: &[(String, String)]) -> Result<Loaded, Problems> {
         Self::load_all(file, bytes, &[], overrides)
     }
 
-    /// As [`Self::load_all`], with what providers (`${file:path:key}`, `${env:NAME}`) put in from `outside`, and with
-    /// `login`: the lines that a JAAS file adds to the settings there are, which win.
+    /// Like [`Self::load_all`], but also resolves config provider references (`${file:path:key}`,
+    /// `${env:NAME}`) through `outside`. `login` returns the settings from a JAAS file; they apply only to
+    /// keys that are not set otherwise.
     ///
     /// # Errors
-    /// Everything that is wrong, each with its place.
+    /// Every error found, each with its location.
     pub fn load_from(
         file: &str,
         bytes: &[u8],
@@ -75,11 +76,11 @@ impl NodeConfig {
         })
     }
 
-    /// As [`Self::load`], with `environment` between the file and the overrides: keys as
-    /// [`environment_key`] gives them.
+    /// Like [`Self::load`], with `environment` taking precedence over the file but not over `overrides`. Its
+    /// keys come from [`environment_key`].
     ///
     /// # Errors
-    /// Everything that is wrong, each with its place.
+    /// Every error found, each with its location.
     pub fn load_all(
         file: &str,
         bytes: &[u8],
@@ -112,7 +113,7 @@ impl NodeConfig {
             .map(|(entry, by)| Problem {
                 place: Some(format!("{file}:{}", entry.line)),
                 key: Some(entry.key.clone()),
-                ..Problem::new(format!("{} is set again in line {by}, which counts", entry.key))
+                ..Problem::new(format!("{} is set again in line {by}, which overrides this line", entry.key))
             })
             .collect();
         let broken = properties.broken_continuations().iter().map(|line| broken_continuation(file, *line));
@@ -151,17 +152,17 @@ impl NodeConfig {
         }
     }
 
-    /// Has the providers that the file declares follow references (`${file:path:key}`) in values that are set while the node
-    /// runs, too.
+    /// Lets the config providers declared in the file also resolve references (`${file:path:key}`) in dynamic
+    /// values.
     #[must_use]
     pub fn reaching(mut self, outside: Arc<dyn Outside + Send + Sync>) -> Self {
         self.settings.reach = Reach(Some(outside));
         self
     }
 
-    /// This node with dynamic values on top: those of the cluster, then those of this broker (Kafka's
-    /// `DynamicBrokerConfig`). Entries that cannot be applied are left out, as Kafka does with records it cannot
-    /// apply; their problems come back beside the configuration.
+    /// Returns this configuration with the cluster-wide and then the per-broker dynamic values applied
+    /// (Kafka's `DynamicBrokerConfig`). As in Kafka, entries that cannot be applied are skipped; they are
+    /// returned as problems.
     #[must_use]
     pub fn with_dynamic(&self, cluster: &Overrides, broker: &Overrides) -> (Self, Vec<Problem>) {
         let mut problems = Vec::new();
@@ -189,7 +190,7 @@ impl NodeConfig {
     }
 }
 
-/// Puts in what the providers know that the settings declare.
+/// Resolves references with the declared config providers.
 fn provide(settings: &mut Settings, outside: &dyn Outside) -> Result<(), Box<Problem>> {
     const PROVIDERS: &str = "config.providers";
     let providers = Providers::declared(|key| settings.raw(key))
@@ -209,8 +210,8 @@ fn provide(settings: &mut Settings, outside: &dyn Outside) -> Result<(), Box<Pro
     Ok(())
 }
 
-/// The intervals between assignments are brought within the node's bounds: they may have been set when the bounds
-/// were others (Kafka's `GroupCoordinatorConfig.clampDynamicConfigs`).
+/// Clamps dynamic assignment intervals to the node's bounds, which may have changed since the intervals were
+/// set (Kafka's `GroupCoordinatorConfig.clampDynamicConfigs`).
 fn clamp_intervals(settings: &mut Settings, problems: &mut Vec<Problem>) {
     for group in ["consumer", "share", "streams"] {
         let key = |what: &str| format!("group.{group}.{what}assignment.interval.ms");
@@ -221,7 +222,7 @@ fn clamp_intervals(settings: &mut Settings, problems: &mut Vec<Problem>) {
         let (value, least, most) = (settings.int(&name), settings.int(&least), settings.int(&most));
         let held = value.clamp(least, most.max(least));
         if held != value {
-            let message = format!("{name}={value} lies outside the bounds of this node; {held} counts");
+            let message = format!("{name}={value} is outside this node's bounds; using {held}");
             problems.push(settings.problem(&name, message));
             settings.set(&name, &held.to_string(), Origin::Dynamic);
         }
@@ -231,13 +232,14 @@ fn clamp_intervals(settings: &mut Settings, problems: &mut Vec<Problem>) {
 fn broken_continuation(file: &str, line: u32) -> Problem {
     Problem {
         place: Some(format!("{file}:{line}")),
-        ..Problem::new("a blank stands behind the backslash at the end of the line")
+        ..Problem::new("there is whitespace after the backslash at the end of the line")
     }
-    .kafka("The next line is not its continuation, but an entry of its own.")
-    .next("take the blank away")
+    .kafka("The next line is parsed as a separate entry, not as a continuation.")
+    .next("remove the whitespace")
 }
 
-/// Where something that cannot be seen, or that nobody means, spoils a value, it is named in the place of what follows from it.
+/// If an invisible character, quotes or a trailing comment made a value invalid, reports that cause instead
+/// of the errors that follow from it.
 fn name_culprits(errors: &mut Vec<Problem>, settings: &Settings) {
     let mut named: Vec<String> = Vec::new();
     errors.retain_mut(|problem| {
@@ -249,8 +251,11 @@ fn name_culprits(errors: &mut Vec<Problem>, settings: &Settings) {
             return false;
         }
         let secret = settings.is_hidden(key);
-        problem.next =
-            Some(if secret { "write it without".to_owned() } else { format!("write {key}={}", odd.meant) });
+        problem.next = Some(if secret {
+            "remove it from the value".to_owned()
+        } else {
+            format!("write {key}={}", odd.meant)
+        });
         problem.message = format!("{key}: {}", odd.cause);
         named.push(key.clone());
         true
@@ -270,7 +275,7 @@ fn zookeeper_era(file: &str) -> Problem {
     }
 }
 
-/// By line of the file; what has no line comes last, everything else keeps its order.
+/// Sorts problems by line number, stably. Problems without a line come last.
 fn in_file_order(problems: &mut [Problem]) {
     problems.sort_by_key(|problem| {
         let line = problem.place.as_deref().and_then(|place| place.rsplit_once(':'));
@@ -278,9 +283,9 @@ fn in_file_order(problems: &mut [Problem]) {
     });
 }
 
-/// The key that an environment variable of the container images sets, `KAFKA_LOG_DIRS` being `log.dirs`: the
-/// prefix goes, `___` is `-`, `__` is `_`, `_` is `.`. `None` for other variables, and for those that configure a
-/// JVM, scripts or tools.
+/// Maps a container image's environment variable to a key, such as `KAFKA_LOG_DIRS` to `log.dirs`. After the
+/// prefix, `___` becomes `-`, `__` becomes `_` and `_` becomes `.`. Returns `None` for other variables,
+/// including those that configure a JVM, scripts or tools.
 #[must_use]
 pub fn environment_key(variable: &str) -> Option<String> {
     const OTHER: [&str; 15] = [
@@ -304,7 +309,7 @@ pub fn environment_key(variable: &str) -> Option<String> {
     if OTHER.contains(&variable) {
         return None;
     }
-    // Longest first; the marks stand for what the shorter replacements must not see.
+    // Replace the longest sequences first. NUL is a placeholder that hides `__` from the next replacement.
     let key = rest
         .to_lowercase()
         .replace("___", "-")

@@ -1,8 +1,7 @@
-//! The static configuration of one node, typed: what `server.properties` says after defaults, synonyms and
-//! checks. [`NodeConfig::load`] is the way in; [`NodeConfig::with_dynamic`] lays the values on top that were
-//! set while the node runs.
+//! The typed configuration of a node (Kafka's `KafkaConfig`), after defaults, synonyms and validation.
+//! [`NodeConfig::load`] reads it and [`NodeConfig::with_dynamic`] applies dynamic values on top.
 //!
-//! Times are milliseconds (`_ms`), sizes bytes.
+//! Times are in milliseconds (`_ms`) and sizes in bytes.
 
 mod advice;
 mod build;
@@ -21,7 +20,7 @@ use crate::settings::Settings;
 use crate::topic::{Overrides, TopicConfig};
 use crate::value::ValueError;
 
-/// What a process is.
+/// The process roles (`process.roles`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Roles {
     /// Serves clients.
@@ -30,7 +29,7 @@ pub struct Roles {
     pub controller: bool,
 }
 
-/// Everything one node needs to know before it starts.
+/// The validated configuration of a broker or controller.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NodeConfig {
     /// `process.roles`
@@ -47,17 +46,17 @@ pub struct NodeConfig {
     pub quorum: Quorum,
     /// The metadata log.
     pub metadata: Metadata,
-    /// The life of a broker as the controller sees it.
+    /// Broker registration, heartbeats and shutdown.
     pub broker: Broker,
     /// Sockets and limits of connections.
     pub sockets: Sockets,
     /// Limits of single requests.
     pub requests: Requests,
-    /// How topics come into being.
+    /// Topic creation and deletion.
     pub topics: Topics,
-    /// The configuration of a topic that sets nothing itself.
+    /// The configuration of a topic without overrides.
     pub topic_defaults: TopicConfig,
-    /// What the node does for all logs together.
+    /// Log manager settings.
     pub log: Log,
     /// Compaction.
     pub cleaner: Cleaner,
@@ -79,17 +78,16 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// Every value as it was written, for keys that have no field of their own (TLS, SASL, tiered storage,
-    /// share groups ...), for DescribeConfigs and for listings.
+    /// Returns the raw settings. Use them for keys without a typed field, such as TLS, SASL and share groups.
     #[must_use]
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// The configuration of a topic with these values of its own on this node; cheap where it has none.
+    /// Returns the configuration of a topic with the overrides `own`. This is cheap if there are none.
     ///
     /// # Errors
-    /// A value its key refuses.
+    /// An override is invalid.
     pub fn topic(&self, own: &Overrides) -> Result<TopicConfig, ValueError> {
         if own.is_empty() {
             return Ok(self.topic_defaults.clone());
@@ -98,18 +96,18 @@ impl NodeConfig {
     }
 }
 
-/// `ottla.ops.listener`: where the console, the metrics and the health of the node are shown.
+/// `ottla.ops.listener`: the address of the console, metrics and health endpoints.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OpsListener {
-    /// Not set: on the loopback address, at the first of these ports that is free, beginning with the node's own.
+    /// Not set: use the first free one of these ports on the loopback address.
     AnyOf(OpsPorts),
     /// Exactly here; port 0 lets the system choose.
     At(HostPort),
-    /// Nowhere.
+    /// Disabled.
     Off,
 }
 
-/// The ports that a node tries that was told none: those of the range, beginning in the middle of it.
+/// The default ports of the operations listener, in the order in which a node tries them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OpsPorts {
     own: u16,
@@ -119,7 +117,8 @@ impl OpsPorts {
     /// The range that all nodes share.
     const RANGE: std::ops::Range<u16> = 8780..8880;
 
-    /// Those of a node: nodes of one cluster on one machine do not meet, unless they are a hundred.
+    /// Starts at an offset derived from `node_id`, so that nodes on one machine collide only if their ids are
+    /// equal modulo 100.
     #[must_use]
     pub fn of(node_id: i32) -> Self {
         Self { own: node_id.rem_euclid(100) as u16 }
@@ -132,7 +131,7 @@ impl OpsPorts {
     }
 }
 
-/// `log.dirs` and its company.
+/// The log directories.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dirs {
     /// `log.dirs`, else `log.dir`; at least one.
@@ -202,9 +201,9 @@ pub struct Metadata {
     pub retention_ms: i64,
     /// `metadata.log.max.record.bytes.between.snapshots`
     pub snapshot_after_bytes: i64,
-    /// `metadata.log.max.snapshot.interval.ms`; `None` where it is 0: never by time.
+    /// `metadata.log.max.snapshot.interval.ms`; `None` if it is 0, which disables time-based snapshots.
     pub snapshot_interval_ms: Option<i64>,
-    /// `metadata.max.idle.interval.ms`; `None` where it is 0: no empty records.
+    /// `metadata.max.idle.interval.ms`; `None` if it is 0, which disables no-op records.
     pub idle_interval_ms: Option<i32>,
 }
 
@@ -256,7 +255,7 @@ pub struct Sockets {
     pub connection_setup_timeout_max_ms: i64,
 }
 
-/// Limits of requests and their answers.
+/// Request and response limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Requests {
     /// `fetch.max.bytes`
@@ -341,7 +340,7 @@ pub struct Replication {
     pub fetch_backoff_ms: i32,
     /// `replica.socket.timeout.ms`
     pub socket_timeout_ms: i32,
-    /// `replica.socket.receive.buffer.bytes`; `None` where it is -1 or nobody has set it: the system's choice.
+    /// `replica.socket.receive.buffer.bytes`; `None` if it is -1 or unset, which selects the OS default.
     pub socket_receive_buffer_bytes: Option<u32>,
     /// `num.replica.fetchers`
     pub fetchers: i32,

@@ -1,6 +1,6 @@
-//! The rules between keys: Kafka's `KafkaConfig.validateValues`, `GroupCoordinatorConfig`, `ShareGroupConfig` and
-//! `LogConfig.validateBrokerLogConfigValues`, each with Kafka's sentence, and a few of our own for slips that
-//! Kafka lets pass.
+//! Validation rules between keys, with Kafka's messages: `KafkaConfig.validateValues`,
+//! `GroupCoordinatorConfig`, `ShareGroupConfig` and `LogConfig.validateBrokerLogConfigValues`. A few extra
+//! rules catch mistakes that Kafka accepts.
 
 use super::NodeConfig;
 use crate::endpoint::Listener;
@@ -33,7 +33,7 @@ fn names(listeners: &[Listener]) -> String {
 }
 
 impl Rules<'_> {
-    /// Kafka's `require`: unless `holds`, the sentence is an error at the place of `key`.
+    /// Like Scala's `require`: unless `holds`, reports `sentence` at the location of `key`.
     fn require(&mut self, holds: bool, key: &str, sentence: impl Into<String>, next: &str) {
         if !holds {
             let problem = self.settings.problem(key, sentence);
@@ -60,7 +60,7 @@ impl Rules<'_> {
         if !holds {
             let values =
                 format!("{key} is {}, {other} is {}", self.settings.long(key), self.settings.long(other));
-            // Reported where something was written, which may be the other key.
+            // Report the error at a key that was set explicitly, which may be the other one.
             let at = if self.settings.is_set(key) || !self.settings.is_set(other) { key } else { other };
             self.errors.push(self.settings.problem(at, format!("{key} {relation} {other}")).next(values));
         }
@@ -99,7 +99,7 @@ impl Rules<'_> {
             }
         }
         let cleaner = &self.config.cleaner;
-        // Kafka divides and so cannot start with no thread at all.
+        // Kafka divides by the thread count, so it cannot start with zero threads either.
         self.require(
             cleaner.threads > 0 && cleaner.dedupe_buffer_bytes / i64::from(cleaner.threads) > 1024 * 1024,
             "log.cleaner.dedupe.buffer.size",
@@ -339,7 +339,7 @@ impl Rules<'_> {
         }
     }
 
-    /// The slip of pointing a voter at the port for clients: the quorum would never form.
+    /// Rejects a voter entry that points at a client listener's port, because the quorum would never form.
     fn own_voter(&mut self) {
         let config = self.config;
         let own = config.quorum.voters.iter().find(|voter| voter.id == config.node_id);

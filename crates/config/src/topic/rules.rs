@@ -1,4 +1,4 @@
-//! All that holds for a topic.
+//! The complete configuration of a topic, including keys added after Kafka 4.3.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -8,8 +8,8 @@ use crate::keys::topic_key;
 use crate::settings::Settings;
 use crate::value::{Value, ValueError};
 
-/// A [`TopicConfig`], to which it dereferences, and the keys that came after Kafka 4.3. Programs name all fields of the former;
-/// this one may grow.
+/// A [`TopicConfig`], to which it dereferences, plus the keys added after Kafka 4.3. `TopicConfig` is
+/// exhaustive and cannot gain fields; this type can.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct TopicRules {
@@ -22,16 +22,17 @@ pub struct TopicRules {
 }
 
 impl TopicRules {
-    /// As [`TopicConfig::of_node`], which `config` is: it is not read again.
+    /// Extends `config`, which must come from [`TopicConfig::of_node`], with the broker's defaults for the
+    /// newer keys.
     #[must_use]
     pub fn of_node(settings: &Settings, config: TopicConfig) -> TopicRules {
         TopicRules::read(config, &|key| default_value(settings, key))
     }
 
-    /// As [`TopicConfig::of_topic`].
+    /// Like [`TopicConfig::of_topic`].
     ///
     /// # Errors
-    /// A value its key refuses.
+    /// An override is invalid.
     pub fn of_topic(settings: &Settings, overrides: &Overrides) -> Result<TopicRules, ValueError> {
         let mut own: BTreeMap<&str, Value> = BTreeMap::new();
         for (name, text) in overrides {

@@ -1,4 +1,4 @@
-//! Access control entries (CreateAcls, DeleteAcls, DescribeAcls).
+//! ACLs: CreateAcls, DeleteAcls and DescribeAcls (Kafka's `AclControlManager`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,7 @@ fn invalid(message: String) -> Refusal {
 }
 
 impl View<'_> {
-    /// Adds entries. One that exists already is granted again without a record.
+    /// Handles CreateAcls. An ACL that already exists succeeds without a record.
     pub fn create_acls(
         &self,
         request: &CreateAclsRequest,
@@ -70,7 +70,7 @@ impl View<'_> {
             }
             let is_done = result.is_ok();
             let (error_code, error_message) = outcome(result);
-            // An entry that is stored has an empty text, not none.
+            // On success the error message is empty, not null.
             let error_message = if is_done { Some(String::new()) } else { error_message };
             results.push(AclCreationResult { error_code, error_message });
         }
@@ -83,7 +83,8 @@ impl View<'_> {
         Decision::atomic(records, CreateAclsResponse { throttle_time_ms: 0, results })
     }
 
-    /// A host is an address, a block of addresses, or everywhere. Nodes that know no blocks would overlook a denial.
+    /// Validates an ACL host. CIDR blocks need a metadata version that supports them, because an older node
+    /// would ignore a DENY rule with one.
     fn check_host(&self, host: &str) -> Result<(), Refusal> {
         let has_blocks = self.image.metadata_version().has_host_blocks();
         if host.is_empty() && has_blocks {
@@ -111,7 +112,7 @@ impl View<'_> {
         }
     }
 
-    /// Deletes every entry that some filter matches, and answers for each filter with what it matched.
+    /// Handles DeleteAcls: deletes every ACL that a filter matches, and returns the matches per filter.
     pub fn delete_acls(&self, request: &DeleteAclsRequest) -> Decision<DeleteAclsResponse> {
         let mut gone: BTreeSet<Uuid> = BTreeSet::new();
         let mut filter_results = Vec::new();
@@ -147,7 +148,7 @@ impl View<'_> {
     }
 }
 
-/// The entries that a filter matches, those of one resource together.
+/// Handles DescribeAcls: returns the matching ACLs, grouped by resource.
 pub fn describe_acls(image: &Image, request: &DescribeAclsRequest) -> DescribeAclsResponse {
     let filter = DeleteAclsFilter {
         resource_type_filter: request.resource_type_filter,
@@ -225,7 +226,8 @@ fn validate_filter(filter: &DeleteAclsFilter) -> Result<(), Refusal> {
     if entry { Ok(()) } else { Err(invalid("Unknown entryFilter.".to_owned())) }
 }
 
-/// Whether a filter means an entry. Pattern type MATCH asks which entries apply to a resource of that name.
+/// Returns whether a filter matches an ACL. Pattern type MATCH selects all ACLs that apply to the named
+/// resource.
 fn matches(filter: &DeleteAclsFilter, acl: &Acl) -> bool {
     let any_or = |wished: i8, is: i8| wished == ANY || wished == is;
     let unset_or = |wished: &Option<String>, is: &str| wished.as_deref().is_none_or(|wished| wished == is);

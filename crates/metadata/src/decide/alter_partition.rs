@@ -1,4 +1,4 @@
-//! A leader's wish to change the ISR of its partitions (AlterPartition).
+//! AlterPartition: a partition leader's request to shrink or expand the ISR.
 
 use ottla_base::mutant;
 use ottla_protocol::error_code::ErrorCode;
@@ -16,7 +16,7 @@ use crate::image::{LeaderRecovery, Partition, Topic};
 const WITH_EPOCHS: i16 = 3;
 
 impl View<'_> {
-    /// Changes ISRs and recovery states as their leaders wish, if nothing speaks against it.
+    /// Handles AlterPartition: validates and applies the proposed ISRs and leader recovery states.
     pub fn alter_partition(
         &self,
         request: &AlterPartitionRequest,
@@ -84,8 +84,8 @@ impl View<'_> {
                 let led_away = change.leader != leader && change.leader != LEADER_UNCHANGED;
                 records.push((record, version));
                 if led_away {
-                    // The change ended a reassignment that takes the leader away: it is written, but the leader
-                    // has to read what became of it.
+                    // The change completed a reassignment that removes the leader. It is written, but the old
+                    // leader must learn the new state from the metadata log.
                     return Err(ErrorCode::NewLeaderElected);
                 }
                 changed
@@ -102,7 +102,7 @@ impl View<'_> {
         })
     }
 
-    /// The checks, in Kafka's order; the recovery state wished for if all pass.
+    /// Validates a proposed ISR in Kafka's order of checks, and returns the requested recovery state.
     fn check_wish(
         &self,
         leader: i32,
@@ -110,7 +110,7 @@ impl View<'_> {
         wished: &WishedPartition,
         isr: &[BrokerState],
     ) -> Result<LeaderRecovery, ErrorCode> {
-        // A leader that knows more than this controller talks to one that is not active any more.
+        // If the leader has a newer epoch than this controller, this controller is no longer the active one.
         if wished.leader_epoch > partition.leader_epoch || wished.partition_epoch > partition.partition_epoch
         {
             return Err(ErrorCode::NotController);

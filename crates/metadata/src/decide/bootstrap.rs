@@ -1,5 +1,5 @@
-//! What a controller writes when it becomes active: the first records of a new cluster, the end of a transaction
-//! its predecessor left open.
+//! The records written on controller activation: the bootstrap records of a new cluster, and the abort of a
+//! metadata transaction that the previous controller left open.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::features::{ELIGIBLE_LEADER_REPLICAS, KRAFT_VERSION, METADATA_VERSION,
 use crate::image::Image;
 use crate::image::config::{BROKER, MIN_INSYNC_REPLICAS};
 
-/// The records a cluster begins with (what `bootstrap.checkpoint` holds).
+/// The initial records of a cluster, as stored in `bootstrap.checkpoint` (Kafka's `BootstrapMetadata`).
 #[derive(Debug, Clone, PartialEq)]
 pub struct Bootstrap {
     records: Vec<Record>,
@@ -23,8 +23,8 @@ pub struct Bootstrap {
 }
 
 impl Bootstrap {
-    /// The records of a new cluster: its metadata version, then its other features above 0 in name order. Levels
-    /// for `kraft.version` are passed over: they live in control records.
+    /// Builds the records of a new cluster: the metadata version, then the other enabled features in name
+    /// order. `kraft.version` is skipped, because it is stored in control records.
     pub fn new(version: MetadataVersion, levels: &BTreeMap<String, i16>) -> Bootstrap {
         let record = |name: &str, level| {
             let record = FeatureLevelRecord { name: name.to_owned(), feature_level: level };
@@ -44,12 +44,12 @@ impl Bootstrap {
         Bootstrap::new(version, &defaults(version))
     }
 
-    /// What Kafka begins with when no bootstrap file is there: the latest metadata version alone.
+    /// Returns Kafka's fallback when there is no bootstrap file: only the latest metadata version.
     pub fn missing() -> Bootstrap {
         Bootstrap::new(MetadataVersion::LATEST, &BTreeMap::new())
     }
 
-    /// Records as a bootstrap file holds them. Nothing if they name no metadata version this node can run.
+    /// Wraps the records of a bootstrap file. Returns `None` if they contain no supported metadata version.
     pub fn from_records(records: Vec<Record>) -> Option<Bootstrap> {
         let level = level_of(&records, METADATA_VERSION)?;
         Some(Bootstrap { version: MetadataVersion::from_level(level)?, records })
@@ -79,10 +79,13 @@ fn level_of(records: &[Record], feature: &str) -> Option<i16> {
     records.iter().rev().find_map(level)
 }
 
-/// The records of a new active controller. `open_transaction` is true if the log ends inside a metadata transaction;
-/// `min_insync_replicas` is the node's own setting, which becomes the cluster's if ELR is on from the start.
+/// Returns the records that a newly active controller must write (Kafka's `ActivationRecordsGenerator`).
 ///
-/// Panics if a transaction is open although the metadata version has none: such a log cannot have been written.
+/// `open_transaction` is true if the log ends inside a metadata transaction. `min_insync_replicas` is the
+/// node's static setting, which becomes the cluster default if ELR is enabled at bootstrap.
+///
+/// # Panics
+/// If a transaction is open although the metadata version does not support transactions.
 pub fn activation(
     image: &Image,
     bootstrap: &Bootstrap,

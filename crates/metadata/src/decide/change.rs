@@ -1,4 +1,4 @@
-//! How one partition changes: elections, the ISR and the ELR, the end of a reassignment (Kafka's
+//! Partition changes: leader election, ISR and ELR updates, and completion of reassignments (Kafka's
 //! `PartitionChangeBuilder`, KIP-966, KIP-455).
 
 use ottla_base::mutant;
@@ -12,18 +12,20 @@ use super::{Record, View};
 use crate::image::partition::{LEADER_UNCHANGED, RECOVERY_UNCHANGED};
 use crate::image::{LeaderRecovery, NO_LEADER, Partition, Topic};
 
-/// Who may be elected.
+/// The type of leader election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Election {
-    /// The first replica if it can lead; else as online.
+    /// Elects the preferred (first) replica if it is eligible; otherwise like `Online`.
     Preferred,
-    /// The leader stays if it can; else somebody who has every committed record.
+    /// Keeps the current leader if it is eligible; otherwise elects a replica that has every committed
+    /// record.
     Online,
-    /// As online; if nobody is left, somebody who may miss records.
+    /// Like `Online`, but falls back to an unclean leader election, which may lose records.
     Unclean,
 }
 
-/// Collects what should become of a partition and works out the record that says so.
+/// Collects the target state of a partition and builds the `PartitionChangeRecord` (Kafka's
+/// `PartitionChangeBuilder`).
 pub struct ChangeBuilder<'a> {
     partition: &'a Partition,
     topic_id: Uuid,
@@ -51,9 +53,9 @@ struct Elected {
 }
 
 impl<'a> ChangeBuilder<'a> {
-    /// A change of one partition of a topic, so far without any wish.
+    /// Starts from the partition's current state.
     ///
-    /// A leader is acceptable if its broker is active and its directory online.
+    /// By default, a replica is an acceptable leader if its broker is active and its log directory is online.
     pub fn new(view: View<'a>, topic: &Topic, index: i32, partition: &'a Partition) -> ChangeBuilder<'a> {
         let image = view.image;
         ChangeBuilder {
@@ -82,7 +84,7 @@ impl<'a> ChangeBuilder<'a> {
         }
     }
 
-    /// Replaces the rule that says which brokers are active; directories are still checked.
+    /// Replaces the predicate for active brokers. Log directories are still checked.
     pub fn acceptable(mut self, active: impl Fn(i32) -> bool + 'a) -> Self {
         self.acceptable = Box::new(active);
         self
@@ -94,19 +96,20 @@ impl<'a> ChangeBuilder<'a> {
         self
     }
 
-    /// Another one than the leader is elected who has every committed record, on a disk that takes more, if there is one.
+    /// Moves leadership to another replica that has every committed record and an uncordoned log directory,
+    /// if there is one.
     pub fn leave(mut self) -> Self {
         self.leaves = true;
         self
     }
 
-    /// Sets the in-sync replicas wished for.
+    /// Sets the target ISR.
     pub fn isr(mut self, isr: Vec<i32>) -> Self {
         self.isr = isr;
         self
     }
 
-    /// Sets the assignment wished for, with the replicas that come and go.
+    /// Sets the target replicas, and the removing and adding replicas of a reassignment.
     pub fn assignment(mut self, replicas: Vec<i32>, removing: Vec<i32>, adding: Vec<i32>) -> Self {
         self.replicas = replicas;
         self.removing = removing;
@@ -114,7 +117,7 @@ impl<'a> ChangeBuilder<'a> {
         self
     }
 
-    /// Names a broker that stopped without care: it may have lost records, so it leaves the ELR too.
+    /// Marks a broker as having had an unclean shutdown. It may have lost records, so it also leaves the ELR.
     pub fn unclean_shutdown(mut self, broker: i32) -> Self {
         self.unclean_shutdown = Some(broker);
         self
@@ -133,8 +136,8 @@ impl<'a> ChangeBuilder<'a> {
     }
 
     fn is_acceptable(&self, broker: i32) -> bool {
-        // A broker outside the old assignment has no directory yet, which counts as online. A replica that was made anew
-        // because its directory is gone leads from where it is now.
+        // A broker outside the old assignment has no directory yet, which counts as online. A replica that
+        // was recreated after its directory failed may lead from its new directory.
         let before = self.partition.directory(broker).unwrap_or(crate::image::directory::UNASSIGNED);
         let now = self.directories.get(&broker).copied();
         let is_online = |known: &std::sync::Arc<crate::image::Broker>| {
@@ -143,26 +146,27 @@ impl<'a> ChangeBuilder<'a> {
         (self.acceptable)(broker) && self.view.image.broker(broker).is_some_and(is_online)
     }
 
-    /// Whether the replica's directory takes new ones: brokers report full disks as cordoned, too.
+    /// Returns whether the replica's log directory accepts new replicas. Brokers also report full disks as
+    /// cordoned.
     fn is_uncordoned(&self, broker: i32) -> bool {
         let cordoned = self.view.image.broker(broker).and_then(|known| known.cordoned.as_ref());
         let directory = self.partition.directory(broker);
         cordoned.is_none_or(|cordoned| directory.is_none_or(|directory| !cordoned.contains(&directory)))
     }
 
-    /// In the wished ISR, or in the ELR if that ISR is empty, and acceptable.
+    /// Returns whether a broker is acceptable and in the target ISR, or in the ELR if that ISR is empty.
     fn is_clean_leader(&self, broker: i32) -> bool {
         let eligible = if self.isr.is_empty() { &self.elr } else { &self.isr };
         (eligible.contains(&broker) || mutant::is("anybody-is-elected")) && self.is_acceptable(broker)
     }
 
-    /// The last known leader, if it is the only one known and nobody else is eligible.
+    /// Returns the last known leader, if the ISR and ELR are empty and it is acceptable.
     fn last_known_leader(&self) -> Option<i32> {
         if !self.elr_enabled || !self.elr.is_empty() || !self.isr.is_empty() {
             return None;
         }
         match self.partition.last_known_elr() {
-            // A reassignment may have taken it away since.
+            // A reassignment may have removed it.
             &[last] if self.replicas.contains(&last) && self.is_acceptable(last) => Some(last),
             _ => None,
         }
@@ -201,7 +205,7 @@ impl<'a> ChangeBuilder<'a> {
         clean(NO_LEADER)
     }
 
-    /// The reassignment ends if every new replica is in sync and enough of the others are.
+    /// Completes a reassignment once all adding replicas, and enough of the others, are in the ISR.
     fn complete_reassignment(&mut self) {
         if self.removing.is_empty() && self.adding.is_empty() {
             return;
@@ -215,7 +219,8 @@ impl<'a> ChangeBuilder<'a> {
         if !self.adding.iter().all(|broker| isr.contains(broker)) {
             return;
         }
-        // With fewer replicas than before the rest must be in sync too, or the end would shrink the ISR.
+        // If the replication factor decreases, all remaining replicas must be in sync, or completion would
+        // shrink the ISR.
         if self.adding.len() < self.removing.len() && !replicas.iter().all(|broker| isr.contains(broker)) {
             return;
         }
@@ -225,7 +230,8 @@ impl<'a> ChangeBuilder<'a> {
         self.adding.clear();
     }
 
-    /// Members that leave an ISR below the minimum stay eligible, unless they may have lost records.
+    /// Moves replicas that leave an ISR below `min.insync.replicas` to the ELR, unless they may have lost
+    /// records.
     fn populate_elr(&mut self) {
         if !self.elr_enabled {
             return;
@@ -238,7 +244,7 @@ impl<'a> ChangeBuilder<'a> {
         elr.extend(self.partition.isr.iter().copied());
         elr.sort_unstable();
         elr.dedup();
-        // A replica that a finished reassignment took away is no candidate any more.
+        // Replicas removed by a completed reassignment are no longer eligible.
         elr.retain(|broker| {
             !self.isr.contains(broker)
                 && (self.unclean_shutdown != Some(*broker) || mutant::is("unclean-stays-eligible"))
@@ -265,7 +271,7 @@ impl<'a> ChangeBuilder<'a> {
         }
     }
 
-    /// The record, or nothing if the partition stays as it is.
+    /// Builds the record, or returns `None` if nothing changes.
     pub fn build(mut self) -> Option<Record> {
         let before = self.partition;
         let version = self.view.image.metadata_version();
@@ -281,13 +287,13 @@ impl<'a> ChangeBuilder<'a> {
         self.populate_elr();
         self.elect_into(&mut record);
 
-        // A replica that leaves the assignment must notice: name the leader again, which bumps its epoch.
+        // Bump the leader epoch, by naming the leader again, so that a removed replica notices the change.
         let lost_replica = before.replicas.iter().any(|broker| !self.replicas.contains(broker));
         if record.leader == LEADER_UNCHANGED && lost_replica {
             record.leader = before.leader;
         }
 
-        // An unclean election has set the ISR and ends all eligibility.
+        // An unclean election has already set the ISR, and it clears the ELR.
         let unclean = record.isr.is_some();
         if unclean || !self.elr_enabled || self.isr.len() >= self.min_isr {
             self.elr.clear();
@@ -322,7 +328,7 @@ impl<'a> ChangeBuilder<'a> {
 
     fn update_last_known_leader(&self, record: &mut PartitionChangeRecord) {
         if !self.elr_enabled {
-            // Switched off since: nothing may stay behind that only ELR reads.
+            // ELR has been disabled: clear the state that only it uses.
             if !self.partition.last_known_elr().is_empty() && record.leader >= 0 {
                 record.last_known_elr = Some(Vec::new());
             }
@@ -339,8 +345,9 @@ impl<'a> ChangeBuilder<'a> {
         }
     }
 
-    /// Who is to lead as soon as it can when the last leader is no replica any more and nobody who is has all records: the
-    /// first replica, where that is allowed. Apache Kafka takes it into the ISR for that.
+    /// Returns the replica to record as last known leader when the real one was reassigned away and no
+    /// replica has every record: the first replica, if unclean election is allowed. Apache Kafka adds it to
+    /// the ISR instead.
     fn heir(&self) -> Option<i32> {
         let is_lost = self.isr.is_empty() && self.elr.is_empty() && self.election == Election::Unclean;
         self.replicas.first().copied().filter(|_| is_lost)
@@ -371,8 +378,8 @@ impl<'a> ChangeBuilder<'a> {
         }
     }
 
-    /// Checks what no decision may break (docs/INVARIANTS.md), in every build. A partition that another controller
-    /// left broken is not blamed on this one.
+    /// Asserts the partition invariants (docs/INVARIANTS.md) in every build. Partitions that were already
+    /// inconsistent, as written by another controller, are exempt.
     fn assert_invariants(&self, record: &PartitionChangeRecord, unclean: bool) {
         if !is_sound(self.partition) {
             return;
@@ -387,7 +394,8 @@ impl<'a> ChangeBuilder<'a> {
         assert!(disjoint, "invariant 16: ISR and ELR are disjoint; {}", at());
         let unneeded = self.elr_enabled && after.isr.len() >= self.min_isr && !after.elr().is_empty();
         assert!(!unneeded, "invariant 16: no ELR beside a full ISR; {}", at());
-        // Whoever had every committed record keeps its claim while the ISR is below the minimum.
+        // While the ISR is below the minimum, a replica that had every committed record must stay in the ISR
+        // or ELR.
         if self.elr_enabled && !unclean && after.isr.len() < self.min_isr {
             let keeps = |id: &&i32| {
                 self.unclean_shutdown == Some(**id)

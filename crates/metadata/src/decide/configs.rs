@@ -1,4 +1,4 @@
-//! Dynamic configurations (IncrementalAlterConfigs, AlterConfigs).
+//! Dynamic configuration: IncrementalAlterConfigs and AlterConfigs (Kafka's `ConfigurationControlManager`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ use crate::image::config::{
 /// Longest value a configuration may have, in UTF-16 units as Java counts.
 const MAX_VALUE_LENGTH: usize = i16::MAX as usize;
 
-/// What a change does to a key.
+/// An operation on one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Operation {
     Set(Option<String>),
@@ -33,12 +33,12 @@ pub(super) enum Operation {
     Subtract(String),
 }
 
-/// A key of a record that is going to be written: its new value, or none if it goes.
+/// A key and its new value; `None` deletes it.
 type Change = (String, Option<String>);
 
 impl View<'_> {
-    /// Changes single keys of resources. The authorizer has filtered the request, and brokers answer for their
-    /// loggers themselves. `forwarded` is true if a broker passed the request on, having checked it.
+    /// Handles IncrementalAlterConfigs. The caller has authorized the request, and brokers handle their
+    /// logger resources themselves. `forwarded` is true if a broker validated and forwarded the request.
     pub fn incremental_alter_configs(
         &self,
         request: &IncrementalAlterConfigsRequest,
@@ -82,7 +82,7 @@ impl View<'_> {
         Decision::atomic(records, response).only_validated(request.validate_only)
     }
 
-    /// Replaces all keys of resources: what is not named goes.
+    /// Handles the legacy AlterConfigs, which deletes every key that the request omits.
     pub fn alter_configs(
         &self,
         request: &AlterConfigsRequest,
@@ -122,7 +122,8 @@ impl View<'_> {
         Decision::atomic(records, response).only_validated(request.validate_only)
     }
 
-    /// Adds what changed values of `min.insync.replicas` entail, and refuses what is too much for one request.
+    /// Appends the ClearElrRecords for `min.insync.replicas` changes, and enforces the record limit of a
+    /// request.
     fn finish_configs(&self, records: &mut Vec<Record>) -> Result<(), Refusal> {
         let clear = self.clear_elr_records(records);
         records.extend(clear);
@@ -133,7 +134,8 @@ impl View<'_> {
         Err(Refusal::too_large())
     }
 
-    /// With ELR on, a new `min.insync.replicas` ends every claim that was made under the old one.
+    /// With ELR enabled, returns a ClearElrRecord for each `min.insync.replicas` change, which invalidates
+    /// the ELR.
     pub(super) fn clear_elr_records(&self, records: &[Record]) -> Vec<Record> {
         if !self.image.features.elr_enabled() {
             return Vec::new();
@@ -149,8 +151,8 @@ impl View<'_> {
         records.iter().filter_map(clear).collect()
     }
 
-    /// The records of single changes to one resource, checked. `must_exist` is false for a topic that the same
-    /// decision creates.
+    /// Validates incremental changes to one resource and returns their records. `must_exist` is false for a
+    /// topic that the same request creates.
     pub(super) fn alter_resource(
         &self,
         resource: &ConfigResource,
@@ -164,7 +166,8 @@ impl View<'_> {
         for (key, operation) in operations {
             let old = current.get(&key);
             let new = self.apply(resource, &key, old, operation)?;
-            // A broker's key is written even if it stays: brokers reload key stores on it (KAFKA-14136).
+            // Broker keys are written even if unchanged, because that triggers a keystore reload
+            // (KAFKA-14136).
             if old != new.as_ref() || resource.kind == BROKER {
                 changes.push((key, new));
             }
@@ -223,8 +226,8 @@ impl View<'_> {
         Ok(Some(parts.join(",")))
     }
 
-    /// All checks: what ELR and cordoned directories forbid, the size of values, the resource itself, and whatever
-    /// the configuration table says.
+    /// Validates changes: ELR and cordoning restrictions, value size, the resource name, and the
+    /// [`super::ConfigRules`].
     fn check_changes(
         &self,
         resource: &ConfigResource,
@@ -287,7 +290,7 @@ impl View<'_> {
                  4.3-IV0"
             ));
         }
-        // Controllers know directory ids, not paths: only a broker can judge new entries.
+        // Controllers know directory ids but not paths, so only a broker can validate new entries.
         let split = |list: &str| list.split(',').map(|part| part.trim().to_owned()).collect::<Vec<_>>();
         let Some(new) = new.map(str::trim).filter(|new| !forwarded && !new.is_empty()) else {
             return Ok(());
@@ -369,7 +372,7 @@ fn count<'a>(keys: impl Iterator<Item = (i8, &'a str)>) -> BTreeMap<(i8, &'a str
     counts
 }
 
-/// Refuses unknown resource types and resources that a request names more than once.
+/// Rejects unknown resource types and duplicate resources.
 fn known_once((kind, name): (i8, &str), count: usize) -> Result<ConfigResource, Refusal> {
     if !ConfigResource::is_known(kind) {
         return Err(Refusal::new(ErrorCode::UnsupportedVersion, format!("Unknown resource type {kind}.")));

@@ -1,4 +1,4 @@
-//! Controllers, registered and forgotten (KIP-919, KIP-1312).
+//! Controller registration and unregistration (KIP-919, KIP-1312).
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::controller_registration_request::ControllerRegistrationRequest;
@@ -57,8 +57,8 @@ impl View<'_> {
         Decision::atomic(vec![(MetadataRecord::RegisterControllerRecord(record), 0)], response)
     }
 
-    /// Forgets a controller that is gone (KIP-1312), so that it no longer stands in the way of feature updates. `voters`
-    /// are those of the quorum: each of them would register again, or is missed.
+    /// Unregisters a decommissioned controller (KIP-1312), so that it no longer blocks feature updates.
+    /// Current `voters` cannot be unregistered: they would register again, or the quorum still needs them.
     pub fn unregister_controller(
         &self,
         request: &UnregisterControllerRequest,

@@ -1,4 +1,4 @@
-//! More partitions for topics that exist (CreatePartitions).
+//! CreatePartitions: adds partitions to existing topics.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
@@ -14,7 +14,7 @@ use super::{
 use crate::random::Random;
 
 impl View<'_> {
-    /// Raises partition counts. A topic that is refused does not hinder the others.
+    /// Handles CreatePartitions. Each topic succeeds or fails independently.
     pub fn create_partitions(
         &self,
         request: &CreatePartitionsRequest,
@@ -24,7 +24,7 @@ impl View<'_> {
         self.create_partitions_within(request, access, random, &mut |_| true)
     }
 
-    /// [`View::create_partitions`] for a requester who may not make any number of them.
+    /// Like [`View::create_partitions`], subject to a controller mutation quota.
     pub fn create_partitions_within(
         &self,
         request: &CreatePartitionsRequest,
@@ -95,7 +95,7 @@ impl View<'_> {
                 ),
             );
         }
-        // Before anything is built: the count comes from outside.
+        // Check the client-supplied count before allocating anything.
         if additional > room {
             return Err(Refusal::too_large());
         }

@@ -1,4 +1,4 @@
-//! New topics (CreateTopics).
+//! CreateTopics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,22 +24,22 @@ use crate::random::Random;
 
 /// Partitions one request may create.
 const MAX_PARTITIONS_PER_REQUEST: i64 = 10_000;
-/// The metadata log itself is no topic that anybody creates.
+/// The name of the metadata log, which cannot be created as a topic.
 const CLUSTER_METADATA: &str = "__cluster_metadata";
 
-/// What creating topics needs besides the metadata.
+/// The inputs of CreateTopics besides the metadata.
 pub struct CreateContext<'a> {
-    /// Who may create what, and see whose configuration.
+    /// Authorizes CREATE and DESCRIBE_CONFIGS on topics.
     pub access: Access<'a>,
-    /// Whether a broker passed the request on.
+    /// Whether a broker forwarded the request.
     pub forwarded: bool,
-    /// Where topic ids and placements come from.
+    /// The source of randomness for topic ids and replica placement.
     pub random: &'a mut dyn Random,
 }
 
 impl View<'_> {
-    /// Creates topics: for each a topic record, its configurations, its partitions; all in one batch. A topic that
-    /// is refused does not hinder the others.
+    /// Handles CreateTopics. The topic, config and partition records are written in one batch. Each topic
+    /// succeeds or fails independently.
     pub fn create_topics(
         &self,
         request: &CreateTopicsRequest,
@@ -48,7 +48,7 @@ impl View<'_> {
         self.create_topics_within(request, context, &mut |_| true)
     }
 
-    /// [`View::create_topics`] for a requester who may not make any number of partitions.
+    /// Like [`View::create_topics`], subject to a controller mutation quota.
     pub fn create_topics_within(
         &self,
         request: &CreateTopicsRequest,
@@ -80,7 +80,8 @@ impl View<'_> {
         Decision::atomic(created.records, respond(topics)).only_validated(request.validate_only)
     }
 
-    /// An upper bound, so that a huge request is refused before anything is built for it.
+    /// Returns an upper bound on the partitions requested, so that a huge request is rejected before any
+    /// allocation.
     fn wanted_partitions(&self, request: &CreateTopicsRequest) -> i64 {
         let wanted = |topic: &CreatableTopic| match (topic.assignments.len(), topic.num_partitions) {
             (0, -1) => i64::from(self.settings.default_partitions),
@@ -140,7 +141,7 @@ impl View<'_> {
         Ok(result)
     }
 
-    /// The configurations wished for and the records they become.
+    /// Returns the requested topic configs and their records.
     fn creation_configs(
         &self,
         topic: &CreatableTopic,
@@ -169,7 +170,7 @@ impl View<'_> {
         Ok((wished, records))
     }
 
-    /// Partitions as the request assigns them.
+    /// Builds partitions from a manual replica assignment.
     fn assigned_partitions(&self, topic: &CreatableTopic) -> Result<Vec<Partition>, Refusal> {
         let refuse = |code, message: &str| Err(Refusal::new(code, message));
         if topic.replication_factor != -1 {
@@ -252,8 +253,8 @@ impl View<'_> {
         placed.iter().map(|replicas| self.new_partition(replicas).ok_or_else(fenced)).collect()
     }
 
-    /// A new partition on these brokers: the active ones are in sync, the first of them leads. Nothing if none is
-    /// active.
+    /// Builds a new partition. The active replicas form the ISR, and the first of them is the leader. Returns
+    /// `None` if none is active.
     pub(super) fn new_partition(&self, replicas: &[i32]) -> Option<Partition> {
         let isr: Vec<i32> = replicas.iter().copied().filter(|&id| self.image.is_active(id)).collect();
         let directories = replicas.iter().map(|&id| self.default_dir(id)).collect();
@@ -302,7 +303,7 @@ impl View<'_> {
     }
 }
 
-/// Topics the decision creates so far.
+/// The topics created so far by one request.
 #[derive(Default)]
 struct NewTopics {
     records: Vec<Record>,
@@ -312,8 +313,8 @@ struct NewTopics {
 }
 
 impl NewTopics {
-    /// Kafka only looks at topics that exist; two new ones that collide would make each other's metrics useless
-    /// just the same.
+    /// Finds a name collision within the request. Kafka checks only existing topics, but two new topics would
+    /// have colliding metric names too.
     fn colliding_with(&self, name: &str) -> Option<String> {
         has_collision_chars(name).then(|| self.forms.get(&collision_form(name)).cloned())?
     }

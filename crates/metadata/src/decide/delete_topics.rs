@@ -1,4 +1,4 @@
-//! Topics that go (DeleteTopics), by name or by id.
+//! DeleteTopics, by name or by topic id.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::image::Topic;
 /// The first request version that can be answered with TOPIC_DELETION_DISABLED.
 const KNOWS_DELETION_DISABLED: i16 = 3;
 
-/// Results so far, and what is to go.
+/// The results and records collected so far.
 struct Deletions<'a> {
     results: Vec<DeletableTopicResult>,
     records: Vec<Record>,
@@ -50,8 +50,7 @@ impl Deletions<'_> {
 }
 
 impl View<'_> {
-    /// Deletes topics with all they have. Answers in the order of the request, those given by id after those given
-    /// by name.
+    /// Handles DeleteTopics. Results for topics given by name come before those for topics given by id.
     pub fn delete_topics(
         &self,
         request: &DeleteTopicsRequest,
@@ -61,7 +60,7 @@ impl View<'_> {
         self.delete_topics_within(request, request_version, access, &mut |_| true)
     }
 
-    /// [`View::delete_topics`] for a requester who may not delete any number of partitions.
+    /// Like [`View::delete_topics`], subject to a controller mutation quota.
     pub fn delete_topics_within(
         &self,
         request: &DeleteTopicsRequest,

@@ -1,4 +1,4 @@
-//! Which directory a broker has put its replicas in (AssignReplicasToDirs, KIP-858).
+//! AssignReplicasToDirs: records the log directory of each replica (KIP-858).
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,8 @@ use uuid::Uuid;
 use super::{ChangeBuilder, Decision, Election, Record, View};
 
 impl View<'_> {
-    /// Notes where a broker's replicas are. A replica in a directory that is not online loses its leadership and
-    /// its place in the ISR at once.
+    /// Handles AssignReplicasToDirs. A replica in an offline directory immediately loses leadership and
+    /// leaves the ISR.
     pub fn assign_replicas_to_dirs(
         &self,
         request: &AssignReplicasToDirsRequest,

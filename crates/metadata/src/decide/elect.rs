@@ -1,4 +1,4 @@
-//! Elections: after brokers come and go, on request, and in the background.
+//! Leader elections: after broker state changes, on request (ElectLeaders), and periodic.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::elect_leaders_request::ElectLeadersRequest;
@@ -10,24 +10,25 @@ use uuid::Uuid;
 use super::{ChangeBuilder, Decision, Election, MAX_RECORDS_PER_REQUEST, Record, Refusal, View, outcome};
 use crate::image::{Partition, Topic};
 
-/// The type of election that a broker asks for whose disk is full: another one leads. Not in Apache Kafka, whose
-/// controllers refuse it.
+/// An Ottla-only election type that moves leadership away from the current leader. A broker requests it when
+/// its disk is full. Apache Kafka's controllers reject it.
 pub const AWAY: i8 = 100;
 
-/// Who comes and who goes while leaders and in-sync replicas are worked out anew.
+/// The broker state change for which leaders and ISRs are recomputed.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Movement {
-    /// Leaves leadership and ISR.
+    /// A broker to remove from leadership and ISRs.
     pub(super) removed: Option<i32>,
-    /// May lead although the image still shows it fenced.
+    /// A broker that is being unfenced, and may lead although the image still shows it as fenced.
     pub(super) added: Option<i32>,
-    /// Leaves leadership, ISR and ELR: it stopped without care.
+    /// A broker to remove from leadership, ISRs and ELRs after an unclean shutdown.
     pub(super) unclean: Option<i32>,
 }
 
 impl<'a> View<'a> {
-    /// Records for every partition that `affected` picks, given who comes and goes. Partitions that stay as they
-    /// are cause none. Walks all partitions: at 100,000 of them a matter of milliseconds, and rare.
+    /// Appends a record for each partition that `affected` selects and that changes (Kafka's
+    /// `generateLeaderAndIsrUpdates`). This scans all partitions, which is rare and takes milliseconds for
+    /// 100,000.
     pub(super) fn leader_and_isr_updates(
         &self,
         movement: Movement,
@@ -54,9 +55,10 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Elects leaders on request (ElectLeaders): type 0 the preferred ones, type 1 whoever is left.
+    /// Handles ElectLeaders: type 0 is preferred, type 1 is unclean, and [`AWAY`] is Ottla's own.
     ///
-    /// Without a list every partition is meant, and those that need no election are not reported.
+    /// A request without a partition list covers all partitions, and omits those that need no election from
+    /// the response.
     pub fn elect_leaders(&self, request: &ElectLeadersRequest) -> Decision<ElectLeadersResponse> {
         let mut response = ElectLeadersResponse::default();
         let election = match request.election_type {
@@ -138,7 +140,7 @@ impl<'a> View<'a> {
         let partition = partition.ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;
         let needless = match election {
             Election::Unclean => partition.has_leader(),
-            // The leader is to go.
+            // An AWAY election always tries to replace the leader.
             Election::Online => false,
             _ => partition.has_preferred_leader(),
         };
@@ -166,13 +168,13 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Gives partitions back to their preferred leaders (`auto.leader.rebalance.enable`). True in the reply: the
-    /// pass was full, run it again at once.
+    /// Runs preferred leader election (`auto.leader.rebalance.enable`). The reply is true if the pass reached
+    /// its limit and should be repeated immediately.
     pub fn balance_leaders(&self) -> Decision<bool> {
         self.balance_leaders_but(|_, _| false)
     }
 
-    /// The same, but nothing is given back to a broker for which `is_full` says that the replica's directory has no room.
+    /// Like `balance_leaders`, but skips preferred replicas whose log directory `is_full`.
     pub(crate) fn balance_leaders_but(&self, is_full: impl Fn(i32, Uuid) -> bool) -> Decision<bool> {
         let build = |(topic, index, partition): (_, i32, &Partition)| {
             let topic: &Topic = topic;
@@ -193,8 +195,8 @@ impl<'a> View<'a> {
         Decision::of(records, full)
     }
 
-    /// Elects leaders that may miss records, for leaderless partitions of topics that allow it
-    /// (`unclean.leader.election.interval.ms`). True in the reply: run it again at once.
+    /// Runs unclean leader election for leaderless partitions of topics that allow it
+    /// (`unclean.leader.election.interval.ms`). The reply is true if the pass should be repeated immediately.
     pub fn elect_unclean_leaders(&self) -> Decision<bool> {
         let mut records = Vec::new();
         let max = self.settings.max_elections_per_pass;

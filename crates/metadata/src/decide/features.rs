@@ -1,4 +1,4 @@
-//! Feature levels (UpdateFeatures).
+//! UpdateFeatures (Kafka's `FeatureControlManager`).
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
-/// What feature updates need to know besides the metadata.
+/// The inputs of UpdateFeatures besides the metadata.
 #[derive(Debug, Clone)]
 pub struct FeatureContext {
     /// Version of the request.
@@ -35,10 +35,10 @@ pub struct FeatureContext {
 /// The reply to a feature update.
 #[derive(Debug, Clone, PartialEq)]
 pub struct FeatureReply {
-    /// What the requester gets.
+    /// The response for the client.
     pub response: UpdateFeaturesResponse,
-    /// The level `kraft.version` must be raised to, by the raft machine, before the response may leave. If raft
-    /// refuses, its error replaces the response.
+    /// The level to which the Raft layer must raise `kraft.version` before the response is sent. If that
+    /// fails, its error replaces the response.
     pub raise_kraft_version: Option<i16>,
 }
 
@@ -76,7 +76,8 @@ impl View<'_> {
                 }
             }
         }
-        // Before eligible leader replicas go on, min.insync.replicas must stand where it cannot differ by broker.
+        // Before ELR is enabled, min.insync.replicas must be set cluster-wide, so that it cannot differ
+        // between brokers.
         let elr = request
             .feature_updates
             .iter()
@@ -149,14 +150,15 @@ impl View<'_> {
             METADATA_VERSION => self.update_metadata_version(level, kind == UNSAFE_DOWNGRADE),
             KRAFT_VERSION if kind == UPGRADE => {
                 *raise_kraft = Some(level).filter(|&level| level > current);
-                // A record to wait for: the level itself goes through raft.
+                // The level itself is changed by the Raft layer. The no-op gives the response a commit to
+                // wait for.
                 Ok(Some((MetadataRecord::NoOpRecord(NoOpRecord::default()), 0)))
             }
             KRAFT_VERSION if level != current => invalid("Can't downgrade the version of this feature."),
             KRAFT_VERSION => Ok(None),
             name => {
                 let version = proposed.get(METADATA_VERSION).copied().and_then(MetadataVersion::from_level);
-                // Level 0 is what every node can run of a feature that it has never heard of.
+                // An unknown feature gets this far at level 0, which every node supports.
                 let Some(feature) = Feature::named(name) else {
                     return invalid(&format!("Feature {name} not found."));
                 };
@@ -192,7 +194,7 @@ impl View<'_> {
         Ok(Some(feature_level(METADATA_VERSION, level)))
     }
 
-    /// Why some node cannot run a feature at a level; nothing if all can.
+    /// Returns why some node does not support a feature level, or `None` if all do.
     fn reason_not_supported(&self, name: &str, level: i16, context: &FeatureContext) -> Option<String> {
         let reason = |who: String, range: LevelRange| {
             if range.contains(level) {
@@ -229,7 +231,8 @@ impl View<'_> {
         missing.map(|id| format!("controller {id} has not registered, and may not support this feature"))
     }
 
-    /// What must be written before ELR can go on: a value for the whole cluster, none for single brokers.
+    /// Returns the records that must precede enabling ELR: they set `min.insync.replicas` cluster-wide and
+    /// remove per-broker values.
     fn elr_safety_records(&self) -> Vec<Record> {
         let record = |resource_name: &str, value: Option<String>| {
             let record = ConfigRecord {

@@ -1,4 +1,4 @@
-//! Brokers coming and going: heartbeats, fencing, unfencing, controlled shutdown, failed directories.
+//! Broker lifecycle: heartbeats, fencing, unfencing, controlled shutdown and log directory failures.
 
 use ottla_base::mutant;
 use ottla_protocol::error_code::ErrorCode;
@@ -33,11 +33,10 @@ fn fencing(broker: &Broker, fenced: i8) -> Record {
 }
 
 impl View<'_> {
-    /// A broker's heartbeat. `registration_offset` is where its registration stands in the log (nothing if this
-    /// controller has replayed none), `next_offset` where the decision's records will go.
+    /// Handles BrokerHeartbeat. `registration_offset` is the offset of the broker's registration record, if
+    /// this controller has replayed one. `next_offset` is the offset that the first new record will get.
     ///
-    /// The contact itself must be noted before (see [`Sessions::contact`]), so that it counts however long the
-    /// request waits.
+    /// Call [`Sessions::contact`] when the request arrives, so that queueing time cannot expire the session.
     pub fn broker_heartbeat(
         &self,
         request: &BrokerHeartbeatRequest,
@@ -99,8 +98,9 @@ impl View<'_> {
         Decision::of(records, response)
     }
 
-    /// Fences one broker that was not heard of within its session, if there is one. At most one, so that what
-    /// fencing it leads to is seen before the next. True in the reply: there was one, look again at once.
+    /// Fences at most one broker whose session has expired, so that the resulting partition changes are
+    /// applied before the next broker is fenced. The reply is true if a session expired; call it again
+    /// immediately.
     pub fn fence_stale_broker(&self, sessions: &mut Sessions, now_ms: i64) -> Decision<bool> {
         let Some((id, epoch)) = sessions.take_expired(now_ms) else {
             return Decision::read(false);
@@ -109,7 +109,7 @@ impl View<'_> {
         match self.image.broker(id) {
             None => sessions.remove(id),
             Some(broker) if broker.fenced => {}
-            // The session of a former life, while the next one already serves.
+            // The expired session belongs to a previous incarnation, and the current one is serving.
             Some(broker) if broker.epoch != epoch && !sessions.is_fenced(id) => {}
             Some(broker) => {
                 self.fence(broker, &mut records);
@@ -119,14 +119,15 @@ impl View<'_> {
         Decision::of(records, true)
     }
 
-    /// Takes a broker that is known to be gone, in the life that has this epoch, out of everything it led and followed,
-    /// without waiting for its session to expire. True in the reply if that is news.
+    /// Removes a broker that is known to be down from partition leadership and ISRs, without waiting for its
+    /// session to expire. The reply is false if this was already done or `epoch` is stale.
     ///
-    /// Until then it is not fenced but marked as leaving: clients go on seeing it, on every node and under every
-    /// controller, for as long as with Kafka.
+    /// Until the session expires, the broker is marked as in controlled shutdown instead of fenced. It
+    /// therefore stays in Metadata responses, on every node and across controller failovers, for as long as
+    /// it would with Kafka.
     pub fn fence_lost_broker(&self, sessions: &mut Sessions, id: i32, epoch: i64) -> Decision<bool> {
         let shown = self.image.broker(id).filter(|broker| broker.epoch == epoch && !broker.fenced);
-        // Whoever starts it again need not wait either.
+        // Marking the session as dead also lets a restarted broker register immediately.
         let Some(broker) = shown.filter(|_| sessions.outlive(id, epoch)) else {
             return Decision::read(false);
         };
@@ -136,7 +137,7 @@ impl View<'_> {
         Decision::of(records, true)
     }
 
-    /// Forgets a broker for good (UnregisterBroker).
+    /// Handles UnregisterBroker.
     pub fn unregister_broker(&self, request: &UnregisterBrokerRequest) -> Decision<UnregisterBrokerResponse> {
         let id = request.broker_id;
         let Some(broker) = self.image.broker(id) else {
@@ -171,8 +172,8 @@ impl View<'_> {
         records.push(fencing(broker, FENCE));
     }
 
-    /// Fences those who are gone and only shown: with the `last` one nobody is left who could be told of them, and the
-    /// next start, maybe of Apache Kafka, shall not take them for alive.
+    /// Fences the brokers that are down but still advertised when the `last` live broker stops. No broker is
+    /// left to advertise them, and the next startup, possibly of Apache Kafka, must not treat them as alive.
     fn fence_shown(&self, last: i32, sessions: &mut Sessions, records: &mut Vec<Record>) {
         let shown = |broker: &&std::sync::Arc<Broker>| {
             broker.id != last && !broker.fenced && sessions.is_fenced(broker.id)
@@ -184,10 +185,10 @@ impl View<'_> {
         }
     }
 
-    /// Unfences a broker, then lets it lead what nobody leads.
+    /// Unfences a broker and elects leaders for leaderless partitions.
     fn unfence(&self, broker: &Broker, records: &mut Vec<Record>) {
         if broker.in_controlled_shutdown {
-            // There is no change that says that a broker stays after all: the same life is registered anew.
+            // No record cancels a controlled shutdown, so register the same incarnation again.
             let stays = Broker { fenced: false, in_controlled_shutdown: false, ..broker.clone() };
             let (record, version) = stays.to_record(self.image.metadata_version());
             records.push((MetadataRecord::RegisterBrokerRecord(record), version));
@@ -198,7 +199,7 @@ impl View<'_> {
         self.leader_and_isr_updates(movement, |partition| !partition.has_leader(), records);
     }
 
-    /// Marks a broker as leaving, then moves its leaderships and takes it out of the ISRs.
+    /// Starts a controlled shutdown: marks the broker, moves its leaderships and removes it from the ISRs.
     fn begin_shutdown(&self, broker: &Broker, records: &mut Vec<Record>) {
         let id = broker.id;
         if !broker.in_controlled_shutdown {
@@ -209,8 +210,8 @@ impl View<'_> {
         self.leader_and_isr_updates(movement, |partition| partition.isr.contains(&id), records);
     }
 
-    /// Cleans up after a former life of a broker: cleanly stopped it only leaves the ISRs; otherwise it may have
-    /// lost what was not flushed, and with ELR on it leaves every ELR as well.
+    /// Removes a broker's previous incarnation from the ISRs. After an unclean shutdown it may have lost
+    /// unflushed records, so with ELR enabled it is also removed from every ELR.
     pub(super) fn clean_up_former_life(&self, id: i32, clean: bool, records: &mut Vec<Record>) {
         if self.image.features.elr_enabled() && (!clean && !mutant::is("every-stop-is-clean")) {
             let movement = Movement { unclean: Some(id), ..Movement::default() };
@@ -222,7 +223,8 @@ impl View<'_> {
         }
     }
 
-    /// Directories a broker reports as failed: what they hold moves away, the others stay online.
+    /// Handles failed log directories: their replicas lose leadership and leave the ISR. Other directories
+    /// stay online.
     fn directories_offline(&self, broker: &Broker, offline: &[Uuid], records: &mut Vec<Record>) {
         let (failed, online): (Vec<Uuid>, Vec<Uuid>) =
             broker.directories.iter().partition(|dir| offline.contains(dir));
@@ -238,7 +240,7 @@ impl View<'_> {
     }
 }
 
-/// Directories a broker reports as cordoned; it reports none until it has caught up.
+/// Records a change in a broker's cordoned log directories. A broker sends null until it has caught up.
 fn directories_cordoned(broker: &Broker, cordoned: Option<&[Uuid]>, records: &mut Vec<Record>) {
     let Some(cordoned) = cordoned else { return };
     let same = broker.cordoned.as_ref().is_some_and(|known| {

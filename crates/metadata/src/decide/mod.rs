@@ -1,8 +1,9 @@
-//! Decisions: one request, one image, some volatile state in; records and a reply out.
+//! The controller's request handlers. Each takes a request, an image and some in-memory state, and returns a
+//! [`Decision`]: records and a response.
 //!
-//! A decision changes nothing by itself. Its records go into the log, are replayed on the controller's image at
-//! once, and the reply leaves when they are committed. Every refusal is in Kafka's own wording, because tools and
-//! tests of other people read it.
+//! A handler does not change the image. Its records are appended to the metadata log and replayed on the
+//! controller's image immediately, and the response is sent once they are committed. Error messages match
+//! Kafka's, because third-party tools and tests depend on them.
 
 mod acls;
 mod alter_partition;
@@ -57,12 +58,12 @@ use crate::random::Random;
 /// A record and the version to write it in.
 pub type Record = (MetadataRecord, i16);
 
-/// Records one user request may cause; what needs more is refused (Kafka's `MAX_RECORDS_PER_USER_OP`).
+/// The maximum number of records that one user request may generate (Kafka's `MAX_RECORDS_PER_USER_OP`).
 pub const MAX_RECORDS_PER_REQUEST: usize = 10_000;
 /// Records one batch may hold.
 pub const MAX_RECORDS_PER_BATCH: usize = 10_000;
 
-/// What a request leads to.
+/// The result of a controller operation: records to append and a response (Kafka's `ControllerResult`).
 #[derive(Debug, Clone, PartialEq)]
 pub struct Decision<R> {
     /// Records to append, in this order.
@@ -70,7 +71,7 @@ pub struct Decision<R> {
     /// Whether all of them must be in one batch. Otherwise they may be split into batches of
     /// [`MAX_RECORDS_PER_BATCH`].
     pub atomic: bool,
-    /// The answer; it may leave once the records are committed.
+    /// The response. Send it only after the records are committed.
     pub reply: R,
 }
 
@@ -85,7 +86,7 @@ impl<R> Decision<R> {
         Decision { records, atomic: true, reply }
     }
 
-    /// An answer without records.
+    /// Creates a result without records.
     pub fn read(reply: R) -> Decision<R> {
         Decision { records: Vec::new(), atomic: false, reply }
     }
@@ -95,7 +96,7 @@ impl<R> Decision<R> {
         Decision { records: self.records, atomic: self.atomic, reply: to(self.reply) }
     }
 
-    /// The same answer without its records: what a request that only validates gets.
+    /// Drops the records if the request is validate-only.
     fn only_validated(mut self, validate_only: bool) -> Decision<R> {
         if validate_only {
             self.records.clear();
@@ -104,18 +105,18 @@ impl<R> Decision<R> {
     }
 }
 
-/// Why a request, or one part of it, is refused (Kafka's `ApiError`).
+/// The error for a request or one part of it (Kafka's `ApiError`).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{code}: {}", message.as_deref().unwrap_or("no message"))]
 pub struct Refusal {
     /// The error code.
     pub code: ErrorCode,
-    /// The message for people; none means that the code says it all.
+    /// An optional error message.
     pub message: Option<String>,
 }
 
 impl Refusal {
-    /// A refusal with a message.
+    /// Creates an error with a message.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Refusal {
         Refusal { code, message: Some(message.into()) }
     }
@@ -125,7 +126,7 @@ impl Refusal {
         Refusal::new(ErrorCode::PolicyViolation, "Unable to perform excessively large batch operation.")
     }
 
-    /// A refusal whose code says it all.
+    /// Creates an error without a message.
     pub fn code(code: ErrorCode) -> Refusal {
         Refusal { code, message: None }
     }
@@ -139,7 +140,7 @@ fn outcome<T>(result: Result<T, Refusal>) -> (i16, Option<String>) {
     }
 }
 
-/// What the controller's node is configured with.
+/// The controller's settings, taken from the node's configuration.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Settings {
     /// This node's id.
@@ -158,10 +159,10 @@ pub struct Settings {
     pub static_unclean_leader_election: bool,
     /// `delete.topic.enable`.
     pub delete_topic_enable: bool,
-    /// Elections one balancing pass may do.
+    /// The maximum number of elections in one periodic pass.
     pub max_elections_per_pass: usize,
-    /// `ottla.early.fencing.enable`: whether a broker's next life is let in before the session of a former one ends
-    /// that is known to be over.
+    /// `ottla.early.fencing.enable`: whether a restarted broker may register before the session of its
+    /// previous incarnation expires, if that incarnation is known to be dead.
     pub early_fencing: bool,
 }
 
@@ -183,7 +184,7 @@ impl Settings {
     }
 }
 
-/// One configuration of a topic as it is in force.
+/// The effective value of one topic config.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EffectiveConfig {
     /// The key.
@@ -198,10 +199,11 @@ pub struct EffectiveConfig {
     pub read_only: bool,
 }
 
-/// What the configuration table knows; implemented where that table is.
+/// Access to the configuration key definitions, which the caller implements (Kafka's `KafkaConfigSchema` and
+/// `ConfigurationValidator`).
 pub trait ConfigRules {
-    /// Checks the keys a resource would have (`new`) in place of those it has (`old`). The controller has checked
-    /// the resource's name and type before.
+    /// Validates a resource's `new` overrides, which replace `old`. The controller has already checked the
+    /// resource's name and type.
     fn validate(&self, resource: &ConfigResource, new: &ConfigMap, old: &ConfigMap) -> Result<(), Refusal>;
 
     /// Whether a key's values are lists, so that entries can be appended and subtracted.
@@ -210,8 +212,8 @@ pub trait ConfigRules {
     /// A key's default, as text.
     fn default_value(&self, kind: i8, key: &str) -> Option<String>;
 
-    /// Every configuration of a topic in force, in name order, given what is set for the topic, for this node and
-    /// for all brokers.
+    /// Returns a topic's effective configuration, sorted by name, from its overrides and the dynamic values
+    /// of this node and the cluster.
     fn effective_topic_configs(
         &self,
         topic: &ConfigMap,
@@ -219,14 +221,14 @@ pub trait ConfigRules {
         cluster: &ConfigMap,
     ) -> Vec<EffectiveConfig>;
 
-    /// The features that this node offers (`unstable.feature.versions.enable`).
+    /// Returns the feature levels that this node supports (`unstable.feature.versions.enable`).
     fn offer(&self) -> Offer {
         Offer::Finished
     }
 }
 
-/// Counts partitions that are about to be made or deleted for a requester; false where he has to wait
-/// (`controller_mutation_rate`).
+/// Charges a number of created or deleted partitions to the client's `controller_mutation_rate` quota.
+/// Returns false if the client is throttled.
 pub type MutationQuota<'a> = &'a mut dyn FnMut(usize) -> bool;
 
 fn spend(quota: MutationQuota<'_>, partitions: usize) -> Result<(), Refusal> {
@@ -236,7 +238,7 @@ fn spend(quota: MutationQuota<'_>, partitions: usize) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::ThrottlingQuotaExceeded, "The throttling quota has been exceeded."))
 }
 
-/// What a requester wants to do with a topic.
+/// An operation on a topic that needs authorization.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TopicAction {
     /// Create it.
@@ -251,10 +253,10 @@ pub enum TopicAction {
     Alter,
 }
 
-/// Who may do what; a closure over the authorizer and the requester. `&|_, _| true` allows everything.
+/// An authorization check for the request's principal. `&|_, _| true` allows everything.
 pub type Access<'a> = &'a dyn Fn(TopicAction, &str) -> bool;
 
-/// What every decision can see.
+/// The read-only state available to request handlers.
 #[derive(Clone, Copy)]
 pub struct View<'a> {
     /// The metadata, uncommitted records included.
@@ -272,8 +274,8 @@ impl View<'_> {
         Decision::of(vec![(MetadataRecord::NoOpRecord(NoOpRecord::default()), 0)], ())
     }
 
-    /// Brokers that may get replicas, by id: registered, with a directory that takes some. Who leaves, or has left, counts
-    /// as fenced.
+    /// Returns the brokers available for replica placement, sorted by id: those with an uncordoned log
+    /// directory. Brokers in controlled shutdown count as fenced.
     fn usable_brokers(&self) -> Vec<UsableBroker> {
         let usable = self.image.brokers.values().filter(|broker| broker.has_uncordoned_dirs());
         let as_usable = |broker: &std::sync::Arc<crate::image::Broker>| UsableBroker {
@@ -292,7 +294,7 @@ impl View<'_> {
         self.image.broker(broker).map_or(directory::UNASSIGNED, |broker| broker.default_dir())
     }
 
-    /// Refuses requests of a broker that is not registered under the epoch it gives.
+    /// Fails with STALE_BROKER_EPOCH unless the broker is registered with this epoch.
     fn check_broker_epoch(&self, id: i32, epoch: i64) -> Result<(), Refusal> {
         match self.image.broker(id) {
             None => Err(Refusal::new(
@@ -324,7 +326,7 @@ fn duplicates<'a>(names: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {
     names.filter(|name| !seen.insert(*name)).collect()
 }
 
-/// An id no topic has.
+/// Generates an unused topic id.
 fn new_topic_id(image: &Image, random: &mut dyn Random) -> Uuid {
     loop {
         let id = random.uuid();

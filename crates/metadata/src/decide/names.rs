@@ -3,7 +3,7 @@
 /// Longest allowed name, in UTF-16 units as Java counts.
 const MAX_LENGTH: usize = 249;
 
-/// Why a topic cannot have this name, in Kafka's wording.
+/// Validates a topic name. The error is Kafka's message.
 pub fn validate_topic_name(name: &str) -> Result<(), String> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let reason = if name.is_empty() {

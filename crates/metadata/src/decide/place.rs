@@ -1,8 +1,8 @@
-//! Where new replicas go: Kafka's striped placement.
+//! Replica placement (Kafka's `StripedReplicaPlacer`).
 //!
-//! Racks take turns to give the first replica of a partition, and the brokers of a rack take turns within it, so that
-//! leaders spread evenly and no two partitions in a row have the same replicas. Fenced brokers are used only when a
-//! rack has no other left, and never for the leader. Where the turns begin is random.
+//! The first replica of each partition is chosen round-robin over racks, and over the brokers within a rack,
+//! from a random start. This spreads leaders evenly and gives consecutive partitions different replicas.
+//! Fenced brokers are used only when a rack has no other broker left, and never as leaders.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub struct UsableBroker {
     pub fenced: bool,
 }
 
-/// Brokers that take turns. A new round (one per partition) begins one further on.
+/// A round-robin list of brokers. Each round (one per partition) starts one position later.
 #[derive(Default)]
 struct Turns {
     brokers: Vec<i32>,
@@ -39,7 +39,7 @@ impl Turns {
         }
     }
 
-    /// The next broker of this round; nothing once each had its turn.
+    /// Returns the next broker of this round, or `None` once all were used.
     fn next(&mut self, round: usize) -> Option<i32> {
         let count = self.brokers.len();
         if count == 0 {
@@ -75,9 +75,9 @@ struct Racks {
     racks: Vec<Rack>,
     total: usize,
     unfenced: usize,
-    /// Partitions placed so far; never reset, so that a broker list always knows a new round.
+    /// Partitions placed so far. It is never reset, so that a broker list always detects a new round.
     round: usize,
-    /// Partitions placed since the last mixing.
+    /// Partitions placed since the last shuffle.
     since_mixed: usize,
     first: usize,
 }
@@ -103,7 +103,7 @@ impl Racks {
 
     /// Replicas of the next partition. There must be an unfenced broker and at least `replicas` in all.
     fn place(&mut self, replicas: usize, random: &mut dyn Random) -> Vec<i32> {
-        // After as many partitions as there are unfenced brokers the pattern would repeat: mix it.
+        // The pattern would repeat after one partition per unfenced broker, so shuffle.
         if self.since_mixed == self.unfenced && self.unfenced > 1 {
             shuffle(&mut self.racks, random);
             for rack in &mut self.racks {
@@ -127,7 +127,7 @@ impl Racks {
                 None => false,
             })
             .expect("placement: an unfenced broker leads every partition");
-        // The others come from the racks in turn, but the leader's rack is passed over once.
+        // Choose the followers round-robin over the racks, skipping the leader's rack once.
         let mut passed_over = false;
         let mut rack = self.first;
         while placed.len() < replicas {
@@ -145,8 +145,8 @@ impl Racks {
     }
 }
 
-/// Replica lists for `partitions` new partitions of `replicas` replicas each, the leader first. Refuses with
-/// INVALID_REPLICATION_FACTOR what the brokers cannot hold.
+/// Returns a replica list, leader first, for each of `partitions` new partitions. Fails with
+/// INVALID_REPLICATION_FACTOR if there are not enough usable brokers.
 pub fn place(
     brokers: &[UsableBroker],
     partitions: usize,
@@ -177,7 +177,7 @@ pub fn place(
     Ok((0..partitions).map(|_| racks.place(wanted, random)).collect())
 }
 
-/// Which of the registered brokers do not live; empty when all do. Kafka does not say it.
+/// Returns a suffix for the error message that lists the fenced brokers, if any. Kafka does not print this.
 fn fenced(brokers: &[UsableBroker]) -> String {
     let mut ids: Vec<i32> = brokers.iter().filter(|broker| broker.fenced).map(|broker| broker.id).collect();
     if ids.is_empty() {

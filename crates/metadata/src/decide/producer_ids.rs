@@ -1,4 +1,4 @@
-//! Blocks of producer ids, handed to brokers.
+//! AllocateProducerIds: assigns blocks of producer ids to brokers.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::allocate_producer_ids_request::AllocateProducerIdsRequest;

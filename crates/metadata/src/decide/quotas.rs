@@ -17,7 +17,7 @@ use ottla_protocol::metadata_records::client_quota_record::ClientQuotaRecord;
 use super::{Decision, MAX_RECORDS_PER_REQUEST, Record, Refusal, View, outcome};
 use crate::image::{Image, QuotaEntity};
 
-/// What a quota key's value must be.
+/// The value type of a quota key.
 #[derive(Clone, Copy)]
 enum Kind {
     Any,
@@ -40,12 +40,12 @@ fn invalid(message: String) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, message)
 }
 
-/// How a component of a filter names entities: exactly this one, the default one, or any.
+/// The match types of a filter component: one name, the default entity, or any entity.
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const SPECIFIED: i8 = 2;
 
-/// The quotas whose entities a filter matches.
+/// Handles DescribeClientQuotas.
 pub fn describe_client_quotas(
     image: &Image,
     request: &DescribeClientQuotasRequest,
@@ -124,8 +124,8 @@ fn validate_filter(components: &[ComponentData]) -> Result<(), Refusal> {
 }
 
 impl View<'_> {
-    /// Sets and removes quotas. `is_host` says whether a name is an address or resolves to one: looking that up is
-    /// the caller's business.
+    /// Handles AlterClientQuotas. `is_host` returns whether a name is an IP address or resolves to one; the
+    /// caller does the DNS lookup.
     pub fn alter_client_quotas(
         &self,
         request: &AlterClientQuotasRequest,
@@ -201,7 +201,7 @@ impl View<'_> {
     }
 }
 
-/// The keys an entity can have, if its combination of types is one that there is.
+/// Validates an entity's combination of types and returns the quota keys allowed for it.
 fn keys_of(
     entity: &QuotaEntity,
     named: usize,
@@ -238,7 +238,7 @@ fn validate(keys: &[(&str, Kind)], key: &str, value: f64) -> Result<(), Refusal>
     let Some(&(_, kind)) = keys.iter().find(|(name, _)| *name == key) else {
         return Err(invalid(format!("Invalid configuration key {key}")));
     };
-    // Also refuses what is no number.
+    // Also rejects NaN.
     if value.is_nan() || value <= 0.0 {
         return Err(invalid(format!("Quota {key} must be greater than 0")));
     }

@@ -1,4 +1,5 @@
-//! Moving partitions between brokers (KIP-455): new replicas come first, old ones leave when the new are in sync.
+//! Partition reassignment (KIP-455). New replicas are added first, and old ones are removed once the new ones
+//! are in the ISR.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::alter_partition_reassignments_request::{
@@ -78,7 +79,7 @@ impl View<'_> {
     ) -> Result<Option<Record>, Refusal> {
         self.validate_assignment(target, None)?;
         if !allow_change {
-            // The replicas there will be once a reassignment that is going on has ended.
+            // The replica count after any ongoing reassignment completes.
             let stays = |id: &&i32| !partition.removing().contains(id);
             let current = partition.replicas.iter().filter(stays).count();
             if current != target.len() {
@@ -95,7 +96,7 @@ impl View<'_> {
         };
         let current = &partition.replicas;
         let removing = sorted(&mut current.iter().copied().filter(|id| !target.contains(id)));
-        // Those a reassignment under way was bringing in are still on their way if the new target keeps them.
+        // Adding replicas of an ongoing reassignment remain adding if the new target keeps them.
         let coming = |id: &i32| !current.contains(id) || partition.adding().contains(id);
         let adding = sorted(&mut target.iter().copied().filter(coming));
         let mut replicas = target.to_vec();
@@ -118,7 +119,7 @@ impl View<'_> {
         let eligible = elr_enabled && partition.elr().iter().any(stays);
         let mut builder = ChangeBuilder::new(*self, topic, index, partition);
         if isr.is_empty() && !eligible {
-            // Only new replicas are in sync: going back means a leader that may miss records.
+            // Only adding replicas are in the ISR, so cancelling needs an unclean leader election.
             let Some(&first) = replicas.first() else {
                 return Err(Refusal::new(
                     ErrorCode::InvalidReplicaAssignment,
@@ -135,8 +136,9 @@ impl View<'_> {
                     ),
                 ));
             }
-            // With ELR the ISR stays empty and the election below finds somebody, or nobody. Without, it must not
-            // be empty: the first replica enters it, and whoever reads the partition is told what that may mean.
+            // With ELR, the ISR stays empty and the election below may find a leader. Without ELR, the ISR
+            // must not be empty: the first replica joins it, and the RECOVERING state signals possible data
+            // loss.
             if !elr_enabled {
                 isr.push(first);
                 builder = builder.recovery(LeaderRecovery::Recovering);
@@ -149,7 +151,7 @@ impl View<'_> {
         Ok(builder.build())
     }
 
-    /// The reassignments under way (ListPartitionReassignments): of the topics asked for, or of all.
+    /// Handles ListPartitionReassignments for the requested topics, or for all.
     pub fn list_partition_reassignments(
         &self,
         request: &ListPartitionReassignmentsRequest,
@@ -187,8 +189,8 @@ impl View<'_> {
         ListPartitionReassignmentsResponse { throttle_time_ms: 0, error_code: 0, error_message: None, topics }
     }
 
-    /// Refuses replica lists that are empty, name a broker twice or one that is not registered, or are not as
-    /// long as the partitions before.
+    /// Rejects a replica list that is empty, has a duplicate or unregistered broker, or does not have the
+    /// `expected` length.
     pub(super) fn validate_assignment(
         &self,
         replicas: &[i32],

@@ -1,4 +1,4 @@
-//! Registration of brokers.
+//! Broker registration (Kafka's `ClusterControlManager`).
 
 use std::collections::BTreeSet;
 
@@ -16,10 +16,10 @@ use super::{Decision, Refusal, Sessions, View};
 use crate::features::{KRAFT_VERSION, LevelRange, METADATA_VERSION};
 use crate::image::{Broker, directory};
 
-/// The first request version in which a broker says which epoch it stopped cleanly in.
+/// The first request version with `PreviousBrokerEpoch`, which identifies a clean shutdown.
 const CLEAN_SHUTDOWN_DETECTION: i16 = 3;
 
-/// What a registration needs to know besides the metadata.
+/// The inputs of BrokerRegistration besides the metadata.
 #[derive(Debug, Clone, Copy)]
 pub struct RegistrationContext {
     /// Version of the request.
@@ -30,15 +30,17 @@ pub struct RegistrationContext {
     pub kraft_version: i16,
     /// The time, in milliseconds.
     pub now_ms: i64,
-    /// Whether the broker asks from within the controller's own process.
+    /// Whether the broker runs in the controller's process (combined mode).
     pub own_process: bool,
 }
 
 impl View<'_> {
-    /// Registers a broker, or a new incarnation of one: first the former life is cleaned up, then the registration
-    /// follows, fenced, or leaving while clients are still shown the former life (see [`View::fence_lost_broker`]).
+    /// Handles BrokerRegistration. A previous incarnation is first removed from the ISRs. The new one starts
+    /// fenced, or in controlled shutdown if the previous one is still advertised to clients (see
+    /// [`View::fence_lost_broker`]).
     ///
-    /// Not atomic: the registration goes last, so that a broker whose clean-up was cut short registers again.
+    /// The records are not atomic. The registration record comes last, so that the broker registers again if
+    /// the cleanup is interrupted.
     pub fn register_broker(
         &self,
         request: &BrokerRegistrationRequest,
@@ -68,7 +70,7 @@ impl View<'_> {
         decision
     }
 
-    /// Why a registration is refused, for the log: the response has no room for it.
+    /// Returns why a registration would be rejected, for logging. The response has no error message field.
     pub fn registration_refusal(
         &self,
         request: &BrokerRegistrationRequest,
@@ -94,8 +96,8 @@ impl View<'_> {
         }
         let known = self.image.broker(id);
         let same_life = known.is_some_and(|known| known.incarnation_id == request.incarnation_id);
-        // A former life of the broker in this controller's own process ended with the former process: it need not
-        // be waited for, and a single node that was killed is back at once.
+        // In combined mode, the previous incarnation ended with the previous process. Skipping its session
+        // lets a killed single node restart immediately.
         let own_process = context.own_process && id == self.settings.node_id;
         if let Some(known) = known
             && !same_life
@@ -150,9 +152,9 @@ impl View<'_> {
                 record.broker_epoch = known.epoch;
             }
             known => {
-                // The session of a former life that nobody waits for shows clients the next one, until that serves or
-                // the session ends: with Kafka the broker would not have vanished either. A broker that is alone has
-                // nobody to show it.
+                // While the dead incarnation's session lasts, keep the broker visible to clients, as it would
+                // be with Kafka, until the new incarnation is serving. This is pointless in a single-broker
+                // cluster, where no other broker could advertise it.
                 let is_alone = own_process && self.image.brokers.len() == 1;
                 let is_shown = |known: &&std::sync::Arc<Broker>| {
                     !known.fenced && !is_alone && sessions.runs(id, known.epoch, context.now_ms)
@@ -172,9 +174,9 @@ impl View<'_> {
         Ok(Decision::of(records, response))
     }
 
-    /// Whether the broker that asks works on a directory of a former life that may be dead: a running broker holds the
-    /// lock of each of its directories, so that life has ended. Its session, which nobody has confirmed, need not
-    /// be waited for. Kafka waits for it.
+    /// Returns whether the registering broker holds a log directory of a previous incarnation whose session
+    /// is suspect. A running broker locks its directories, so that incarnation must be dead. Kafka would wait
+    /// for its session to expire.
     fn has_taken_over(
         &self,
         former: &Broker,

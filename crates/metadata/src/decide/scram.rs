@@ -19,7 +19,7 @@ use super::{Decision, Record, Refusal, View, outcome};
 /// Fewest and most rounds of the password hash, for both mechanisms (RFC 5802 asks for 4096).
 const ITERATIONS: std::ops::RangeInclusive<i32> = 4_096..=16_384;
 
-/// What the server keeps of a salted password.
+/// The keys that the server stores for a salted password.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DerivedKeys {
     /// Hash of the client key.
@@ -28,8 +28,8 @@ pub struct DerivedKeys {
     pub server_key: Bytes,
 }
 
-/// Turns a mechanism (1 SCRAM-SHA-256, 2 SCRAM-SHA-512) and a salted password into the keys to keep. Hashing lives
-/// with the other mechanisms of authentication, not here.
+/// Derives the stored keys from a mechanism (1 is SCRAM-SHA-256, 2 is SCRAM-SHA-512) and a salted password.
+/// The caller supplies it, so that this crate needs no cryptography.
 pub type DeriveKeys<'a> = &'a dyn Fn(i8, &[u8]) -> DerivedKeys;
 
 impl View<'_> {

@@ -1,12 +1,14 @@
-//! What the active controller remembers about brokers besides the log: last contact, reported offset, shutdown.
+//! Broker sessions: the active controller's in-memory state about heartbeats and controlled shutdown (Kafka's
+//! `BrokerHeartbeatManager` and `BrokerHeartbeatTracker`).
 //!
-//! Heartbeats would flood the log, so none of this survives a change of controllers; the new one gives every
-//! unfenced broker a full session again (Kafka's `BrokerHeartbeatManager` and `BrokerHeartbeatTracker`). Such a session
-//! is doubted until the broker is heard of: its next life need not wait for the end of it (see `register`).
+//! Heartbeats are not written to the metadata log, so a new active controller gives every unfenced broker a
+//! full session. Such a session is *suspect* until a heartbeat arrives: a new incarnation on the same log
+//! directories need not wait for it to expire (see `register`).
 //!
-//! A session may also go on after its broker: clients are told of a broker for as long as Kafka would tell them, since some
-//! forget what they had asked of one that vanishes. The image then shows it unfenced and leaving, so that it leads
-//! nothing; here it counts as fenced.
+//! A session can also be *dead*: the broker is known to be down, but stays in Metadata responses for as long
+//! as it would with Kafka, because some clients drop their pending requests to a broker that disappears. The
+//! image then shows it as unfenced and in controlled shutdown, so that it leads no partition. This module
+//! treats it as fenced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,21 +17,21 @@ use uuid::Uuid;
 
 use crate::image::{Broker, Image};
 
-/// What a broker may do.
+/// The state of a broker (Kafka's `BrokerControlState`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BrokerState {
-    /// Serves nobody.
+    /// Fenced: not serving clients.
     Fenced,
-    /// Serves everybody.
+    /// Active.
     Unfenced,
-    /// Serves, but is handing over its leaderships.
+    /// Still serving while its partition leaderships are moved.
     ControlledShutdown,
-    /// May stop at once.
+    /// Allowed to shut down now.
     ShutdownNow,
 }
 
 impl BrokerState {
-    /// Whether the broker counts as fenced in the answer to its heartbeat.
+    /// Returns the `IsFenced` flag of the heartbeat response.
     pub fn is_fenced(self) -> bool {
         matches!(self, BrokerState::Fenced | BrokerState::ShutdownNow)
     }
@@ -41,7 +43,8 @@ struct Session {
     fenced: bool,
     /// Metadata offset of its last heartbeat; -1 if none came.
     metadata_offset: i64,
-    /// Offset every active broker must reach before it may stop; nothing outside of a controlled shutdown.
+    /// During a controlled shutdown, the metadata offset that all active brokers must reach before this one
+    /// may stop.
     shutdown_offset: Option<i64>,
 }
 
@@ -50,20 +53,21 @@ struct Session {
 pub struct Sessions {
     timeout_ms: i64,
     brokers: BTreeMap<i32, Session>,
-    /// Last contact by broker id and epoch, so that a former life of a broker cannot keep its next one alive.
+    /// The last heartbeat time by broker id and epoch, so that a previous incarnation cannot keep the current
+    /// one alive.
     contacts: BTreeMap<(i32, i64), i64>,
-    /// Sessions that may be of the dead: this controller only gave them when it became active, or the broker's
-    /// connection broke since it was heard of. A heartbeat ends the doubt.
+    /// Suspect sessions: created on controller activation, or the broker's connection broke after its last
+    /// heartbeat. A heartbeat clears the mark.
     doubted: BTreeSet<(i32, i64)>,
-    /// Sessions of the dead: they only run out. A heartbeat shows that it was not so.
+    /// Dead sessions, which are only waiting to expire. A heartbeat revives them.
     over: BTreeSet<(i32, i64)>,
-    /// Directories of brokers that gave up leaders for want of room there. In heartbeats a full directory looks like one that
-    /// an operator has cordoned, whose leaders stay.
+    /// Log directories that gave up leadership because their disk is full. A heartbeat alone cannot
+    /// distinguish them from directories that an operator cordoned, which keep their leaders.
     full: BTreeSet<(i32, Uuid)>,
 }
 
 impl Sessions {
-    /// Sessions as a controller begins with: every registered broker, the unfenced ones heard of just now.
+    /// Creates the sessions of a newly active controller. Every unfenced broker gets a full, suspect session.
     pub fn begin(image: &Image, timeout_ms: i64, now_ms: i64) -> Sessions {
         let mut sessions = Sessions {
             timeout_ms,
@@ -83,33 +87,33 @@ impl Sessions {
         sessions
     }
 
-    /// Notes that a broker was heard of.
+    /// Records a heartbeat.
     pub fn contact(&mut self, id: i32, epoch: i64, now_ms: i64) {
         self.contacts.insert((id, epoch), now_ms);
         self.doubted.remove(&(id, epoch));
         self.over.remove(&(id, epoch));
     }
 
-    /// Notes that nobody knows whether a broker still lives, although its session goes on.
+    /// Marks an existing session as suspect.
     pub(crate) fn doubt(&mut self, id: i32, epoch: i64) {
         if self.contacts.contains_key(&(id, epoch)) {
             self.doubted.insert((id, epoch));
         }
     }
 
-    /// Whether a session may be of a broker that is gone.
+    /// Returns whether a session is suspect.
     pub(super) fn is_doubted(&self, id: i32, epoch: i64) -> bool {
         self.doubted.contains(&(id, epoch))
     }
 
-    /// Forgets a contact: the broker was told to stop, so its next life need not wait for the session to expire.
+    /// Ends a session, so that the broker's next incarnation need not wait for it to expire.
     pub(super) fn end(&mut self, id: i32, epoch: i64) {
         self.contacts.remove(&(id, epoch));
         self.doubted.remove(&(id, epoch));
         self.over.remove(&(id, epoch));
     }
 
-    /// Notes that this life of a broker serves: the sessions of its former ones mean nothing any more.
+    /// Drops the sessions of a broker's other incarnations once this one is serving.
     pub(super) fn settle(&mut self, id: i32, epoch: i64) {
         let stays = |key: &(i32, i64)| key.0 != id || key.1 == epoch;
         self.contacts.retain(|key, _| stays(key));
@@ -117,22 +121,22 @@ impl Sessions {
         self.over.retain(stays);
     }
 
-    /// Notes that a life of a broker is over, though its session runs on. False if that was known.
+    /// Marks a session as dead without ending it. Returns false if it already was.
     pub(super) fn outlive(&mut self, id: i32, epoch: i64) -> bool {
         self.over.insert((id, epoch))
     }
 
-    /// When a broker was last heard of, in milliseconds.
+    /// Returns the time of the last heartbeat, in milliseconds.
     pub fn last_contact_ms(&self, id: i32, epoch: i64) -> Option<i64> {
         self.contacts.get(&(id, epoch)).copied()
     }
 
-    /// Whether a broker was heard of within the session timeout, and is not known to have gone since.
+    /// Returns whether a session has neither expired nor been marked as dead.
     pub fn is_live(&self, id: i32, epoch: i64, now_ms: i64) -> bool {
         self.runs(id, epoch, now_ms) && !self.over.contains(&(id, epoch))
     }
 
-    /// Whether a session has not expired yet, be its broker alive or not.
+    /// Returns whether a session has not expired, even if it is dead.
     pub(super) fn runs(&self, id: i32, epoch: i64, now_ms: i64) -> bool {
         self.last_contact_ms(id, epoch).is_some_and(|at| !self.is_expired(at, now_ms))
     }
@@ -141,12 +145,12 @@ impl Sessions {
         now_ms > at_ms.saturating_add(self.timeout_ms)
     }
 
-    /// When the next session expires unless its broker is heard of, in milliseconds.
+    /// Returns the time in milliseconds at which the next session expires without a heartbeat.
     pub fn next_expiry_ms(&self) -> Option<i64> {
         self.contacts.values().min().map(|at| at.saturating_add(self.timeout_ms).saturating_add(1))
     }
 
-    /// Takes out one contact that is too long ago, and says whose.
+    /// Removes one expired session and returns its broker id and epoch.
     pub(super) fn take_expired(&mut self, now_ms: i64) -> Option<(i32, i64)> {
         let expired = self.contacts.iter().find(|&(_, &at)| self.is_expired(at, now_ms));
         let key = expired.map(|(&key, _)| key)?;
@@ -154,13 +158,14 @@ impl Sessions {
         Some(key)
     }
 
-    /// Notes what the metadata say of a broker. One that leaves without having asked this controller does not serve.
+    /// Updates the state from a broker's registration. A controlled shutdown that this controller did not
+    /// start counts as fenced.
     pub(crate) fn follow(&mut self, broker: &Broker) {
         let is_let_go = self.shutdown_offset(broker.id).is_some();
         self.register(broker.id, broker.fenced || (broker.in_controlled_shutdown && !is_let_go));
     }
 
-    /// Notes a registration, or a change of its fencing.
+    /// Records a registration or a change of fencing.
     pub(super) fn register(&mut self, id: i32, fenced: bool) {
         let offset = match self.brokers.get(&id) {
             Some(session) if session.fenced != fenced => session.metadata_offset,
@@ -170,28 +175,28 @@ impl Sessions {
         self.touch(id, fenced, offset);
     }
 
-    /// Forgets a broker; its contacts expire on their own.
+    /// Removes a broker's state. Its sessions expire on their own.
     pub(crate) fn remove(&mut self, id: i32) {
         self.brokers.remove(&id);
         self.full.retain(|(broker, _)| *broker != id);
     }
 
-    /// Notes that a broker gave up a leader because this directory is full.
+    /// Records that a broker gave up leadership because this log directory is full.
     pub(crate) fn relieve(&mut self, id: i32, directory: Uuid) {
         self.full.insert((id, directory));
     }
 
-    /// Notes which directories a broker reports as closed for new replicas: the others have room.
+    /// Takes the cordoned directories from a heartbeat. All others have free space again.
     pub(super) fn cordoned(&mut self, id: i32, cordoned: &[Uuid]) {
         self.full.retain(|(broker, directory)| *broker != id || cordoned.contains(directory));
     }
 
-    /// Whether leaders have left this directory for want of room, and there is none since.
+    /// Returns whether this log directory gave up leadership because it was full, and still is.
     pub fn is_full(&self, id: i32, directory: Uuid) -> bool {
         self.full.contains(&(id, directory))
     }
 
-    /// Notes that a broker is fenced, or has gone as if it were.
+    /// Marks a broker as fenced, which includes brokers with a dead session.
     pub(super) fn fence(&mut self, id: i32) {
         if let Some(session) = self.brokers.get_mut(&id) {
             session.fenced = true;
@@ -199,12 +204,12 @@ impl Sessions {
         }
     }
 
-    /// Whether a broker is fenced, or as if it were.
+    /// Returns whether a broker is fenced or treated as fenced.
     pub(super) fn is_fenced(&self, id: i32) -> bool {
         self.brokers.get(&id).is_some_and(|session| session.fenced)
     }
 
-    /// Notes a heartbeat's outcome.
+    /// Stores the result of a heartbeat.
     pub(super) fn touch(&mut self, id: i32, fenced: bool, metadata_offset: i64) {
         if let Some(session) = self.brokers.get_mut(&id) {
             session.fenced = fenced;
@@ -215,25 +220,26 @@ impl Sessions {
         }
     }
 
-    /// Notes up to which offset the others must read before a leaving broker may stop; the first one counts.
+    /// Sets the offset that other brokers must reach before this controlled shutdown completes. Only the
+    /// first call has an effect.
     pub(super) fn begin_shutdown(&mut self, id: i32, offset: i64) {
         if let Some(session) = self.brokers.get_mut(&id) {
             session.shutdown_offset.get_or_insert(offset);
         }
     }
 
-    /// The offset a leaving broker waits for.
+    /// Returns the offset that a controlled shutdown is waiting for.
     pub fn shutdown_offset(&self, id: i32) -> Option<i64> {
         self.brokers.get(&id)?.shutdown_offset
     }
 
-    /// The lowest metadata offset among brokers that are neither fenced nor leaving.
+    /// Returns the lowest metadata offset among brokers that are neither fenced nor in controlled shutdown.
     fn lowest_active_offset(&self) -> i64 {
         let active = self.brokers.values().filter(|s| !s.fenced && s.shutdown_offset.is_none());
         active.map(|session| session.metadata_offset).min().unwrap_or(i64::MAX)
     }
 
-    /// What a broker is, as far as this controller has seen; nothing if it is not registered.
+    /// Returns a broker's state, or `None` if it is not registered.
     pub fn state(&self, id: i32) -> Option<BrokerState> {
         let session = self.brokers.get(&id)?;
         Some(if session.shutdown_offset.is_some() {
@@ -245,7 +251,7 @@ impl Sessions {
         })
     }
 
-    /// What a broker is and what its heartbeat makes it.
+    /// Returns a broker's current state and its state after this heartbeat.
     pub(super) fn next_state(
         &self,
         request: &BrokerHeartbeatRequest,

@@ -1,5 +1,5 @@
-//! Delegation tokens (KIP-48): made for an owner, renewed, expired, and swept out when their time is over. Whose secret
-//! belongs to a token is known where secrets are; here it has its id.
+//! Delegation tokens (KIP-48): creation, renewal, expiry and periodic removal. Tokens are identified by id
+//! here; the caller computes and checks HMACs.
 
 use bytes::Bytes;
 use ottla_protocol::error_code::ErrorCode;
@@ -14,12 +14,12 @@ use ottla_protocol::metadata_records::remove_delegation_token_record::RemoveDele
 use super::{Decision, Record, Refusal, View};
 use crate::image::Token;
 
-/// The type of everyone who logs in.
+/// The principal type of authenticated users.
 const USER: &str = "User";
-/// Tokens that one sweep takes out.
+/// The maximum number of tokens that one sweep removes.
 const SWEPT_AT_ONCE: usize = 1_000;
 
-/// How long tokens live, and what time it is.
+/// The configured token lifetimes and the current time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TokenTimes {
     /// `delegation.token.max.lifetime.ms`.
@@ -35,18 +35,18 @@ impl TokenTimes {
         self.now_ms.saturating_add(ms)
     }
 
-    /// The shorter of what is configured and what is asked for, if anything is.
+    /// Returns the configured duration, capped by the requested one if that is positive.
     fn shorter(configured_ms: i64, asked_ms: i64) -> i64 {
         if asked_ms > 0 { configured_ms.min(asked_ms) } else { configured_ms }
     }
 }
 
-/// Whether a token does not count any more.
+/// Returns whether a token has expired.
 pub fn is_expired(token: &Token, now_ms: i64) -> bool {
     token.max_timestamp < now_ms || token.expiration_timestamp < now_ms
 }
 
-/// Whether somebody (`Type:name`) may prolong and end a token.
+/// Returns whether a principal (`Type:name`) may renew or expire a token.
 fn may_renew(token: &Token, who: &str) -> bool {
     token.owner == who || token.renewers.iter().any(|renewer| renewer == who)
 }
@@ -61,8 +61,8 @@ fn removed(token_id: &str) -> Record {
 }
 
 impl View<'_> {
-    /// Makes a token with this id and secret for `requester` (type and name), or for somebody else that he may make tokens
-    /// for.
+    /// Handles CreateDelegationToken for `requester` (principal type and name). The caller must have
+    /// authorized the request if it names another owner.
     pub fn create_delegation_token(
         &self,
         request: &CreateDelegationTokenRequest,
@@ -124,7 +124,8 @@ impl View<'_> {
         token.map(|token| (**token).clone()).ok_or(Refusal::code(ErrorCode::DelegationTokenNotFound))
     }
 
-    /// Prolongs the token with this id for `who`, by `period_ms` or, unless that is positive, as long as is configured.
+    /// Handles RenewDelegationToken for a principal. A `period_ms` that is not positive selects the
+    /// configured period.
     pub fn renew_delegation_token(
         &self,
         token_id: Option<&str>,
@@ -148,8 +149,8 @@ impl View<'_> {
         Decision::atomic(records, response)
     }
 
-    /// Has the token with this id end `period_ms` from now, which may also be later than it would; at once where that is
-    /// negative.
+    /// Handles ExpireDelegationToken: the token expires `period_ms` from now, which may extend it. A negative
+    /// period removes it immediately.
     pub fn expire_delegation_token(
         &self,
         token_id: Option<&str>,
@@ -176,7 +177,7 @@ impl View<'_> {
         Decision::atomic(records, response)
     }
 
-    /// Takes out tokens whose time is over. True in the reply: there may be more, call it again.
+    /// Removes expired tokens. The reply is true if there may be more; call it again.
     pub fn sweep_delegation_tokens(&self, now_ms: i64) -> Decision<bool> {
         let expired = self.image.tokens.values().filter(|token| is_expired(token, now_ms));
         let records: Vec<Record> =
@@ -186,7 +187,7 @@ impl View<'_> {
     }
 }
 
-/// The error code, the new end of the token, and its record.
+/// Splits a result into the error code, the new expiry time and the records.
 fn told(outcome: Result<(i64, Vec<Record>), Refusal>) -> (i16, i64, Vec<Record>) {
     match outcome {
         Ok((until, records)) => (ErrorCode::None.code(), until, records),

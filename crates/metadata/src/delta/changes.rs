@@ -1,4 +1,4 @@
-//! What differs between two images, and what that means for one broker.
+//! The differences between two images, and their effect on one broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,14 +8,14 @@ use uuid::Uuid;
 use super::Delta;
 use crate::image::{ConfigResource, Image, Partition, QuotaEntity, SharedMap, Topic};
 
-/// What records touched. A touched thing need not differ: it may have been set to what it was.
+/// The entities that records touched. An entity may be listed even if it was set to its existing value.
 #[derive(Debug, Clone, Default)]
 pub struct Changes {
     /// Finalized features.
     pub features: bool,
     /// Brokers registered, changed or gone.
     pub brokers: BTreeSet<i32>,
-    /// Controllers registered anew.
+    /// Controllers registered or unregistered.
     pub controllers: BTreeSet<i32>,
     /// Topics created, deleted or with changed partitions.
     pub topics: BTreeMap<Uuid, TopicChange>,
@@ -33,16 +33,16 @@ pub struct Changes {
     pub tokens: BTreeSet<String>,
 }
 
-/// What happened to one topic.
+/// The changes to one topic.
 #[derive(Debug, Clone, Default)]
 pub struct TopicChange {
-    /// It was not there before.
+    /// Whether the topic was created.
     pub created: bool,
-    /// It is gone; this is what it was when it was removed.
+    /// If the topic was deleted, its state at that time.
     pub deleted: Option<Arc<Topic>>,
     /// Partitions touched.
     pub partitions: BTreeSet<i32>,
-    /// Elections that may have lost records.
+    /// The number of unclean leader elections.
     pub unclean_elections: u32,
     /// Elections that took a leader from the eligible leader replicas.
     pub elr_elections: u32,
@@ -81,7 +81,7 @@ impl Changes {
         self.topics.entry(id).or_default()
     }
 
-    /// Notes that a topic is gone; one created by the same records leaves no trace.
+    /// Records a topic deletion. A topic created in the same delta leaves no trace.
     pub(super) fn removed_topic(&mut self, id: Uuid, topic: Arc<Topic>) {
         let change = self.topic(id);
         match (change.created, &change.deleted) {
@@ -94,7 +94,7 @@ impl Changes {
         }
     }
 
-    /// Finds what differs by comparing.
+    /// Computes the changes by comparing two images.
     pub fn between(before: &Image, after: &Image) -> Changes {
         let mut changes = Changes {
             features: before.features != after.features,
@@ -152,7 +152,7 @@ impl Changes {
             let new = after.topics.by_id(id);
             let topic = new.or(old).or(change.deleted.as_ref());
             let mut indices = new.map(|_| change.partitions.clone()).unwrap_or_default();
-            // A topic that went takes all its partitions along, touched or not.
+            // Deleting a topic affects all its partitions, not only the touched ones.
             if let Some(old) = old.filter(|_| new.is_none() || change.deleted.is_some()) {
                 indices.extend(old.partitions.keys());
             }
@@ -204,7 +204,7 @@ pub struct LocalPartition {
     pub moved_to: Option<Uuid>,
 }
 
-/// What a change of the metadata means for one broker (Kafka's `LocalReplicaChanges`).
+/// The effect of a metadata delta on one broker's replicas (Kafka's `LocalReplicaChanges`).
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct LocalChanges {
     /// Replicas to stop and delete: (topic name, topic id, index, true if the whole topic is gone).

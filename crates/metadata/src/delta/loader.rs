@@ -6,22 +6,25 @@ use super::Delta;
 use crate::error::MetadataError;
 use crate::image::{Image, Provenance};
 
-/// A committed record that could not be replayed. The image stays as it was before that record, and this node must
-/// not go on: it would follow a different cluster.
+/// A committed record could not be replayed. The image stays as it was before the record. The node must stop,
+/// or its metadata would diverge from the cluster's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot replay the metadata record at offset {offset}: {source}")]
 pub struct LoadError {
     /// Offset of the record.
     pub offset: i64,
-    /// What is wrong with it.
+    /// The cause.
     #[source]
     pub source: MetadataError,
 }
 
-/// Turns committed batches into deltas, holding back what a metadata transaction has not ended (KIP-868).
+/// Turns committed batches into deltas, holding back open metadata transactions (KIP-868; Kafka's
+/// `MetadataBatchLoader`).
+///
+/// Call [`Loader::batch`] or [`Loader::skip`] for every committed batch in order, then [`Loader::publish`].
 #[derive(Debug, Clone, Default)]
 pub struct Loader {
-    /// Complete changes that were cut off by the begin of a transaction.
+    /// Completed deltas that ended where a transaction began.
     ready: Vec<Delta>,
     /// Changes since then; inside a transaction everything since its begin.
     open: Delta,
@@ -30,12 +33,12 @@ pub struct Loader {
 }
 
 impl Loader {
-    /// A loader that goes on from an image.
+    /// Creates a loader that continues from `image`.
     pub fn new(image: Image) -> Loader {
         Loader { ready: Vec::new(), last: image.provenance, open: Delta::new(image), in_transaction: false }
     }
 
-    /// The image of everything published or ready to be: without an open transaction.
+    /// Returns the latest image, excluding an open transaction.
     pub fn image(&self) -> &Image {
         if self.in_transaction { self.open.before() } else { self.open.after() }
     }
@@ -45,8 +48,7 @@ impl Loader {
         self.last.offset
     }
 
-    /// Takes in one committed batch: the offset of its first record, the leader epoch it was written in, its append
-    /// time in milliseconds.
+    /// Replays one committed batch, given its base offset, leader epoch and append time.
     pub fn batch(
         &mut self,
         base_offset: i64,
@@ -62,7 +64,7 @@ impl Loader {
         Ok(())
     }
 
-    /// Takes in a control batch or any other batch without metadata records: only the position moves.
+    /// Advances past a batch without metadata records, such as a control batch.
     pub fn skip(&mut self, last_offset: i64, epoch: i32, timestamp_ms: i64) {
         self.last = Provenance { offset: last_offset, epoch, timestamp_ms, batch_aligned: true };
     }
@@ -105,8 +107,8 @@ impl Loader {
         }
     }
 
-    /// Every complete change since the last call, in order. Each delta's image after is the next one's before.
-    /// What an open transaction did is not among them.
+    /// Returns the deltas completed since the last call, in order and excluding an open transaction. Each one
+    /// starts from the previous one's resulting image.
     pub fn publish(&mut self) -> Vec<Delta> {
         if !self.in_transaction {
             self.cut();
@@ -114,7 +116,8 @@ impl Loader {
         std::mem::take(&mut self.ready)
     }
 
-    /// Replaces everything by a snapshot's image (see [`crate::snapshot::read`]) and gives the change that means.
+    /// Replaces the state with a snapshot's image (see [`crate::snapshot::read`]) and returns the resulting
+    /// delta.
     pub fn load_snapshot(&mut self, image: Image) -> Delta {
         let before = self.image().clone();
         *self = Loader::new(image.clone());

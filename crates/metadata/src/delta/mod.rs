@@ -16,7 +16,7 @@ use ottla_protocol::metadata_records::MetadataRecord;
 use crate::error::MetadataError;
 use crate::image::{Image, Provenance};
 
-/// A change of the metadata: the image before, the image after, and what differs.
+/// A metadata change: the old image, the new image and their differences (Kafka's `MetadataDelta`).
 #[derive(Debug, Clone, Default)]
 pub struct Delta {
     before: Image,
@@ -30,8 +30,7 @@ impl Delta {
         Delta { after: image.clone(), before: image, changes: Changes::default() }
     }
 
-    /// The change from one image to any other, found by comparing them: what loading a snapshot means for those
-    /// who follow the metadata.
+    /// Computes the delta between any two images by comparing them, as needed after loading a snapshot.
     pub fn between(before: Image, after: Image) -> Delta {
         let changes = Changes::between(&before, &after);
         Delta { before, after, changes }
@@ -52,7 +51,7 @@ impl Delta {
         &self.after
     }
 
-    /// What differs between the two.
+    /// Returns the differences between the two images.
     pub fn changes(&self) -> &Changes {
         &self.changes
     }
@@ -62,7 +61,7 @@ impl Delta {
         self.changes.is_empty()
     }
 
-    /// Sets where in the log the image after stands.
+    /// Sets the log position of the new image.
     pub fn set_provenance(&mut self, provenance: Provenance) {
         self.after.provenance = provenance;
     }
@@ -72,7 +71,7 @@ impl Delta {
         self.changes.partitions(&self.before, &self.after)
     }
 
-    /// What the change means for the replicas of one broker.
+    /// Returns the effect on one broker's replicas.
     pub fn local_changes(&self, broker: i32) -> LocalChanges {
         changes::local(self, broker)
     }

@@ -22,9 +22,10 @@ use crate::image::{
     ScramCredential, SharedMap, Topic,
 };
 
-/// Applies a record and notes what it touched. On an error the image is as it was.
+/// Applies a record to `image` and lists the touched entities in `changes`. On an error, the image is
+/// unchanged.
 ///
-/// Transaction records (begin, end, abort) change no image; whoever reads the log acts on them.
+/// Transaction records (begin, end, abort) do not change the image; the caller handles them.
 pub fn replay(
     image: &mut Image,
     record: &MetadataRecord,
@@ -118,7 +119,7 @@ pub fn replay(
             Ok(())
         }
         MetadataRecord::RemoveDelegationTokenRecord(record) => {
-            // Kafka's own image forgives a token that is not there.
+            // Like Kafka's image, tolerate an unknown token.
             image.tokens.remove(&record.token_id);
             changes.tokens.insert(record.token_id.clone());
             Ok(())
@@ -168,7 +169,8 @@ fn partition_change(
     })?;
     let before = before.clone();
     let next = before.changed(record)?;
-    // Only a record that says so counts as an unclean election; a partition may stay recovering for long.
+    // Count an unclean election only when the record sets RECOVERING, because a partition may stay in that
+    // state for long.
     let unclean = LeaderRecovery::from_code(record.leader_recovery_state) == Some(LeaderRecovery::Recovering);
     let change = changes.topic(record.topic_id);
     change.unclean_elections += u32::from(unclean);
@@ -231,7 +233,7 @@ fn clear_elr(image: &mut Image, record: &ClearElrRecord, changes: &mut Changes) 
 fn config(image: &mut Image, record: &ConfigRecord, changes: &mut Changes) {
     let resource = ConfigResource::new(record.resource_type, &record.resource_name);
     image.configs.set(resource.clone(), &record.name, record.value.as_deref());
-    // Even a record that sets what is set counts: brokers reload key stores on it (KAFKA-14136).
+    // Report even an unchanged value, because that triggers a keystore reload (KAFKA-14136).
     changes.configs.insert(resource);
 }
 
@@ -302,10 +304,11 @@ fn feature_level(
     changes: &mut Changes,
 ) -> Result<(), MetadataError> {
     if record.name == features::KRAFT_VERSION {
-        // Lives in control records; a stray one, written by early versions, is passed over (KAFKA-18979).
+        // This level is stored in control records. Skip stray records written by early versions
+        // (KAFKA-18979).
         return Ok(());
     }
-    // Whoever offers less has not taken over the log.
+    // Accept unstable levels here: a node that does not enable them rejects such a log at startup.
     let range = Offer::Unstable.range(&record.name);
     if !range.contains(record.feature_level) {
         return Err(MetadataError::UnsupportedFeature {

@@ -31,25 +31,26 @@ pub struct Endpoint {
 pub struct Broker {
     /// Its id.
     pub id: i32,
-    /// The offset its registration got; every request it sends carries it.
+    /// The broker epoch, taken from the log offset at registration. Its requests to the controller carry it.
     pub epoch: i64,
     /// Changes with every start of the process.
     pub incarnation_id: Uuid,
-    /// Where it listens.
+    /// Its advertised listeners.
     pub endpoints: Vec<Endpoint>,
     /// Feature levels it supports.
     pub features: BTreeMap<String, LevelRange>,
     /// Its rack.
     pub rack: Option<String>,
-    /// A fenced broker serves no clients, leads nothing and is in no ISR.
+    /// Whether it is fenced. A fenced broker is not advertised to clients and cannot lead partitions or join
+    /// an ISR.
     pub fenced: bool,
-    /// The broker is leaving and must get no new leadership.
+    /// Whether it is in controlled shutdown, and so must not be elected leader.
     pub in_controlled_shutdown: bool,
     /// Left over from ZooKeeper migrations; kept so that a snapshot loses nothing.
     pub is_migrating_zk_broker: bool,
     /// Online log directories in Kafka's order; empty if it registered before directories existed.
     pub directories: Vec<Uuid>,
-    /// Directories that get no new replicas; nothing until the broker reports them.
+    /// Cordoned log directories, which get no new replicas; `None` until the broker reports them.
     pub cordoned: Option<Vec<Uuid>>,
 }
 
@@ -89,8 +90,8 @@ impl Broker {
         }
     }
 
-    /// The record that registers it as it is now, and the version to write it in. What the metadata version
-    /// cannot express is left out.
+    /// Returns the record for this registration and its version. Fields that the metadata version does not
+    /// support are omitted.
     pub fn to_record(&self, version: MetadataVersion) -> (RegisterBrokerRecord, i16) {
         let record = RegisterBrokerRecord {
             broker_id: self.id,
@@ -125,7 +126,8 @@ impl Broker {
         (record, version.register_broker_record())
     }
 
-    /// Neither fenced nor leaving: may lead partitions and be in an ISR.
+    /// Returns whether it is neither fenced nor in controlled shutdown, and so may lead partitions and join
+    /// an ISR.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
     }
@@ -169,7 +171,7 @@ pub struct Controller {
     pub incarnation_id: Uuid,
     /// Left over from ZooKeeper migrations; kept so that a snapshot loses nothing.
     pub zk_migration_ready: bool,
-    /// Where it listens.
+    /// Its listeners.
     pub endpoints: Vec<Endpoint>,
     /// Feature levels it supports.
     pub features: BTreeMap<String, LevelRange>,

@@ -23,7 +23,7 @@ pub const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
 /// The key that keeps new replicas off log directories (KIP-1066).
 pub const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 
-/// Something that has configurations.
+/// A configuration resource: its type and name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigResource {
     /// One of [`TOPIC`], [`BROKER`], [`BROKER_LOGGER`], [`CLIENT_METRICS`], [`GROUP`].
@@ -69,7 +69,7 @@ pub struct Configs {
 }
 
 impl Configs {
-    /// What is set for a resource; nothing if no key is.
+    /// Returns a resource's overrides, or `None` if it has none.
     pub fn of(&self, resource: &ConfigResource) -> Option<&Arc<ConfigMap>> {
         self.resources.get(resource)
     }

@@ -1,4 +1,4 @@
-//! Look-ups that answer clients: live brokers, partitions as Metadata and DescribeTopicPartitions show them.
+//! Lookups for Metadata and DescribeTopicPartitions responses: live brokers and partition state per listener.
 
 use super::broker::{Broker, Endpoint};
 use super::config::{BROKER, ConfigResource, MIN_INSYNC_REPLICAS, TOPIC, UNCLEAN_LEADER_ELECTION};
@@ -18,14 +18,14 @@ pub struct PartitionView<'a> {
     pub offline_replicas: Vec<i32>,
 }
 
-/// What clients are told about a leader.
+/// A partition's leader as seen through one listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Leader {
     /// The leader's id; clients can reach it.
     Reachable(i32),
-    /// There is a leader, but it does not listen where the client is (LISTENER_NOT_FOUND).
+    /// The leader does not have the client's listener (LISTENER_NOT_FOUND).
     ListenerMissing(i32),
-    /// Nobody leads, or the leader is not registered (LEADER_NOT_AVAILABLE).
+    /// There is no leader, or it is not registered (LEADER_NOT_AVAILABLE).
     None,
 }
 
@@ -45,7 +45,7 @@ impl Image {
         self.brokers.get(&id)
     }
 
-    /// Whether a broker is registered, not fenced and not leaving.
+    /// Returns whether a broker is registered, unfenced and not in controlled shutdown.
     pub fn is_active(&self, id: i32) -> bool {
         self.broker(id).is_some_and(|broker| broker.is_active())
     }
@@ -69,7 +69,7 @@ impl Image {
         self.topics.by_name(topic)?.partition(index)
     }
 
-    /// What the clients of a listener are told about a partition.
+    /// Describes a partition for the clients of a listener.
     pub fn describe<'a>(&self, partition: &'a Partition, listener: &str) -> PartitionView<'a> {
         let leader = match self.broker(partition.leader) {
             Some(broker) if broker.endpoint(listener).is_some() => Leader::Reachable(broker.id),
@@ -95,8 +95,8 @@ impl Image {
         })
     }
 
-    /// A topic's key as the dynamic configuration sets it: the topic's own value, else what is set for the
-    /// asking node, else for all brokers. Only right for keys that have the same name on topics and brokers.
+    /// Returns the dynamic value of a topic key: the topic override, or else the value for `node_id`, or else
+    /// the cluster default. It is valid only for keys that have the same name on topics and brokers.
     pub fn dynamic_topic_config(&self, topic: &str, node_id: i32, key: &str) -> Option<&str> {
         self.configs
             .get(&ConfigResource::new(TOPIC, topic), key)
@@ -104,8 +104,8 @@ impl Image {
             .or_else(|| self.configs.get(&ConfigResource::new(BROKER, ""), key))
     }
 
-    /// How many replicas must be in sync for acks=all to be given, capped by the replication factor of the
-    /// topic's first partition (Kafka's `getTopicEffectiveMinIsr`).
+    /// Returns `min.insync.replicas`, capped by the replication factor of the topic's first partition
+    /// (Kafka's `getTopicEffectiveMinIsr`).
     pub fn effective_min_isr(&self, topic: &Topic, node_id: i32, static_default: i32) -> usize {
         let configured = self
             .dynamic_topic_config(&topic.name, node_id, MIN_INSYNC_REPLICAS)
@@ -115,7 +115,7 @@ impl Image {
         usize::try_from(configured).unwrap_or(0).min(replication_factor)
     }
 
-    /// Whether a topic prefers being online to keeping every record.
+    /// Returns the effective `unclean.leader.election.enable` of a topic.
     pub fn unclean_election_enabled(&self, topic: &str, node_id: i32, static_default: bool) -> bool {
         match self.dynamic_topic_config(topic, node_id, UNCLEAN_LEADER_ELECTION) {
             Some(value) => value.trim().eq_ignore_ascii_case("true"),

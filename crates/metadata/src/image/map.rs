@@ -1,9 +1,8 @@
-//! A sorted map whose clones share everything they have in common.
+//! A persistent sorted map whose clones share unchanged data.
 //!
-//! Two levels: a spine of chunks, each a short sorted run of entries behind an `Arc`. Cloning the map copies one
-//! pointer; changing an entry of a clone copies the spine once and then the chunk it lies in, so the first change
-//! after a clone of a map with 100,000 entries copies a few thousand pointers and 64 entries, not the world.
-//! Order is the key's order, so everything that walks a map is deterministic.
+//! It has two levels: a spine of chunks, each a short sorted run of entries behind an `Arc`. Cloning copies
+//! one pointer. The first change to a clone copies the spine and one chunk: a few thousand pointers and 64
+//! entries for a map of 100,000. Iteration is in key order, and therefore deterministic.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -12,7 +11,7 @@ use std::sync::Arc;
 /// Entries a chunk holds at most; halves are split off above it.
 const CHUNK: usize = 64;
 
-/// A persistent sorted map (see the file's head for its shape and cost).
+/// A persistent sorted map. The module documentation describes its layout and costs.
 pub struct SharedMap<K, V> {
     spine: Arc<Vec<Chunk<K, V>>>,
     len: usize,
@@ -60,8 +59,8 @@ impl<K, V> SharedMap<K, V> {
         self.len
     }
 
-    /// True when both are the very same map, clones without a change since. Costs one comparison; two maps with
-    /// equal entries need not be the same.
+    /// Returns whether both maps are unmodified clones of each other, with one pointer comparison. Maps with
+    /// equal entries may return false.
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.spine, &other.spine)
     }
@@ -132,7 +131,7 @@ impl<K: Ord + Clone, V> SharedMap<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
-    /// The value under `key` for changing it; copies what clones share on the way.
+    /// Returns a mutable reference to the value of `key`, copying shared data first.
     pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -146,7 +145,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         Some(&mut Arc::make_mut(&mut chunk.entries)[at].1)
     }
 
-    /// Puts `value` under `key` and gives back what was there.
+    /// Inserts `value` and returns the previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let index = self.chunk_of::<K>(&key);
         let spine = Arc::make_mut(&mut self.spine);
@@ -188,7 +187,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         None
     }
 
-    /// Takes `key` out and gives back its value.
+    /// Removes `key` and returns its value.
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,

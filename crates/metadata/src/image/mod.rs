@@ -25,7 +25,7 @@ pub use partition::{LeaderRecovery, NO_LEADER, Partition};
 pub use security::{Acl, QuotaEntity, Scram, ScramCredential, Token};
 pub use topics::{Topic, Topics};
 
-/// Where in the log an image stands.
+/// The position of an image in the metadata log (Kafka's `MetadataProvenance`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Provenance {
     /// Offset of the last record the image contains; -1 for the empty image.
@@ -68,10 +68,11 @@ impl Features {
     }
 }
 
-/// The whole metadata of a cluster at one offset. See the module for what a clone costs.
+/// The cluster's metadata at one offset (Kafka's `MetadataImage`). It is cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Image {
-    /// Where in the log the image stands. Not part of equality: the same metadata may come from a snapshot.
+    /// The position in the metadata log. It is ignored in comparisons, because equal metadata may come from a
+    /// snapshot.
     pub provenance: Provenance,
     /// Finalized features.
     pub features: Arc<Features>,

@@ -19,7 +19,7 @@ pub const LEADER_UNCHANGED: i32 = -2;
 /// In a change record: the recovery state stays.
 pub const RECOVERY_UNCHANGED: i8 = -1;
 
-/// A short list of broker ids; up to four need no memory of their own.
+/// A short list of broker ids; up to four are stored inline.
 pub type BrokerIds = SmallVec<[i32; 4]>;
 
 /// Whether a leader still has to recover from an unclean election.
@@ -28,7 +28,7 @@ pub enum LeaderRecovery {
     /// The leader was elected from the ISR or the ELR, or has recovered.
     #[default]
     Recovered,
-    /// The leader came from outside and has not reported recovery.
+    /// The leader was elected uncleanly and has not yet reported recovery.
     Recovering,
 }
 
@@ -68,9 +68,9 @@ pub struct Partition {
     pub directories: Arc<[Uuid]>,
     /// The leader, or [`NO_LEADER`].
     pub leader: i32,
-    /// Counts elections.
+    /// The leader epoch, which increases with every election.
     pub leader_epoch: i32,
-    /// Counts changes.
+    /// The partition epoch, which increases with every change.
     pub partition_epoch: i32,
     /// Whether the leader recovers from an unclean election.
     pub recovery: LeaderRecovery,
@@ -78,9 +78,10 @@ pub struct Partition {
 }
 
 impl Partition {
-    /// A new partition as the controller creates it: both epochs 0, led by the first in-sync replica.
+    /// Creates a new partition with both epochs at 0, led by the first ISR member.
     ///
-    /// Panics if `isr` is empty or `directories` does not match `replicas`: callers refuse such requests before.
+    /// # Panics
+    /// If `isr` is empty or `directories` does not match `replicas`. Callers must reject such requests first.
     pub fn created(replicas: &[i32], isr: &[i32], directories: Vec<Uuid>) -> Partition {
         assert_eq!(replicas.len(), directories.len(), "a new partition has a directory per replica");
         Partition {
@@ -119,8 +120,8 @@ impl Partition {
         Ok(partition)
     }
 
-    /// This partition after a change. Absent lists stay; the partition epoch always grows by one; the leader
-    /// epoch grows by one whenever the record names a leader, be it the same one.
+    /// Returns this partition with a change applied. Absent lists are unchanged. The partition epoch always
+    /// increases by one; the leader epoch does whenever the record names a leader, even the same one.
     pub fn changed(&self, record: &PartitionChangeRecord) -> Result<Partition, MetadataError> {
         const KIND: &str = "PartitionChangeRecord";
         let ids = |new: &Option<Vec<i32>>, old: &[i32]| -> BrokerIds { new.as_deref().unwrap_or(old).into() };
@@ -195,27 +196,28 @@ impl Partition {
         self.rare = (rare != Rare::default()).then(|| Arc::new(rare));
     }
 
-    /// Replicas a reassignment is taking away.
+    /// Returns the replicas that a reassignment is removing.
     pub fn removing(&self) -> &[i32] {
         self.rare(|rare| &rare.removing)
     }
 
-    /// Replicas a reassignment is bringing in.
+    /// Returns the replicas that a reassignment is adding.
     pub fn adding(&self) -> &[i32] {
         self.rare(|rare| &rare.adding)
     }
 
-    /// Replicas outside the ISR that still have every committed record (KIP-966).
+    /// Returns the eligible leader replicas (ELR): those outside the ISR that have every committed record
+    /// (KIP-966).
     pub fn elr(&self) -> &[i32] {
         self.rare(|rare| &rare.elr)
     }
 
-    /// The leader a leaderless partition had last.
+    /// Returns the last known leader of a leaderless partition.
     pub fn last_known_elr(&self) -> &[i32] {
         self.rare(|rare| &rare.last_known_elr)
     }
 
-    /// Whether anybody leads the partition.
+    /// Returns whether the partition has a leader.
     pub fn has_leader(&self) -> bool {
         self.leader != NO_LEADER
     }
@@ -230,7 +232,7 @@ impl Partition {
         !self.removing().is_empty() || !self.adding().is_empty()
     }
 
-    /// The log directory of a replica; nothing if the broker is none.
+    /// Returns the log directory of a broker's replica, or `None` if it has no replica.
     pub fn directory(&self, broker: i32) -> Option<Uuid> {
         let at = self.replicas.iter().position(|&replica| replica == broker)?;
         self.directories.get(at).copied()
@@ -245,8 +247,8 @@ fn recovery(kind: &'static str, code: i8) -> Result<LeaderRecovery, MetadataErro
     })
 }
 
-/// The directory list a record leads to: the new one, else the old one; a list that is empty or knows no
-/// directory becomes one `MIGRATING` per replica.
+/// Returns the new directory list, or else the old one. An empty or all-`MIGRATING` list becomes one
+/// `MIGRATING` per replica.
 fn checked_directories(
     kind: &'static str,
     new: Option<&[Uuid]>,

@@ -11,7 +11,8 @@ use ottla_protocol::metadata_records::user_scram_credential_record::UserScramCre
 
 use super::map::SharedMap;
 
-/// Whom a client quota limits: entity types (`user`, `client-id`, `ip`) with a name, or with none for the default.
+/// A client quota entity: entity types (`user`, `client-id`, `ip`), each with a name or with `None` for the
+/// default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QuotaEntity(pub BTreeMap<String, Option<String>>);
 
@@ -36,7 +37,7 @@ pub type Acl = AccessControlEntryRecord;
 /// A delegation token, kept as its record.
 pub type Token = DelegationTokenRecord;
 
-/// What verifies a SCRAM client.
+/// A stored SCRAM credential.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramCredential {
     /// Salt of the password hash.

@@ -76,7 +76,7 @@ impl Topics {
         self.ids.values().filter_map(|id| self.by_id.get(id))
     }
 
-    /// Topics in the order of their names, from `first` on: what a paged listing continues with.
+    /// Iterates in name order, starting at `first`, for paginated listings.
     pub fn iter_by_name_from<'a>(&'a self, first: &str) -> impl Iterator<Item = &'a Arc<Topic>> + 'a {
         let entries = self.ids.iter_from(first);
         entries.filter_map(|(_, id)| self.by_id.get(id))
@@ -90,7 +90,7 @@ impl Topics {
         self.colliding.get(collision_form(name).as_str())?.first()
     }
 
-    /// Adds a topic. False, and nothing happens, if its name or its id is in use.
+    /// Adds a topic. Returns false and does nothing if its name or id is in use.
     pub(crate) fn add(&mut self, topic: Topic) -> bool {
         if self.ids.contains_key(&*topic.name) || self.by_id.contains_key(&topic.id) {
             return false;
@@ -113,7 +113,7 @@ impl Topics {
         true
     }
 
-    /// Takes a topic out.
+    /// Removes a topic.
     pub(crate) fn remove(&mut self, id: Uuid) -> Option<Arc<Topic>> {
         let topic = self.by_id.remove(&id)?;
         self.ids.remove(&*topic.name);
@@ -131,7 +131,7 @@ impl Topics {
         Some(topic)
     }
 
-    /// Puts a partition in its topic and gives back the one it replaces. Nothing happens without the topic.
+    /// Inserts a partition and returns the one it replaces. Does nothing if the topic does not exist.
     pub(crate) fn put_partition(&mut self, id: Uuid, index: i32, partition: Partition) -> Option<Partition> {
         let topic = Arc::make_mut(self.by_id.get_mut(&id)?);
         let before = topic.partitions.insert(index, partition);

@@ -1,5 +1,5 @@
-//! A controller with its log, as the tests drive it: every decision is appended and, unless told otherwise,
-//! committed at once, while a standby follows the committed records.
+//! A test harness: a controller, its log and a standby. By default every decision is committed immediately,
+//! and the standby replays the committed records.
 #![allow(dead_code, unreachable_pub, missing_docs)]
 
 use std::collections::BTreeMap;
@@ -183,7 +183,7 @@ impl Cluster {
         self.controller.image()
     }
 
-    /// What must hold after every committed decision.
+    /// Checks the invariants that hold after every committed decision.
     pub fn check(&self) {
         let image = self.image();
         assert_eq!(image, self.standby.image(), "the standby follows the active controller");
@@ -224,7 +224,7 @@ impl Cluster {
         }
     }
 
-    /// A registration request of a broker's current life.
+    /// Builds a registration request for a broker's current incarnation.
     pub fn registration(&self, id: i32) -> BrokerRegistrationRequest {
         BrokerRegistrationRequest {
             broker_id: id,
