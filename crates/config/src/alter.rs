@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use crate::error::ConfigError;
 use crate::key::{Key, Kind};
 use crate::keys;
 use crate::node::NodeConfig;
-use crate::refusal::Refusal;
 use crate::topic::{Overrides, validate_topic};
 use crate::{client_metrics, group};
 
@@ -100,13 +100,13 @@ impl Operation {
     ///
     /// # Errors
     /// The id is unknown.
-    pub fn of_wire(number: i8) -> Result<Self, Refusal> {
+    pub fn of_wire(number: i8) -> Result<Self, ConfigError> {
         match number {
             0 => Ok(Self::Set),
             1 => Ok(Self::Delete),
             2 => Ok(Self::Append),
             3 => Ok(Self::Subtract),
-            other => Err(Refusal::request(format!("Unknown operations type {other}"))),
+            other => Err(ConfigError::request(format!("Unknown operations type {other}"))),
         }
     }
 }
@@ -126,7 +126,7 @@ pub struct Change {
 ///
 /// # Errors
 /// INVALID_REQUEST, with Kafka's message.
-pub fn check_changes(changes: &[Change]) -> Result<(), Refusal> {
+pub fn check_changes(changes: &[Change]) -> Result<(), ConfigError> {
     let names = changes.iter().map(|change| change.name.as_str());
     let missing = changes.iter().filter(|c| c.value.is_none() && c.operation != Operation::Delete);
     well_formed(names, missing.map(|change| change.name.as_str()))
@@ -136,7 +136,7 @@ pub fn check_changes(changes: &[Change]) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// Kafka's message.
-pub fn check_replacement(entries: &[(String, Option<String>)]) -> Result<Overrides, Refusal> {
+pub fn check_replacement(entries: &[(String, Option<String>)]) -> Result<Overrides, ConfigError> {
     let names = entries.iter().map(|(name, _)| name.as_str());
     let missing = entries.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name.as_str());
     well_formed(names, missing)?;
@@ -146,26 +146,26 @@ pub fn check_replacement(entries: &[(String, Option<String>)]) -> Result<Overrid
 fn well_formed<'a>(
     names: impl Iterator<Item = &'a str>,
     missing: impl Iterator<Item = &'a str>,
-) -> Result<(), Refusal> {
+) -> Result<(), ConfigError> {
     let mut seen: Vec<&str> = names.collect();
     let count = seen.len();
     seen.sort_unstable();
     seen.dedup();
     if seen.len() != count {
-        return Err(Refusal::request("Error due to duplicate config keys"));
+        return Err(ConfigError::request("Error due to duplicate config keys"));
     }
     let missing: Vec<&str> = missing.collect();
     if missing.is_empty() {
         return Ok(());
     }
-    Err(Refusal::request(format!("Null value not supported for : {}", missing.join(", "))))
+    Err(ConfigError::request(format!("Null value not supported for : {}", missing.join(", "))))
 }
 
 /// Applies changes to a resource's overrides and returns the result.
 ///
 /// # Errors
 /// APPEND or SUBTRACT names a key that is not a list.
-pub fn apply(resource: Resource, before: &Overrides, changes: &[Change]) -> Result<Overrides, Refusal> {
+pub fn apply(resource: Resource, before: &Overrides, changes: &[Change]) -> Result<Overrides, ConfigError> {
     let mut after = before.clone();
     for Change { name, operation, value } in changes {
         let value = value.clone().unwrap_or_default();
@@ -178,7 +178,7 @@ pub fn apply(resource: Resource, before: &Overrides, changes: &[Change]) -> Resu
             }
             Operation::Append | Operation::Subtract => {
                 if !resource.is_list(name) {
-                    return Err(no_list(resource, name, *operation));
+                    return Err(not_a_list_error(resource, name, *operation));
                 }
                 let old =
                     after.get(name).map(String::as_str).or_else(|| resource.default_text(name)).unwrap_or("");
@@ -203,10 +203,10 @@ pub fn apply(resource: Resource, before: &Overrides, changes: &[Change]) -> Resu
 
 /// Builds the error for APPEND or SUBTRACT on a non-list key. In Kafka, brokers validate broker configs first
 /// and use a different message from the controller's.
-fn no_list(resource: Resource, name: &str, operation: Operation) -> Refusal {
+fn not_a_list_error(resource: Resource, name: &str, operation: Operation) -> ConfigError {
     let (upper, lower) =
         if operation == Operation::Append { ("APPEND", "append") } else { ("SUBTRACT", "subtract") };
-    Refusal::config(match (resource, resource.key(name)) {
+    ConfigError::config(match (resource, resource.key(name)) {
         (Resource::Broker, None) => format!("Unknown config name: {name}"),
         (Resource::Broker, Some(_)) => format!("Config value {lower} is not allowed for config key: {name}"),
         _ => format!("Can't {upper} to key {name} because its type is not LIST."),
@@ -228,13 +228,13 @@ pub fn validate(
     name: &str,
     before: &Overrides,
     after: &Overrides,
-) -> Result<(), Refusal> {
+) -> Result<(), ConfigError> {
     match resource {
         Resource::Topic => validate_topic(node.settings(), before, after).map(|_| ()),
         Resource::Group => group::validate_group(node.settings(), after),
         Resource::ClientMetrics => client_metrics::validate(name, after),
         Resource::Broker => Ok(()),
-        Resource::BrokerLogger => Err(Refusal::request("Unknown resource type BROKER_LOGGER")),
+        Resource::BrokerLogger => Err(ConfigError::request("Unknown resource type BROKER_LOGGER")),
     }
 }
 
@@ -329,12 +329,12 @@ mod tests {
         let twice = [change("a", Operation::Set, "1"), change("a", Operation::Delete, "")];
         assert_eq!(
             check_changes(&twice),
-            Err(Refusal::Request("Error due to duplicate config keys".to_owned()))
+            Err(ConfigError::Request("Error due to duplicate config keys".to_owned()))
         );
         let null = [Change { name: "a".to_owned(), operation: Operation::Set, value: None }];
         assert_eq!(
             check_changes(&null),
-            Err(Refusal::Request("Null value not supported for : a".to_owned()))
+            Err(ConfigError::Request("Null value not supported for : a".to_owned()))
         );
         let delete = [Change { name: "a".to_owned(), operation: Operation::Delete, value: None }];
         assert_eq!(check_changes(&delete), Ok(()));

@@ -3,8 +3,8 @@
 use ottla_pattern::{JavaPattern, PatternError};
 use regex_lite::Regex;
 
+use crate::error::ConfigError;
 use crate::keys::client_metrics_key;
-use crate::refusal::Refusal;
 use crate::topic::Overrides;
 use crate::value::{Value, split_list};
 
@@ -22,21 +22,21 @@ const MATCHERS: [&str; 6] = [
 ///
 /// # Errors
 /// The first violation, with Kafka's message.
-pub fn validate(subscription: &str, after: &Overrides) -> Result<(), Refusal> {
+pub fn validate(subscription: &str, after: &Overrides) -> Result<(), ConfigError> {
     if subscription.is_empty() {
-        return Err(Refusal::request("Subscription name can't be empty"));
+        return Err(ConfigError::request("Subscription name can't be empty"));
     }
     for name in after.keys() {
         if client_metrics_key(name).is_none() {
-            return Err(Refusal::request(format!("Unknown client metrics configuration: {name}")));
+            return Err(ConfigError::request(format!("Unknown client metrics configuration: {name}")));
         }
     }
     for (name, text) in after {
         let key = client_metrics_key(name).expect("CONFIG-10: the names were checked above");
-        let value = key.parse(text).map_err(|error| Refusal::config(error.to_string()))?;
+        let value = key.parse(text).map_err(|error| ConfigError::config(error.to_string()))?;
         match (name.as_str(), value) {
             ("interval.ms", Value::Integer(interval)) if !(100..=3_600_000).contains(&interval) => {
-                return Err(Refusal::request(format!(
+                return Err(ConfigError::request(format!(
                     "Invalid value {interval} for interval.ms, interval must be between 100 and 3600000 (1 hour)"
                 )));
             }
@@ -55,7 +55,7 @@ pub fn validate(subscription: &str, after: &Overrides) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// An entry is not `name=pattern`, names an unknown attribute, or has an invalid pattern.
-pub fn matchers(text: &str) -> Result<Vec<(String, String)>, Refusal> {
+pub fn matchers(text: &str) -> Result<Vec<(String, String)>, ConfigError> {
     split_list(text).iter().map(|entry| matcher(entry)).collect()
 }
 
@@ -76,8 +76,8 @@ pub fn expression(pattern: &str) -> Result<Regex, regex_lite::Error> {
     Regex::new(&format!("^(?:{pattern})$"))
 }
 
-fn matcher(entry: &str) -> Result<(String, String), Refusal> {
-    let illegal = || Refusal::config(format!("Illegal client matching pattern: {entry}"));
+fn matcher(entry: &str) -> Result<(String, String), ConfigError> {
+    let illegal = || ConfigError::config(format!("Illegal client matching pattern: {entry}"));
     let (name, pattern) = entry.split_once('=').ok_or_else(illegal)?;
     // Java's `split` drops trailing empty strings, and Kafka requires exactly two parts.
     let pattern = pattern.trim_end_matches('=');
@@ -94,7 +94,7 @@ mod tests {
 
     fn checked(pairs: &[(&str, &str)]) -> Result<(), String> {
         let after = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        validate("s", &after).map_err(|refusal| refusal.to_string())
+        validate("s", &after).map_err(|error| error.to_string())
     }
 
     #[test]

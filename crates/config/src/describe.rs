@@ -6,6 +6,7 @@
 
 use crate::alter::Resource;
 use crate::dynamic;
+use crate::error::ConfigError;
 use crate::key::{Key, Update};
 use crate::keys::{
     client_metrics_key, client_metrics_keys, group_key, group_keys, group_synonym, is_dynamic_only,
@@ -14,7 +15,6 @@ use crate::keys::{
 };
 use crate::node::{NodeConfig, OpsListener};
 use crate::problem::Problem;
-use crate::refusal::Refusal;
 use crate::settings::Settings;
 use crate::topic::{Overrides, default_value};
 
@@ -87,7 +87,7 @@ pub struct Synonym {
 
 /// One entry of a DescribeConfigs result (Kafka's `ConfigEntry`).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Described {
+pub struct ConfigEntry {
     /// The key.
     pub name: String,
     /// The effective value; `None` if it is sensitive or unset.
@@ -168,15 +168,15 @@ impl BrokerConfigs {
     ///
     /// # Errors
     /// The first violation, with Kafka's message.
-    pub fn validate(&self, after: &Overrides, per_broker: bool) -> Result<NodeConfig, Refusal> {
+    pub fn validate(&self, after: &Overrides, per_broker: bool) -> Result<NodeConfig, ConfigError> {
         dynamic::validate_broker(&self.file, &self.cluster, &self.broker, after, per_broker)
     }
 
     /// Describes every key of this broker, sorted by name.
     #[must_use]
-    pub fn describe_broker(&self) -> Vec<Described> {
+    pub fn describe_broker(&self) -> Vec<ConfigEntry> {
         let settings = self.current.settings();
-        let mut out: Vec<Described> = Vec::with_capacity(node_keys().len());
+        let mut out: Vec<ConfigEntry> = Vec::with_capacity(node_keys().len());
         for key in node_keys() {
             let set = settings.raw(key.name);
             let hidden = key.internal || is_dynamic_only(key.name);
@@ -210,27 +210,27 @@ impl BrokerConfigs {
     /// Describes [`OPS_LISTENER`] for a request that names it. Returns `None` unless the listener has a fixed
     /// address.
     #[must_use]
-    pub fn describe_ops_listener(&self) -> Option<Described> {
+    pub fn describe_ops_listener(&self) -> Option<ConfigEntry> {
         let OpsListener::At(at) = &self.file.ops_listener else { return None };
         Some(self.describe_node_key(OPS_LISTENER, Some(at.to_string()), true))
     }
 
     /// Describes the cluster-wide dynamic defaults (the broker resource with an empty name).
     #[must_use]
-    pub fn describe_cluster(&self) -> Vec<Described> {
+    pub fn describe_cluster(&self) -> Vec<ConfigEntry> {
         self.cluster
             .iter()
             .map(|(name, value)| self.describe_node_key(name, Some(value.clone()), false))
             .collect()
     }
 
-    fn describe_node_key(&self, name: &str, value: Option<String>, per_broker: bool) -> Described {
+    fn describe_node_key(&self, name: &str, value: Option<String>, per_broker: bool) -> ConfigEntry {
         let key = node_key(name).or_else(|| node_key(listener_base(name)?));
         // A file value resolved by a config provider is always sensitive.
         let is_sensitive = key.is_none_or(Key::is_sensitive) || self.file.settings().is_provided(name);
         let mut synonyms = self.synonyms(name, is_sensitive);
         synonyms.retain(|synonym| per_broker || synonym.source == Source::Cluster);
-        Described {
+        ConfigEntry {
             name: name.to_owned(),
             value: value.filter(|_| !is_sensitive),
             source: synonyms.first().map_or(Source::Default, |first| first.source),
@@ -270,12 +270,12 @@ impl BrokerConfigs {
 
     /// Describes every key of a topic with the overrides `own`, sorted by name.
     #[must_use]
-    pub fn describe_topic(&self, own: &Overrides) -> Vec<Described> {
+    pub fn describe_topic(&self, own: &Overrides) -> Vec<ConfigEntry> {
         let settings = self.current.settings();
         let unknown = own.keys().filter(|name| topic_key(name).is_none()).map(String::as_str);
         let known =
             topic_keys().iter().filter(|key| !key.internal || own.contains_key(key.name)).map(|key| key.name);
-        let mut out: Vec<Described> = known
+        let mut out: Vec<ConfigEntry> = known
             .chain(unknown)
             .map(|name| {
                 let key = topic_key(name);
@@ -307,7 +307,7 @@ impl BrokerConfigs {
 
     /// Describes every key of a group with the overrides `own`, sorted by name.
     #[must_use]
-    pub fn describe_group(&self, own: &Overrides) -> Vec<Described> {
+    pub fn describe_group(&self, own: &Overrides) -> Vec<ConfigEntry> {
         let settings = self.current.settings();
         let one = |key: &'static Key| {
             let set =
@@ -338,7 +338,7 @@ impl BrokerConfigs {
 
 /// Describes every key of a client metrics subscription, sorted by name.
 #[must_use]
-pub fn describe_client_metrics(own: &Overrides) -> Vec<Described> {
+pub fn describe_client_metrics(own: &Overrides) -> Vec<ConfigEntry> {
     let one = |key: &'static Key| {
         let set =
             own.get(key.name).map(|text| key.parse(text).map_or_else(|_| text.clone(), |v| v.to_java()));
@@ -362,8 +362,8 @@ fn described(
     value: Option<String>,
     is_sensitive: bool,
     synonyms: Vec<Synonym>,
-) -> Described {
-    Described {
+) -> ConfigEntry {
+    ConfigEntry {
         name: name.to_owned(),
         value,
         source: synonyms.first().map_or(Source::Default, |first| first.source),
@@ -377,7 +377,7 @@ fn described(
 
 /// A topic config entry in a CreateTopics response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Effective {
+pub struct EffectiveConfig {
     /// The key.
     pub name: &'static str,
     /// The value in the topic's unit.
@@ -399,7 +399,7 @@ pub fn effective_topic(
     topic: &Overrides,
     node: &Overrides,
     cluster: &Overrides,
-) -> Vec<Effective> {
+) -> Vec<EffectiveConfig> {
     let shown = topic_keys().iter().filter(|key| !key.internal || topic.contains_key(key.name));
     shown
         .map(|key| {
@@ -415,7 +415,7 @@ pub fn effective_topic(
                 .or_else(|| at(Source::Cluster, &|name| cluster.get(name).cloned()))
                 .or_else(|| at(Source::File, &|name| file.settings().raw(name).map(str::to_owned)))
                 .unwrap_or_else(|| (key.default_text().map(str::to_owned), Source::Default));
-            Effective { name: key.name, value, source, is_sensitive: key.is_sensitive() }
+            EffectiveConfig { name: key.name, value, source, is_sensitive: key.is_sensitive() }
         })
         .collect()
 }
@@ -428,3 +428,11 @@ fn scaled(value: String, scale: i64) -> Option<String> {
     let number: i64 = value.trim().parse::<i32>().unwrap_or(0).into();
     Some((number * scale).to_string())
 }
+
+/// Deprecated name of [`ConfigEntry`].
+#[deprecated(note = "renamed to `ConfigEntry`")]
+pub type Described = ConfigEntry;
+
+/// Deprecated name of [`EffectiveConfig`].
+#[deprecated(note = "renamed to `EffectiveConfig`")]
+pub type Effective = EffectiveConfig;

@@ -7,11 +7,11 @@
 mod components;
 mod level;
 
+use crate::error::ConfigError;
 use crate::key::{Key, Update};
 use crate::keys::{listener_base, node_key};
 use crate::node::NodeConfig;
 use crate::problem::Problem;
-use crate::refusal::Refusal;
 use crate::settings::Settings;
 use crate::topic::Overrides;
 use crate::value::ValueError;
@@ -49,7 +49,7 @@ pub fn update_mode(name: &str) -> Update {
 }
 
 /// Returns the error message if `name` cannot be set at this level.
-fn misplaced(name: &str, per_broker: bool) -> Option<&'static str> {
+fn level_error(name: &str, per_broker: bool) -> Option<&'static str> {
     if update_mode(name) == Update::ReadOnly {
         return Some("Cannot update these configs dynamically");
     }
@@ -94,10 +94,10 @@ pub(crate) fn applicable(
             Some(Err(error)) => Err(error.to_string()),
             _ => Ok(()),
         };
-        let verdict = misplaced(name, per_broker).map_or(Ok(()), |why| Err(why.to_owned()));
-        let verdict =
-            verdict.and_then(|()| components::admits_connections(name, value)).and_then(|()| parsed());
-        verdict.map_err(|why| problems.push(ignored(name, why))).is_ok()
+        let result = level_error(name, per_broker).map_or(Ok(()), |why| Err(why.to_owned()));
+        let result =
+            result.and_then(|()| components::admits_connections(name, value)).and_then(|()| parsed());
+        result.map_err(|why| problems.push(ignored(name, why))).is_ok()
     });
     provided.retain(|name| values.contains_key(name));
     out
@@ -114,30 +114,30 @@ pub fn validate_broker(
     broker: &Overrides,
     after: &Overrides,
     per_broker: bool,
-) -> Result<NodeConfig, Refusal> {
+) -> Result<NodeConfig, ConfigError> {
     for why in [
         "Cannot update these configs dynamically",
         "These security configs can be dynamically updated only per-listener using the listener prefix",
     ] {
-        refuse_names(after, per_broker, why)?;
+        reject_misplaced(after, per_broker, why)?;
     }
     let base = file.settings();
     let (after, errors) = Level::of(base, after);
     if let Some((name, error)) = errors.first() {
-        return Err(Refusal::request(format!("Invalid value for configuration {name}: {error}")));
+        return Err(ConfigError::request(format!("Invalid value for configuration {name}: {error}")));
     }
     for (name, value) in &after.values {
-        let refusal = |error: ValueError| match after.provided.contains(name) {
+        let message_of = |error: ValueError| match after.provided.contains(name) {
             true => format!(
                 "Invalid value for configuration {name}: the value resolved by its config provider is not allowed"
             ),
             false => error.to_string(),
         };
         if let Some(key) = base_key(name) {
-            key.parse(value).map_err(|error| Refusal::request(refusal(error)))?;
+            key.parse(value).map_err(|error| ConfigError::request(message_of(error)))?;
         }
     }
-    refuse_names(
+    reject_misplaced(
         &after.values,
         per_broker,
         "Cannot update these configs at default cluster level, broker id must be specified",
@@ -148,9 +148,9 @@ pub fn validate_broker(
     let now = file.overlaid(&cluster, &broker, &mut unused).unwrap_or_else(|_| file.clone());
     let settings = if per_broker { after.over(&cluster.over(base)) } else { broker.over(&after.over(base)) };
     let next = NodeConfig::of_settings(settings).map_err(|errors| {
-        Refusal::request(errors[0].kafka.clone().unwrap_or_else(|| errors[0].message.clone()))
+        ConfigError::request(errors[0].kafka.clone().unwrap_or_else(|| errors[0].message.clone()))
     })?;
-    let invalid = |why: String| Refusal::request(format!("Invalid dynamic configuration: {why}"));
+    let invalid = |why: String| ConfigError::request(format!("Invalid dynamic configuration: {why}"));
     components::check(&now, &next, &after.values).map_err(invalid)?;
     // Validate retention only if it changes: the file may hold values that are invalid only with remote
     // storage enabled.
@@ -164,13 +164,17 @@ pub fn validate_broker(
                 ["log.local.retention.ms", "log.retention.ms"],
                 ["log.local.retention.bytes", "log.retention.bytes"],
             )
-            .map_err(|refusal| invalid(refusal.to_string()))?;
+            .map_err(|error| invalid(error.to_string()))?;
     }
     Ok(next)
 }
 
-fn refuse_names(after: &Overrides, per_broker: bool, why: &str) -> Result<(), Refusal> {
+fn reject_misplaced(after: &Overrides, per_broker: bool, why: &str) -> Result<(), ConfigError> {
     let names: Vec<&str> =
-        after.keys().map(String::as_str).filter(|name| misplaced(name, per_broker) == Some(why)).collect();
-    if names.is_empty() { Ok(()) } else { Err(Refusal::request(format!("{why}: [{}]", names.join(", ")))) }
+        after.keys().map(String::as_str).filter(|name| level_error(name, per_broker) == Some(why)).collect();
+    if names.is_empty() {
+        Ok(())
+    } else {
+        Err(ConfigError::request(format!("{why}: [{}]", names.join(", "))))
+    }
 }

@@ -1,9 +1,9 @@
 //! Group configuration (Kafka's `GroupConfig`): group overrides on top of broker defaults, clamped to the
 //! broker's bounds.
 
+use crate::error::ConfigError;
 use crate::keys::{group_key, group_keys, group_synonym};
 use crate::problem::Problem;
-use crate::refusal::Refusal;
 use crate::settings::Settings;
 use crate::topic::Overrides;
 use crate::value::Value;
@@ -13,18 +13,18 @@ const ASSIGNOR: &str = "streams.assignor.name";
 
 /// Returns the names of the broker keys that hold a group key's minimum and maximum.
 fn bounds(name: &str) -> (Option<String>, Option<String>) {
-    let Some((group, what)) = name.split_once('.') else { return (None, None) };
-    let bound = |which: &str, what: &str| Some(format!("group.{group}.{which}.{what}"));
-    match what {
+    let Some((group, suffix)) = name.split_once('.') else { return (None, None) };
+    let bound = |which: &str, suffix: &str| Some(format!("group.{group}.{which}.{suffix}"));
+    match suffix {
         "session.timeout.ms"
         | "heartbeat.interval.ms"
         | "assignment.interval.ms"
         | "record.lock.duration.ms"
         | "delivery.count.limit"
-        | "partition.max.record.locks" => (bound("min", what), bound("max", what)),
+        | "partition.max.record.locks" => (bound("min", suffix), bound("max", suffix)),
         "num.standby.replicas" => (None, bound("max", "standby.replicas")),
         "num.warmup.replicas" => (None, bound("max", "warmup.replicas")),
-        "task.offset.interval.ms" => (bound("min", what), None),
+        "task.offset.interval.ms" => (bound("min", suffix), None),
         _ => (None, None),
     }
 }
@@ -46,15 +46,15 @@ pub fn group_default(settings: &Settings, name: &str) -> Option<Value> {
 ///
 /// # Errors
 /// The first violation, with Kafka's message.
-pub fn validate_group(settings: &Settings, after: &Overrides) -> Result<(), Refusal> {
+pub fn validate_group(settings: &Settings, after: &Overrides) -> Result<(), ConfigError> {
     for name in after.keys() {
         if group_key(name).is_none() {
-            return Err(Refusal::config(format!("Unknown group config name: {name}")));
+            return Err(ConfigError::config(format!("Unknown group config name: {name}")));
         }
     }
     for (name, text) in after {
         let key = group_key(name).expect("CONFIG-10: the names were checked above");
-        key.parse(text).map_err(|error| Refusal::config(error.to_string()))?;
+        key.parse(text).map_err(|error| ConfigError::config(error.to_string()))?;
     }
     let value = |name: &str| match after.get(name) {
         Some(text) => group_key(name).and_then(|key| key.parse(text).ok()),
@@ -72,7 +72,7 @@ pub fn validate_group(settings: &Settings, after: &Overrides) -> Result<(), Refu
             (&most, most.as_ref().is_some_and(|most| number > settings.long(most)), "less than or equal to"),
         ] {
             if let (Some(bound), true) = (bound, wrong) {
-                return Err(Refusal::config(format!("{} must be {relation} {bound}", key.name)));
+                return Err(ConfigError::config(format!("{} must be {relation} {bound}", key.name)));
             }
         }
     }
@@ -83,19 +83,19 @@ pub fn validate_group(settings: &Settings, after: &Overrides) -> Result<(), Refu
             (value(&session), value(&heartbeat))
             && timeout <= interval
         {
-            return Err(Refusal::config(format!("{session} must be greater than {heartbeat}")));
+            return Err(ConfigError::config(format!("{session} must be greater than {heartbeat}")));
         }
     }
     let assignors = settings.list("group.streams.assignors");
     if let Some(name) = after.get(ASSIGNOR).filter(|name| !assignors.contains(name)) {
-        return Err(Refusal::config(format!(
+        return Err(ConfigError::config(format!(
             "{ASSIGNOR} '{name}' is not a registered task assignor. Registered assignors are: [{}].",
             assignors.join(", ")
         )));
     }
     let dead_letters = "errors.deadletterqueue.topic.name";
     if after.get(dead_letters).is_some_and(|topic| topic.starts_with("__")) {
-        return Err(Refusal::config(format!("{dead_letters}: DLQ topic name must not start with '__'")));
+        return Err(ConfigError::config(format!("{dead_letters}: DLQ topic name must not start with '__'")));
     }
     Ok(())
 }
@@ -116,17 +116,17 @@ pub fn group_value(
     let (least, most) = bounds(name);
     let least = least.map_or(i64::MIN, |key| settings.long(&key));
     let most = most.map_or(i64::MAX, |key| settings.long(&key));
-    let held = number.clamp(least, most.max(least));
-    if held != number {
+    let clamped = number.clamp(least, most.max(least));
+    if clamped != number {
         problems.push(Problem {
             key: Some(name.to_owned()),
             value: Some(number.to_string()),
             ..Problem::new(format!(
-                "group config {name}={number} is outside the broker's bounds; using {held}"
+                "group config {name}={number} is outside the broker's bounds; using {clamped}"
             ))
         });
     }
-    Some(Value::Integer(held))
+    Some(Value::Integer(clamped))
 }
 
 #[cfg(test)]
@@ -135,7 +135,7 @@ mod tests {
     use crate::settings::Origin;
 
     fn checked(settings: &Settings, pairs: &[(&str, &str)]) -> Result<(), String> {
-        validate_group(settings, &map(pairs)).map_err(|refusal| refusal.to_string())
+        validate_group(settings, &map(pairs)).map_err(|error| error.to_string())
     }
 
     fn map(pairs: &[(&str, &str)]) -> Overrides {

@@ -14,6 +14,7 @@ pub mod describe;
 pub mod duration;
 pub mod dynamic;
 pub mod endpoint;
+mod error;
 pub mod group;
 pub mod key;
 pub mod keys;
@@ -21,7 +22,6 @@ pub mod node;
 mod problem;
 pub mod properties;
 pub mod providers;
-mod refusal;
 pub mod settings;
 mod spelling;
 mod suggest;
@@ -32,11 +32,15 @@ pub mod value;
 pub use alter::Resource;
 pub use describe::BrokerConfigs;
 pub use endpoint::{HostPort, Listener, SecurityProtocol, Voter};
+pub use error::ConfigError;
 pub use key::{Key, Kind};
 pub use node::{Loaded, NodeConfig};
 pub use problem::{OWN_ADDRESS, Problem, Problems};
 pub use properties::Properties;
-pub use refusal::Refusal;
 pub use spelling::{look_alike, odd_spelling, unmeant_directory};
 pub use suggest::{edits, nearest};
 pub use topic::{Overrides, TopicConfig, TopicRules};
+
+/// Deprecated name of [`ConfigError`].
+#[deprecated(note = "renamed to `ConfigError`")]
+pub use self::ConfigError as Refusal;

@@ -50,7 +50,7 @@ impl Properties {
         let text = text::decode_properties(bytes).map_err(|error| refused(error.line, error.what))?;
         if let Some(at) = text.find('\0') {
             let line = text[..at].matches('\n').count() + 1;
-            return Err(refused(u32::try_from(line).unwrap_or(u32::MAX), HALF_WIDE));
+            return Err(refused(u32::try_from(line).unwrap_or(u32::MAX), MIXED_ENCODING));
         }
         let mut entries = Vec::new();
         let mut lines = LogicalLines { rest: &text, line: 0, crlf: false, broken: Vec::new() };
@@ -275,7 +275,7 @@ fn unescape(text: &str) -> Result<String, &'static str> {
 const MALFORMED: &str =
     "malformed \\uXXXX escape: four hexadecimal digits must follow \\u; write \\\\u for a backslash";
 
-const HALF_WIDE: &str = "from here on the file is UTF-16, as PowerShell's >> writes it, and UTF-8 before; save the whole file as UTF-8";
+const MIXED_ENCODING: &str = "from here on the file is UTF-16, as PowerShell's >> writes it, and UTF-8 before; save the whole file as UTF-8";
 
 fn flush_units(units: &mut Vec<u16>, out: &mut String) {
     if !units.is_empty() {

@@ -1,6 +1,6 @@
 //! Config providers: resolves `${file:path:key}`, `${dir:path:key}` and `${env:NAME}` like Kafka's
 //! `ConfigTransformer` and its three built-in providers. The caller supplies file and environment access
-//! through [`Outside`].
+//! through [`ProviderEnvironment`].
 
 use std::fmt;
 use std::io;
@@ -14,7 +14,7 @@ use crate::properties::Properties;
 use crate::value::split_list;
 
 /// File and environment access for config providers.
-pub trait Outside {
+pub trait ProviderEnvironment {
     /// Reads a whole file.
     ///
     /// # Errors
@@ -61,26 +61,26 @@ pub enum ProviderError {
 
 /// File and environment access for resolving dynamic values; `None` until the caller supplies it.
 #[derive(Clone, Default)]
-pub(crate) struct Reach(pub(crate) Option<Arc<dyn Outside + Send + Sync>>);
+pub(crate) struct ProviderAccess(pub(crate) Option<Arc<dyn ProviderEnvironment + Send + Sync>>);
 
 /// Access is read-only, so a panic cannot leave inconsistent state.
-impl UnwindSafe for Reach {}
-impl RefUnwindSafe for Reach {}
+impl UnwindSafe for ProviderAccess {}
+impl RefUnwindSafe for ProviderAccess {}
 
-impl fmt::Debug for Reach {
+impl fmt::Debug for ProviderAccess {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.0.is_some() { "Reach" } else { "None" })
     }
 }
 
 /// Always equal: this is a means of access, not part of the configuration's value.
-impl PartialEq for Reach {
-    fn eq(&self, _: &Reach) -> bool {
+impl PartialEq for ProviderAccess {
+    fn eq(&self, _: &ProviderAccess) -> bool {
         true
     }
 }
 
-impl Eq for Reach {}
+impl Eq for ProviderAccess {}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
@@ -180,7 +180,11 @@ impl Providers {
     ///
     /// # Errors
     /// [`ProviderError`] if a file cannot be read.
-    pub fn resolve(&self, value: &str, outside: &dyn Outside) -> Result<Option<String>, ProviderError> {
+    pub fn resolve(
+        &self,
+        value: &str,
+        outside: &dyn ProviderEnvironment,
+    ) -> Result<Option<String>, ProviderError> {
         let (mut out, mut rest, mut changed) = (String::new(), value, false);
         for reference in references(value) {
             let Some(provider) = self.0.iter().find(|provider| provider.name == reference.provider) else {
@@ -198,7 +202,12 @@ impl Providers {
 }
 
 impl Provider {
-    fn value(&self, path: &str, key: &str, outside: &dyn Outside) -> Result<Option<String>, ProviderError> {
+    fn value(
+        &self,
+        path: &str,
+        key: &str,
+        outside: &dyn ProviderEnvironment,
+    ) -> Result<Option<String>, ProviderError> {
         let unreadable = |path: &str, why: String| ProviderError::File { path: path.to_owned(), why };
         match self.kind {
             Kind::Environment if !path.is_empty() => Err(ProviderError::Path(path.to_owned())),
@@ -246,13 +255,17 @@ impl Provider {
     }
 }
 
+/// Deprecated name of [`ProviderEnvironment`].
+#[deprecated(note = "renamed to `ProviderEnvironment`")]
+pub use self::ProviderEnvironment as Outside;
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     struct Here;
 
-    impl Outside for Here {
+    impl ProviderEnvironment for Here {
         fn read(&self, path: &str) -> io::Result<Vec<u8>> {
             match path {
                 "/secrets/a.properties" => Ok(b"password=p \\u00e4\nurl=http://x:1/\n".to_vec()),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::key::{Fallback, Kind};
 use crate::keys::{node_key, node_synonyms};
 use crate::problem::Problem;
-use crate::providers::Reach;
+use crate::providers::ProviderAccess;
 use crate::value::{Value, ValueError, java_trim};
 
 /// The origin of a setting.
@@ -25,7 +25,8 @@ pub enum Origin {
     Synonym,
 }
 
-/// The former name of [`Origin`].
+/// Deprecated name of [`Origin`].
+#[deprecated(note = "renamed to `Origin`")]
 pub type Place = Origin;
 
 impl fmt::Display for Origin {
@@ -56,7 +57,7 @@ pub struct Settings {
     /// Keys whose values came from a config provider and must be hidden.
     provided: BTreeSet<String>,
     /// File and environment access for resolving dynamic values.
-    pub(crate) reach: Reach,
+    pub(crate) provider_access: ProviderAccess,
 }
 
 impl Settings {
@@ -70,12 +71,12 @@ impl Settings {
     pub(crate) fn provide(&mut self, key: &str, value: String) {
         if let Some(setting) = self.values.get_mut(key) {
             setting.value = value;
-            self.conceal(key);
+            self.mark_provided(key);
         }
     }
 
     /// Marks the value of `key` as resolved by a config provider.
-    pub(crate) fn conceal(&mut self, key: &str) {
+    pub(crate) fn mark_provided(&mut self, key: &str) {
         self.provided.insert(key.to_owned());
     }
 

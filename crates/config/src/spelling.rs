@@ -3,35 +3,35 @@
 
 /// A likely typing mistake in a value, with the probably intended value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Odd {
+pub(crate) struct Typo {
     pub(crate) cause: String,
-    pub(crate) meant: String,
+    pub(crate) intended: String,
 }
 
 const QUOTES: [char; 2] = ['"', '\''];
 
 /// Looks for a likely typing mistake in a value that failed validation or has no validator.
-pub(crate) fn odd(value: &str) -> Option<Odd> {
-    let mut meant: String = value.chars().filter_map(plain).collect();
+pub(crate) fn typo(value: &str) -> Option<Typo> {
+    let mut intended: String = value.chars().filter_map(plain).collect();
     let mut cause = look_alike(value).map(|letter| format!("there is {letter} in the value"));
-    if let Some(at) = meant.find(" #").or_else(|| meant.find("\t#")) {
-        meant.truncate(at);
+    if let Some(at) = intended.find(" #").or_else(|| intended.find("\t#")) {
+        intended.truncate(at);
         cause.get_or_insert_with(|| {
             "the text after the # is part of the value: put comments on their own line".to_owned()
         });
     }
-    let mut meant = meant.trim().to_owned();
+    let mut intended = intended.trim().to_owned();
     // Around the whole or around an entry of a list.
-    let bare: Vec<&str> = meant.split(',').map(|entry| entry.trim().trim_matches(QUOTES)).collect();
-    if meant.split(',').zip(&bare).any(|(entry, bare)| entry.trim() != *bare) {
+    let bare: Vec<&str> = intended.split(',').map(|entry| entry.trim().trim_matches(QUOTES)).collect();
+    if intended.split(',').zip(&bare).any(|(entry, bare)| entry.trim() != *bare) {
         cause.get_or_insert_with(|| "the quotes are part of the value: remove them".to_owned());
-        meant = bare.join(",");
+        intended = bare.join(",");
     }
-    cause.map(|cause| Odd { cause, meant })
+    cause.map(|cause| Typo { cause, intended })
 }
 
 /// Checks whether the entries of a list are separated by something other than commas.
-pub(crate) fn odd_list(value: &str) -> Option<Odd> {
+pub(crate) fn list_typo(value: &str) -> Option<Typo> {
     const BLANKS: [char; 2] = [' ', '\t'];
     let entries: Vec<&str> =
         value.split([',', ';', BLANKS[0], BLANKS[1]]).filter(|entry| !entry.is_empty()).collect();
@@ -40,13 +40,13 @@ pub(crate) fn odd_list(value: &str) -> Option<Odd> {
     let is_alike = entries.iter().all(|entry| kind(entry) == kind(entries[0]));
     let is_parted = value.contains(';') || value.split(',').any(|entry| entry.trim().contains(BLANKS));
     (is_alike && is_parted && entries.len() > 1)
-        .then(|| Odd { cause: "entries are separated by commas".to_owned(), meant: entries.join(",") })
+        .then(|| Typo { cause: "entries are separated by commas".to_owned(), intended: entries.join(",") })
 }
 
 /// Describes a likely typing mistake in a value: quotes, a trailing comment or a look-alike character.
 #[must_use]
 pub fn odd_spelling(value: &str) -> Option<String> {
-    odd(value).map(|odd| odd.cause)
+    typo(value).map(|typo| typo.cause)
 }
 
 /// Describes the first look-alike or invisible character in `text`, with its code point.
@@ -57,7 +57,7 @@ pub fn look_alike(text: &str) -> Option<String> {
     Some(match plain(letter) {
         Some(' ') if letter == '\u{a0}' => "a no-break space (U+00A0)".to_owned(),
         Some(' ') => format!("a blank that is none (U+{number:04X})"),
-        Some(meant) => format!("a '{letter}' (U+{number:04X}) instead of '{meant}'"),
+        Some(intended) => format!("a '{letter}' (U+{number:04X}) instead of '{intended}'"),
         None => format!("a letter that cannot be seen (U+{number:04X})"),
     })
 }
@@ -89,7 +89,7 @@ pub fn unmeant_directory(dir: &str) -> Option<String> {
                 .starts_with(|c: char| c.is_ascii_alphabetic() || matches!(c, '{' | '(' | '_'))
         })
     };
-    let said = if dir.starts_with('~') {
+    let cause = if dir.starts_with('~') {
         "~ is a shell's shorthand for the home directory and is not expanded here"
     } else if has_variable("$") || dir.contains("{{") || dir.matches('%').count() > 1 {
         "a variable is not replaced here"
@@ -105,9 +105,9 @@ pub fn unmeant_directory(dir: &str) -> Option<String> {
             !letter.is_ascii() && plain(letter).is_some_and(|plain| plain != ' ' && !QUOTES.contains(&plain))
         };
         let rest: String = dir.chars().map(|letter| if is_name(letter) { 'x' } else { letter }).collect();
-        return odd(&rest).map(|odd| odd.cause);
+        return typo(&rest).map(|typo| typo.cause);
     };
-    Some(said.to_owned())
+    Some(cause.to_owned())
 }
 
 #[cfg(test)]
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn what_is_odd_is_named_and_left_out() {
-        for (value, word, meant) in [
+        for (value, word, intended) in [
             ("\u{a0}3", "no-break space", "3"),
             ("3\u{200b}", "U+200B", "3"),
             ("\"PLAINTEXT://:9092\"", "quotes", "PLAINTEXT://:9092"),
@@ -126,12 +126,12 @@ mod tests {
             ("a:1\u{ff0c}b:2", "(U+FF0C) instead of ','", "a:1,b:2"),
             ("\u{2212}1", "instead of '-'", "-1"),
         ] {
-            let odd = odd(value).unwrap_or_else(|| panic!("{value:?}"));
-            assert!(odd.cause.contains(word), "{value:?}: {}", odd.cause);
-            assert_eq!(odd.meant, meant, "{value:?}");
+            let typo = typo(value).unwrap_or_else(|| panic!("{value:?}"));
+            assert!(typo.cause.contains(word), "{value:?}: {}", typo.cause);
+            assert_eq!(typo.intended, intended, "{value:?}");
         }
         for value in ["3", " 3 ", "", "a b", "x#y", "데이터"] {
-            assert_eq!(odd(value), None, "{value:?}");
+            assert_eq!(typo(value), None, "{value:?}");
         }
     }
 

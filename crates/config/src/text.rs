@@ -6,7 +6,7 @@ use std::borrow::Cow;
 /// Bytes that cannot be read as text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {}", self.advice("FILE"))]
-pub struct NotText {
+pub struct DecodeError {
     /// The line (from 1) with the first byte that cannot be read.
     pub line: u32,
     /// The encoding problem and how to fix it.
@@ -17,7 +17,7 @@ pub struct NotText {
     pub readable: usize,
 }
 
-impl NotText {
+impl DecodeError {
     /// Returns the advice for `file`, with a conversion command if one applies.
     #[must_use]
     pub fn advice(&self, file: &str) -> String {
@@ -30,13 +30,13 @@ impl NotText {
 
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 const NOT_UTF8: &str = "this is not UTF-8, in which the file is read; save it as UTF-8";
-const CUT_UTF16: &str = "the file is UTF-16, and broken here; save it as UTF-8";
+const MALFORMED_UTF16: &str = "the file is UTF-16, and broken here; save it as UTF-8";
 
 /// The text of a file: UTF-8 with or without a mark, or UTF-16 of either byte order.
 ///
 /// # Errors
 /// It is neither.
-pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
     if let Some((order, bytes)) = utf16(bytes) {
         return wide(order, bytes).map(Cow::Owned);
     }
@@ -45,7 +45,7 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     text.map_err(|error| {
         let readable = error.valid_up_to();
         let before = bytes[..readable].iter().filter(|&&byte| byte == b'\n').count();
-        NotText { line: line_after(before), what: NOT_UTF8, is_utf16: false, readable }
+        DecodeError { line: line_after(before), what: NOT_UTF8, is_utf16: false, readable }
     })
 }
 
@@ -53,9 +53,9 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
 ///
 /// # Errors
 /// The file is UTF-16 and broken.
-pub fn decode_properties(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
+pub fn decode_properties(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
     match decode(bytes) {
-        Err(NotText { is_utf16: false, .. }) => {
+        Err(DecodeError { is_utf16: false, .. }) => {
             let bytes = bytes.strip_prefix(UTF8_MARK).unwrap_or(bytes);
             Ok(latin1(bytes).into())
         }
@@ -90,12 +90,12 @@ fn utf16(bytes: &[u8]) -> Option<(Order, &[u8])> {
     }
 }
 
-fn wide(order: Order, bytes: &[u8]) -> Result<String, NotText> {
+fn wide(order: Order, bytes: &[u8]) -> Result<String, DecodeError> {
     let (pairs, half) = bytes.as_chunks::<2>();
     let mut text = String::with_capacity(pairs.len());
     let broken = |text: &str| {
         let line = line_after(text.matches('\n').count());
-        NotText { line, what: CUT_UTF16, is_utf16: true, readable: 0 }
+        DecodeError { line, what: MALFORMED_UTF16, is_utf16: true, readable: 0 }
     };
     for letter in char::decode_utf16(pairs.iter().map(|pair| order(*pair))) {
         text.push(letter.map_err(|_| broken(&text))?);
@@ -106,6 +106,10 @@ fn wide(order: Order, bytes: &[u8]) -> Result<String, NotText> {
 fn line_after(ends: usize) -> u32 {
     u32::try_from(ends).unwrap_or(u32::MAX).saturating_add(1)
 }
+
+/// Deprecated name of [`DecodeError`].
+#[deprecated(note = "renamed to `DecodeError`")]
+pub type NotText = DecodeError;
 
 #[cfg(test)]
 mod tests {

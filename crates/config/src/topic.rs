@@ -5,8 +5,8 @@ mod rules;
 
 use std::collections::BTreeMap;
 
+use crate::error::ConfigError;
 use crate::keys::{suggest_topic_key, topic_key, topic_keys, topic_synonyms};
-use crate::refusal::Refusal;
 use crate::settings::Settings;
 use crate::value::{Value, ValueError};
 pub use rules::TopicRules;
@@ -204,10 +204,10 @@ impl TopicConfig {
     ///
     /// # Errors
     /// Kafka's message.
-    pub(crate) fn consistent(&self) -> Result<(), Refusal> {
+    pub(crate) fn consistent(&self) -> Result<(), ConfigError> {
         let (min, max) = (self.min_compaction_lag_ms, self.max_compaction_lag_ms);
         if min > max {
-            return Err(Refusal::config(format!(
+            return Err(ConfigError::config(format!(
                 "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
             )));
         }
@@ -216,7 +216,7 @@ impl TopicConfig {
 
     /// Validates local against total retention for remote storage. `ms` and `bytes` hold the local and total
     /// key names, which differ between topics and brokers.
-    pub(crate) fn remote_retention(&self, ms: [&str; 2], bytes: [&str; 2]) -> Result<(), Refusal> {
+    pub(crate) fn remote_retention(&self, ms: [&str; 2], bytes: [&str; 2]) -> Result<(), ConfigError> {
         for ([local_key, total_key], local, total, unlimited) in [
             (bytes, self.local_retention_bytes, self.retention_bytes, self.retention_bytes <= -1),
             (ms, self.local_retention_ms, self.retention_ms, self.retention_ms == -1),
@@ -231,7 +231,7 @@ impl TopicConfig {
             } else {
                 continue;
             };
-            return Err(Refusal::config(format!(
+            return Err(ConfigError::config(format!(
                 "Invalid value {local} for configuration {local_key}: {why}"
             )));
         }
@@ -276,26 +276,26 @@ pub fn validate_topic(
     settings: &Settings,
     before: &Overrides,
     after: &Overrides,
-) -> Result<TopicConfig, Refusal> {
+) -> Result<TopicConfig, ConfigError> {
     for name in after.keys() {
         if topic_key(name).is_none() {
             let hint =
                 suggest_topic_key(name).map(|near| format!(" (did you mean {near}?)")).unwrap_or_default();
-            return Err(Refusal::config(format!("Unknown topic config name: {name}{hint}")));
+            return Err(ConfigError::config(format!("Unknown topic config name: {name}{hint}")));
         }
     }
     let config =
-        TopicConfig::of_topic(settings, after).map_err(|error| Refusal::config(error.to_string()))?;
+        TopicConfig::of_topic(settings, after).map_err(|error| ConfigError::config(error.to_string()))?;
     config.consistent()?;
     if config.remote_storage {
         if !settings.boolean("remote.log.storage.system.enable") {
-            return Err(Refusal::config(
+            return Err(ConfigError::config(
                 "Tiered Storage functionality is disabled in the broker. \
                  Topic cannot be configured with remote log storage.",
             ));
         }
         if config.cleanup.compact {
-            return Err(Refusal::config(
+            return Err(ConfigError::config(
                 "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an \
                  empty list.",
             ));
@@ -310,7 +310,7 @@ pub fn validate_topic(
                 ("ms", config.local_retention_ms, config.retention_ms),
             ] {
                 if local != -2 && local != total {
-                    return Err(Refusal::config(format!(
+                    return Err(ConfigError::config(format!(
                         "When `remote.log.copy.disable` is set to true, the `local.retention.{unit}` and \
                          `retention.{unit}` must be set to the identical value because there will be no more \
                          logs copied to the remote storage."
@@ -322,7 +322,7 @@ pub fn validate_topic(
         let was_remote =
             before.get("remote.storage.enable").is_some_and(|text| text.eq_ignore_ascii_case("true"));
         if was_remote && !config.remote_delete_on_disable {
-            return Err(Refusal::config(
+            return Err(ConfigError::config(
                 "It is invalid to disable remote storage without deleting remote data. If you want to keep the \
                  remote data and turn to read only, please set \
                  `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to disable remote \

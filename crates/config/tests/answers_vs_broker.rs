@@ -11,9 +11,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use ottla_config::alter::{Change, Operation, apply, validate};
-use ottla_config::describe::{Described, Effective, describe_client_metrics, effective_topic};
+use ottla_config::describe::{ConfigEntry, EffectiveConfig, describe_client_metrics, effective_topic};
 use ottla_config::keys::is_since_4_4;
-use ottla_config::{BrokerConfigs, NodeConfig, Overrides, Refusal, Resource};
+use ottla_config::{BrokerConfigs, ConfigError, NodeConfig, Overrides, Resource};
 
 /// Lines of the file that are not defaults, of every kind that DescribeConfigs treats in a way of its own.
 const FILE: &str = "\
@@ -34,7 +34,7 @@ group.consumer.heartbeat.interval.ms=6000
 ";
 
 /// The requests, in order. Each response depends on the earlier changes.
-const QUESTIONS: &str = "\
+const REQUESTS: &str = "\
 describe BROKER 1
 create t segment.bytes=2000000;retention.ms=5000
 create plain
@@ -242,9 +242,9 @@ impl Ours {
             "create" => self.create(fields[1], fields[2]),
             _ => self.alter(&fields).map(|()| "ok".to_owned()),
         };
-        result.unwrap_or_else(|refusal| match refusal {
-            Refusal::Config(message) => format!("InvalidConfigurationException\t{message}"),
-            Refusal::Request(message) => format!("InvalidRequestException\t{message}"),
+        result.unwrap_or_else(|error| match error {
+            ConfigError::Config(message) => format!("InvalidConfigurationException\t{message}"),
+            ConfigError::Request(message) => format!("InvalidRequestException\t{message}"),
         })
     }
 
@@ -260,7 +260,7 @@ impl Ours {
         lines(described.iter().map(described_line))
     }
 
-    fn create(&mut self, name: &str, pairs: &str) -> Result<String, Refusal> {
+    fn create(&mut self, name: &str, pairs: &str) -> Result<String, ConfigError> {
         let own: Overrides = pairs
             .split(';')
             .filter_map(|pair| pair.split_once('='))
@@ -272,7 +272,7 @@ impl Ours {
         Ok(lines(effective.iter().map(effective_line)))
     }
 
-    fn alter(&mut self, fields: &[&str]) -> Result<(), Refusal> {
+    fn alter(&mut self, fields: &[&str]) -> Result<(), ConfigError> {
         let (kind, name) = (resource(fields[1]), fields[2]);
         let operation = match fields[3] {
             "SET" => Operation::Set,
@@ -321,7 +321,7 @@ fn or_null(value: Option<&String>) -> &str {
     value.map_or("null", String::as_str)
 }
 
-fn described_line(described: &Described) -> String {
+fn described_line(described: &ConfigEntry) -> String {
     const TYPES: [&str; 10] =
         ["UNKNOWN", "BOOLEAN", "STRING", "INT", "SHORT", "LONG", "DOUBLE", "LIST", "CLASS", "PASSWORD"];
     let synonyms: Vec<String> = described
@@ -344,7 +344,7 @@ fn described_line(described: &Described) -> String {
 }
 
 /// The answer of CreateTopics has no types and no synonyms.
-fn effective_line(effective: &Effective) -> String {
+fn effective_line(effective: &EffectiveConfig) -> String {
     let sensitive = effective.is_sensitive.to_string();
     let value = or_null(effective.value.as_ref());
     [effective.name, value, effective.source.name(), &sensitive, "false", "UNKNOWN", ""].join("\t")
@@ -374,7 +374,7 @@ fn answers_are_kafkas() {
     std::fs::create_dir_all(&dir).expect("the temporary directory is writable");
     let (node, port, text) = start(&libs, &dir);
     // Blanks separate the fields above; an empty field is two of them.
-    let questions: Vec<String> = QUESTIONS
+    let questions: Vec<String> = REQUESTS
         .lines()
         .map(|line| {
             let fields = line.splitn(if line.starts_with("create") { 3 } else { 6 }, ' ').collect::<Vec<_>>();

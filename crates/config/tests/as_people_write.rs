@@ -60,9 +60,9 @@ fn a_misspelt_name_of_the_controllers_listener_is_the_cause() {
 #[test]
 fn quotes_around_a_text_are_warned_of() {
     let warnings = load("broker.rack=\"east\"\nssl.key.password=\"x\"").expect("it may be meant").warnings;
-    let odd: Vec<&str> =
+    let typo: Vec<&str> =
         warnings.iter().filter(|w| w.message.contains("quotes")).filter_map(|w| w.next.as_deref()).collect();
-    assert_eq!(odd, ["write broker.rack=east"]);
+    assert_eq!(typo, ["write broker.rack=east"]);
 }
 
 #[test]

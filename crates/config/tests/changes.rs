@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use ottla_config::alter::{Change, Operation, apply, validate};
-use ottla_config::describe::{Described, Source, effective_topic};
-use ottla_config::providers::Outside;
+use ottla_config::describe::{ConfigEntry, Source, effective_topic};
+use ottla_config::providers::ProviderEnvironment;
 use ottla_config::topic::{Cleanup, Compression, TimestampType, validate_topic};
-use ottla_config::{BrokerConfigs, NodeConfig, Overrides, Refusal, Resource, TopicConfig};
+use ottla_config::{BrokerConfigs, ConfigError, NodeConfig, Overrides, Resource, TopicConfig};
 
 fn node(extra: &str) -> NodeConfig {
     let text = format!(
@@ -20,7 +20,7 @@ fn map(pairs: &[(&str, &str)]) -> Overrides {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
-fn find<'a>(described: &'a [Described], name: &str) -> &'a Described {
+fn find<'a>(described: &'a [ConfigEntry], name: &str) -> &'a ConfigEntry {
     described.iter().find(|one| one.name == name).unwrap_or_else(|| panic!("{name} is described"))
 }
 
@@ -91,7 +91,7 @@ fn topics_are_checked_in_kafkas_words() {
         let checked = validate_topic(node.settings(), &Overrides::new(), &map(&[(key, value)]));
         match checked {
             Ok(_) => assert!(message.is_empty(), "{key}={value}"),
-            Err(refusal) => assert_eq!(refusal, Refusal::Config(message.to_owned())),
+            Err(error) => assert_eq!(error, ConfigError::Config(message.to_owned())),
         }
     }
     let conflict = map(&[("min.compaction.lag.ms", "6"), ("max.compaction.lag.ms", "5")]);
@@ -116,7 +116,7 @@ fn tiered_topics_are_checked_where_the_node_has_tiered_storage() {
         own.insert("remote.storage.enable".to_owned(), "true".to_owned());
         validate_topic(node.settings(), &Overrides::new(), &own)
             .map(|_| ())
-            .map_err(|refusal| refusal.to_string())
+            .map_err(|error| error.to_string())
     };
     assert_eq!(checked(&[]), Ok(()));
     assert!(checked(&[("cleanup.policy", "compact")]).unwrap_err().contains("cleanup.policy=delete"));
@@ -219,10 +219,7 @@ fn what_would_lock_everybody_out_is_refused_and_not_applied() {
     let mut configs = BrokerConfigs::new(node("num.network.threads=3\n"));
     let said = |configs: &BrokerConfigs, key: &str, value: &str| {
         let said = [false, true].map(|per_broker| {
-            configs
-                .validate(&map(&[(key, value)]), per_broker)
-                .map(drop)
-                .map_err(|refusal| refusal.to_string())
+            configs.validate(&map(&[(key, value)]), per_broker).map(drop).map_err(|error| error.to_string())
         });
         assert_eq!(said[0], said[1], "{key}: for the cluster as for a broker");
         said[0].clone()
@@ -251,10 +248,10 @@ fn threads_of_a_listener_grow_step_by_step() {
     let said = |key: &str, value: &str| configs.validate(&map(&[(key, value)]), true).map(drop);
     let own = "listener.name.plaintext.num.network.threads";
     for (value, why) in [("400", "double the current value 8"), ("3", "half the current value 8")] {
-        let refusal = said(own, value).unwrap_err().to_string();
+        let error = said(own, value).unwrap_err().to_string();
         assert!(
-            refusal.contains(&format!("for num.network.threads={value}")) && refusal.ends_with(why),
-            "{refusal}"
+            error.contains(&format!("for num.network.threads={value}")) && error.ends_with(why),
+            "{error}"
         );
     }
     assert_eq!(said(own, "16"), Ok(()));
@@ -271,10 +268,10 @@ fn a_listener_keeps_what_it_has_of_its_own() {
     let configs = BrokerConfigs::new(node(""));
     let own = ("listener.name.plaintext.sasl.enabled.mechanisms", "PLAIN");
     assert!(configs.validate(&map(&[own]), true).is_ok(), "it counts for listeners to come");
-    let refusal = configs.validate(&map(&[own, ("max.connections", "5")]), true).unwrap_err().to_string();
-    assert!(refusal.contains("for existing listener ListenerName(PLAINTEXT), restart broker"), "{refusal}");
-    let refusal = configs.validate(&map(&[("metric.reporters", "com.example.None")]), true).unwrap_err();
-    assert!(refusal.to_string().contains("failed with class"), "{refusal}");
+    let error = configs.validate(&map(&[own, ("max.connections", "5")]), true).unwrap_err().to_string();
+    assert!(error.contains("for existing listener ListenerName(PLAINTEXT), restart broker"), "{error}");
+    let error = configs.validate(&map(&[("metric.reporters", "com.example.None")]), true).unwrap_err();
+    assert!(error.to_string().contains("failed with class"), "{error}");
 }
 
 #[test]
@@ -342,7 +339,7 @@ fn secrets_are_never_shown() {
 /// A machine with one file.
 struct Machine;
 
-impl Outside for Machine {
+impl ProviderEnvironment for Machine {
     fn read(&self, path: &str) -> std::io::Result<Vec<u8>> {
         match path {
             "/run/told" => Ok(b"connections=30\nstore=/hush/store.p12\npassword=hush\n".to_vec()),
@@ -367,7 +364,7 @@ fn providers_of_the_file_follow_references_that_are_set_later() {
         (PASSWORD, "a ${file:/run/told:password} b"),
         ("listener.name.plaintext.ssl.keystore.type", "${env:TYPE}"),
     ]);
-    let mut configs = BrokerConfigs::new(node(file).reaching(Arc::new(Machine)));
+    let mut configs = BrokerConfigs::new(node(file).with_provider_environment(Arc::new(Machine)));
     let next = configs.validate(&set, true).expect("values that are allowed");
     assert!(configs.set_dynamic(&Overrides::new(), &set).is_empty());
     for config in [&next, configs.current()] {

@@ -16,8 +16,8 @@ use ottla_protocol::messages::elect_leaders_response::ElectLeadersResponse;
 use ottla_protocol::metadata_records::MetadataRecord;
 
 use crate::decide::{
-    AWAY, Bootstrap, ConfigRules, Decision, MAX_RECORDS_PER_BATCH, Record, RegistrationContext, Sessions,
-    Settings, View, activation,
+    Bootstrap, ConfigRules, Decision, MAX_RECORDS_PER_BATCH, MOVE_LEADER_ELECTION, Record,
+    RegistrationContext, Sessions, Settings, View, activation,
 };
 use crate::delta::{Changes, LoadError, replay};
 use crate::error::MetadataError;
@@ -245,10 +245,16 @@ impl Controller {
 
     /// Marks a broker's session as suspect because its connection broke. The session continues, but a new
     /// incarnation on the same log directories may register before it expires. A heartbeat clears the mark.
-    pub fn doubt(&mut self, broker: i32, epoch: i64) {
+    pub fn mark_suspect(&mut self, broker: i32, epoch: i64) {
         if let Some(sessions) = &mut self.sessions {
-            sessions.doubt(broker, epoch);
+            sessions.mark_suspect(broker, epoch);
         }
+    }
+
+    /// Deprecated name of [`Controller::mark_suspect`].
+    #[deprecated(note = "renamed to `mark_suspect`")]
+    pub fn doubt(&mut self, broker: i32, epoch: i64) {
+        self.mark_suspect(broker, epoch);
     }
 
     /// Active: handles BrokerHeartbeat. `next_offset` is the offset that its first record will get.
@@ -285,13 +291,13 @@ impl Controller {
     /// remembered until the broker reports free space.
     pub fn elect_leaders(&mut self, request: &ElectLeadersRequest) -> Decision<ElectLeadersResponse> {
         let (view, sessions, _) = self.active();
-        if request.election_type == AWAY {
+        if request.election_type == MOVE_LEADER_ELECTION {
             for topic in request.topic_partitions.iter().flatten() {
                 let partitions = topic.partitions.iter();
                 let named = partitions.filter_map(|index| view.image.partition(&topic.topic, *index));
                 for partition in named {
                     if let Some(directory) = partition.directory(partition.leader) {
-                        sessions.relieve(partition.leader, directory);
+                        sessions.mark_full(partition.leader, directory);
                     }
                 }
             }
@@ -303,7 +309,7 @@ impl Controller {
     /// reached its limit and should be repeated immediately.
     pub fn balance_leaders(&mut self) -> Decision<bool> {
         let (view, sessions, _) = self.active();
-        view.balance_leaders_but(|broker, directory| sessions.is_full(broker, directory))
+        view.balance_leaders_except(|broker, directory| sessions.is_full(broker, directory))
     }
 
     /// Active: fences at most one broker whose session has expired. Call it again immediately while the reply

@@ -276,22 +276,22 @@ impl Feature {
 
 /// Returns the supported levels by feature name, for ApiVersions, registrations and feature updates.
 pub fn supported() -> BTreeMap<String, LevelRange> {
-    supported_by(Offer::Finished)
+    supported_by(FeatureSet::Finished)
 }
 
 /// Like [`supported`], optionally including unstable levels.
-pub fn supported_by(offer: Offer) -> BTreeMap<String, LevelRange> {
+pub fn supported_by(offer: FeatureSet) -> BTreeMap<String, LevelRange> {
     let names = FEATURES.iter().map(|feature| feature.name).chain([METADATA_VERSION]);
     names.map(|name| (name.to_owned(), offer.range(name))).collect()
 }
 
 /// Returns [`supported`] in the form of a BrokerRegistration request.
 pub fn registered() -> Vec<broker_registration_request::Feature> {
-    registered_by(Offer::Finished)
+    registered_by(FeatureSet::Finished)
 }
 
 /// Like [`registered`], optionally including unstable levels.
-pub fn registered_by(offer: Offer) -> Vec<broker_registration_request::Feature> {
+pub fn registered_by(offer: FeatureSet) -> Vec<broker_registration_request::Feature> {
     let feature = |(name, range): (String, LevelRange)| broker_registration_request::Feature {
         name,
         min_supported_version: range.min,
@@ -302,12 +302,12 @@ pub fn registered_by(offer: Offer) -> Vec<broker_registration_request::Feature> 
 
 /// The range this node supports of one feature; unknown features are off.
 pub fn supported_range(name: &str) -> LevelRange {
-    Offer::Finished.range(name)
+    FeatureSet::Finished.range(name)
 }
 
 /// The set of feature levels that a node supports (`unstable.feature.versions.enable`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Offer {
+pub enum FeatureSet {
     /// Only production-ready levels.
     #[default]
     Finished,
@@ -315,25 +315,25 @@ pub enum Offer {
     Unstable,
 }
 
-impl Offer {
+impl FeatureSet {
     /// Converts the value of `unstable.feature.versions.enable`.
-    pub fn of(unstable: bool) -> Offer {
-        if unstable { Offer::Unstable } else { Offer::Finished }
+    pub fn of(unstable: bool) -> FeatureSet {
+        if unstable { FeatureSet::Unstable } else { FeatureSet::Finished }
     }
 
     /// The highest metadata version in it.
     pub fn highest(self) -> MetadataVersion {
         match self {
-            Offer::Finished => MetadataVersion::HIGHEST,
-            Offer::Unstable => MetadataVersion::TESTED,
+            FeatureSet::Finished => MetadataVersion::HIGHEST,
+            FeatureSet::Unstable => MetadataVersion::TESTED,
         }
     }
 
     /// Returns the default metadata version for formatting a new cluster.
     pub fn newest(self) -> MetadataVersion {
         match self {
-            Offer::Finished => MetadataVersion::LATEST,
-            Offer::Unstable => MetadataVersion::TESTED,
+            FeatureSet::Finished => MetadataVersion::LATEST,
+            FeatureSet::Unstable => MetadataVersion::TESTED,
         }
     }
 
@@ -359,6 +359,10 @@ pub fn defaults(version: MetadataVersion) -> BTreeMap<String, i16> {
         .filter(|&(_, level)| level > 0)
         .collect()
 }
+
+/// Deprecated name of [`FeatureSet`].
+#[deprecated(note = "renamed to `FeatureSet`")]
+pub use self::FeatureSet as Offer;
 
 #[cfg(test)]
 mod tests {

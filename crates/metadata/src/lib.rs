@@ -20,12 +20,17 @@ pub mod features;
 pub mod image;
 pub mod random;
 pub mod snapshot;
-mod understood;
+mod supported_record;
 
 pub use controller::Controller;
-pub use decide::{Decision, Record, Refusal, Settings};
+pub use decide::{ApiError, Decision, Record, Settings};
 pub use delta::{Delta, Loader};
 pub use error::MetadataError;
 pub use features::MetadataVersion;
 pub use image::Image;
-pub use understood::{understood, understood_by};
+pub use supported_record::{UnsupportedRecord, decode_supported};
+#[allow(deprecated)]
+pub use {
+    decide::Refusal,
+    supported_record::{understood, understood_by},
+};

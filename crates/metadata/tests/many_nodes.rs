@@ -2,7 +2,7 @@
 
 mod support;
 
-use ottla_metadata::decide::{AWAY, Bootstrap, BrokerState, RegistrationContext};
+use ottla_metadata::decide::{Bootstrap, BrokerState, MOVE_LEADER_ELECTION, RegistrationContext};
 use ottla_metadata::image::{LeaderRecovery, NO_LEADER};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::BrokerHeartbeatRequest;
@@ -32,7 +32,7 @@ fn alter_as(
     let epoch = |id: i32| image.broker(id).map_or(-1, |broker| broker.epoch);
     let topic_id = image.topics.id_of(topic).unwrap();
     let partition = cluster.partition(topic, 0);
-    let mut wished = PartitionData {
+    let mut requested = PartitionData {
         partition_index: 0,
         leader_epoch: partition.leader_epoch,
         partition_epoch: partition.partition_epoch,
@@ -43,11 +43,11 @@ fn alter_as(
         leader_recovery_state: 0,
         new_isr: Vec::new(),
     };
-    edit(&mut wished);
+    edit(&mut requested);
     let request = AlterPartitionRequest {
         broker_id: leader,
         broker_epoch: epoch(leader),
-        topics: vec![TopicData { topic_id, partitions: vec![wished] }],
+        topics: vec![TopicData { topic_id, partitions: vec![requested] }],
     };
     let decision = cluster.controller.view().alter_partition(&request, 3);
     let mut response = cluster.run(decision);
@@ -134,7 +134,7 @@ fn below_the_minimum_members_stay_eligible_and_are_elected_cleanly() {
 }
 
 #[test]
-fn a_broker_that_stopped_without_care_loses_its_claim() {
+fn unclean_shutdown_removes_a_broker_from_the_elr() {
     let mut cluster = Cluster::latest();
     cluster.start(&[1, 2]);
     cluster.create_on("t", &[&[1, 2]], &[("min.insync.replicas", "2")]);
@@ -243,7 +243,7 @@ fn unclean_elections_happen_only_where_allowed() {
 }
 
 #[test]
-fn a_leader_on_a_full_disk_is_relieved_by_who_has_room() {
+fn leadership_moves_off_a_full_disk() {
     let mut cluster = Cluster::latest();
     cluster.start(&[1, 2, 3]);
     cluster.create_on("t", &[&[1, 2, 3]], &[]);
@@ -254,8 +254,11 @@ fn a_leader_on_a_full_disk_is_relieved_by_who_has_room() {
     };
     let away = |cluster: &mut Cluster| {
         let topics = vec![TopicPartitions { topic: "t".into(), partitions: vec![0] }];
-        let request =
-            ElectLeadersRequest { election_type: AWAY, topic_partitions: Some(topics), ..Default::default() };
+        let request = ElectLeadersRequest {
+            election_type: MOVE_LEADER_ELECTION,
+            topic_partitions: Some(topics),
+            ..Default::default()
+        };
         let decision = cluster.controller.view().elect_leaders(&request);
         cluster.run(decision).replica_election_results[0].partition_result[0].error_code
     };
@@ -286,7 +289,8 @@ fn a_leader_comes_back_to_a_disk_once_it_has_room() {
     };
     cordon(&mut cluster, true);
     let topic_partitions = Some(vec![TopicPartitions { topic: "t".into(), partitions: vec![0] }]);
-    let away = ElectLeadersRequest { election_type: AWAY, topic_partitions, ..Default::default() };
+    let away =
+        ElectLeadersRequest { election_type: MOVE_LEADER_ELECTION, topic_partitions, ..Default::default() };
     let decision = cluster.controller.elect_leaders(&away);
     cluster.run(decision);
     cordon(&mut cluster, true);
@@ -344,30 +348,30 @@ fn a_leaving_broker_gets_new_replicas_only_where_there_are_too_few_others() {
 }
 
 #[test]
-fn a_leaders_wish_is_checked_in_kafkas_order() {
+fn alter_partition_is_validated_in_kafkas_order() {
     let mut cluster = Cluster::latest();
     cluster.start(&[1, 2, 3, 4]);
     cluster.create_on("t", &[&[1, 2, 3]], &[]);
-    let mut refused = |leader, isr: &[i32], edit: &dyn Fn(&mut PartitionData)| {
+    let mut rejected = |leader, isr: &[i32], edit: &dyn Fn(&mut PartitionData)| {
         let code = alter_as(&mut cluster, leader, "t", isr, edit).error_code;
         ErrorCode::from_i16(code).unwrap()
     };
     let none: &dyn Fn(&mut PartitionData) = &|_| {};
-    assert_eq!(refused(1, &[1], &|p| p.partition_index = 9), ErrorCode::UnknownTopicOrPartition);
-    assert_eq!(refused(1, &[1], &|p| p.leader_epoch += 1), ErrorCode::NotController);
-    assert_eq!(refused(1, &[1], &|p| p.partition_epoch += 1), ErrorCode::NotController);
-    assert_eq!(refused(1, &[1], &|p| p.leader_epoch -= 1), ErrorCode::FencedLeaderEpoch);
-    assert_eq!(refused(2, &[1], none), ErrorCode::InvalidRequest);
-    assert_eq!(refused(1, &[1], &|p| p.partition_epoch -= 1), ErrorCode::InvalidUpdateVersion);
-    assert_eq!(refused(1, &[1, 4], none), ErrorCode::InvalidRequest, "4 is no replica");
-    assert_eq!(refused(1, &[1, 1], none), ErrorCode::InvalidRequest);
-    assert_eq!(refused(1, &[2, 3], none), ErrorCode::InvalidRequest, "without the leader");
-    assert_eq!(refused(1, &[1], &|p| p.leader_recovery_state = 1), ErrorCode::InvalidRequest);
-    assert_eq!(refused(1, &[1], &|p| p.leader_recovery_state = 7), ErrorCode::InvalidRequest);
+    assert_eq!(rejected(1, &[1], &|p| p.partition_index = 9), ErrorCode::UnknownTopicOrPartition);
+    assert_eq!(rejected(1, &[1], &|p| p.leader_epoch += 1), ErrorCode::NotController);
+    assert_eq!(rejected(1, &[1], &|p| p.partition_epoch += 1), ErrorCode::NotController);
+    assert_eq!(rejected(1, &[1], &|p| p.leader_epoch -= 1), ErrorCode::FencedLeaderEpoch);
+    assert_eq!(rejected(2, &[1], none), ErrorCode::InvalidRequest);
+    assert_eq!(rejected(1, &[1], &|p| p.partition_epoch -= 1), ErrorCode::InvalidUpdateVersion);
+    assert_eq!(rejected(1, &[1, 4], none), ErrorCode::InvalidRequest, "4 is no replica");
+    assert_eq!(rejected(1, &[1, 1], none), ErrorCode::InvalidRequest);
+    assert_eq!(rejected(1, &[2, 3], none), ErrorCode::InvalidRequest, "without the leader");
+    assert_eq!(rejected(1, &[1], &|p| p.leader_recovery_state = 1), ErrorCode::InvalidRequest);
+    assert_eq!(rejected(1, &[1], &|p| p.leader_recovery_state = 7), ErrorCode::InvalidRequest);
     let wrong_epoch: &dyn Fn(&mut PartitionData) = &|p| p.new_isr_with_epochs[1].broker_epoch += 1;
-    assert_eq!(refused(1, &[1, 2], wrong_epoch), ErrorCode::IneligibleReplica);
+    assert_eq!(rejected(1, &[1, 2], wrong_epoch), ErrorCode::IneligibleReplica);
     let unchecked_epoch: &dyn Fn(&mut PartitionData) = &|p| p.new_isr_with_epochs[1].broker_epoch = -1;
-    assert_eq!(refused(1, &[1, 2], unchecked_epoch), ErrorCode::None);
+    assert_eq!(rejected(1, &[1, 2], unchecked_epoch), ErrorCode::None);
     cluster.expire_except(&[1, 2, 4]);
     let code = alter(&mut cluster, "t", &[1, 2, 3]).error_code;
     assert_eq!(code, ErrorCode::IneligibleReplica.code(), "3 is fenced");
@@ -501,7 +505,7 @@ fn cordoned_directories_keep_new_replicas_away() {
 }
 
 #[test]
-fn a_new_minimum_clears_every_claim_made_under_the_old_one() {
+fn changing_min_isr_clears_the_elr() {
     let mut cluster = Cluster::latest();
     cluster.start(&[1, 2, 3]);
     cluster.create_on("t", &[&[1, 2, 3]], &[("min.insync.replicas", "3")]);
@@ -589,7 +593,7 @@ fn registers_again(cluster: &mut Cluster, life: u32, dir: Uuid) -> i16 {
 }
 
 #[test]
-fn whoever_holds_the_directories_of_a_doubted_life_need_not_wait_for_its_session() {
+fn broker_with_the_same_log_dirs_need_not_wait_for_a_suspect_session() {
     let duplicate = ErrorCode::DuplicateBrokerRegistration.code();
     let mut cluster = Cluster::latest();
     cluster.start(&[1, 2, 3]);
@@ -611,12 +615,12 @@ fn whoever_holds_the_directories_of_a_doubted_life_need_not_wait_for_its_session
     assert_eq!(registers_again(&mut cluster, 3, directory(2, 1)), duplicate);
     // Its connection broke: only a heartbeat shows that it lives.
     let epoch = cluster.image().broker(2).unwrap().epoch;
-    cluster.controller.doubt(2, epoch - 1);
+    cluster.controller.mark_suspect(2, epoch - 1);
     assert_eq!(registers_again(&mut cluster, 3, directory(2, 1)), duplicate, "that was a former life");
-    cluster.controller.doubt(2, epoch);
+    cluster.controller.mark_suspect(2, epoch);
     assert!(cluster.alive(2));
     assert_eq!(registers_again(&mut cluster, 3, directory(2, 1)), duplicate);
-    cluster.controller.doubt(2, epoch);
+    cluster.controller.mark_suspect(2, epoch);
     assert_eq!(registers_again(&mut cluster, 3, directory(2, 1)), 0);
     cluster.check();
 }
@@ -730,7 +734,7 @@ fn a_broker_registers_again_right_after_its_controlled_shutdown() {
 }
 
 #[test]
-fn a_restart_within_the_session_never_shows() {
+fn restart_within_the_session_keeps_the_broker_advertised() {
     let mut cluster = Cluster::latest();
     cluster.start(&[1, 2, 3]);
     cluster.create_on("t", &[&[2, 1]], &[]);

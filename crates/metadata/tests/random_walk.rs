@@ -104,8 +104,8 @@ impl Walk {
     fn create(&mut self) {
         self.topics += 1;
         let (count, replicas) = (self.random.below(3) + 1, self.random.below(4) + 1);
-        let wished = topic(&format!("t{}", self.topics), count as i32, replicas as i16);
-        self.cluster.create(vec![wished]);
+        let requested = topic(&format!("t{}", self.topics), count as i32, replicas as i16);
+        self.cluster.create(vec![requested]);
     }
 
     fn alter_partition(&mut self) {
@@ -125,7 +125,7 @@ impl Walk {
             isr.truncate(1);
         }
         let epoch = |id: i32| image.broker(id).map_or(-1, |broker| broker.epoch);
-        let wished = PartitionData {
+        let requested = PartitionData {
             partition_index: index,
             leader_epoch: partition.leader_epoch,
             partition_epoch: partition.partition_epoch,
@@ -139,7 +139,7 @@ impl Walk {
         let request = AlterPartitionRequest {
             broker_id: leader.id,
             broker_epoch: leader.epoch,
-            topics: vec![TopicData { topic_id: topic.id, partitions: vec![wished] }],
+            topics: vec![TopicData { topic_id: topic.id, partitions: vec![requested] }],
         };
         let decision = self.cluster.controller.view().alter_partition(&request, 3);
         self.cluster.run(decision);

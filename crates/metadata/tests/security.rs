@@ -62,25 +62,28 @@ fn quotas_are_set_changed_and_removed() {
     assert_eq!(cluster.image().quotas.len(), 3);
     assert_eq!(quota(&mut cluster, &user, &[("producer_byte_rate", None)]), done);
     assert_eq!(cluster.image().quotas.len(), 2);
-    let mut refused = |entity: &[(&str, Option<&str>)], key, value| {
+    let mut rejected = |entity: &[(&str, Option<&str>)], key, value| {
         let (code, text) = quota(&mut cluster, entity, &[(key, Some(value))]);
         assert_eq!(code, ErrorCode::InvalidRequest.code());
         text
     };
-    assert_eq!(refused(&user, "speed", 1.0), "Invalid configuration key speed");
-    assert_eq!(refused(&user, "producer_byte_rate", 0.0), "Quota producer_byte_rate must be greater than 0");
-    assert_eq!(refused(&user, "producer_byte_rate", 1.5), "producer_byte_rate cannot be a fractional value.");
-    assert_eq!(refused(&[], "producer_byte_rate", 1.0), "Invalid empty client quota entity");
-    assert_eq!(refused(&[("user", Some(""))], "producer_byte_rate", 1.0), "Empty user not supported");
+    assert_eq!(rejected(&user, "speed", 1.0), "Invalid configuration key speed");
+    assert_eq!(rejected(&user, "producer_byte_rate", 0.0), "Quota producer_byte_rate must be greater than 0");
     assert_eq!(
-        refused(&[("team", None)], "producer_byte_rate", 1.0),
+        rejected(&user, "producer_byte_rate", 1.5),
+        "producer_byte_rate cannot be a fractional value."
+    );
+    assert_eq!(rejected(&[], "producer_byte_rate", 1.0), "Invalid empty client quota entity");
+    assert_eq!(rejected(&[("user", Some(""))], "producer_byte_rate", 1.0), "Empty user not supported");
+    assert_eq!(
+        rejected(&[("team", None)], "producer_byte_rate", 1.0),
         "Unhandled client quota entity type: team"
     );
     let ip = [("ip", Some("10.0.0.1"))];
     let too_large = "Proposed value for connection_creation_rate is too large for an INT.";
-    assert_eq!(refused(&ip, "connection_creation_rate", 1e10), too_large);
+    assert_eq!(rejected(&ip, "connection_creation_rate", 1e10), too_large);
     let host = "nowhere is not a valid IP or resolvable host.";
-    assert_eq!(refused(&[("ip", Some("nowhere"))], "connection_creation_rate", 1.0), host);
+    assert_eq!(rejected(&[("ip", Some("nowhere"))], "connection_creation_rate", 1.0), host);
     cluster.check();
 }
 

@@ -119,7 +119,7 @@ fn a_broker_is_registered_fenced_and_unfenced_once_it_has_read_its_registration(
 fn registrations_are_refused_for_reasons() {
     let mut cluster = Cluster::latest();
     cluster.start(&[1, 3]);
-    let refused = |cluster: &mut Cluster, edit: &dyn Fn(&mut _)| {
+    let rejected = |cluster: &mut Cluster, edit: &dyn Fn(&mut _)| {
         let mut request = cluster.registration(2);
         edit(&mut request);
         let context = cluster.context(4);
@@ -142,12 +142,12 @@ fn registrations_are_refused_for_reasons() {
         (&|r| r.features.retain(|f| f.name != "group.version"), ErrorCode::UnsupportedVersion),
     ];
     for (edit, expected) in cases {
-        assert_eq!(refused(&mut cluster, edit), code(expected), "{expected}");
+        assert_eq!(rejected(&mut cluster, edit), code(expected), "{expected}");
     }
     let too_old = |r: &mut Request| {
         r.features.iter_mut().filter(|f| f.name == "kraft.version").for_each(|f| f.max_supported_version = 0);
     };
-    assert_eq!(refused(&mut cluster, &too_old), code(ErrorCode::UnsupportedVersion));
+    assert_eq!(rejected(&mut cluster, &too_old), code(ErrorCode::UnsupportedVersion));
 }
 
 #[test]
@@ -195,9 +195,10 @@ fn creates_topics_with_records_in_kafkas_order() {
     let mut cluster = Cluster::latest();
     cluster.start(&[1]);
     let before = cluster.log.len();
-    let mut wished = topic("first-topic", 3, 1);
-    wished.configs = vec![CreatableTopicConfig { name: "retention.ms".into(), value: Some("60000".into()) }];
-    let results = cluster.create(vec![wished]);
+    let mut requested = topic("first-topic", 3, 1);
+    requested.configs =
+        vec![CreatableTopicConfig { name: "retention.ms".into(), value: Some("60000".into()) }];
+    let results = cluster.create(vec![requested]);
     assert_eq!(message(&results[0]), (0, ""));
     assert_eq!((results[0].num_partitions, results[0].replication_factor), (3, 1));
     let configs = results[0].configs.as_ref().unwrap();
@@ -221,15 +222,15 @@ fn topics_are_refused_in_kafkas_words() {
     let mut cluster = Cluster::latest();
     cluster.start(&[1]);
     cluster.create_on("a.b", &[&[1]], &[]);
-    let mut refuse = |topic: CreatableTopic| {
+    let mut reject = |topic: CreatableTopic| {
         let results = cluster.create(vec![topic]);
         let (code, text) = message(&results[0]);
         (ErrorCode::from_i16(code).unwrap(), text.to_owned())
     };
     let with = |edit: &dyn Fn(&mut CreatableTopic)| {
-        let mut wished = topic("new", 1, 1);
-        edit(&mut wished);
-        wished
+        let mut requested = topic("new", 1, 1);
+        edit(&mut requested);
+        requested
     };
     use ErrorCode::{
         InvalidConfig, InvalidPartitions, InvalidReplicaAssignment, InvalidReplicationFactor, InvalidRequest,
@@ -281,8 +282,8 @@ fn topics_are_refused_in_kafkas_words() {
             "A manual partition assignment was specified, but replication factor was not set to -1.",
         ),
     ];
-    for (wished, expected, text) in cases {
-        assert_eq!(refuse(wished), (expected, text.to_owned()));
+    for (requested, expected, text) in cases {
+        assert_eq!(reject(requested), (expected, text.to_owned()));
     }
     let assigned = |assignments: &[(i32, &[i32])]| {
         with(&|t| {
@@ -306,7 +307,7 @@ fn topics_are_refused_in_kafkas_words() {
         (&[(0, &[1]), (2, &[1])], "partitions should be a consecutive 0-based integer sequence"),
     ];
     for (assignments, text) in cases {
-        assert_eq!(refuse(assigned(assignments)), (InvalidReplicaAssignment, text.to_owned()));
+        assert_eq!(reject(assigned(assignments)), (InvalidReplicaAssignment, text.to_owned()));
     }
     cluster.check();
 }
@@ -402,8 +403,8 @@ fn partition_counts_only_grow() {
         let assignments = assignments.map(|lists| {
             lists.into_iter().map(|broker_ids| CreatePartitionsAssignment { broker_ids }).collect()
         });
-        let wished = CreatePartitionsTopic { name: "t".into(), count, assignments };
-        let request = CreatePartitionsRequest { topics: vec![wished], ..Default::default() };
+        let requested = CreatePartitionsTopic { name: "t".into(), count, assignments };
+        let request = CreatePartitionsRequest { topics: vec![requested], ..Default::default() };
         let view = cluster.controller.view();
         let decision = view.create_partitions(&request, &|_, _| true, &mut Seeded(3));
         let result = cluster.run(decision).results.remove(0);
@@ -468,33 +469,33 @@ fn configurations_change_key_by_key() {
     let before = cluster.log.len();
     assert_eq!(alter(&mut cluster, 4, "1", &[("retention.ms", 0, Some("5"))]), done);
     assert_eq!(cluster.log.len(), before + 1, "a broker's key is, so that brokers reload");
-    let refuse = |error: ErrorCode, text: &str| (code(error), text.to_owned());
+    let reject = |error: ErrorCode, text: &str| (code(error), text.to_owned());
     assert_eq!(
         alter(&mut cluster, 2, "t", &[("retention.ms", 2, Some("6"))]),
-        refuse(ErrorCode::InvalidConfig, "Can't APPEND to key retention.ms because its type is not LIST.")
+        reject(ErrorCode::InvalidConfig, "Can't APPEND to key retention.ms because its type is not LIST.")
     );
     assert_eq!(
         alter(&mut cluster, 2, "missing", &[("retention.ms", 0, Some("6"))]),
-        refuse(ErrorCode::UnknownTopicOrPartition, "The topic 'missing' does not exist.")
+        reject(ErrorCode::UnknownTopicOrPartition, "The topic 'missing' does not exist.")
     );
     assert_eq!(
         alter(&mut cluster, 4, "9", &[("retention.ms", 0, Some("6"))]),
-        refuse(ErrorCode::BrokerIdNotRegistered, "No node with id 9 found.")
+        reject(ErrorCode::BrokerIdNotRegistered, "No node with id 9 found.")
     );
     assert_eq!(
         alter(&mut cluster, 99, "x", &[]),
-        refuse(ErrorCode::UnsupportedVersion, "Unknown resource type 99.")
+        reject(ErrorCode::UnsupportedVersion, "Unknown resource type 99.")
     );
     assert_eq!(
         alter(&mut cluster, 4, "", &[("min.insync.replicas", 1, None)]),
-        refuse(
+        reject(
             ErrorCode::InvalidConfig,
             "Cluster-level min.insync.replicas cannot be removed while ELR is enabled."
         )
     );
     assert_eq!(
         alter(&mut cluster, 4, "1", &[("min.insync.replicas", 0, Some("1"))]),
-        refuse(
+        reject(
             ErrorCode::InvalidConfig,
             "Broker-level min.insync.replicas cannot be altered while ELR is enabled."
         )
@@ -585,8 +586,8 @@ fn features_change_only_as_far_as_every_node_and_dependency_allows() {
     assert!(text.contains("Local controller 1 does not support this feature."), "{text}");
     let unknown = "The update failed for all features since the following feature had an error: Invalid update version 0 \
                    for feature no.such.feature. Feature no.such.feature not found.";
-    let refused = (code(ErrorCode::InvalidUpdateVersion), unknown.to_owned(), None);
-    assert_eq!(update(&mut cluster, "no.such.feature", 0, 2), refused);
+    let rejected = (code(ErrorCode::InvalidUpdateVersion), unknown.to_owned(), None);
+    assert_eq!(update(&mut cluster, "no.such.feature", 0, 2), rejected);
     assert_eq!(update(&mut cluster, "group.version", 0, 2).0, 0);
     assert_eq!(cluster.image().features.level("group.version"), 0);
     assert_eq!(update(&mut cluster, "kraft.version", 1, 1), (0, String::new(), Some(1)));

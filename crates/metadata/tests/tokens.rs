@@ -77,7 +77,7 @@ fn ending_a_token_may_also_prolong_it() {
 }
 
 #[test]
-fn what_is_over_is_swept_out() {
+fn expired_tokens_are_removed() {
     let mut cluster = Cluster::latest();
     create(&mut cluster, "short", &[], 500);
     create(&mut cluster, "long", &[], -1);

@@ -33,7 +33,7 @@ fn ids(list: &str) -> Vec<i32> {
     list.split(',').filter(|id| !id.is_empty()).map(|id| id.parse().unwrap()).collect()
 }
 
-fn said(code: i16, message: Option<&str>) -> String {
+fn format_result(code: i16, message: Option<&str>) -> String {
     match (ErrorCode::from_i16(code).unwrap(), message) {
         (ErrorCode::None, _) => "ok".to_owned(),
         (code, Some(message)) => format!("{code}: {message}"),
@@ -106,7 +106,7 @@ impl Transcript {
             request.previous_broker_epoch = self.cluster.image().broker(id).map_or(-1, |broker| broker.epoch);
         }
         let response = self.cluster.register(&request);
-        format!("{} epoch={}\n", said(response.error_code, None), response.broker_epoch)
+        format!("{} epoch={}\n", format_result(response.error_code, None), response.broker_epoch)
     }
 
     fn heartbeat(&mut self, rest: &[&str]) -> String {
@@ -119,7 +119,7 @@ impl Transcript {
         let response = self.cluster.heartbeat(&request);
         format!(
             "{} caught-up={} fenced={} stop={}\n",
-            said(response.error_code, None),
+            format_result(response.error_code, None),
             response.is_caught_up,
             response.is_fenced,
             response.should_shut_down
@@ -128,9 +128,9 @@ impl Transcript {
 
     fn create(&mut self, rest: &[&str]) -> String {
         let number = |key| option(rest, key).map_or(-1, |text| text.parse::<i32>().unwrap());
-        let mut wished = topic(rest[0], number("partitions"), number("rf") as i16);
+        let mut requested = topic(rest[0], number("partitions"), number("rf") as i16);
         if let Some(lists) = option(rest, "on") {
-            wished.assignments = (0..)
+            requested.assignments = (0..)
                 .zip(lists.split('/'))
                 .map(|(partition_index, list)| CreatableReplicaAssignment {
                     partition_index,
@@ -138,8 +138,8 @@ impl Transcript {
                 })
                 .collect();
         }
-        let result = self.cluster.create(vec![wished]).remove(0);
-        said(result.error_code, result.error_message.as_deref()) + "\n"
+        let result = self.cluster.create(vec![requested]).remove(0);
+        format_result(result.error_code, result.error_message.as_deref()) + "\n"
     }
 
     fn alter(&mut self, rest: &[&str]) -> String {
@@ -149,7 +149,7 @@ impl Transcript {
         let epoch = |id: i32| image.broker(id).map_or(-1, |broker| broker.epoch);
         let leader = option(rest, "by").map_or(partition.leader, |id| id.parse().unwrap());
         let isr = ids(option(rest, "isr").unwrap());
-        let wished = PartitionData {
+        let requested = PartitionData {
             partition_index: index,
             leader_epoch: partition.leader_epoch,
             partition_epoch: partition.partition_epoch,
@@ -164,11 +164,11 @@ impl Transcript {
         let request = AlterPartitionRequest {
             broker_id: leader,
             broker_epoch: epoch(leader),
-            topics: vec![TopicData { topic_id, partitions: vec![wished] }],
+            topics: vec![TopicData { topic_id, partitions: vec![requested] }],
         };
         let decision = self.cluster.controller.view().alter_partition(&request, 3);
         let response = self.cluster.run(decision);
-        said(response.topics[0].partitions[0].error_code, None) + "\n"
+        format_result(response.topics[0].partitions[0].error_code, None) + "\n"
     }
 
     fn elect(&mut self, rest: &[&str]) -> String {
@@ -179,8 +179,8 @@ impl Transcript {
         let mut out = String::new();
         for result in response.replica_election_results {
             for partition in result.partition_result {
-                let said = said(partition.error_code, partition.error_message.as_deref());
-                writeln!(out, "{}-{}: {said}", result.topic, partition.partition_id).unwrap();
+                let format_result = format_result(partition.error_code, partition.error_message.as_deref());
+                writeln!(out, "{}-{}: {format_result}", result.topic, partition.partition_id).unwrap();
             }
         }
         out
@@ -193,7 +193,7 @@ impl Transcript {
         let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
         let decision = self.cluster.controller.view().alter_partition_reassignments(&request);
         let result = self.cluster.run(decision).responses.remove(0).partitions.remove(0);
-        said(result.error_code, result.error_message.as_deref()) + "\n"
+        format_result(result.error_code, result.error_message.as_deref()) + "\n"
     }
 
     fn config(&mut self, rest: &[&str]) -> String {
@@ -206,7 +206,7 @@ impl Transcript {
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
         let decision = self.cluster.controller.view().incremental_alter_configs(&request, false);
         let result = self.cluster.run(decision).responses.remove(0);
-        said(result.error_code, result.error_message.as_deref()) + "\n"
+        format_result(result.error_code, result.error_message.as_deref()) + "\n"
     }
 
     fn delete(&mut self, rest: &[&str]) -> String {
@@ -214,7 +214,7 @@ impl Transcript {
         let request = DeleteTopicsRequest { topics, ..Default::default() };
         let decision = self.cluster.controller.view().delete_topics(&request, 6, &|_, _| true);
         let result = self.cluster.run(decision).responses.remove(0);
-        said(result.error_code, result.error_message.as_deref()) + "\n"
+        format_result(result.error_code, result.error_message.as_deref()) + "\n"
     }
 
     fn show_log(&mut self, out: &mut String) {

@@ -122,11 +122,17 @@ fn listeners(now: &NodeConfig, next: &NodeConfig) -> Result<(), String> {
         )
     };
     let (old, new) = (&now.listeners, &next.listeners);
-    if !old.advertised.iter().all(|said| new.bound.iter().any(|bound| bound.name == said.name)) {
-        let (said, bound) = (names(&old.advertised), names(&new.bound));
-        return Err(format!("Advertised listeners '{said}' must be a subset of listeners '{bound}'"));
+    if !old
+        .advertised
+        .iter()
+        .all(|advertised_entry| new.bound.iter().any(|bound| bound.name == advertised_entry.name))
+    {
+        let (advertised_entry, bound) = (names(&old.advertised), names(&new.bound));
+        return Err(format!(
+            "Advertised listeners '{advertised_entry}' must be a subset of listeners '{bound}'"
+        ));
     }
-    let moves = concerns_listeners(now, next);
+    let moves = changes_shared_listener_key(now, next);
     for listener in &new.bound {
         let Some(before) = old.bound.iter().find(|before| before.name == listener.name) else { continue };
         if moves && fixed(now, &listener.name) != fixed(next, &listener.name) {
@@ -147,7 +153,7 @@ fn listeners(now: &NodeConfig, next: &NodeConfig) -> Result<(), String> {
 }
 
 /// Returns whether a key shared by all listeners changes. Listener-prefixed keys are not considered.
-fn concerns_listeners(now: &NodeConfig, next: &NodeConfig) -> bool {
+fn changes_shared_listener_key(now: &NodeConfig, next: &NodeConfig) -> bool {
     let of_listeners = |name: &str| {
         let per_broker = node_key(name).is_some_and(|key| key.update == Update::PerBroker);
         (per_broker && name != "cordoned.log.dirs") || CLUSTER_LISTENER_KEYS.contains(&name)

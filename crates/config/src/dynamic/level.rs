@@ -21,14 +21,14 @@ impl Level {
     pub(crate) fn of(file: &Settings, values: &Overrides) -> (Level, Vec<(String, ProviderError)>) {
         let mut level = Level { values: values.clone(), provided: BTreeSet::new() };
         let mut errors = Vec::new();
-        let Some(outside) = &file.reach.0 else { return (level, errors) };
+        let Some(outside) = &file.provider_access.0 else { return (level, errors) };
         // The provider declarations were validated at startup.
         let Ok(providers) = Providers::declared(|key| file.raw(key)) else { return (level, errors) };
         for (key, value) in values {
             match providers.resolve(value, &**outside) {
                 Ok(None) => {}
-                Ok(Some(told)) => {
-                    level.values.insert(key.clone(), told);
+                Ok(Some(resolved)) => {
+                    level.values.insert(key.clone(), resolved);
                     level.provided.insert(key.clone());
                 }
                 Err(error) => errors.push((key.clone(), error)),
@@ -40,7 +40,7 @@ impl Level {
     /// Returns `below` with this level's values on top.
     pub(crate) fn over(&self, below: &Settings) -> Settings {
         let mut settings = below.overlaid(&self.values);
-        self.provided.iter().for_each(|key| settings.conceal(key));
+        self.provided.iter().for_each(|key| settings.mark_provided(key));
         settings
     }
 }

@@ -75,9 +75,11 @@ pub(super) fn keys(settings: &Settings) -> Vec<Problem> {
             duplicates(name, key.kind, settings, &mut out);
             if key.kind == Kind::String
                 && !settings.is_hidden(name)
-                && let Some(odd) = spelling::odd(&setting.value)
+                && let Some(typo) = spelling::typo(&setting.value)
             {
-                out.push(warn(format!("{name}: {}", odd.cause)).next(format!("write {name}={}", odd.meant)));
+                out.push(
+                    warn(format!("{name}: {}", typo.cause)).next(format!("write {name}={}", typo.intended)),
+                );
             }
         } else if AUTHORIZER_KEYS.contains(&name) {
             if settings.text("authorizer.class.name").is_none_or(|class| class.is_empty()) {
@@ -223,12 +225,12 @@ provides durability at a lower cost",
             "controller.listener.names has multiple entries; only the first will be used since process.roles=broker",
         ));
     }
-    unprovided(settings, &mut out);
+    unresolved_references(settings, &mut out);
     out
 }
 
 /// Warns about config provider references that were not resolved.
-fn unprovided(settings: &Settings, out: &mut Vec<Problem>) {
+fn unresolved_references(settings: &Settings, out: &mut Vec<Problem>) {
     const USUAL: [&str; 3] = ["file", "dir", "env"];
     let declared = settings.raw("config.providers").map(split_list).unwrap_or_default();
     for (key, setting) in settings.iter().filter(|(key, _)| !settings.is_provided(key)) {
@@ -311,13 +313,13 @@ fn voters(config: &NodeConfig, out: &mut Vec<Problem>) {
     let Some(voter) = own else { return };
     let ports: Vec<String> =
         config.listeners.controllers().map(|listener| listener.port.to_string()).collect();
-    let said = voter.address.port.to_string();
-    if !ports.contains(&said) && !ports.iter().any(|port| port == "0") {
+    let voter_port = voter.address.port.to_string();
+    if !ports.contains(&voter_port) && !ports.iter().any(|port| port == "0") {
         out.push(settings.problem(
             key,
             format!(
                 "{key} says node {} is at {}, but its controller listener is on port {}: this works only if something \
-forwards {said} to it",
+forwards {voter_port} to it",
                 voter.id,
                 voter.address,
                 ports.join(", ")
@@ -347,7 +349,7 @@ pub(super) fn unserved(config: &NodeConfig) -> Vec<Problem> {
         let Some(key) = node_key(listener_base(name).unwrap_or(name)) else { continue };
         let Support::Refused(feature) = key.support else { continue };
         let value = java_trim(&setting.value);
-        if is_served_class(key.name, value) {
+        if is_supported_class(key.name, value) {
             continue;
         }
         if !value.is_empty() && key.default_text() != Some(value) {
@@ -362,19 +364,21 @@ pub(super) fn unserved(config: &NodeConfig) -> Vec<Problem> {
         let next = format!("write {AUTHORIZER}={STANDARD_AUTHORIZER}, which reads the same ACLs");
         out.push(settings.problem(AUTHORIZER, message).next(next));
     }
-    out.extend(config.listeners.bound.iter().filter_map(|listener| unsecured(settings, listener)));
+    out.extend(
+        config.listeners.bound.iter().filter_map(|listener| listener_security_error(settings, listener)),
+    );
     out
 }
 
 /// Returns whether Ottla has a built-in equivalent of a class. That covers Kafka's OAUTHBEARER classes except
 /// the JWT bearer retriever.
-fn is_served_class(key: &str, class: &str) -> bool {
+fn is_supported_class(key: &str, class: &str) -> bool {
     let is_own = class.starts_with("org.apache.kafka.common.security.oauthbearer.");
     key.starts_with("sasl.") && is_own && !class.ends_with(".JwtBearerJwtRetriever")
 }
 
 /// Returns an error if a TLS listener has no keystore or a SASL listener enables an unsupported mechanism.
-fn unsecured(settings: &Settings, listener: &Listener) -> Option<Problem> {
+fn listener_security_error(settings: &Settings, listener: &Listener) -> Option<Problem> {
     const MAP: &str = "listener.security.protocol.map";
     const MECHANISMS: &str = "sasl.enabled.mechanisms";
     const SERVED: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];

@@ -18,7 +18,7 @@ impl NodeConfig {
     /// All invalid values or, if each value is valid on its own, all violated rules between keys.
     pub fn of_settings(mut settings: Settings) -> Result<Self, Vec<Problem>> {
         let mut errors = Vec::new();
-        one_id(&mut settings, &mut errors);
+        reconcile_node_id(&mut settings, &mut errors);
         check_values(&settings, &mut errors);
         if !errors.is_empty() {
             return Err(errors);
@@ -62,7 +62,7 @@ impl NodeConfig {
 }
 
 /// Makes `broker.id` and `node.id` agree: if only one is set, the other is derived from it.
-fn one_id(settings: &mut Settings, errors: &mut Vec<Problem>) {
+fn reconcile_node_id(settings: &mut Settings, errors: &mut Vec<Problem>) {
     let (node, broker) = (settings.raw("node.id"), settings.raw("broker.id"));
     match (node.map(str::trim), broker.map(str::trim)) {
         (Some(node), None) => {

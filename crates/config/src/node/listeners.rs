@@ -96,8 +96,9 @@ pub(super) fn build(
         .iter()
         .enumerate()
         .filter_map(|(at, name)| {
-            let said = written.as_ref().and_then(|list| list.iter().find(|listener| listener.name == *name));
-            said.cloned().or_else(|| {
+            let advertised_entry =
+                written.as_ref().and_then(|list| list.iter().find(|listener| listener.name == *name));
+            advertised_entry.cloned().or_else(|| {
                 let bound = bound.iter().find(|listener| listener.name == *name)?;
                 Some(advertised_controller(bound, own_voter.filter(|_| at == 0)))
             })

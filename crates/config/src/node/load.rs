@@ -8,7 +8,7 @@ use crate::dynamic::{self, Level};
 use crate::key::Kind;
 use crate::problem::{Problem, Problems};
 use crate::properties::Properties;
-use crate::providers::{Outside, Providers, Reach};
+use crate::providers::{ProviderAccess, ProviderEnvironment, Providers};
 use crate::settings::{Origin, Settings};
 use crate::topic::Overrides;
 use crate::{keys::node_key, spelling};
@@ -62,7 +62,7 @@ impl NodeConfig {
         bytes: &[u8],
         environment: &[(String, String)],
         overrides: &[(String, String)],
-        outside: &dyn Outside,
+        outside: &dyn ProviderEnvironment,
         login: &dyn Fn(&Settings) -> Vec<(String, String)>,
     ) -> Result<Loaded, Problems> {
         Self::load_with(file, bytes, (environment, overrides), |settings| {
@@ -142,7 +142,7 @@ impl NodeConfig {
                 Ok(Loaded { config, warnings, unserved })
             }
             Err(mut errors) => {
-                name_culprits(&mut errors, &settings);
+                explain_typos(&mut errors, &settings);
                 errors.extend(broken);
                 warnings.extend(known(Err(&settings)));
                 in_file_order(&mut warnings);
@@ -155,9 +155,16 @@ impl NodeConfig {
     /// Lets the config providers declared in the file also resolve references (`${file:path:key}`) in dynamic
     /// values.
     #[must_use]
-    pub fn reaching(mut self, outside: Arc<dyn Outside + Send + Sync>) -> Self {
-        self.settings.reach = Reach(Some(outside));
+    pub fn with_provider_environment(mut self, outside: Arc<dyn ProviderEnvironment + Send + Sync>) -> Self {
+        self.settings.provider_access = ProviderAccess(Some(outside));
         self
+    }
+
+    /// Deprecated name of [`Self::with_provider_environment`].
+    #[deprecated(note = "renamed to `with_provider_environment`")]
+    #[must_use]
+    pub fn reaching(self, outside: Arc<dyn ProviderEnvironment + Send + Sync>) -> Self {
+        self.with_provider_environment(outside)
     }
 
     /// Returns this configuration with the cluster-wide and then the per-broker dynamic values applied
@@ -191,7 +198,7 @@ impl NodeConfig {
 }
 
 /// Resolves references with the declared config providers.
-fn provide(settings: &mut Settings, outside: &dyn Outside) -> Result<(), Box<Problem>> {
+fn provide(settings: &mut Settings, outside: &dyn ProviderEnvironment) -> Result<(), Box<Problem>> {
     const PROVIDERS: &str = "config.providers";
     let providers = Providers::declared(|key| settings.raw(key))
         .map_err(|error| Box::new(settings.problem(PROVIDERS, error.to_string())))?;
@@ -220,11 +227,11 @@ fn clamp_intervals(settings: &mut Settings, problems: &mut Vec<Problem>) {
             continue;
         }
         let (value, least, most) = (settings.int(&name), settings.int(&least), settings.int(&most));
-        let held = value.clamp(least, most.max(least));
-        if held != value {
-            let message = format!("{name}={value} is outside this node's bounds; using {held}");
+        let clamped = value.clamp(least, most.max(least));
+        if clamped != value {
+            let message = format!("{name}={value} is outside this node's bounds; using {clamped}");
             problems.push(settings.problem(&name, message));
-            settings.set(&name, &held.to_string(), Origin::Dynamic);
+            settings.set(&name, &clamped.to_string(), Origin::Dynamic);
         }
     }
 }
@@ -240,13 +247,13 @@ fn broken_continuation(file: &str, line: u32) -> Problem {
 
 /// If an invisible character, quotes or a trailing comment made a value invalid, reports that cause instead
 /// of the errors that follow from it.
-fn name_culprits(errors: &mut Vec<Problem>, settings: &Settings) {
+fn explain_typos(errors: &mut Vec<Problem>, settings: &Settings) {
     let mut named: Vec<String> = Vec::new();
     errors.retain_mut(|problem| {
         let Some(key) = &problem.key else { return true };
         let is_list = node_key(key).is_some_and(|known| known.kind == Kind::List) || key == MAP;
-        let odd = |value| spelling::odd(value).or_else(|| spelling::odd_list(value).filter(|_| is_list));
-        let Some(odd) = settings.raw(key).and_then(odd) else { return true };
+        let typo = |value| spelling::typo(value).or_else(|| spelling::list_typo(value).filter(|_| is_list));
+        let Some(typo) = settings.raw(key).and_then(typo) else { return true };
         if named.contains(key) {
             return false;
         }
@@ -254,9 +261,9 @@ fn name_culprits(errors: &mut Vec<Problem>, settings: &Settings) {
         problem.next = Some(if secret {
             "remove it from the value".to_owned()
         } else {
-            format!("write {key}={}", odd.meant)
+            format!("write {key}={}", typo.intended)
         });
-        problem.message = format!("{key}: {}", odd.cause);
+        problem.message = format!("{key}: {}", typo.cause);
         named.push(key.clone());
         true
     });

@@ -86,16 +86,16 @@ impl Rules<'_> {
             "log.retention.ms must be unlimited (-1) or, greater than or equal to 1",
             "",
         );
-        if let Err(refusal) = topic.consistent() {
-            self.errors.push(self.settings.problem("log.cleaner.min.compaction.lag.ms", refusal.to_string()));
+        if let Err(error) = topic.consistent() {
+            self.errors.push(self.settings.problem("log.cleaner.min.compaction.lag.ms", error.to_string()));
         }
         if self.settings.boolean("remote.log.storage.system.enable") {
             let checked = topic.remote_retention(
                 ["local.retention.ms", "retention.ms"],
                 ["local.retention.bytes", "retention.bytes"],
             );
-            if let Err(refusal) = checked {
-                self.errors.push(self.settings.problem("log.local.retention.ms", refusal.to_string()));
+            if let Err(error) = checked {
+                self.errors.push(self.settings.problem("log.local.retention.ms", error.to_string()));
             }
         }
         let cleaner = &self.config.cleaner;
@@ -308,7 +308,7 @@ impl Rules<'_> {
         let subset = listeners
             .advertised
             .iter()
-            .all(|said| listeners.bound.iter().any(|bound| bound.name == said.name));
+            .all(|entry| listeners.bound.iter().any(|bound| bound.name == entry.name));
         self.require(subset, "advertised.listeners", sentence, "");
     }
 
@@ -428,15 +428,17 @@ impl Rules<'_> {
         self.require((0..=4).contains(&codec), "offsets.topic.compression.codec", sentence, "");
         for group in ["consumer", "share", "streams"] {
             let key = |name: &str| format!("group.{group}.{name}");
-            for what in ["heartbeat.interval.ms", "session.timeout.ms"] {
-                let (value, min, max) = (key(what), key(&format!("min.{what}")), key(&format!("max.{what}")));
+            for suffix in ["heartbeat.interval.ms", "session.timeout.ms"] {
+                let (value, min, max) =
+                    (key(suffix), key(&format!("min.{suffix}")), key(&format!("max.{suffix}")));
                 self.at_least(&max, &min);
                 self.at_least(&value, &min);
                 self.at_most(&value, &max);
             }
             self.below(&key("heartbeat.interval.ms"), &key("session.timeout.ms"));
-            let what = "assignment.interval.ms";
-            let (value, min, max) = (key(what), key(&format!("min.{what}")), key(&format!("max.{what}")));
+            let suffix = "assignment.interval.ms";
+            let (value, min, max) =
+                (key(suffix), key(&format!("min.{suffix}")), key(&format!("max.{suffix}")));
             self.at_least(&max, &min);
             self.at_least(&value, &min);
             self.at_most(&value, &max);
@@ -447,20 +449,20 @@ impl Rules<'_> {
         self.require(assignors == 1, "group.share.assignors", sentence, "");
         self.at_most("group.streams.num.standby.replicas", "group.streams.max.standby.replicas");
         self.at_most("group.streams.num.warmup.replicas", "group.streams.max.warmup.replicas");
-        let what = "task.offset.interval.ms";
-        self.at_least(&format!("group.streams.{what}"), &format!("group.streams.min.{what}"));
+        let suffix = "task.offset.interval.ms";
+        self.at_least(&format!("group.streams.{suffix}"), &format!("group.streams.min.{suffix}"));
     }
 
     fn share_groups(&mut self) {
-        for what in ["delivery.count.limit", "partition.max.record.locks"] {
-            let value = format!("group.share.{what}");
-            self.at_least(&format!("group.share.max.{what}"), &value);
-            self.at_least(&value, &format!("group.share.min.{what}"));
+        for suffix in ["delivery.count.limit", "partition.max.record.locks"] {
+            let value = format!("group.share.{suffix}");
+            self.at_least(&format!("group.share.max.{suffix}"), &value);
+            self.at_least(&value, &format!("group.share.min.{suffix}"));
         }
-        let what = "record.lock.duration.ms";
-        let value = format!("group.share.{what}");
-        self.at_least(&value, &format!("group.share.min.{what}"));
-        self.at_least(&format!("group.share.max.{what}"), &value);
+        let suffix = "record.lock.duration.ms";
+        let value = format!("group.share.{suffix}");
+        self.at_least(&value, &format!("group.share.min.{suffix}"));
+        self.at_least(&format!("group.share.max.{suffix}"), &value);
         self.at_least("group.share.max.share.sessions", "group.share.max.size");
     }
 }

@@ -17,7 +17,7 @@ use ottla_protocol::metadata_records::access_control_entry_record::AccessControl
 use ottla_protocol::metadata_records::remove_access_control_entry_record::RemoveAccessControlEntryRecord;
 use uuid::Uuid;
 
-use super::{Decision, MAX_RECORDS_PER_REQUEST, Refusal, View, outcome};
+use super::{ApiError, Decision, MAX_RECORDS_PER_REQUEST, View, outcome};
 use crate::image::{Acl, Image};
 use crate::random::Random;
 
@@ -32,8 +32,8 @@ const LAST_OPERATION: i8 = 15;
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
-fn invalid(message: String) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, message)
+fn invalid(message: String) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, message)
 }
 
 impl View<'_> {
@@ -77,7 +77,7 @@ impl View<'_> {
         if records.len() > MAX_RECORDS_PER_REQUEST {
             records.clear();
             for result in &mut results {
-                (result.error_code, result.error_message) = outcome::<()>(Err(Refusal::too_large()));
+                (result.error_code, result.error_message) = outcome::<()>(Err(ApiError::too_large()));
             }
         }
         Decision::atomic(records, CreateAclsResponse { throttle_time_ms: 0, results })
@@ -85,7 +85,7 @@ impl View<'_> {
 
     /// Validates an ACL host. CIDR blocks need a metadata version that supports them, because an older node
     /// would ignore a DENY rule with one.
-    fn check_host(&self, host: &str) -> Result<(), Refusal> {
+    fn check_host(&self, host: &str) -> Result<(), ApiError> {
         let has_blocks = self.image.metadata_version().has_host_blocks();
         if host.is_empty() && has_blocks {
             return Err(invalid("Host pattern cannot be null or empty".to_owned()));
@@ -94,7 +94,7 @@ impl View<'_> {
             return Ok(());
         }
         if !has_blocks {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::UnsupportedVersion,
                 "CIDR-based ACL host patterns require metadata version 4.4-IV1 or higher.",
             ));
@@ -119,7 +119,7 @@ impl View<'_> {
         for filter in &request.filters {
             let mut result = DeleteAclsFilterResult { error_message: None, ..Default::default() };
             match validate_filter(filter) {
-                Err(refusal) => (result.error_code, result.error_message) = outcome::<()>(Err(refusal)),
+                Err(error) => (result.error_code, result.error_message) = outcome::<()>(Err(error)),
                 Ok(()) => {
                     for acl in self.image.acls.values().filter(|acl| matches(filter, acl)) {
                         gone.insert(acl.id);
@@ -130,11 +130,11 @@ impl View<'_> {
             filter_results.push(result);
         }
         if gone.len() > MAX_RECORDS_PER_REQUEST {
-            let refusal = invalid(format!(
+            let error = invalid(format!(
                 "Cannot remove more than {MAX_RECORDS_PER_REQUEST} acls in a single delete operation."
             ));
             for result in &mut filter_results {
-                (result.error_code, result.error_message) = outcome::<()>(Err(refusal.clone()));
+                (result.error_code, result.error_message) = outcome::<()>(Err(error.clone()));
                 result.matching_acls.clear();
             }
             gone.clear();
@@ -159,8 +159,8 @@ pub fn describe_acls(image: &Image, request: &DescribeAclsRequest) -> DescribeAc
         operation: request.operation,
         permission_type: request.permission_type,
     };
-    if let Err(refusal) = validate_filter(&filter) {
-        let (error_code, error_message) = outcome::<()>(Err(refusal));
+    if let Err(error) = validate_filter(&filter) {
+        let (error_code, error_message) = outcome::<()>(Err(error));
         return DescribeAclsResponse { error_code, error_message, ..Default::default() };
     }
     let mut resources: BTreeMap<(i8, &str, i8), Vec<AclDescription>> = BTreeMap::new();
@@ -186,7 +186,7 @@ pub fn describe_acls(image: &Image, request: &DescribeAclsRequest) -> DescribeAc
     }
 }
 
-fn validate_creation(acl: &AclCreation) -> Result<(), Refusal> {
+fn validate_creation(acl: &AclCreation) -> Result<(), ApiError> {
     if !(ANY + 1..=USER).contains(&acl.resource_type) {
         return Err(invalid(format!("Invalid resourceType {}", acl.resource_type)));
     }
@@ -215,7 +215,7 @@ fn validate_creation(acl: &AclCreation) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn validate_filter(filter: &DeleteAclsFilter) -> Result<(), Refusal> {
+fn validate_filter(filter: &DeleteAclsFilter) -> Result<(), ApiError> {
     let pattern = (ANY..=USER).contains(&filter.resource_type_filter)
         && (ANY..=PREFIXED).contains(&filter.pattern_type_filter);
     if !pattern {
@@ -229,14 +229,15 @@ fn validate_filter(filter: &DeleteAclsFilter) -> Result<(), Refusal> {
 /// Returns whether a filter matches an ACL. Pattern type MATCH selects all ACLs that apply to the named
 /// resource.
 fn matches(filter: &DeleteAclsFilter, acl: &Acl) -> bool {
-    let any_or = |wished: i8, is: i8| wished == ANY || wished == is;
-    let unset_or = |wished: &Option<String>, is: &str| wished.as_deref().is_none_or(|wished| wished == is);
+    let any_or = |requested: i8, is: i8| requested == ANY || requested == is;
+    let unset_or =
+        |requested: &Option<String>, is: &str| requested.as_deref().is_none_or(|requested| requested == is);
     let pattern = match (&filter.resource_name_filter, filter.pattern_type_filter) {
         (None, MATCH) => true,
-        (None, wished) => any_or(wished, acl.pattern_type),
+        (None, requested) => any_or(requested, acl.pattern_type),
         (Some(name), MATCH) if acl.pattern_type == PREFIXED => name.starts_with(&acl.resource_name),
         (Some(name), MATCH) => *name == acl.resource_name || acl.resource_name == "*",
-        (Some(name), wished) => any_or(wished, acl.pattern_type) && *name == acl.resource_name,
+        (Some(name), requested) => any_or(requested, acl.pattern_type) && *name == acl.resource_name,
     };
     pattern
         && any_or(filter.resource_type_filter, acl.resource_type)

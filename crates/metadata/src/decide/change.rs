@@ -338,7 +338,7 @@ impl<'a> ChangeBuilder<'a> {
         let gone = known.iter().any(|broker| !self.replicas.contains(broker));
         if record.leader == NO_LEADER && (known.is_empty() || gone) {
             let last = Some(self.partition.leader).filter(|leader| self.replicas.contains(leader));
-            let last: Vec<i32> = last.or_else(|| self.heir()).into_iter().collect();
+            let last: Vec<i32> = last.or_else(|| self.fallback_leader()).into_iter().collect();
             record.last_known_elr = Some(last).filter(|last| last[..] != *known);
         } else if !known.is_empty() && (record.leader >= 0 || gone) {
             record.last_known_elr = Some(Vec::new());
@@ -348,7 +348,7 @@ impl<'a> ChangeBuilder<'a> {
     /// Returns the replica to record as last known leader when the real one was reassigned away and no
     /// replica has every record: the first replica, if unclean election is allowed. Apache Kafka adds it to
     /// the ISR instead.
-    fn heir(&self) -> Option<i32> {
+    fn fallback_leader(&self) -> Option<i32> {
         let is_lost = self.isr.is_empty() && self.elr.is_empty() && self.election == Election::Unclean;
         self.replicas.first().copied().filter(|_| is_lost)
     }

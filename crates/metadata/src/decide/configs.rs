@@ -16,7 +16,7 @@ use ottla_protocol::metadata_records::clear_elr_record::ClearElrRecord;
 use ottla_protocol::metadata_records::config_record::ConfigRecord;
 
 use super::names::validate_topic_name;
-use super::{Decision, MAX_RECORDS_PER_REQUEST, Record, Refusal, View, outcome};
+use super::{ApiError, Decision, MAX_RECORDS_PER_REQUEST, Record, View, outcome};
 use crate::image::config::{
     BROKER, CLIENT_METRICS, CORDONED_LOG_DIRS, ConfigMap, ConfigResource, GROUP, MIN_INSYNC_REPLICAS, TOPIC,
 };
@@ -74,9 +74,9 @@ impl View<'_> {
             });
         }
         let mut response = IncrementalAlterConfigsResponse { throttle_time_ms: 0, responses };
-        if let Err(refusal) = self.finish_configs(&mut records) {
+        if let Err(error) = self.finish_configs(&mut records) {
             for result in &mut response.responses {
-                (result.error_code, result.error_message) = outcome::<()>(Err(refusal.clone()));
+                (result.error_code, result.error_message) = outcome::<()>(Err(error.clone()));
             }
         }
         Decision::atomic(records, response).only_validated(request.validate_only)
@@ -114,9 +114,9 @@ impl View<'_> {
             });
         }
         let mut response = AlterConfigsResponse { throttle_time_ms: 0, responses };
-        if let Err(refusal) = self.finish_configs(&mut records) {
+        if let Err(error) = self.finish_configs(&mut records) {
             for result in &mut response.responses {
-                (result.error_code, result.error_message) = outcome::<()>(Err(refusal.clone()));
+                (result.error_code, result.error_message) = outcome::<()>(Err(error.clone()));
             }
         }
         Decision::atomic(records, response).only_validated(request.validate_only)
@@ -124,14 +124,14 @@ impl View<'_> {
 
     /// Appends the ClearElrRecords for `min.insync.replicas` changes, and enforces the record limit of a
     /// request.
-    fn finish_configs(&self, records: &mut Vec<Record>) -> Result<(), Refusal> {
+    fn finish_configs(&self, records: &mut Vec<Record>) -> Result<(), ApiError> {
         let clear = self.clear_elr_records(records);
         records.extend(clear);
         if records.len() <= MAX_RECORDS_PER_REQUEST {
             return Ok(());
         }
         records.clear();
-        Err(Refusal::too_large())
+        Err(ApiError::too_large())
     }
 
     /// With ELR enabled, returns a ClearElrRecord for each `min.insync.replicas` change, which invalidates
@@ -159,7 +159,7 @@ impl View<'_> {
         operations: BTreeMap<String, Operation>,
         must_exist: bool,
         forwarded: bool,
-    ) -> Result<Vec<Record>, Refusal> {
+    ) -> Result<Vec<Record>, ApiError> {
         let nothing = ConfigMap::new();
         let current = self.image.configs.of(resource).map_or(&nothing, |map| map);
         let mut changes: Vec<Change> = Vec::new();
@@ -181,7 +181,7 @@ impl View<'_> {
         resource: &ConfigResource,
         new: BTreeMap<String, Option<String>>,
         forwarded: bool,
-    ) -> Result<Vec<Record>, Refusal> {
+    ) -> Result<Vec<Record>, ApiError> {
         let nothing = ConfigMap::new();
         let current = self.image.configs.of(resource).map_or(&nothing, |map| map);
         let gone: Vec<Change> =
@@ -198,7 +198,7 @@ impl View<'_> {
         key: &str,
         old: Option<&String>,
         operation: Operation,
-    ) -> Result<Option<String>, Refusal> {
+    ) -> Result<Option<String>, ApiError> {
         let (list, append) = match operation {
             Operation::Set(value) => return Ok(value),
             Operation::Delete => return Ok(None),
@@ -207,7 +207,7 @@ impl View<'_> {
         };
         if !self.rules.is_list(resource.kind, key) {
             let name = if append { "APPEND" } else { "SUBTRACT" };
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidConfig,
                 format!("Can't {name} to key {key} because its type is not LIST."),
             ));
@@ -236,8 +236,8 @@ impl View<'_> {
         gone: &[Change],
         must_exist: bool,
         forwarded: bool,
-    ) -> Result<(), Refusal> {
-        let invalid = |message: String| Err(Refusal::new(ErrorCode::InvalidConfig, message));
+    ) -> Result<(), ApiError> {
+        let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidConfig, message));
         let elr = self.image.features.elr_enabled();
         let mut all = current.clone();
         for (key, value) in changes.iter().chain(gone) {
@@ -282,8 +282,8 @@ impl View<'_> {
         current: Option<&String>,
         new: Option<&str>,
         forwarded: bool,
-    ) -> Result<(), Refusal> {
-        let invalid = |message: String| Err(Refusal::new(ErrorCode::InvalidConfig, message));
+    ) -> Result<(), ApiError> {
+        let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidConfig, message));
         if !self.image.metadata_version().has_cordoned_dirs() {
             return invalid(format!(
                 "The {CORDONED_LOG_DIRS} configuration value cannot be set because it requires metadata.version >= \
@@ -305,7 +305,7 @@ impl View<'_> {
         ))
     }
 
-    fn check_exists(&self, resource: &ConfigResource) -> Result<(), Refusal> {
+    fn check_exists(&self, resource: &ConfigResource) -> Result<(), ApiError> {
         match resource.kind {
             BROKER if !resource.name.is_empty() => {
                 let id: i32 = resource.name.parse().unwrap_or(-1);
@@ -315,12 +315,12 @@ impl View<'_> {
                 if known {
                     return Ok(());
                 }
-                Err(Refusal::new(
+                Err(ApiError::new(
                     ErrorCode::BrokerIdNotRegistered,
                     format!("No node with id {} found.", resource.name),
                 ))
             }
-            TOPIC if self.image.topics.by_name(&resource.name).is_none() => Err(Refusal::new(
+            TOPIC if self.image.topics.by_name(&resource.name).is_none() => Err(ApiError::new(
                 ErrorCode::UnknownTopicOrPartition,
                 format!("The topic '{}' does not exist.", resource.name),
             )),
@@ -330,13 +330,13 @@ impl View<'_> {
 }
 
 /// Checks a resource's type and the form of its name (Kafka's `ControllerConfigurationValidator`).
-fn check_resource(resource: &ConfigResource) -> Result<(), Refusal> {
-    let invalid = |message: &str| Err(Refusal::new(ErrorCode::InvalidRequest, message));
+fn check_resource(resource: &ConfigResource) -> Result<(), ApiError> {
+    let invalid = |message: &str| Err(ApiError::new(ErrorCode::InvalidRequest, message));
     let name = &*resource.name;
     match resource.kind {
         TOPIC if name.is_empty() => invalid("Default topic resources are not allowed."),
         TOPIC => validate_topic_name(name)
-            .map_err(|message| Refusal::new(ErrorCode::InvalidTopicException, message)),
+            .map_err(|message| ApiError::new(ErrorCode::InvalidTopicException, message)),
         BROKER if name.is_empty() => Ok(()),
         BROKER => match name.parse::<i32>() {
             Err(_) => invalid("Unable to parse broker name as a base 10 number."),
@@ -355,14 +355,14 @@ fn config_record(resource: &ConfigResource, (name, value): Change) -> Record {
     (MetadataRecord::ConfigRecord(record), 0)
 }
 
-fn operation(code: i8, value: Option<&str>) -> Result<Operation, Refusal> {
+fn operation(code: i8, value: Option<&str>) -> Result<Operation, ApiError> {
     let list = || value.unwrap_or_default().to_owned();
     match code {
         0 => Ok(Operation::Set(value.map(str::to_owned))),
         1 => Ok(Operation::Delete),
         2 => Ok(Operation::Append(list())),
         3 => Ok(Operation::Subtract(list())),
-        other => Err(Refusal::new(ErrorCode::InvalidRequest, format!("Unknown config operation {other}."))),
+        other => Err(ApiError::new(ErrorCode::InvalidRequest, format!("Unknown config operation {other}."))),
     }
 }
 
@@ -373,12 +373,12 @@ fn count<'a>(keys: impl Iterator<Item = (i8, &'a str)>) -> BTreeMap<(i8, &'a str
 }
 
 /// Rejects unknown resource types and duplicate resources.
-fn known_once((kind, name): (i8, &str), count: usize) -> Result<ConfigResource, Refusal> {
+fn known_once((kind, name): (i8, &str), count: usize) -> Result<ConfigResource, ApiError> {
     if !ConfigResource::is_known(kind) {
-        return Err(Refusal::new(ErrorCode::UnsupportedVersion, format!("Unknown resource type {kind}.")));
+        return Err(ApiError::new(ErrorCode::UnsupportedVersion, format!("Unknown resource type {kind}.")));
     }
     if count > 1 {
-        return Err(Refusal::new(ErrorCode::InvalidRequest, "Duplicate resource."));
+        return Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate resource."));
     }
     Ok(ConfigResource::new(kind, name))
 }

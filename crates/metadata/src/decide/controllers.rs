@@ -11,7 +11,7 @@ use ottla_protocol::metadata_records::register_controller_record::{
 };
 use ottla_protocol::metadata_records::unregister_controller_record::UnregisterControllerRecord;
 
-use super::{Decision, Refusal, View};
+use super::{ApiError, Decision, View};
 
 impl View<'_> {
     /// Registers a controller (KIP-919).
@@ -65,11 +65,11 @@ impl View<'_> {
         voters: &[i32],
     ) -> Decision<UnregisterControllerResponse> {
         let id = request.controller_id;
-        if let Err(refusal) = self.check_unregistration(id, voters) {
+        if let Err(error) = self.check_unregistration(id, voters) {
             return Decision::read(UnregisterControllerResponse {
                 throttle_time_ms: 0,
-                error_code: refusal.code.code(),
-                error_message: refusal.message,
+                error_code: error.code.code(),
+                error_message: error.message,
             });
         }
         let record = UnregisterControllerRecord { controller_id: id };
@@ -77,25 +77,25 @@ impl View<'_> {
         Decision::atomic(vec![(MetadataRecord::UnregisterControllerRecord(record), 0)], response)
     }
 
-    fn check_unregistration(&self, id: i32, voters: &[i32]) -> Result<(), Refusal> {
-        let refuse = |code, message: String| Err(Refusal::new(code, message));
+    fn check_unregistration(&self, id: i32, voters: &[i32]) -> Result<(), ApiError> {
+        let reject = |code, message: String| Err(ApiError::new(code, message));
         if id == self.settings.node_id {
             let message = "Controller cannot unregister itself while it is active.";
-            return refuse(ErrorCode::InvalidRequest, message.to_owned());
+            return reject(ErrorCode::InvalidRequest, message.to_owned());
         }
         if !self.image.metadata_version().has_controller_unregistration() {
             let message = "The current MetadataVersion is too old to support controller unregistration.";
-            return refuse(ErrorCode::UnsupportedVersion, message.to_owned());
+            return reject(ErrorCode::UnsupportedVersion, message.to_owned());
         }
         if !self.image.controllers.contains_key(&id) {
             let message = format!("Controller ID {id} is not currently registered.");
-            return refuse(ErrorCode::ControllerIdNotRegistered, message);
+            return reject(ErrorCode::ControllerIdNotRegistered, message);
         }
         if voters.contains(&id) {
             let message = format!(
                 "Controller {id} is a voter of the quorum. Remove it first: kafka-metadata-quorum remove-controller."
             );
-            return refuse(ErrorCode::InvalidRequest, message);
+            return reject(ErrorCode::InvalidRequest, message);
         }
         Ok(())
     }

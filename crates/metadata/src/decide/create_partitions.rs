@@ -8,8 +8,8 @@ use ottla_protocol::messages::create_partitions_response::{
 use ottla_protocol::metadata_records::MetadataRecord;
 
 use super::{
-    Access, Decision, MAX_RECORDS_PER_REQUEST, MutationQuota, Record, Refusal, TopicAction, View, outcome,
-    place, spend,
+    Access, ApiError, Decision, MAX_RECORDS_PER_REQUEST, MutationQuota, Record, TopicAction, View,
+    charge_quota, outcome, place,
 };
 use crate::random::Random;
 
@@ -35,18 +35,18 @@ impl View<'_> {
         let duplicates = super::duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
         let mut records = Vec::new();
         let mut results = Vec::new();
-        let mut report = |name: &str, result: Result<(), Refusal>| {
+        let mut report = |name: &str, result: Result<(), ApiError>| {
             let (error_code, error_message) = outcome(result);
             results.push(CreatePartitionsTopicResult { name: name.to_owned(), error_code, error_message });
         };
         for &name in &duplicates {
-            report(name, Err(Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name.")));
+            report(name, Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.")));
         }
         for topic in request.topics.iter().filter(|topic| !duplicates.contains(topic.name.as_str())) {
             let result = if access(TopicAction::Alter, &topic.name) {
                 self.new_partitions(topic, random, MAX_RECORDS_PER_REQUEST - records.len(), quota)
             } else {
-                Err(Refusal::code(ErrorCode::TopicAuthorizationFailed))
+                Err(ApiError::code(ErrorCode::TopicAuthorizationFailed))
             };
             report(&topic.name, result.map(|new| records.extend(new)));
         }
@@ -56,37 +56,37 @@ impl View<'_> {
 
     fn new_partitions(
         &self,
-        wished: &CreatePartitionsTopic,
+        requested: &CreatePartitionsTopic,
         random: &mut dyn Random,
         room: usize,
         quota: MutationQuota<'_>,
-    ) -> Result<Vec<Record>, Refusal> {
-        let refuse = |code, message: String| Err(Refusal::new(code, message));
-        let name = &wished.name;
+    ) -> Result<Vec<Record>, ApiError> {
+        let reject = |code, message: String| Err(ApiError::new(code, message));
+        let name = &requested.name;
         let topic = self.image.topics.by_name(name);
-        let topic = topic.ok_or(Refusal::code(ErrorCode::UnknownTopicOrPartition))?;
+        let topic = topic.ok_or(ApiError::code(ErrorCode::UnknownTopicOrPartition))?;
         let existing = topic.partitions.len();
-        let additional = i64::from(wished.count) - existing as i64;
+        let additional = i64::from(requested.count) - existing as i64;
         if additional == 0 {
-            return refuse(
+            return reject(
                 ErrorCode::InvalidPartitions,
                 format!("Topic already has {existing} partition(s)."),
             );
         }
         if additional < 0 {
-            return refuse(
+            return reject(
                 ErrorCode::InvalidPartitions,
                 format!(
                     "The topic {name} currently has {existing} partition(s); {} would not be an increase.",
-                    wished.count
+                    requested.count
                 ),
             );
         }
         let additional = additional as usize;
-        if let Some(assignments) = &wished.assignments
+        if let Some(assignments) = &requested.assignments
             && assignments.len() != additional
         {
-            return refuse(
+            return reject(
                 ErrorCode::InvalidReplicaAssignment,
                 format!(
                     "Attempted to add {additional} additional partition(s), but only {} assignment(s) were \
@@ -97,17 +97,17 @@ impl View<'_> {
         }
         // Check the client-supplied count before allocating anything.
         if additional > room {
-            return Err(Refusal::too_large());
+            return Err(ApiError::too_large());
         }
-        spend(quota, additional)?;
+        charge_quota(quota, additional)?;
         let Some(first) = topic.partitions.values().next() else {
-            return refuse(
+            return reject(
                 ErrorCode::UnknownServerError,
                 format!("Invalid state: topic {name} appears to have no partitions."),
             );
         };
         let replicas = first.replicas.len();
-        let placed = match &wished.assignments {
+        let placed = match &requested.assignments {
             Some(assignments) => {
                 let mut placed = Vec::with_capacity(additional);
                 for assignment in assignments {
@@ -126,15 +126,15 @@ impl View<'_> {
         let mut records = Vec::with_capacity(additional);
         for (index, brokers) in (existing as i32..).zip(&placed) {
             let Some(partition) = self.new_partition(brokers) else {
-                return match &wished.assignments {
-                    Some(_) => refuse(
+                return match &requested.assignments {
+                    Some(_) => reject(
                         ErrorCode::InvalidReplicaAssignment,
                         format!(
                             "All brokers specified in the manual partition assignment for partition {index} are \
                              fenced or in controlled shutdown."
                         ),
                     ),
-                    None => refuse(
+                    None => reject(
                         ErrorCode::InvalidReplicationFactor,
                         format!(
                             "Unable to replicate the partition {replicas} time(s): All brokers are currently fenced \

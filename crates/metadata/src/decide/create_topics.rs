@@ -14,8 +14,8 @@ use uuid::Uuid;
 use super::configs::Operation;
 use super::names::validate_topic_name;
 use super::{
-    Access, Decision, MAX_RECORDS_PER_REQUEST, MutationQuota, Record, Refusal, TopicAction, View,
-    new_topic_id, place, spend,
+    Access, ApiError, Decision, MAX_RECORDS_PER_REQUEST, MutationQuota, Record, TopicAction, View,
+    charge_quota, new_topic_id, place,
 };
 use crate::image::Partition;
 use crate::image::config::{ConfigMap, ConfigResource};
@@ -57,25 +57,25 @@ impl View<'_> {
     ) -> Decision<CreateTopicsResponse> {
         let respond = |topics| CreateTopicsResponse { throttle_time_ms: 0, topics };
         if self.wanted_partitions(request) > MAX_PARTITIONS_PER_REQUEST {
-            let refusal = Refusal::new(
+            let error = ApiError::new(
                 ErrorCode::PolicyViolation,
                 "Excessively large number of partitions per request.",
             );
-            return Decision::read(respond(refuse_all(request, &refusal)));
+            return Decision::read(respond(reject_all(request, &error)));
         }
         let duplicates = super::duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
         let mut created = NewTopics::default();
         let mut topics = Vec::new();
         for topic in request.topics.iter().filter(|topic| !duplicates.contains(topic.name.as_str())) {
             let result = self.check_and_create(topic, context, quota, &mut created);
-            topics.push(result.unwrap_or_else(|refusal| refused(&topic.name, refusal)));
+            topics.push(result.unwrap_or_else(|error| rejected(&topic.name, error)));
         }
         for name in duplicates {
-            let refusal = Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
-            topics.push(refused(name, refusal));
+            let error = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
+            topics.push(rejected(name, error));
         }
         if created.records.len() > MAX_RECORDS_PER_REQUEST {
-            return Decision::read(respond(refuse_all(request, &Refusal::too_large())));
+            return Decision::read(respond(reject_all(request, &ApiError::too_large())));
         }
         Decision::atomic(created.records, respond(topics)).only_validated(request.validate_only)
     }
@@ -97,46 +97,46 @@ impl View<'_> {
         context: &mut CreateContext<'_>,
         quota: MutationQuota<'_>,
         created: &mut NewTopics,
-    ) -> Result<CreatableTopicResult, Refusal> {
+    ) -> Result<CreatableTopicResult, ApiError> {
         let name = topic.name.as_str();
         if name == CLUSTER_METADATA {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 format!("Creation of internal topic {CLUSTER_METADATA} is prohibited."),
             ));
         }
         if !(context.access)(TopicAction::Create, name) {
-            return Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, "Authorization failed."));
+            return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, "Authorization failed."));
         }
         if self.image.topics.by_name(name).is_some() {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::TopicAlreadyExists,
                 format!("Topic '{name}' already exists."),
             ));
         }
         validate_topic_name(name)
-            .map_err(|message| Refusal::new(ErrorCode::InvalidTopicException, message))?;
+            .map_err(|message| ApiError::new(ErrorCode::InvalidTopicException, message))?;
         let colliding = self.image.topics.colliding_with(name).map(|other| other.to_string());
         if let Some(other) = colliding.or_else(|| created.colliding_with(name)) {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidTopicException,
                 format!("Topic '{name}' collides with existing topic: {other}"),
             ));
         }
-        let (wished, configs) = self.creation_configs(topic, context.forwarded)?;
+        let (requested, configs) = self.creation_configs(topic, context.forwarded)?;
         let partitions = if topic.assignments.is_empty() {
             self.placed_partitions(topic, context.random)?
         } else {
             self.assigned_partitions(topic)?
         };
-        spend(quota, partitions.len())?;
+        charge_quota(quota, partitions.len())?;
         let id = loop {
             let id = new_topic_id(self.image, context.random);
             if !created.ids.contains(&id) {
                 break id;
             }
         };
-        let result = self.created_result(name, id, &partitions, &wished, context.access);
+        let result = self.created_result(name, id, &partitions, &requested, context.access);
         created.add(self, name, id, configs, &partitions);
         Ok(result)
     }
@@ -146,41 +146,41 @@ impl View<'_> {
         &self,
         topic: &CreatableTopic,
         forwarded: bool,
-    ) -> Result<(ConfigMap, Vec<Record>), Refusal> {
+    ) -> Result<(ConfigMap, Vec<Record>), ApiError> {
         let without_value = topic.configs.iter().filter(|config| config.value.is_none());
         let names: Vec<&str> = without_value.map(|config| config.name.as_str()).collect();
         if !names.is_empty() {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidConfig,
                 format!("Null value not supported for topic configs: {}", names.join(",")),
             ));
         }
-        let wished: ConfigMap = topic
+        let requested: ConfigMap = topic
             .configs
             .iter()
             .filter_map(|config| Some((config.name.clone(), config.value.clone()?)))
             .collect();
         let set = |(key, value): (&String, &String)| (key.clone(), Operation::Set(Some(value.clone())));
-        let operations: BTreeMap<_, _> = wished.iter().map(set).collect();
+        let operations: BTreeMap<_, _> = requested.iter().map(set).collect();
         let records = if operations.is_empty() {
             Vec::new()
         } else {
             self.alter_resource(&ConfigResource::topic(&topic.name), operations, false, forwarded)?
         };
-        Ok((wished, records))
+        Ok((requested, records))
     }
 
     /// Builds partitions from a manual replica assignment.
-    fn assigned_partitions(&self, topic: &CreatableTopic) -> Result<Vec<Partition>, Refusal> {
-        let refuse = |code, message: &str| Err(Refusal::new(code, message));
+    fn assigned_partitions(&self, topic: &CreatableTopic) -> Result<Vec<Partition>, ApiError> {
+        let reject = |code, message: &str| Err(ApiError::new(code, message));
         if topic.replication_factor != -1 {
-            return refuse(
+            return reject(
                 ErrorCode::InvalidRequest,
                 "A manual partition assignment was specified, but replication factor was not set to -1.",
             );
         }
         if topic.num_partitions != -1 {
-            return refuse(
+            return reject(
                 ErrorCode::InvalidRequest,
                 "A manual partition assignment was specified, but numPartitions was not set to -1.",
             );
@@ -190,7 +190,7 @@ impl View<'_> {
         for assignment in &topic.assignments {
             let index = assignment.partition_index;
             if partitions.contains_key(&index) {
-                return refuse(
+                return reject(
                     ErrorCode::InvalidReplicaAssignment,
                     &format!("Found multiple manual partition assignments for partition {index}"),
                 );
@@ -198,7 +198,7 @@ impl View<'_> {
             self.validate_assignment(&assignment.broker_ids, replication_factor)?;
             replication_factor = Some(assignment.broker_ids.len());
             let Some(partition) = self.new_partition(&assignment.broker_ids) else {
-                return refuse(
+                return reject(
                     ErrorCode::InvalidReplicaAssignment,
                     &format!(
                         "All brokers specified in the manual partition assignment for partition {index} are fenced \
@@ -209,7 +209,7 @@ impl View<'_> {
             partitions.insert(index, partition);
         }
         if !partitions.keys().copied().eq(0..partitions.len() as i32) {
-            return refuse(
+            return reject(
                 ErrorCode::InvalidReplicaAssignment,
                 "partitions should be a consecutive 0-based integer sequence",
             );
@@ -222,33 +222,33 @@ impl View<'_> {
         &self,
         topic: &CreatableTopic,
         random: &mut dyn Random,
-    ) -> Result<Vec<Partition>, Refusal> {
+    ) -> Result<Vec<Partition>, ApiError> {
         if topic.replication_factor < -1 || topic.replication_factor == 0 {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidReplicationFactor,
                 "Replication factor must be larger than 0, or -1 to use the default value.",
             ));
         }
         if topic.num_partitions < -1 || topic.num_partitions == 0 {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidPartitions,
                 "Number of partitions was set to an invalid non-positive value.",
             ));
         }
-        let or_default = |wished: i32, default: i32| if wished == -1 { default } else { wished };
+        let or_default = |requested: i32, default: i32| if requested == -1 { default } else { requested };
         let count = or_default(topic.num_partitions, self.settings.default_partitions);
         let replicas = match topic.replication_factor {
             -1 => self.settings.default_replication_factor,
-            wished => wished,
+            requested => requested,
         };
         let cannot = |reason: &str| {
-            Refusal::new(
+            ApiError::new(
                 ErrorCode::InvalidReplicationFactor,
                 format!("Unable to replicate the partition {replicas} time(s): {reason}"),
             )
         };
         let placed = place(&self.usable_brokers(), usize::try_from(count).unwrap_or(0), replicas, random)
-            .map_err(|refusal| cannot(refusal.message.as_deref().unwrap_or_default()))?;
+            .map_err(|error| cannot(error.message.as_deref().unwrap_or_default()))?;
         let fenced = || cannot("All brokers are currently fenced or in controlled shutdown.");
         placed.iter().map(|replicas| self.new_partition(replicas).ok_or_else(fenced)).collect()
     }
@@ -266,7 +266,7 @@ impl View<'_> {
         name: &str,
         id: Uuid,
         partitions: &[Partition],
-        wished: &ConfigMap,
+        requested: &ConfigMap,
         access: Access<'_>,
     ) -> CreatableTopicResult {
         let mut result = CreatableTopicResult {
@@ -288,7 +288,7 @@ impl View<'_> {
         let set = |resource: &ConfigResource| configs.of(resource).map_or(&nothing, |map| map);
         let node = ConfigResource::broker(self.settings.node_id);
         let effective =
-            self.rules.effective_topic_configs(wished, set(&node), set(&ConfigResource::cluster()));
+            self.rules.effective_topic_configs(requested, set(&node), set(&ConfigResource::cluster()));
         let shown = effective.into_iter().map(|config| CreatableTopicConfigs {
             name: config.name,
             value: config.value.filter(|_| !config.is_sensitive),
@@ -338,12 +338,12 @@ impl NewTopics {
     }
 }
 
-fn refused(name: &str, refusal: Refusal) -> CreatableTopicResult {
+fn rejected(name: &str, error: ApiError) -> CreatableTopicResult {
     CreatableTopicResult {
         name: name.to_owned(),
         topic_id: Uuid::nil(),
-        error_code: refusal.code.code(),
-        error_message: refusal.message,
+        error_code: error.code.code(),
+        error_message: error.message,
         topic_config_error_code: 0,
         num_partitions: -1,
         replication_factor: -1,
@@ -351,6 +351,6 @@ fn refused(name: &str, refusal: Refusal) -> CreatableTopicResult {
     }
 }
 
-fn refuse_all(request: &CreateTopicsRequest, refusal: &Refusal) -> Vec<CreatableTopicResult> {
-    request.topics.iter().map(|topic| refused(&topic.name, refusal.clone())).collect()
+fn reject_all(request: &CreateTopicsRequest, error: &ApiError) -> Vec<CreatableTopicResult> {
+    request.topics.iter().map(|topic| rejected(&topic.name, error.clone())).collect()
 }

@@ -10,7 +10,8 @@ use ottla_protocol::metadata_records::remove_topic_record::RemoveTopicRecord;
 use uuid::Uuid;
 
 use super::{
-    Access, Decision, MAX_RECORDS_PER_REQUEST, MutationQuota, Record, Refusal, TopicAction, View, spend,
+    Access, ApiError, Decision, MAX_RECORDS_PER_REQUEST, MutationQuota, Record, TopicAction, View,
+    charge_quota,
 };
 use crate::image::Topic;
 
@@ -25,19 +26,19 @@ struct Deletions<'a> {
 }
 
 impl Deletions<'_> {
-    fn refuse(&mut self, name: Option<&str>, topic_id: Uuid, refusal: Refusal) {
+    fn reject(&mut self, name: Option<&str>, topic_id: Uuid, error: ApiError) {
         self.results.push(DeletableTopicResult {
             name: name.map(str::to_owned),
             topic_id,
-            error_code: refusal.code.code(),
-            error_message: refusal.message,
+            error_code: error.code.code(),
+            error_message: error.message,
         });
     }
 
     fn delete(&mut self, topic: &Topic) {
         let (name, topic_id) = (&*topic.name, topic.id);
-        if let Err(refusal) = spend(self.quota, topic.partitions.len()) {
-            return self.refuse(Some(name), topic_id, refusal);
+        if let Err(error) = charge_quota(self.quota, topic.partitions.len()) {
+            return self.reject(Some(name), topic_id, error);
         }
         self.records.push((MetadataRecord::RemoveTopicRecord(RemoveTopicRecord { topic_id }), 0));
         self.results.push(DeletableTopicResult {
@@ -74,28 +75,28 @@ impl View<'_> {
         for name in &request.topic_names {
             *names.entry(name).or_default() += 1;
         }
-        let invalid = |message: &str| Refusal::new(ErrorCode::InvalidRequest, message);
+        let invalid = |message: &str| ApiError::new(ErrorCode::InvalidRequest, message);
         for topic in &request.topics {
             match (topic.name.as_deref(), topic.topic_id) {
                 (None, id) if id.is_nil() => {
-                    deletions.refuse(None, id, invalid("Neither topic name nor id were specified."));
+                    deletions.reject(None, id, invalid("Neither topic name nor id were specified."));
                 }
                 (None, id) => *ids.entry(id).or_default() += 1,
                 (Some(name), id) if id.is_nil() => *names.entry(name).or_default() += 1,
                 (Some(name), id) => {
-                    let refusal = invalid("You may not specify both topic name and topic id.");
-                    deletions.refuse(Some(name), id, refusal);
+                    let error = invalid("You may not specify both topic name and topic id.");
+                    deletions.reject(Some(name), id, error);
                 }
             }
         }
         if !self.settings.delete_topic_enable {
-            let refusal = if request_version < KNOWS_DELETION_DISABLED {
+            let error = if request_version < KNOWS_DELETION_DISABLED {
                 invalid("This version does not support topic deletion.")
             } else {
-                Refusal::new(ErrorCode::TopicDeletionDisabled, "Topic deletion is disabled.")
+                ApiError::new(ErrorCode::TopicDeletionDisabled, "Topic deletion is disabled.")
             };
-            names.keys().for_each(|name| deletions.refuse(Some(name), Uuid::nil(), refusal.clone()));
-            ids.keys().for_each(|&id| deletions.refuse(None, id, refusal.clone()));
+            names.keys().for_each(|name| deletions.reject(Some(name), Uuid::nil(), error.clone()));
+            ids.keys().for_each(|&id| deletions.reject(None, id, error.clone()));
         } else {
             // A topic given by name and by id is deleted by neither.
             let by_name: BTreeSet<Uuid> =
@@ -109,7 +110,7 @@ impl View<'_> {
         }
         if deletions.records.len() > MAX_RECORDS_PER_REQUEST {
             for result in &mut deletions.results {
-                (result.error_code, result.error_message) = super::outcome::<()>(Err(Refusal::too_large()));
+                (result.error_code, result.error_message) = super::outcome::<()>(Err(ApiError::too_large()));
             }
             deletions.records.clear();
         }
@@ -125,30 +126,30 @@ impl View<'_> {
         access: Access<'_>,
         deletions: &mut Deletions<'_>,
     ) {
-        let refusal = if count > 1 {
-            Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name.")
+        let error = if count > 1 {
+            ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.")
         } else if !access(TopicAction::Describe, name) {
-            Refusal::new(ErrorCode::TopicAuthorizationFailed, "Topic authorization failed.")
+            ApiError::new(ErrorCode::TopicAuthorizationFailed, "Topic authorization failed.")
         } else {
             match self.image.topics.by_name(name) {
-                None => Refusal::new(
+                None => ApiError::new(
                     ErrorCode::UnknownTopicOrPartition,
                     "This server does not host this topic-partition.",
                 ),
                 Some(_) if !access(TopicAction::Delete, name) => {
-                    Refusal::new(ErrorCode::TopicAuthorizationFailed, "Topic authorization failed.")
+                    ApiError::new(ErrorCode::TopicAuthorizationFailed, "Topic authorization failed.")
                 }
                 Some(topic) if ids.contains_key(&topic.id) => {
-                    let refusal = Refusal::new(
+                    let error = ApiError::new(
                         ErrorCode::InvalidRequest,
                         "The provided topic name maps to an ID that was already supplied.",
                     );
-                    return deletions.refuse(Some(name), topic.id, refusal);
+                    return deletions.reject(Some(name), topic.id, error);
                 }
                 Some(topic) => return deletions.delete(topic),
             }
         };
-        deletions.refuse(Some(name), Uuid::nil(), refusal);
+        deletions.reject(Some(name), Uuid::nil(), error);
     }
 
     fn delete_by_id(
@@ -160,18 +161,18 @@ impl View<'_> {
         deletions: &mut Deletions<'_>,
     ) {
         if count > 1 {
-            let refusal = Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic id.");
-            return deletions.refuse(None, id, refusal);
+            let error = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic id.");
+            return deletions.reject(None, id, error);
         }
         let Some(topic) = self.image.topics.by_id(id) else {
-            let refusal = Refusal::new(ErrorCode::UnknownTopicId, "This server does not host this topic ID.");
-            return deletions.refuse(None, id, refusal);
+            let error = ApiError::new(ErrorCode::UnknownTopicId, "This server does not host this topic ID.");
+            return deletions.reject(None, id, error);
         };
         let name = &*topic.name;
         if !access(TopicAction::Delete, name) {
             let shown = access(TopicAction::Describe, name).then_some(name);
-            let refusal = Refusal::new(ErrorCode::TopicAuthorizationFailed, "Topic authorization failed.");
-            return deletions.refuse(shown, id, refusal);
+            let error = ApiError::new(ErrorCode::TopicAuthorizationFailed, "Topic authorization failed.");
+            return deletions.reject(shown, id, error);
         }
         if !given_by_name {
             deletions.delete(topic);

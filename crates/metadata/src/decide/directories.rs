@@ -18,21 +18,21 @@ impl View<'_> {
         &self,
         request: &AssignReplicasToDirsRequest,
     ) -> Decision<AssignReplicasToDirsResponse> {
-        let refuse = |code: ErrorCode| {
+        let reject = |code: ErrorCode| {
             Decision::read(AssignReplicasToDirsResponse {
                 error_code: code.code(),
                 ..AssignReplicasToDirsResponse::default()
             })
         };
         if !self.image.metadata_version().has_directories() {
-            return refuse(ErrorCode::UnsupportedVersion);
+            return reject(ErrorCode::UnsupportedVersion);
         }
         let id = request.broker_id;
-        if let Err(refusal) = self.check_broker_epoch(id, request.broker_epoch) {
-            return refuse(refusal.code);
+        if let Err(error) = self.check_broker_epoch(id, request.broker_epoch) {
+            return reject(error.code);
         }
         let Some(broker) = self.image.broker(id) else {
-            return refuse(ErrorCode::BrokerIdNotRegistered);
+            return reject(ErrorCode::BrokerIdNotRegistered);
         };
         let mut records = Vec::new();
         let mut stranded = BTreeSet::new();

@@ -7,16 +7,16 @@ use ottla_protocol::messages::elect_leaders_response::{
 };
 use uuid::Uuid;
 
-use super::{ChangeBuilder, Decision, Election, MAX_RECORDS_PER_REQUEST, Record, Refusal, View, outcome};
+use super::{ApiError, ChangeBuilder, Decision, Election, MAX_RECORDS_PER_REQUEST, Record, View, outcome};
 use crate::image::{Partition, Topic};
 
 /// An Ottla-only election type that moves leadership away from the current leader. A broker requests it when
 /// its disk is full. Apache Kafka's controllers reject it.
-pub const AWAY: i8 = 100;
+pub const MOVE_LEADER_ELECTION: i8 = 100;
 
 /// The broker state change for which leaders and ISRs are recomputed.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Movement {
+pub(super) struct BrokerChange {
     /// A broker to remove from leadership and ISRs.
     pub(super) removed: Option<i32>,
     /// A broker that is being unfenced, and may lead although the image still shows it as fenced.
@@ -31,31 +31,33 @@ impl<'a> View<'a> {
     /// 100,000.
     pub(super) fn leader_and_isr_updates(
         &self,
-        movement: Movement,
+        broker_change: BrokerChange,
         affected: impl Fn(&Partition) -> bool,
         records: &mut Vec<Record>,
     ) {
         let image = self.image;
         let active = move |broker: i32| {
-            Some(broker) != movement.removed
-                && Some(broker) != movement.unclean
-                && (Some(broker) == movement.added || image.is_active(broker))
+            Some(broker) != broker_change.removed
+                && Some(broker) != broker_change.unclean
+                && (Some(broker) == broker_change.added || image.is_active(broker))
         };
         for (topic, index, partition) in image.partitions().filter(|(_, _, partition)| affected(partition)) {
-            let gone = |broker: &i32| Some(*broker) == movement.removed || Some(*broker) == movement.unclean;
+            let gone = |broker: &i32| {
+                Some(*broker) == broker_change.removed || Some(*broker) == broker_change.unclean
+            };
             let isr = partition.isr.iter().copied().filter(|broker| !gone(broker)).collect();
             let mut builder = ChangeBuilder::new(*self, topic, index, partition).acceptable(active).isr(isr);
             if self.unclean_election_enabled(&topic.name) {
                 builder = builder.election(Election::Unclean);
             }
-            if let Some(broker) = movement.unclean {
+            if let Some(broker) = broker_change.unclean {
                 builder = builder.unclean_shutdown(broker);
             }
             records.extend(builder.build());
         }
     }
 
-    /// Handles ElectLeaders: type 0 is preferred, type 1 is unclean, and [`AWAY`] is Ottla's own.
+    /// Handles ElectLeaders: type 0 is preferred, type 1 is unclean, and [`MOVE_LEADER_ELECTION`] is Ottla's own.
     ///
     /// A request without a partition list covers all partitions, and omits those that need no election from
     /// the response.
@@ -64,18 +66,18 @@ impl<'a> View<'a> {
         let election = match request.election_type {
             0 => Election::Preferred,
             1 => Election::Unclean,
-            AWAY => Election::Online,
+            MOVE_LEADER_ELECTION => Election::Online,
             unknown => {
                 let error_code = ErrorCode::InvalidRequest.code();
                 let error_message = Some(format!("Unknown election type {unknown}"));
-                let told = |&partition_id: &i32| PartitionResult {
+                let to_result = |&partition_id: &i32| PartitionResult {
                     partition_id,
                     error_code,
                     error_message: error_message.clone(),
                 };
                 let topics = request.topic_partitions.iter().flatten().map(|topic| ReplicaElectionResult {
                     topic: topic.topic.clone(),
-                    partition_result: topic.partitions.iter().map(told).collect(),
+                    partition_result: topic.partitions.iter().map(to_result).collect(),
                 });
                 return Decision::read(ElectLeadersResponse {
                     error_code,
@@ -85,7 +87,7 @@ impl<'a> View<'a> {
             }
         };
         let mut records = Vec::new();
-        let report = |partition_id, result: Result<(), Refusal>| {
+        let report = |partition_id, result: Result<(), ApiError>| {
             let (error_code, error_message) = outcome(result);
             PartitionResult { partition_id, error_code, error_message }
         };
@@ -119,7 +121,7 @@ impl<'a> View<'a> {
         }
         if records.len() > MAX_RECORDS_PER_REQUEST {
             return Decision::read(ElectLeadersResponse {
-                error_code: Refusal::too_large().code.code(),
+                error_code: ApiError::too_large().code.code(),
                 ..ElectLeadersResponse::default()
             });
         }
@@ -132,20 +134,20 @@ impl<'a> View<'a> {
         index: i32,
         election: Election,
         records: &mut Vec<Record>,
-    ) -> Result<(), Refusal> {
-        let unknown = |message| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
+    ) -> Result<(), ApiError> {
+        let unknown = |message| ApiError::new(ErrorCode::UnknownTopicOrPartition, message);
         let topic = self.image.topics.by_name(name);
         let topic = topic.ok_or_else(|| unknown(format!("No such topic as {name}")))?;
         let partition = topic.partition(index);
         let partition = partition.ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;
         let needless = match election {
             Election::Unclean => partition.has_leader(),
-            // An AWAY election always tries to replace the leader.
+            // A MOVE_LEADER_ELECTION always tries to replace the leader.
             Election::Online => false,
             _ => partition.has_preferred_leader(),
         };
         if needless {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::ElectionNotNeeded,
                 "Leader election not needed for topic partition.",
             ));
@@ -157,11 +159,11 @@ impl<'a> View<'a> {
                 records.push(record);
                 Ok(())
             }
-            None if election != Election::Preferred => Err(Refusal::new(
+            None if election != Election::Preferred => Err(ApiError::new(
                 ErrorCode::EligibleLeadersNotAvailable,
                 "Eligible topic partition leaders are not available.",
             )),
-            None => Err(Refusal::new(
+            None => Err(ApiError::new(
                 ErrorCode::PreferredLeaderNotAvailable,
                 "The preferred leader was not available.",
             )),
@@ -171,23 +173,23 @@ impl<'a> View<'a> {
     /// Runs preferred leader election (`auto.leader.rebalance.enable`). The reply is true if the pass reached
     /// its limit and should be repeated immediately.
     pub fn balance_leaders(&self) -> Decision<bool> {
-        self.balance_leaders_but(|_, _| false)
+        self.balance_leaders_except(|_, _| false)
     }
 
     /// Like `balance_leaders`, but skips preferred replicas whose log directory `is_full`.
-    pub(crate) fn balance_leaders_but(&self, is_full: impl Fn(i32, Uuid) -> bool) -> Decision<bool> {
+    pub(crate) fn balance_leaders_except(&self, is_full: impl Fn(i32, Uuid) -> bool) -> Decision<bool> {
         let build = |(topic, index, partition): (_, i32, &Partition)| {
             let topic: &Topic = topic;
             ChangeBuilder::new(*self, topic, index, partition).election(Election::Preferred).build()
         };
-        let has_room = |partition: &Partition| {
+        let has_free_space = |partition: &Partition| {
             let preferred = partition.replicas.first().copied();
             !preferred.is_some_and(|id| partition.directory(id).is_some_and(|dir| is_full(id, dir)))
         };
         let imbalanced = self
             .image
             .partitions()
-            .filter(|(_, _, partition)| !partition.has_preferred_leader() && has_room(partition));
+            .filter(|(_, _, partition)| !partition.has_preferred_leader() && has_free_space(partition));
         let imbalanced = imbalanced.map(|(topic, index, partition)| (&**topic, index, partition));
         let max = self.settings.max_elections_per_pass;
         let records: Vec<Record> = imbalanced.filter_map(build).take(max).collect();

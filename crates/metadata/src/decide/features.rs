@@ -10,7 +10,7 @@ use ottla_protocol::metadata_records::config_record::ConfigRecord;
 use ottla_protocol::metadata_records::feature_level_record::FeatureLevelRecord;
 use ottla_protocol::metadata_records::no_op_record::NoOpRecord;
 
-use super::{Decision, Record, Refusal, View};
+use super::{ApiError, Decision, Record, View};
 use crate::features::{
     ELIGIBLE_LEADER_REPLICAS, Feature, KRAFT_VERSION, LevelRange, METADATA_VERSION, MetadataVersion,
 };
@@ -62,11 +62,11 @@ impl View<'_> {
             let changed = self.update_feature(update, context, &proposed, &mut raise);
             match changed {
                 Ok(record) => records.extend(record),
-                Err(refusal) => {
-                    let message = refusal.message.unwrap_or_default();
+                Err(error) => {
+                    let message = error.message.unwrap_or_default();
                     let response = UpdateFeaturesResponse {
                         throttle_time_ms: 0,
-                        error_code: refusal.code.code(),
+                        error_code: error.code.code(),
                         error_message: Some(format!(
                             "The update failed for all features since the following feature had an error: {message}"
                         )),
@@ -109,10 +109,10 @@ impl View<'_> {
         context: &FeatureContext,
         proposed: &BTreeMap<&str, i16>,
         raise_kraft: &mut Option<i16>,
-    ) -> Result<Option<Record>, Refusal> {
+    ) -> Result<Option<Record>, ApiError> {
         let (name, level) = (update.feature.as_str(), update.max_version_level);
         let invalid = |message: &str| {
-            Err(Refusal::new(
+            Err(ApiError::new(
                 ErrorCode::InvalidUpdateVersion,
                 format!("Invalid update version {level} for feature {name}. {message}"),
             ))
@@ -170,23 +170,27 @@ impl View<'_> {
         }
     }
 
-    fn update_metadata_version(&self, level: i16, unsafe_downgrade: bool) -> Result<Option<Record>, Refusal> {
+    fn update_metadata_version(
+        &self,
+        level: i16,
+        unsafe_downgrade: bool,
+    ) -> Result<Option<Record>, ApiError> {
         let current = self.image.metadata_version();
-        let refuse = |message: String| Err(Refusal::new(ErrorCode::InvalidUpdateVersion, message));
-        let Some(wished) = MetadataVersion::from_level(level) else {
-            return refuse(format!(
+        let reject = |message: String| Err(ApiError::new(ErrorCode::InvalidUpdateVersion, message));
+        let Some(requested) = MetadataVersion::from_level(level) else {
+            return reject(format!(
                 "Invalid metadata.version {level}. Valid versions are from {} to {}.",
                 MetadataVersion::MINIMUM.level(),
                 MetadataVersion::HIGHEST.level()
             ));
         };
-        if wished < current && current.metadata_changes_between(wished) {
+        if requested < current && current.metadata_changes_between(requested) {
             let reason = if unsafe_downgrade {
                 "Unsafe metadata downgrade is not supported in this version."
             } else {
                 "Refusing to perform the requested downgrade because it might delete metadata information."
             };
-            return refuse(format!(
+            return reject(format!(
                 "Unsupported metadata.version downgrade from {} to {level}. {reason}",
                 current.level()
             ));
@@ -196,13 +200,13 @@ impl View<'_> {
 
     /// Returns why some node does not support a feature level, or `None` if all do.
     fn reason_not_supported(&self, name: &str, level: i16, context: &FeatureContext) -> Option<String> {
-        let reason = |who: String, range: LevelRange| {
+        let reason = |node: String, range: LevelRange| {
             if range.contains(level) {
                 None
             } else if range.max == 0 {
-                Some(format!("{who} does not support this feature."))
+                Some(format!("{node} does not support this feature."))
             } else {
-                Some(format!("{who} only supports versions {range}"))
+                Some(format!("{node} only supports versions {range}"))
             }
         };
         let own = self.settings.node_id;
@@ -221,8 +225,8 @@ impl View<'_> {
             return None;
         }
         for controller in self.image.controllers.values().filter(|controller| controller.id != own) {
-            let who = format!("Controller {}", controller.id);
-            if let Some(reason) = reason(who, range(&controller.features)) {
+            let node = format!("Controller {}", controller.id);
+            if let Some(reason) = reason(node, range(&controller.features)) {
                 return Some(reason);
             }
         }

@@ -11,8 +11,8 @@ use ottla_protocol::metadata_records::broker_registration_change_record::BrokerR
 use ottla_protocol::metadata_records::unregister_broker_record::UnregisterBrokerRecord;
 use uuid::Uuid;
 
-use super::elect::Movement;
-use super::{BrokerState, Decision, Record, Refusal, Sessions, View};
+use super::elect::BrokerChange;
+use super::{ApiError, BrokerState, Decision, Record, Sessions, View};
 use crate::image::Broker;
 
 /// Values of `BrokerRegistrationChangeRecord.Fenced`.
@@ -44,21 +44,21 @@ impl View<'_> {
         registration_offset: Option<i64>,
         next_offset: i64,
     ) -> Decision<BrokerHeartbeatResponse> {
-        let refuse = |refusal: Refusal| {
-            let error_code = refusal.code.code();
+        let reject = |error: ApiError| {
+            let error_code = error.code.code();
             Decision::read(BrokerHeartbeatResponse { error_code, ..BrokerHeartbeatResponse::default() })
         };
         let id = request.broker_id;
-        if let Err(refusal) = self.check_broker_epoch(id, request.broker_epoch) {
-            return refuse(refusal);
+        if let Err(error) = self.check_broker_epoch(id, request.broker_epoch) {
+            return reject(error);
         }
         let (Some(registration_offset), Some(broker)) = (registration_offset, self.image.broker(id)) else {
-            return refuse(Refusal::code(ErrorCode::StaleBrokerEpoch));
+            return reject(ApiError::code(ErrorCode::StaleBrokerEpoch));
         };
         let leads = || self.image.partitions().any(|(_, _, partition)| partition.leader == id);
         let states = sessions.next_state(request, registration_offset, leads);
         let Some((current, next)) = states else {
-            return refuse(Refusal::code(ErrorCode::StaleBrokerEpoch));
+            return reject(ApiError::code(ErrorCode::StaleBrokerEpoch));
         };
         let mut records = Vec::new();
         if current != next {
@@ -66,7 +66,7 @@ impl View<'_> {
                 BrokerState::Fenced | BrokerState::ShutdownNow => self.fence(broker, &mut records),
                 BrokerState::Unfenced => {
                     self.unfence(broker, &mut records);
-                    sessions.settle(id, request.broker_epoch);
+                    sessions.drop_other_incarnations(id, request.broker_epoch);
                 }
                 BrokerState::ControlledShutdown => self.begin_shutdown(broker, &mut records),
             }
@@ -74,7 +74,7 @@ impl View<'_> {
         sessions.touch(id, next.is_fenced(), request.current_metadata_offset);
         if next == BrokerState::ShutdownNow {
             if !self.image.brokers.values().any(|other| other.id != id && other.is_active()) {
-                self.fence_shown(id, sessions, &mut records);
+                self.fence_dead_brokers(id, sessions, &mut records);
             }
             sessions.end(id, request.broker_epoch);
         }
@@ -126,9 +126,9 @@ impl View<'_> {
     /// therefore stays in Metadata responses, on every node and across controller failovers, for as long as
     /// it would with Kafka.
     pub fn fence_lost_broker(&self, sessions: &mut Sessions, id: i32, epoch: i64) -> Decision<bool> {
-        let shown = self.image.broker(id).filter(|broker| broker.epoch == epoch && !broker.fenced);
+        let advertised = self.image.broker(id).filter(|broker| broker.epoch == epoch && !broker.fenced);
         // Marking the session as dead also lets a restarted broker register immediately.
-        let Some(broker) = shown.filter(|_| sessions.outlive(id, epoch)) else {
+        let Some(broker) = advertised.filter(|_| sessions.mark_dead(id, epoch)) else {
             return Decision::read(false);
         };
         let mut records = Vec::new();
@@ -157,28 +157,28 @@ impl View<'_> {
     /// Takes a broker that is about to be unregistered out of every ISR and ELR.
     fn leave(&self, broker: &Broker, records: &mut Vec<Record>) {
         let id = broker.id;
-        let movement = Movement { removed: Some(id), unclean: Some(id), ..Movement::default() };
+        let broker_change = BrokerChange { removed: Some(id), unclean: Some(id), ..BrokerChange::default() };
         let affected = |p: &crate::image::Partition| p.isr.contains(&id) || p.elr().contains(&id);
-        self.leader_and_isr_updates(movement, affected, records);
+        self.leader_and_isr_updates(broker_change, affected, records);
     }
 
     /// Takes a broker out of the ISRs, then fences it.
     fn fence(&self, broker: &Broker, records: &mut Vec<Record>) {
         let id = broker.id;
-        let movement = Movement { removed: Some(id), ..Movement::default() };
+        let broker_change = BrokerChange { removed: Some(id), ..BrokerChange::default() };
         if !mutant::is("fenced-stays-in-sync") {
-            self.leader_and_isr_updates(movement, |partition| partition.isr.contains(&id), records);
+            self.leader_and_isr_updates(broker_change, |partition| partition.isr.contains(&id), records);
         }
         records.push(fencing(broker, FENCE));
     }
 
     /// Fences the brokers that are down but still advertised when the `last` live broker stops. No broker is
     /// left to advertise them, and the next startup, possibly of Apache Kafka, must not treat them as alive.
-    fn fence_shown(&self, last: i32, sessions: &mut Sessions, records: &mut Vec<Record>) {
-        let shown = |broker: &&std::sync::Arc<Broker>| {
+    fn fence_dead_brokers(&self, last: i32, sessions: &mut Sessions, records: &mut Vec<Record>) {
+        let advertised = |broker: &&std::sync::Arc<Broker>| {
             broker.id != last && !broker.fenced && sessions.is_fenced(broker.id)
         };
-        let gone: Vec<_> = self.image.brokers.values().filter(shown).cloned().collect();
+        let gone: Vec<_> = self.image.brokers.values().filter(advertised).cloned().collect();
         for broker in gone {
             self.fence(&broker, records);
             sessions.end(broker.id, broker.epoch);
@@ -195,8 +195,8 @@ impl View<'_> {
         } else {
             records.push(fencing(broker, UNFENCE));
         }
-        let movement = Movement { added: Some(broker.id), ..Movement::default() };
-        self.leader_and_isr_updates(movement, |partition| !partition.has_leader(), records);
+        let broker_change = BrokerChange { added: Some(broker.id), ..BrokerChange::default() };
+        self.leader_and_isr_updates(broker_change, |partition| !partition.has_leader(), records);
     }
 
     /// Starts a controlled shutdown: marks the broker, moves its leaderships and removes it from the ISRs.
@@ -206,20 +206,20 @@ impl View<'_> {
             let record = BrokerRegistrationChangeRecord { in_controlled_shutdown: 1, ..change(broker) };
             records.push((MetadataRecord::BrokerRegistrationChangeRecord(record), 1));
         }
-        let movement = Movement { removed: Some(id), ..Movement::default() };
-        self.leader_and_isr_updates(movement, |partition| partition.isr.contains(&id), records);
+        let broker_change = BrokerChange { removed: Some(id), ..BrokerChange::default() };
+        self.leader_and_isr_updates(broker_change, |partition| partition.isr.contains(&id), records);
     }
 
     /// Removes a broker's previous incarnation from the ISRs. After an unclean shutdown it may have lost
     /// unflushed records, so with ELR enabled it is also removed from every ELR.
-    pub(super) fn clean_up_former_life(&self, id: i32, clean: bool, records: &mut Vec<Record>) {
+    pub(super) fn clean_up_previous_incarnation(&self, id: i32, clean: bool, records: &mut Vec<Record>) {
         if self.image.features.elr_enabled() && (!clean && !mutant::is("every-stop-is-clean")) {
-            let movement = Movement { unclean: Some(id), ..Movement::default() };
+            let broker_change = BrokerChange { unclean: Some(id), ..BrokerChange::default() };
             let affected = |p: &crate::image::Partition| p.isr.contains(&id) || p.elr().contains(&id);
-            self.leader_and_isr_updates(movement, affected, records);
+            self.leader_and_isr_updates(broker_change, affected, records);
         } else {
-            let movement = Movement { removed: Some(id), ..Movement::default() };
-            self.leader_and_isr_updates(movement, |partition| partition.isr.contains(&id), records);
+            let broker_change = BrokerChange { removed: Some(id), ..BrokerChange::default() };
+            self.leader_and_isr_updates(broker_change, |partition| partition.isr.contains(&id), records);
         }
     }
 
@@ -232,9 +232,9 @@ impl View<'_> {
             return;
         }
         let id = broker.id;
-        let movement = Movement { removed: Some(id), ..Movement::default() };
+        let broker_change = BrokerChange { removed: Some(id), ..BrokerChange::default() };
         let affected = |p: &crate::image::Partition| p.directory(id).is_some_and(|dir| failed.contains(&dir));
-        self.leader_and_isr_updates(movement, affected, records);
+        self.leader_and_isr_updates(broker_change, affected, records);
         let record = BrokerRegistrationChangeRecord { log_dirs: online, ..change(broker) };
         records.push((MetadataRecord::BrokerRegistrationChangeRecord(record), 2));
     }

@@ -32,7 +32,7 @@ pub use acls::describe_acls;
 pub use bootstrap::{Bootstrap, activation};
 pub use change::{ChangeBuilder, Election};
 pub use create_topics::CreateContext;
-pub use elect::AWAY;
+pub use elect::MOVE_LEADER_ELECTION;
 pub use features::{FeatureContext, FeatureReply};
 pub use names::validate_topic_name;
 pub use place::{UsableBroker, place};
@@ -50,7 +50,7 @@ use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_protocol::metadata_records::no_op_record::NoOpRecord;
 use uuid::Uuid;
 
-use crate::features::Offer;
+use crate::features::FeatureSet;
 use crate::image::config::ConfigMap;
 use crate::image::{ConfigResource, Image, directory};
 use crate::random::Random;
@@ -108,35 +108,35 @@ impl<R> Decision<R> {
 /// The error for a request or one part of it (Kafka's `ApiError`).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{code}: {}", message.as_deref().unwrap_or("no message"))]
-pub struct Refusal {
+pub struct ApiError {
     /// The error code.
     pub code: ErrorCode,
     /// An optional error message.
     pub message: Option<String>,
 }
 
-impl Refusal {
+impl ApiError {
     /// Creates an error with a message.
-    pub fn new(code: ErrorCode, message: impl Into<String>) -> Refusal {
-        Refusal { code, message: Some(message.into()) }
+    pub fn new(code: ErrorCode, message: impl Into<String>) -> ApiError {
+        ApiError { code, message: Some(message.into()) }
     }
 
     /// The request would cause more than [`MAX_RECORDS_PER_REQUEST`] records.
-    fn too_large() -> Refusal {
-        Refusal::new(ErrorCode::PolicyViolation, "Unable to perform excessively large batch operation.")
+    fn too_large() -> ApiError {
+        ApiError::new(ErrorCode::PolicyViolation, "Unable to perform excessively large batch operation.")
     }
 
     /// Creates an error without a message.
-    pub fn code(code: ErrorCode) -> Refusal {
-        Refusal { code, message: None }
+    pub fn code(code: ErrorCode) -> ApiError {
+        ApiError { code, message: None }
     }
 }
 
 /// The error code and message of a result, as response fields.
-fn outcome<T>(result: Result<T, Refusal>) -> (i16, Option<String>) {
+fn outcome<T>(result: Result<T, ApiError>) -> (i16, Option<String>) {
     match result {
         Ok(_) => (ErrorCode::None.code(), None),
-        Err(refusal) => (refusal.code.code(), refusal.message),
+        Err(error) => (error.code.code(), error.message),
     }
 }
 
@@ -204,7 +204,7 @@ pub struct EffectiveConfig {
 pub trait ConfigRules {
     /// Validates a resource's `new` overrides, which replace `old`. The controller has already checked the
     /// resource's name and type.
-    fn validate(&self, resource: &ConfigResource, new: &ConfigMap, old: &ConfigMap) -> Result<(), Refusal>;
+    fn validate(&self, resource: &ConfigResource, new: &ConfigMap, old: &ConfigMap) -> Result<(), ApiError>;
 
     /// Whether a key's values are lists, so that entries can be appended and subtracted.
     fn is_list(&self, kind: i8, key: &str) -> bool;
@@ -222,8 +222,8 @@ pub trait ConfigRules {
     ) -> Vec<EffectiveConfig>;
 
     /// Returns the feature levels that this node supports (`unstable.feature.versions.enable`).
-    fn offer(&self) -> Offer {
-        Offer::Finished
+    fn offer(&self) -> FeatureSet {
+        FeatureSet::Finished
     }
 }
 
@@ -231,11 +231,11 @@ pub trait ConfigRules {
 /// Returns false if the client is throttled.
 pub type MutationQuota<'a> = &'a mut dyn FnMut(usize) -> bool;
 
-fn spend(quota: MutationQuota<'_>, partitions: usize) -> Result<(), Refusal> {
+fn charge_quota(quota: MutationQuota<'_>, partitions: usize) -> Result<(), ApiError> {
     if quota(partitions) {
         return Ok(());
     }
-    Err(Refusal::new(ErrorCode::ThrottlingQuotaExceeded, "The throttling quota has been exceeded."))
+    Err(ApiError::new(ErrorCode::ThrottlingQuotaExceeded, "The throttling quota has been exceeded."))
 }
 
 /// An operation on a topic that needs authorization.
@@ -295,13 +295,13 @@ impl View<'_> {
     }
 
     /// Fails with STALE_BROKER_EPOCH unless the broker is registered with this epoch.
-    fn check_broker_epoch(&self, id: i32, epoch: i64) -> Result<(), Refusal> {
+    fn check_broker_epoch(&self, id: i32, epoch: i64) -> Result<(), ApiError> {
         match self.image.broker(id) {
-            None => Err(Refusal::new(
+            None => Err(ApiError::new(
                 ErrorCode::StaleBrokerEpoch,
                 format!("No broker registration found for broker id {id}"),
             )),
-            Some(broker) if broker.epoch != epoch => Err(Refusal::new(
+            Some(broker) if broker.epoch != epoch => Err(ApiError::new(
                 ErrorCode::StaleBrokerEpoch,
                 format!("Expected broker epoch {}, but got broker epoch {epoch}", broker.epoch),
             )),
@@ -335,3 +335,11 @@ fn new_topic_id(image: &Image, random: &mut dyn Random) -> Uuid {
         }
     }
 }
+
+/// Deprecated name of [`ApiError`].
+#[deprecated(note = "renamed to `ApiError`")]
+pub type Refusal = ApiError;
+
+/// Deprecated name of [`MOVE_LEADER_ELECTION`].
+#[deprecated(note = "renamed to `MOVE_LEADER_ELECTION`")]
+pub const AWAY: i8 = MOVE_LEADER_ELECTION;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use ottla_protocol::error_code::ErrorCode;
 
-use super::Refusal;
+use super::ApiError;
 use crate::random::{Random, shuffle};
 
 /// A broker that may get replicas.
@@ -24,14 +24,14 @@ pub struct UsableBroker {
 
 /// A round-robin list of brokers. Each round (one per partition) starts one position later.
 #[derive(Default)]
-struct Turns {
+struct RoundRobin {
     brokers: Vec<i32>,
     start: usize,
     taken: usize,
     round: usize,
 }
 
-impl Turns {
+impl RoundRobin {
     fn begin(&mut self, random: &mut dyn Random) {
         self.brokers.sort_unstable();
         if !self.brokers.is_empty() {
@@ -61,8 +61,8 @@ impl Turns {
 
 #[derive(Default)]
 struct Rack {
-    unfenced: Turns,
-    fenced: Turns,
+    unfenced: RoundRobin,
+    fenced: RoundRobin,
 }
 
 impl Rack {
@@ -78,7 +78,7 @@ struct Racks {
     /// Partitions placed so far. It is never reset, so that a broker list always detects a new round.
     round: usize,
     /// Partitions placed since the last shuffle.
-    since_mixed: usize,
+    since_shuffle: usize,
     first: usize,
 }
 
@@ -88,8 +88,8 @@ impl Racks {
         let mut racks: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
         for broker in brokers {
             let rack = racks.entry(broker.rack.as_deref()).or_default();
-            let turns = if broker.fenced { &mut rack.fenced } else { &mut rack.unfenced };
-            turns.brokers.push(broker.id);
+            let round_robin = if broker.fenced { &mut rack.fenced } else { &mut rack.unfenced };
+            round_robin.brokers.push(broker.id);
         }
         let mut racks: Vec<Rack> = racks.into_values().collect();
         for rack in &mut racks {
@@ -98,19 +98,19 @@ impl Racks {
         }
         let first = if racks.is_empty() { 0 } else { random.below(racks.len()) };
         let unfenced = brokers.iter().filter(|broker| !broker.fenced).count();
-        Racks { racks, total: brokers.len(), unfenced, round: 0, since_mixed: 0, first }
+        Racks { racks, total: brokers.len(), unfenced, round: 0, since_shuffle: 0, first }
     }
 
     /// Replicas of the next partition. There must be an unfenced broker and at least `replicas` in all.
     fn place(&mut self, replicas: usize, random: &mut dyn Random) -> Vec<i32> {
         // The pattern would repeat after one partition per unfenced broker, so shuffle.
-        if self.since_mixed == self.unfenced && self.unfenced > 1 {
+        if self.since_shuffle == self.unfenced && self.unfenced > 1 {
             shuffle(&mut self.racks, random);
             for rack in &mut self.racks {
                 shuffle(&mut rack.fenced.brokers, random);
                 shuffle(&mut rack.unfenced.brokers, random);
             }
-            self.since_mixed = 0;
+            self.since_shuffle = 0;
         }
         let count = self.racks.len();
         if self.first == count {
@@ -128,18 +128,18 @@ impl Racks {
             })
             .expect("placement: an unfenced broker leads every partition");
         // Choose the followers round-robin over the racks, skipping the leader's rack once.
-        let mut passed_over = false;
+        let mut skipped = false;
         let mut rack = self.first;
         while placed.len() < replicas {
-            if rack == leader_rack && !passed_over {
-                passed_over = true;
+            if rack == leader_rack && !skipped {
+                skipped = true;
             } else if let Some(broker) = self.racks[rack].next(self.round) {
                 placed.push(broker);
             }
             rack = (rack + 1) % count;
         }
         self.round += 1;
-        self.since_mixed += 1;
+        self.since_shuffle += 1;
         self.first += 1;
         placed
     }
@@ -152,22 +152,22 @@ pub fn place(
     partitions: usize,
     replicas: i16,
     random: &mut dyn Random,
-) -> Result<Vec<Vec<i32>>, Refusal> {
-    let refuse = |message: String| Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
+) -> Result<Vec<Vec<i32>>, ApiError> {
+    let reject = |message: String| Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message));
     let mut racks = Racks::new(brokers, random);
     if replicas <= 0 {
-        return refuse(format!(
+        return reject(format!(
             "Invalid replication factor {replicas}: the replication factor must be positive."
         ));
     }
     if racks.unfenced == 0 {
-        return refuse(
+        return reject(
             "All brokers are currently fenced, or have all their log directories cordoned.".to_owned(),
         );
     }
     let wanted = replicas as usize;
     if wanted > racks.total {
-        return refuse(format!(
+        return reject(format!(
             "The target replication factor of {replicas} cannot be reached because only {} broker(s) are \
              registered or some brokers have all their log directories cordoned.{}",
             racks.total,

@@ -17,18 +17,18 @@ impl View<'_> {
         &self,
         request: &AllocateProducerIdsRequest,
     ) -> Decision<AllocateProducerIdsResponse> {
-        let refuse = |code: ErrorCode| {
+        let reject = |code: ErrorCode| {
             Decision::read(AllocateProducerIdsResponse {
                 error_code: code.code(),
                 ..AllocateProducerIdsResponse::default()
             })
         };
-        if let Err(refusal) = self.check_broker_epoch(request.broker_id, request.broker_epoch) {
-            return refuse(refusal.code);
+        if let Err(error) = self.check_broker_epoch(request.broker_id, request.broker_epoch) {
+            return reject(error.code);
         }
         let first = self.image.next_producer_id.0.max(0);
         let Some(next) = first.checked_add(PRODUCER_ID_BLOCK.into()) else {
-            return refuse(ErrorCode::UnknownServerError);
+            return reject(ErrorCode::UnknownServerError);
         };
         let record = ProducerIdsRecord {
             broker_id: request.broker_id,

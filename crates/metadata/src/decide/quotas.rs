@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::alter_client_quotas_request::{AlterClientQuotasRequest, EntryData as Wished};
+use ottla_protocol::messages::alter_client_quotas_request::{
+    AlterClientQuotasRequest, EntryData as RequestedEntry,
+};
 use ottla_protocol::messages::alter_client_quotas_response::{
     AlterClientQuotasResponse, EntityData, EntryData,
 };
@@ -14,7 +16,7 @@ use ottla_protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotas
 use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_protocol::metadata_records::client_quota_record::ClientQuotaRecord;
 
-use super::{Decision, MAX_RECORDS_PER_REQUEST, Record, Refusal, View, outcome};
+use super::{ApiError, Decision, MAX_RECORDS_PER_REQUEST, Record, View, outcome};
 use crate::image::{Image, QuotaEntity};
 
 /// The value type of a quota key.
@@ -36,8 +38,8 @@ const CLIENT_KEYS: [(&str, Kind); 4] = [
 ];
 const IP_KEYS: [(&str, Kind); 1] = [("connection_creation_rate", INT)];
 
-fn invalid(message: String) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, message)
+fn invalid(message: String) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, message)
 }
 
 /// The match types of a filter component: one name, the default entity, or any entity.
@@ -50,8 +52,8 @@ pub fn describe_client_quotas(
     image: &Image,
     request: &DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
-    if let Err(refusal) = validate_filter(&request.components) {
-        let (error_code, error_message) = outcome::<()>(Err(refusal));
+    if let Err(error) = validate_filter(&request.components) {
+        let (error_code, error_message) = outcome::<()>(Err(error));
         return DescribeClientQuotasResponse {
             error_code,
             error_message,
@@ -66,7 +68,7 @@ pub fn describe_client_quotas(
         };
         (!request.strict || entity.0.len() == request.components.len()) && request.components.iter().all(has)
     };
-    let told = |(entity, values): (&QuotaEntity, &Arc<BTreeMap<String, f64>>)| {
+    let to_result = |(entity, values): (&QuotaEntity, &Arc<BTreeMap<String, f64>>)| {
         describe_client_quotas_response::EntryData {
             entity: entity
                 .0
@@ -79,11 +81,11 @@ pub fn describe_client_quotas(
             values: values.iter().map(|(key, value)| ValueData { key: key.clone(), value: *value }).collect(),
         }
     };
-    let entries = image.quotas.iter().filter(|(entity, _)| matches(entity)).map(told);
+    let entries = image.quotas.iter().filter(|(entity, _)| matches(entity)).map(to_result);
     DescribeClientQuotasResponse { entries: Some(entries.collect()), ..Default::default() }
 }
 
-fn validate_filter(components: &[ComponentData]) -> Result<(), Refusal> {
+fn validate_filter(components: &[ComponentData]) -> Result<(), ApiError> {
     let mut types = BTreeSet::new();
     for ComponentData { entity_type, match_type, r#match } in components {
         if entity_type.is_empty() {
@@ -95,7 +97,7 @@ fn validate_filter(components: &[ComponentData]) -> Result<(), Refusal> {
             )));
         }
         if !matches!(entity_type.as_str(), "user" | "client-id" | "ip") {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::UnsupportedVersion,
                 format!("Unsupported entity type {entity_type}"),
             ));
@@ -134,14 +136,14 @@ impl View<'_> {
         let mut records = Vec::new();
         let mut entries: Vec<EntryData> = Vec::new();
         let mut seen = BTreeSet::new();
-        for wished in &request.entries {
+        for requested in &request.entries {
             let entity = QuotaEntity(
-                wished.entity.iter().map(|e| (e.entity_type.clone(), e.entity_name.clone())).collect(),
+                requested.entity.iter().map(|e| (e.entity_type.clone(), e.entity_name.clone())).collect(),
             );
             let result = if seen.contains(&entity) {
                 Err(invalid(format!("Ignoring duplicate entity {entity:?}")))
             } else {
-                self.alter_quotas(wished, &entity, is_host).map(|new| records.extend(new))
+                self.alter_quotas(requested, &entity, is_host).map(|new| records.extend(new))
             };
             seen.insert(entity);
             let (error_code, error_message) = outcome(result);
@@ -149,13 +151,13 @@ impl View<'_> {
                 entity_type: e.entity_type.clone(),
                 entity_name: e.entity_name.clone(),
             };
-            let entity = wished.entity.iter().map(named).collect();
+            let entity = requested.entity.iter().map(named).collect();
             entries.push(EntryData { error_code, error_message, entity });
         }
         if records.len() > MAX_RECORDS_PER_REQUEST {
             records.clear();
             for entry in &mut entries {
-                (entry.error_code, entry.error_message) = outcome::<()>(Err(Refusal::too_large()));
+                (entry.error_code, entry.error_message) = outcome::<()>(Err(ApiError::too_large()));
             }
         }
         let response = AlterClientQuotasResponse { throttle_time_ms: 0, entries };
@@ -164,15 +166,15 @@ impl View<'_> {
 
     fn alter_quotas(
         &self,
-        wished: &Wished,
+        requested: &RequestedEntry,
         entity: &QuotaEntity,
         is_host: &dyn Fn(&str) -> bool,
-    ) -> Result<Vec<Record>, Refusal> {
-        let keys = keys_of(entity, wished.entity.len(), is_host)?;
-        let mut wishes = BTreeMap::new();
-        for op in &wished.ops {
+    ) -> Result<Vec<Record>, ApiError> {
+        let keys = keys_of(entity, requested.entity.len(), is_host)?;
+        let mut operations = BTreeMap::new();
+        for op in &requested.ops {
             let value = (!op.remove).then_some(op.value);
-            if wishes.insert(op.key.as_str(), value).is_some() {
+            if operations.insert(op.key.as_str(), value).is_some() {
                 return Err(invalid(format!(
                     "Duplicate quota key {} not updating quota for this entity {entity:?}",
                     op.key
@@ -182,7 +184,7 @@ impl View<'_> {
         let nothing = BTreeMap::new();
         let current = self.image.quotas.get(entity).map_or(&nothing, |quotas| quotas);
         let mut records = Vec::new();
-        for (key, value) in wishes {
+        for (key, value) in operations {
             if let Some(value) = value {
                 validate(keys, key, value)?;
             }
@@ -206,7 +208,7 @@ fn keys_of(
     entity: &QuotaEntity,
     named: usize,
     is_host: &dyn Fn(&str) -> bool,
-) -> Result<&'static [(&'static str, Kind)], Refusal> {
+) -> Result<&'static [(&'static str, Kind)], ApiError> {
     if entity.0.is_empty() {
         return Err(invalid("Invalid empty client quota entity".to_owned()));
     }
@@ -234,7 +236,7 @@ fn keys_of(
     }
 }
 
-fn validate(keys: &[(&str, Kind)], key: &str, value: f64) -> Result<(), Refusal> {
+fn validate(keys: &[(&str, Kind)], key: &str, value: f64) -> Result<(), ApiError> {
     let Some(&(_, kind)) = keys.iter().find(|(name, _)| *name == key) else {
         return Err(invalid(format!("Invalid configuration key {key}")));
     };

@@ -13,7 +13,7 @@ use ottla_protocol::messages::list_partition_reassignments_response::{
     ListPartitionReassignmentsResponse, OngoingPartitionReassignment, OngoingTopicReassignment,
 };
 
-use super::{ChangeBuilder, Decision, Election, MAX_RECORDS_PER_REQUEST, Record, Refusal, View, outcome};
+use super::{ApiError, ChangeBuilder, Decision, Election, MAX_RECORDS_PER_REQUEST, Record, View, outcome};
 use crate::image::{LeaderRecovery, Partition, Topic};
 
 impl View<'_> {
@@ -43,7 +43,7 @@ impl View<'_> {
             responses,
         };
         if records.len() > MAX_RECORDS_PER_REQUEST {
-            (response.error_code, response.error_message) = outcome::<()>(Err(Refusal::too_large()));
+            (response.error_code, response.error_message) = outcome::<()>(Err(ApiError::too_large()));
             response.responses.clear();
             return Decision::read(response);
         }
@@ -55,8 +55,8 @@ impl View<'_> {
         name: &str,
         target: &ReassignablePartition,
         allow_change: bool,
-    ) -> Result<Option<Record>, Refusal> {
-        let unknown = |message| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
+    ) -> Result<Option<Record>, ApiError> {
+        let unknown = |message| ApiError::new(ErrorCode::UnknownTopicOrPartition, message);
         let index = target.partition_index;
         let topic = self.image.topics.by_name(name);
         let topic = topic.ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
@@ -76,14 +76,14 @@ impl View<'_> {
         partition: &Partition,
         target: &[i32],
         allow_change: bool,
-    ) -> Result<Option<Record>, Refusal> {
+    ) -> Result<Option<Record>, ApiError> {
         self.validate_assignment(target, None)?;
         if !allow_change {
             // The replica count after any ongoing reassignment completes.
             let stays = |id: &&i32| !partition.removing().contains(id);
             let current = partition.replicas.iter().filter(stays).count();
             if current != target.len() {
-                return Err(Refusal::new(
+                return Err(ApiError::new(
                     ErrorCode::InvalidReplicationFactor,
                     format!("The replication factor is changed from {current} to {}", target.len()),
                 ));
@@ -104,9 +104,9 @@ impl View<'_> {
         Ok(ChangeBuilder::new(*self, topic, index, partition).assignment(replicas, removing, adding).build())
     }
 
-    fn cancel(&self, topic: &Topic, index: i32, partition: &Partition) -> Result<Option<Record>, Refusal> {
+    fn cancel(&self, topic: &Topic, index: i32, partition: &Partition) -> Result<Option<Record>, ApiError> {
         if !partition.is_reassigning() {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::NoReassignmentInProgress,
                 "No partition reassignment is in progress.",
             ));
@@ -121,13 +121,13 @@ impl View<'_> {
         if isr.is_empty() && !eligible {
             // Only adding replicas are in the ISR, so cancelling needs an unclean leader election.
             let Some(&first) = replicas.first() else {
-                return Err(Refusal::new(
+                return Err(ApiError::new(
                     ErrorCode::InvalidReplicaAssignment,
                     "Invalid replica assignment: addingReplicas contains all replicas.",
                 ));
             };
             if !unclean_allowed {
-                return Err(Refusal::new(
+                return Err(ApiError::new(
                     ErrorCode::InvalidReplicaAssignment,
                     format!(
                         "Unable to revert partition assignment for {}:{index} because it would require an unclean \
@@ -177,10 +177,10 @@ impl View<'_> {
                     report(topic, partitions.filter_map(|(&index, p)| ongoing(index, p)).collect());
                 }
             }
-            Some(asked) => {
-                for asked in asked {
-                    let Some(topic) = self.image.topics.by_name(&asked.name) else { continue };
-                    let indexes = asked.partition_indexes.iter();
+            Some(requested) => {
+                for requested in requested {
+                    let Some(topic) = self.image.topics.by_name(&requested.name) else { continue };
+                    let indexes = requested.partition_indexes.iter();
                     let partitions = indexes.filter_map(|&index| ongoing(index, topic.partition(index)?));
                     report(topic, partitions.collect());
                 }
@@ -195,8 +195,8 @@ impl View<'_> {
         &self,
         replicas: &[i32],
         expected: Option<usize>,
-    ) -> Result<(), Refusal> {
-        let invalid = |message: String| Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
+    ) -> Result<(), ApiError> {
+        let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
         if replicas.is_empty() {
             return invalid("The manual partition assignment includes an empty replica list.".to_owned());
         }

@@ -12,7 +12,7 @@ use ottla_protocol::metadata_records::register_broker_record::{
 };
 use uuid::Uuid;
 
-use super::{Decision, Refusal, Sessions, View};
+use super::{ApiError, Decision, Sessions, View};
 use crate::features::{KRAFT_VERSION, LevelRange, METADATA_VERSION};
 use crate::image::{Broker, directory};
 
@@ -49,9 +49,9 @@ impl View<'_> {
     ) -> Decision<BrokerRegistrationResponse> {
         let mut decision = match self.registration(request, sessions, context) {
             Ok(decision) => decision,
-            Err(refusal) => {
+            Err(error) => {
                 return Decision::read(BrokerRegistrationResponse {
-                    error_code: refusal.code.code(),
+                    error_code: error.code.code(),
                     ..BrokerRegistrationResponse::default()
                 });
             }
@@ -71,13 +71,24 @@ impl View<'_> {
     }
 
     /// Returns why a registration would be rejected, for logging. The response has no error message field.
+    pub fn registration_error(
+        &self,
+        request: &BrokerRegistrationRequest,
+        sessions: &Sessions,
+        context: RegistrationContext,
+    ) -> Option<ApiError> {
+        self.registration(request, sessions, context).err()
+    }
+
+    /// Deprecated name of [`View::registration_error`].
+    #[deprecated(note = "renamed to `registration_error`")]
     pub fn registration_refusal(
         &self,
         request: &BrokerRegistrationRequest,
         sessions: &Sessions,
         context: RegistrationContext,
-    ) -> Option<Refusal> {
-        self.registration(request, sessions, context).err()
+    ) -> Option<ApiError> {
+        self.registration_error(request, sessions, context)
     }
 
     fn registration(
@@ -85,34 +96,34 @@ impl View<'_> {
         request: &BrokerRegistrationRequest,
         sessions: &Sessions,
         context: RegistrationContext,
-    ) -> Result<Decision<BrokerRegistrationResponse>, Refusal> {
+    ) -> Result<Decision<BrokerRegistrationResponse>, ApiError> {
         let id = request.broker_id;
         let cluster_id = &self.settings.cluster_id;
         if request.cluster_id != *cluster_id {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InconsistentClusterId,
                 format!("Expected cluster ID {cluster_id}, but got cluster ID {}", request.cluster_id),
             ));
         }
         let known = self.image.broker(id);
-        let same_life = known.is_some_and(|known| known.incarnation_id == request.incarnation_id);
+        let same_incarnation = known.is_some_and(|known| known.incarnation_id == request.incarnation_id);
         // In combined mode, the previous incarnation ended with the previous process. Skipping its session
         // lets a killed single node restart immediately.
         let own_process = context.own_process && id == self.settings.node_id;
         if let Some(known) = known
-            && !same_life
+            && !same_incarnation
             && !own_process
             && sessions.is_live(id, known.epoch, context.now_ms)
             && !self.has_taken_over(known, request, sessions)
         {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::DuplicateBrokerRegistration,
                 "Another broker is registered with that broker id. If the broker was recently restarted this \
                  should self-resolve once the heartbeat manager expires the broker's session.",
             ));
         }
         if request.is_migrating_zk_broker {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::BrokerIdNotRegistered,
                 "Controller does not support registering ZK brokers.",
             ));
@@ -146,7 +157,7 @@ impl View<'_> {
             cordoned_log_dirs: None,
         };
         match known {
-            Some(known) if same_life => {
+            Some(known) if same_incarnation => {
                 record.fenced = known.fenced;
                 record.in_controlled_shutdown = known.in_controlled_shutdown;
                 record.broker_epoch = known.epoch;
@@ -156,14 +167,14 @@ impl View<'_> {
                 // be with Kafka, until the new incarnation is serving. This is pointless in a single-broker
                 // cluster, where no other broker could advertise it.
                 let is_alone = own_process && self.image.brokers.len() == 1;
-                let is_shown = |known: &&std::sync::Arc<Broker>| {
-                    !known.fenced && !is_alone && sessions.runs(id, known.epoch, context.now_ms)
+                let is_advertised = |known: &&std::sync::Arc<Broker>| {
+                    !known.fenced && !is_alone && sessions.is_unexpired(id, known.epoch, context.now_ms)
                 };
-                record.fenced = known.filter(is_shown).is_none();
+                record.fenced = known.filter(is_advertised).is_none();
                 record.in_controlled_shutdown = !record.fenced;
                 let clean = context.request_version >= CLEAN_SHUTDOWN_DETECTION
                     && known.is_some_and(|known| known.epoch == request.previous_broker_epoch);
-                self.clean_up_former_life(id, clean, &mut records);
+                self.clean_up_previous_incarnation(id, clean, &mut records);
             }
         }
         let response = BrokerRegistrationResponse {
@@ -185,12 +196,12 @@ impl View<'_> {
     ) -> bool {
         let is_same = |id: &Uuid| !directory::is_reserved(*id) && former.directories.contains(id);
         self.settings.early_fencing
-            && sessions.is_doubted(former.id, former.epoch)
+            && sessions.is_suspect(former.id, former.epoch)
             && request.log_dirs.iter().any(is_same)
     }
 
-    fn check_directories(&self, request: &BrokerRegistrationRequest) -> Result<(), Refusal> {
-        let invalid = |message: String| Err(Refusal::new(ErrorCode::InvalidRegistration, message));
+    fn check_directories(&self, request: &BrokerRegistrationRequest) -> Result<(), ApiError> {
+        let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidRegistration, message));
         let directories = &request.log_dirs;
         if directories.is_empty() {
             return invalid("No directories specified in request".to_owned());
@@ -214,7 +225,11 @@ impl View<'_> {
     }
 
     /// Every feature's range must include its finalized level; a feature that is not named has range 0 to 0.
-    fn check_features(&self, request: &BrokerRegistrationRequest, kraft_version: i16) -> Result<(), Refusal> {
+    fn check_features(
+        &self,
+        request: &BrokerRegistrationRequest,
+        kraft_version: i16,
+    ) -> Result<(), ApiError> {
         let finalized = |name: &str| match name {
             KRAFT_VERSION => kraft_version,
             name => self.image.features.level(name),
@@ -224,7 +239,7 @@ impl View<'_> {
             if range.contains(level) {
                 return Ok(());
             }
-            Err(Refusal::new(
+            Err(ApiError::new(
                 ErrorCode::UnsupportedVersion,
                 format!(
                     "Unable to register because the broker does not support finalized version {level} of {name}. \
@@ -239,7 +254,7 @@ impl View<'_> {
         }
         let named = |name: &str| request.features.iter().any(|feature| feature.name == name);
         if !named(METADATA_VERSION) {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidRegistration,
                 format!("Request features do not contain '{METADATA_VERSION}'"),
             ));

@@ -14,7 +14,7 @@ use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_protocol::metadata_records::remove_user_scram_credential_record::RemoveUserScramCredentialRecord;
 use ottla_protocol::metadata_records::user_scram_credential_record::UserScramCredentialRecord;
 
-use super::{Decision, Record, Refusal, View, outcome};
+use super::{ApiError, Decision, Record, View, outcome};
 
 /// Fewest and most rounds of the password hash, for both mechanisms (RFC 5802 asks for 4096).
 const ITERATIONS: std::ops::RangeInclusive<i32> = 4_096..=16_384;
@@ -39,12 +39,12 @@ impl View<'_> {
         request: &AlterUserScramCredentialsRequest,
         derive: DeriveKeys<'_>,
     ) -> Decision<AlterUserScramCredentialsResponse> {
-        let mut results: BTreeMap<&str, Result<Record, Refusal>> = BTreeMap::new();
+        let mut results: BTreeMap<&str, Result<Record, ApiError>> = BTreeMap::new();
         let deletions = request.deletions.iter().map(|d| (d.name.as_str(), self.delete_scram(d)));
         let upsertions = request.upsertions.iter().map(|u| (u.name.as_str(), self.upsert_scram(u, derive)));
         for (user, result) in deletions.chain(upsertions) {
             let twice = || {
-                Err(Refusal::new(
+                Err(ApiError::new(
                     ErrorCode::DuplicateResource,
                     "A user credential cannot be altered twice in the same request",
                 ))
@@ -61,27 +61,27 @@ impl View<'_> {
         Decision::atomic(records, response)
     }
 
-    fn check_scram(&self, user: &str, mechanism: i8) -> Result<(), Refusal> {
-        let refuse = |code, message: &str| Err(Refusal::new(code, message));
+    fn check_scram(&self, user: &str, mechanism: i8) -> Result<(), ApiError> {
+        let reject = |code, message: &str| Err(ApiError::new(code, message));
         if !self.image.metadata_version().has_scram() {
-            return refuse(
+            return reject(
                 ErrorCode::UnsupportedVersion,
                 "The current metadata.version does not support SCRAM",
             );
         }
         if user.is_empty() {
-            return refuse(ErrorCode::UnacceptableCredential, "Username must not be empty");
+            return reject(ErrorCode::UnacceptableCredential, "Username must not be empty");
         }
         if !matches!(mechanism, 1 | 2) {
-            return refuse(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
+            return reject(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
         }
         Ok(())
     }
 
-    fn delete_scram(&self, deletion: &ScramCredentialDeletion) -> Result<Record, Refusal> {
+    fn delete_scram(&self, deletion: &ScramCredentialDeletion) -> Result<Record, ApiError> {
         self.check_scram(&deletion.name, deletion.mechanism)?;
         if !self.image.scram.contains_key(&(deletion.mechanism, deletion.name.clone())) {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::ResourceNotFound,
                 "Attempt to delete a user credential that does not exist",
             ));
@@ -95,12 +95,12 @@ impl View<'_> {
         &self,
         upsertion: &ScramCredentialUpsertion,
         derive: DeriveKeys<'_>,
-    ) -> Result<Record, Refusal> {
+    ) -> Result<Record, ApiError> {
         self.check_scram(&upsertion.name, upsertion.mechanism)?;
         if !ITERATIONS.contains(&upsertion.iterations) {
             let few = upsertion.iterations < *ITERATIONS.start();
             let message = if few { "Too few iterations" } else { "Too many iterations" };
-            return Err(Refusal::new(ErrorCode::UnacceptableCredential, message));
+            return Err(ApiError::new(ErrorCode::UnacceptableCredential, message));
         }
         let keys = derive(upsertion.mechanism, &upsertion.salted_password);
         let record = UserScramCredentialRecord {

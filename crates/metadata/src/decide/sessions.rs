@@ -58,9 +58,9 @@ pub struct Sessions {
     contacts: BTreeMap<(i32, i64), i64>,
     /// Suspect sessions: created on controller activation, or the broker's connection broke after its last
     /// heartbeat. A heartbeat clears the mark.
-    doubted: BTreeSet<(i32, i64)>,
+    suspect: BTreeSet<(i32, i64)>,
     /// Dead sessions, which are only waiting to expire. A heartbeat revives them.
-    over: BTreeSet<(i32, i64)>,
+    dead: BTreeSet<(i32, i64)>,
     /// Log directories that gave up leadership because their disk is full. A heartbeat alone cannot
     /// distinguish them from directories that an operator cordoned, which keep their leaders.
     full: BTreeSet<(i32, Uuid)>,
@@ -73,15 +73,15 @@ impl Sessions {
             timeout_ms,
             brokers: BTreeMap::new(),
             contacts: BTreeMap::new(),
-            doubted: BTreeSet::new(),
-            over: BTreeSet::new(),
+            suspect: BTreeSet::new(),
+            dead: BTreeSet::new(),
             full: BTreeSet::new(),
         };
         for broker in image.brokers.values() {
             sessions.follow(broker);
             if !broker.fenced {
                 sessions.contact(broker.id, broker.epoch, now_ms);
-                sessions.doubt(broker.id, broker.epoch);
+                sessions.mark_suspect(broker.id, broker.epoch);
             }
         }
         sessions
@@ -90,40 +90,40 @@ impl Sessions {
     /// Records a heartbeat.
     pub fn contact(&mut self, id: i32, epoch: i64, now_ms: i64) {
         self.contacts.insert((id, epoch), now_ms);
-        self.doubted.remove(&(id, epoch));
-        self.over.remove(&(id, epoch));
+        self.suspect.remove(&(id, epoch));
+        self.dead.remove(&(id, epoch));
     }
 
     /// Marks an existing session as suspect.
-    pub(crate) fn doubt(&mut self, id: i32, epoch: i64) {
+    pub(crate) fn mark_suspect(&mut self, id: i32, epoch: i64) {
         if self.contacts.contains_key(&(id, epoch)) {
-            self.doubted.insert((id, epoch));
+            self.suspect.insert((id, epoch));
         }
     }
 
     /// Returns whether a session is suspect.
-    pub(super) fn is_doubted(&self, id: i32, epoch: i64) -> bool {
-        self.doubted.contains(&(id, epoch))
+    pub(super) fn is_suspect(&self, id: i32, epoch: i64) -> bool {
+        self.suspect.contains(&(id, epoch))
     }
 
     /// Ends a session, so that the broker's next incarnation need not wait for it to expire.
     pub(super) fn end(&mut self, id: i32, epoch: i64) {
         self.contacts.remove(&(id, epoch));
-        self.doubted.remove(&(id, epoch));
-        self.over.remove(&(id, epoch));
+        self.suspect.remove(&(id, epoch));
+        self.dead.remove(&(id, epoch));
     }
 
     /// Drops the sessions of a broker's other incarnations once this one is serving.
-    pub(super) fn settle(&mut self, id: i32, epoch: i64) {
+    pub(super) fn drop_other_incarnations(&mut self, id: i32, epoch: i64) {
         let stays = |key: &(i32, i64)| key.0 != id || key.1 == epoch;
         self.contacts.retain(|key, _| stays(key));
-        self.doubted.retain(stays);
-        self.over.retain(stays);
+        self.suspect.retain(stays);
+        self.dead.retain(stays);
     }
 
     /// Marks a session as dead without ending it. Returns false if it already was.
-    pub(super) fn outlive(&mut self, id: i32, epoch: i64) -> bool {
-        self.over.insert((id, epoch))
+    pub(super) fn mark_dead(&mut self, id: i32, epoch: i64) -> bool {
+        self.dead.insert((id, epoch))
     }
 
     /// Returns the time of the last heartbeat, in milliseconds.
@@ -133,11 +133,11 @@ impl Sessions {
 
     /// Returns whether a session has neither expired nor been marked as dead.
     pub fn is_live(&self, id: i32, epoch: i64, now_ms: i64) -> bool {
-        self.runs(id, epoch, now_ms) && !self.over.contains(&(id, epoch))
+        self.is_unexpired(id, epoch, now_ms) && !self.dead.contains(&(id, epoch))
     }
 
     /// Returns whether a session has not expired, even if it is dead.
-    pub(super) fn runs(&self, id: i32, epoch: i64, now_ms: i64) -> bool {
+    pub(super) fn is_unexpired(&self, id: i32, epoch: i64, now_ms: i64) -> bool {
         self.last_contact_ms(id, epoch).is_some_and(|at| !self.is_expired(at, now_ms))
     }
 
@@ -161,8 +161,11 @@ impl Sessions {
     /// Updates the state from a broker's registration. A controlled shutdown that this controller did not
     /// start counts as fenced.
     pub(crate) fn follow(&mut self, broker: &Broker) {
-        let is_let_go = self.shutdown_offset(broker.id).is_some();
-        self.register(broker.id, broker.fenced || (broker.in_controlled_shutdown && !is_let_go));
+        let is_in_controlled_shutdown = self.shutdown_offset(broker.id).is_some();
+        self.register(
+            broker.id,
+            broker.fenced || (broker.in_controlled_shutdown && !is_in_controlled_shutdown),
+        );
     }
 
     /// Records a registration or a change of fencing.
@@ -182,7 +185,7 @@ impl Sessions {
     }
 
     /// Records that a broker gave up leadership because this log directory is full.
-    pub(crate) fn relieve(&mut self, id: i32, directory: Uuid) {
+    pub(crate) fn mark_full(&mut self, id: i32, directory: Uuid) {
         self.full.insert((id, directory));
     }
 

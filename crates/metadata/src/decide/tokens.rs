@@ -11,13 +11,13 @@ use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_protocol::metadata_records::delegation_token_record::DelegationTokenRecord;
 use ottla_protocol::metadata_records::remove_delegation_token_record::RemoveDelegationTokenRecord;
 
-use super::{Decision, Record, Refusal, View};
+use super::{ApiError, Decision, Record, View};
 use crate::image::Token;
 
 /// The principal type of authenticated users.
 const USER: &str = "User";
 /// The maximum number of tokens that one sweep removes.
-const SWEPT_AT_ONCE: usize = 1_000;
+const MAX_TOKENS_PER_SWEEP: usize = 1_000;
 
 /// The configured token lifetimes and the current time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,8 +36,8 @@ impl TokenTimes {
     }
 
     /// Returns the configured duration, capped by the requested one if that is positive.
-    fn shorter(configured_ms: i64, asked_ms: i64) -> i64 {
-        if asked_ms > 0 { configured_ms.min(asked_ms) } else { configured_ms }
+    fn shorter(configured_ms: i64, requested_ms: i64) -> i64 {
+        if requested_ms > 0 { configured_ms.min(requested_ms) } else { configured_ms }
     }
 }
 
@@ -47,8 +47,8 @@ pub fn is_expired(token: &Token, now_ms: i64) -> bool {
 }
 
 /// Returns whether a principal (`Type:name`) may renew or expire a token.
-fn may_renew(token: &Token, who: &str) -> bool {
-    token.owner == who || token.renewers.iter().any(|renewer| renewer == who)
+fn may_renew(token: &Token, principal: &str) -> bool {
+    token.owner == principal || token.renewers.iter().any(|renewer| renewer == principal)
 }
 
 fn stored(token: Token) -> Vec<Record> {
@@ -83,14 +83,14 @@ impl View<'_> {
             token_requester_principal_name: requester.1.to_owned(),
             ..Default::default()
         };
-        let refused = if !self.image.metadata_version().has_delegation_tokens() {
+        let rejected = if !self.image.metadata_version().has_delegation_tokens() {
             Some(ErrorCode::UnsupportedVersion)
         } else if request.renewers.iter().any(|renewer| renewer.principal_type != USER) {
             Some(ErrorCode::InvalidPrincipalType)
         } else {
             None
         };
-        if let Some(code) = refused {
+        if let Some(code) = rejected {
             response.error_code = code.code();
             return Decision::read(response);
         }
@@ -116,12 +116,12 @@ impl View<'_> {
         Decision::atomic(stored(record), response)
     }
 
-    fn token(&self, token_id: Option<&str>) -> Result<Token, Refusal> {
+    fn token(&self, token_id: Option<&str>) -> Result<Token, ApiError> {
         if !self.image.metadata_version().has_delegation_tokens() {
-            return Err(Refusal::code(ErrorCode::UnsupportedVersion));
+            return Err(ApiError::code(ErrorCode::UnsupportedVersion));
         }
         let token = token_id.and_then(|id| self.image.tokens.get(id));
-        token.map(|token| (**token).clone()).ok_or(Refusal::code(ErrorCode::DelegationTokenNotFound))
+        token.map(|token| (**token).clone()).ok_or(ApiError::code(ErrorCode::DelegationTokenNotFound))
     }
 
     /// Handles RenewDelegationToken for a principal. A `period_ms` that is not positive selects the
@@ -129,22 +129,22 @@ impl View<'_> {
     pub fn renew_delegation_token(
         &self,
         token_id: Option<&str>,
-        who: &str,
+        principal: &str,
         period_ms: i64,
         times: TokenTimes,
     ) -> Decision<RenewDelegationTokenResponse> {
         let renewed = self.token(token_id).and_then(|mut token| {
             if is_expired(&token, times.now_ms) {
-                return Err(Refusal::code(ErrorCode::DelegationTokenExpired));
+                return Err(ApiError::code(ErrorCode::DelegationTokenExpired));
             }
-            if !may_renew(&token, who) {
-                return Err(Refusal::code(ErrorCode::DelegationTokenOwnerMismatch));
+            if !may_renew(&token, principal) {
+                return Err(ApiError::code(ErrorCode::DelegationTokenOwnerMismatch));
             }
             let until = times.after(TokenTimes::shorter(times.renewal_ms, period_ms));
             token.expiration_timestamp = token.max_timestamp.min(until);
             Ok((token.expiration_timestamp, stored(token)))
         });
-        let (error_code, expiry_timestamp_ms, records) = told(renewed);
+        let (error_code, expiry_timestamp_ms, records) = response_fields(renewed);
         let response = RenewDelegationTokenResponse { error_code, expiry_timestamp_ms, ..Default::default() };
         Decision::atomic(records, response)
     }
@@ -154,24 +154,24 @@ impl View<'_> {
     pub fn expire_delegation_token(
         &self,
         token_id: Option<&str>,
-        who: &str,
+        principal: &str,
         period_ms: i64,
         times: TokenTimes,
     ) -> Decision<ExpireDelegationTokenResponse> {
         let expired = self.token(token_id).and_then(|mut token| {
-            if !may_renew(&token, who) {
-                return Err(Refusal::code(ErrorCode::DelegationTokenOwnerMismatch));
+            if !may_renew(&token, principal) {
+                return Err(ApiError::code(ErrorCode::DelegationTokenOwnerMismatch));
             }
             if period_ms < 0 {
                 return Ok((times.now_ms, vec![removed(&token.token_id)]));
             }
             if is_expired(&token, times.now_ms) {
-                return Err(Refusal::code(ErrorCode::DelegationTokenExpired));
+                return Err(ApiError::code(ErrorCode::DelegationTokenExpired));
             }
             token.expiration_timestamp = token.max_timestamp.min(times.after(period_ms));
             Ok((token.expiration_timestamp, stored(token)))
         });
-        let (error_code, expiry_timestamp_ms, records) = told(expired);
+        let (error_code, expiry_timestamp_ms, records) = response_fields(expired);
         let response =
             ExpireDelegationTokenResponse { error_code, expiry_timestamp_ms, ..Default::default() };
         Decision::atomic(records, response)
@@ -181,16 +181,16 @@ impl View<'_> {
     pub fn sweep_delegation_tokens(&self, now_ms: i64) -> Decision<bool> {
         let expired = self.image.tokens.values().filter(|token| is_expired(token, now_ms));
         let records: Vec<Record> =
-            expired.take(SWEPT_AT_ONCE).map(|token| removed(&token.token_id)).collect();
-        let is_full = records.len() == SWEPT_AT_ONCE;
+            expired.take(MAX_TOKENS_PER_SWEEP).map(|token| removed(&token.token_id)).collect();
+        let is_full = records.len() == MAX_TOKENS_PER_SWEEP;
         Decision::of(records, is_full)
     }
 }
 
 /// Splits a result into the error code, the new expiry time and the records.
-fn told(outcome: Result<(i64, Vec<Record>), Refusal>) -> (i16, i64, Vec<Record>) {
+fn response_fields(outcome: Result<(i64, Vec<Record>), ApiError>) -> (i16, i64, Vec<Record>) {
     match outcome {
         Ok((until, records)) => (ErrorCode::None.code(), until, records),
-        Err(refusal) => (refusal.code.code(), 0, Vec::new()),
+        Err(error) => (error.code.code(), 0, Vec::new()),
     }
 }

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::Changes;
 use crate::error::MetadataError;
-use crate::features::{self, MetadataVersion, Offer};
+use crate::features::{self, FeatureSet, MetadataVersion};
 use crate::image::{
     Broker, ConfigResource, Controller, Image, LeaderRecovery, NextProducerId, Partition, QuotaEntity,
     ScramCredential, SharedMap, Topic,
@@ -309,7 +309,7 @@ fn feature_level(
         return Ok(());
     }
     // Accept unstable levels here: a node that does not enable them rejects such a log at startup.
-    let range = Offer::Unstable.range(&record.name);
+    let range = FeatureSet::Unstable.range(&record.name);
     if !range.contains(record.feature_level) {
         return Err(MetadataError::UnsupportedFeature {
             name: record.name.clone(),

@@ -13,7 +13,7 @@ use ottla_metadata::features;
 use ottla_metadata::image::config::ConfigMap;
 use ottla_metadata::image::{ConfigResource, NO_LEADER, Partition};
 use ottla_metadata::random::{Random, Seeded};
-use ottla_metadata::{Controller, Image, Loader, MetadataVersion, Refusal, Settings, snapshot};
+use ottla_metadata::{ApiError, Controller, Image, Loader, MetadataVersion, Settings, snapshot};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_protocol::messages::broker_heartbeat_response::BrokerHeartbeatResponse;
@@ -30,14 +30,14 @@ use uuid::Uuid;
 pub struct Table;
 
 impl ConfigRules for Table {
-    fn validate(&self, resource: &ConfigResource, new: &ConfigMap, _: &ConfigMap) -> Result<(), Refusal> {
+    fn validate(&self, resource: &ConfigResource, new: &ConfigMap, _: &ConfigMap) -> Result<(), ApiError> {
         for (key, value) in new {
             let number = value.parse::<i64>().is_ok();
             let wrong = match key.as_str() {
                 "min.insync.replicas" | "retention.ms" => !number,
                 "cleanup.policy" | "unclean.leader.election.enable" | "cordoned.log.dirs" => false,
                 _ => {
-                    return Err(Refusal::new(
+                    return Err(ApiError::new(
                         ErrorCode::InvalidConfig,
                         format!(
                             "Unknown {} config name: {key}",
@@ -47,7 +47,7 @@ impl ConfigRules for Table {
                 }
             };
             if wrong {
-                return Err(Refusal::new(
+                return Err(ApiError::new(
                     ErrorCode::InvalidConfig,
                     format!("Invalid value {value} for configuration {key}: Not a number"),
                 ));

@@ -3,7 +3,7 @@
 /// A rejected configuration change. The variant selects the error code, and `Display` prints Kafka's message
 /// for the client.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum ConfigError {
     /// The values are wrong: INVALID_CONFIG (40).
     #[error("{0}")]
     Config(String),
@@ -12,7 +12,7 @@ pub enum Refusal {
     Request(String),
 }
 
-impl Refusal {
+impl ConfigError {
     pub(crate) fn config(message: impl Into<String>) -> Self {
         Self::Config(message.into())
     }
