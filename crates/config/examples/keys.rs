@@ -10,24 +10,94 @@ use std::fmt::Write as _;
 use ottla_config::key::{Fallback, Key, Support, Update};
 use ottla_config::keys;
 
+/// Supported keys whose dynamic updates a running broker does not apply, or applies only in part: the name, the update
+/// mode to document, and the explanation. [`Key::update`] holds Kafka's mode, which AlterConfigs and DescribeConfigs follow.
+pub(crate) const UPDATE_LIMITS: [(&str, &str, &str); 8] = [
+    (
+        "config.providers",
+        "restart",
+        "a dynamic update is accepted but ignored, because providers are declared only in the \
+         properties file",
+    ),
+    (
+        "listener.security.protocol.map",
+        "restart",
+        "a dynamic update that changes the protocol of an existing listener is rejected, and any \
+         other is accepted but ignored",
+    ),
+    (
+        "listeners",
+        "restart",
+        "a dynamic update that removes or moves a listener is rejected, and an added listener is \
+         accepted but never opened, so edit the properties file",
+    ),
+    (
+        "num.network.threads",
+        "restart",
+        "a dynamic update is accepted but does not resize the pool, so edit the properties file",
+    ),
+    (
+        "num.recovery.threads.per.data.dir",
+        "cluster-wide, partly",
+        "a dynamic update applies to logs that are opened or closed later, but recovery at startup \
+         may use the value in the properties file",
+    ),
+    (
+        "producer.id.expiration.ms",
+        "cluster-wide, partly",
+        "a dynamic update applies only to logs that are opened later, so also edit the properties \
+         file and restart",
+    ),
+    (
+        "sasl.jaas.config",
+        "per-broker, partly",
+        "a dynamic update applies to new incoming connections, but the node's own credentials for \
+         connecting to other nodes come from the properties file",
+    ),
+    (
+        "sasl.mechanism.inter.broker.protocol",
+        "restart",
+        "a dynamic update is accepted but ignored, so edit the properties file",
+    ),
+];
+
+/// Supported keys that behave differently from their description or from Kafka.
+pub(crate) const SUPPORT_LIMITS: [(&str, &str); 4] = [
+    ("group.consumer.assignors", "built-in assignors only, and Java classes are ignored"),
+    (
+        "num.network.threads",
+        "one pool serves all listeners, and the server limits it to half of the CPU cores",
+    ),
+    ("replica.selector.class", "only Kafka's RackAwareReplicaSelector, and any other class is ignored"),
+    ("sasl.jaas.config", "only with the prefix `listener.name.LISTENER.MECHANISM.`"),
+];
+
 fn row(key: &Key, changes: bool) -> String {
     let default = match key.fallback {
-        Fallback::Required => "must be set".to_owned(),
+        Fallback::Required => "required".to_owned(),
         Fallback::Null => "not set".to_owned(),
         Fallback::Text("") => "empty".to_owned(),
         Fallback::Text(text) => format!("`{text}`"),
     };
-    let change = match key.update {
-        Update::ReadOnly => "restart",
-        Update::PerBroker => "running, one broker",
-        Update::ClusterWide => "running",
+    let update_limit = UPDATE_LIMITS.iter().find(|(name, ..)| *name == key.name);
+    let change = match (update_limit, key.update) {
+        (Some((_, mode, _)), _) => *mode,
+        (None, Update::ReadOnly) => "restart",
+        (None, Update::PerBroker) => "per-broker",
+        (None, Update::ClusterWide) => "cluster-wide",
     };
-    let support = match key.support {
-        Support::Served => "works".to_owned(),
+    let mut support = match key.support {
+        Support::Served => "supported".to_owned(),
         Support::NoEffect(reason) => format!("accepted, no effect: {reason}"),
-        Support::Later(feature) => format!("accepted, waits for {feature}"),
-        Support::Refused(feature) => format!("other values are refused: they ask for {feature}"),
+        Support::Later(feature) => format!("accepted, no effect: needs {feature} (not implemented)"),
+        Support::Refused(feature) => format!("default only: other values need {feature}"),
     };
+    if let Some((_, limit)) = SUPPORT_LIMITS.iter().find(|(name, _)| *name == key.name) {
+        _ = write!(support, "; {limit}");
+    }
+    if let Some((.., limit)) = update_limit {
+        _ = write!(support, "; {limit}");
+    }
     let change = if changes { format!(" {change} |") } else { String::new() };
     format!("| `{}` | {} | {default} |{change} {support} |", key.name, key.doc)
 }
@@ -35,8 +105,8 @@ fn row(key: &Key, changes: bool) -> String {
 /// Returns the key families: title, keys, and whether the table has an update mode column.
 fn families() -> Vec<(&'static str, &'static [Key], bool)> {
     let mut all: Vec<_> = keys::NODE_FAMILIES.iter().map(|(title, list)| (*title, *list, true)).collect();
-    all.push(("Topics", keys::topic_keys(), false));
-    all.push(("Groups", keys::group_keys(), false));
+    all.push(("Topic configs", keys::topic_keys(), false));
+    all.push(("Group configs", keys::group_keys(), false));
     all.push(("Client metrics subscriptions", keys::client_metrics_keys(), false));
     all
 }
@@ -45,9 +115,9 @@ fn families() -> Vec<(&'static str, &'static [Key], bool)> {
 pub(crate) fn reference() -> String {
     let mut out = String::new();
     for (title, list, changes) in families() {
-        let (head, rule) = if changes { (" Change |", " --- |") } else { ("", "") };
+        let (head, rule) = if changes { (" Update mode |", " --- |") } else { ("", "") };
         _ = writeln!(out, "\n## {title}\n");
-        _ = writeln!(out, "| Key | Meaning | Default |{head} Here |\n| --- | --- | --- |{rule} --- |");
+        _ = writeln!(out, "| Key | Description | Default |{head} Support |\n| --- | --- | --- |{rule} --- |");
         for key in list {
             _ = writeln!(out, "{}", row(key, changes));
         }
@@ -67,13 +137,13 @@ pub(crate) fn summary() -> String {
         };
         *kinds.entry(kind).or_default() += 1;
     }
-    let mut out = "| Keys | State |\n| --- | --- |\n".to_owned();
+    let mut out = "| Keys | Support |\n| --- | --- |\n".to_owned();
     for ((kind, feature), keys) in kinds {
         _ = match kind {
-            0 => writeln!(out, "| {keys} | work |"),
-            1 => writeln!(out, "| {keys} | accepted, without an effect |"),
-            2 => writeln!(out, "| {keys} | accepted, wait for {feature} |"),
-            _ => writeln!(out, "| {keys} | refused: they ask for {feature} |"),
+            0 => writeln!(out, "| {keys} | supported |"),
+            1 => writeln!(out, "| {keys} | accepted, no effect |"),
+            2 => writeln!(out, "| {keys} | accepted, no effect: needs {feature} (not implemented) |"),
+            _ => writeln!(out, "| {keys} | default only: other values need {feature} |"),
         };
     }
     out

@@ -1,6 +1,6 @@
-//! What the documentation says of the configuration keys is what the table of keys says.
+//! Checks that the generated parts of the documentation match the key table.
 //!
-//! `UPDATE_DOCS=1 cargo test -p ottla-config --test status_doc` writes it anew.
+//! `UPDATE_DOCS=1 cargo test -p ottla-config --test status_doc` regenerates them.
 
 #[path = "../examples/keys.rs"]
 mod keys_doc;
@@ -19,8 +19,11 @@ fn check(name: &str, expected: &str) {
             .expect("the page can be written");
         return;
     }
-    let differs = block.lines().zip(expected.lines()).find(|(said, is)| said != is);
-    assert!(block == expected, "docs/{name} is not the table of keys; UPDATE_DOCS=1 writes it: {differs:?}");
+    let differs = block.lines().zip(expected.lines()).find(|(actual, expected)| actual != expected);
+    assert!(
+        block == expected,
+        "docs/{name} differs from the key table; regenerate it with UPDATE_DOCS=1: {differs:?}"
+    );
 }
 
 #[test]

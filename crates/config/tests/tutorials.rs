@@ -540,12 +540,14 @@ fn what_is_not_served_is_named_for_the_server_to_refuse() {
 
 #[test]
 fn loading_is_cheap() {
-    let started = std::time::Instant::now();
-    for _ in 0..100 {
+    let load_time = |_| {
+        let started = std::time::Instant::now();
         good(KRAFT_SERVER);
-    }
-    let each = started.elapsed() / 100;
-    // Far above what an optimised build needs (well under a millisecond), far below what a user notices.
-    assert!(each.as_millis() < 50, "{each:?}");
-    println!("one load takes {each:?}");
+        started.elapsed()
+    };
+    // The fastest of many loads measures the work and not the machine's load: one undisturbed time slice is enough.
+    let fastest = (0..200).map(load_time).min().expect("at least one load");
+    // An optimized build needs well under a millisecond.
+    assert!(fastest.as_millis() < 50, "{fastest:?}");
+    println!("one load takes {fastest:?}");
 }

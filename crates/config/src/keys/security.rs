@@ -52,9 +52,11 @@ keys! {
         "Share of a credential's life after which it is refreshed.";
     Double "sasl.login.refresh.window.jitter" = "0.05", Any, Medium, PerBroker, NoEffect("tokens are refreshed at 80% of their lifetime"),
         "Random share added to the time of a refresh.";
-    Long "sasl.login.retry.backoff.max.ms" = "10000", Any, Low, ReadOnly, Served,
+    Long "sasl.login.retry.backoff.max.ms" = "10000", Any, Low, ReadOnly,
+        NoEffect("token requests do not use a configurable backoff"),
         "Longest pause before a failed login is tried again.";
-    Long "sasl.login.retry.backoff.ms" = "100", Any, Low, ReadOnly, Served,
+    Long "sasl.login.retry.backoff.ms" = "100", Any, Low, ReadOnly,
+        NoEffect("token requests do not use a configurable backoff"),
         "First pause before a failed login is tried again.";
     String "sasl.mechanism.inter.broker.protocol" = "GSSAPI", Any, Medium, PerBroker, Served,
         "SASL mechanism among brokers.";

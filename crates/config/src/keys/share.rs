@@ -11,7 +11,8 @@ keys! {
         "Shortest time between two assignments of a share group.";
     Boolean internal "group.share.assignor.offload.enable" = "true", Any, Medium, ClusterWide, Served,
         "Whether a group of 1,000 members and partitions or more is assigned beside the coordinator's own work.";
-    List "group.share.assignors" = "simple", SOME_LIST, Medium, ReadOnly, Served,
+    List "group.share.assignors" = "simple", SOME_LIST, Medium, ReadOnly,
+        NoEffect("simple is the only assignor"),
         "The assignor of share groups; exactly one.";
     Int "group.share.delivery.count.limit" = "5", Between(2.0, 10.0), Medium, ReadOnly, Served,
         "Times a record is handed out before it is given up.";
