@@ -21,7 +21,7 @@ fn a_file_in_utf_16_is_read() {
 fn the_cause_is_named_and_not_what_follows_from_it() {
     for (line, cause, next) in [
         ("num.partitions=\u{a0}3", "no-break space", "write num.partitions=3"),
-        ("num.partitions=3 # three", "a comment has a line of its own", "write num.partitions=3"),
+        ("num.partitions=3 # three", "put comments on their own line", "write num.partitions=3"),
         ("log.retention.hours=\u{ff11}\u{ff12}", "U+FF11", "write log.retention.hours=12"),
         (
             "listeners=\"PLAINTEXT://:9092,CONTROLLER://:9093\"",
@@ -38,11 +38,15 @@ fn the_cause_is_named_and_not_what_follows_from_it() {
             "entries are separated by commas",
             "write controller.quorum.voters=1@localhost:9093,2@b:9093",
         ),
-        ("listeners=PLAINTEXT://local host:9092", "'PLAINTEXT://local host:9092' is no NAME", "for example"),
+        (
+            "listeners=PLAINTEXT://local host:9092",
+            "'PLAINTEXT://local host:9092' is not in the form NAME",
+            "for example",
+        ),
         (
             "listeners=PLAINTEXT://:9092,\\ \n  CONTROLLER://:9093",
-            "a blank stands behind the backslash",
-            "take the blank away",
+            "there is whitespace after the backslash",
+            "remove the whitespace",
         ),
     ] {
         let said = load(line).expect_err(line).to_string();

@@ -182,7 +182,7 @@ fn dynamic_values_that_cannot_be_applied_are_named_and_left_out() {
         &Overrides::new(),
     );
     let said = problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
-    for part in ["node.id", "listeners", "Not a number of type INT", "listener prefix", "15000 counts"] {
+    for part in ["node.id", "listeners", "Not a number of type INT", "listener prefix", "using 15000"] {
         assert!(said.contains(part), "{part} is not in\n{said}");
     }
     assert_eq!(configs.current().topic_defaults.index_interval_bytes, 17);

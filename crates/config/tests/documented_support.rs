@@ -35,7 +35,7 @@ const RELOADED: [&str; 17] = [
 ];
 
 /// Keys whose names the code builds from parts: a prefix of the keys, and a string in the code that builds them.
-const COMPOSED: [(&str, &str); 10] = [
+const COMPOSED: [(&str, &str); 11] = [
     ("controller.quota.window.", "{prefix}.window.{name}"),
     ("quota.window.", "{prefix}.window.{name}"),
     ("group.consumer.max.", "group.{group}.{which}."),
@@ -44,6 +44,7 @@ const COMPOSED: [(&str, &str); 10] = [
     ("group.share.min.", "group.{group}.{which}."),
     ("group.streams.max.", "group.{group}.{which}."),
     ("group.streams.min.", "group.{group}.{which}."),
+    ("sasl.oauthbearer.client.credentials.", "sasl.oauthbearer.client.credentials.client.{"),
     ("sasl.oauthbearer.jwks.endpoint.", "sasl.oauthbearer.jwks.endpoint.{"),
     ("share.coordinator.", "share.coordinator.{"),
 ];

@@ -215,10 +215,10 @@ fn deliberate(edits: &str) -> Option<&'static str> {
             Some("the voter 1@:9093 has no host that other nodes could reach")
         }
         "listeners=PLAINTEXT://:99999,CONTROLLER://:9093" => {
-            Some("listeners: 'PLAINTEXT://:99999' is no NAME://host:port")
+            Some("listeners: 'PLAINTEXT://:99999' is not in the form NAME://host:port")
         }
         "listeners=PLAINTEXT://:-1,CONTROLLER://:9093" => {
-            Some("listeners: 'PLAINTEXT://:-1' is no NAME://host:port")
+            Some("listeners: 'PLAINTEXT://:-1' is not in the form NAME://host:port")
         }
         "log.cleaner.min.compaction.lag.ms=10;log.cleaner.max.compaction.lag.ms=5" => {
             Some("conflict topic config setting min.compaction.lag.ms (10) > max.compaction.lag.ms (5)")

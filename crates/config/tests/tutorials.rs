@@ -170,7 +170,7 @@ fn the_wrong_port_among_the_voters_is_named() {
     // A port that is forwarded from elsewhere is possible.
     warns(
         &good(&edited(KRAFT_SERVER, &["controller.quorum.voters=1@localhost:19093"])),
-        "right only if something",
+        "this works only if something",
     );
 }
 
@@ -225,7 +225,7 @@ fn a_placeholder_for_the_node_id_is_named_with_its_line() {
             "config/kraft/server.properties:{line}: node.id must be an integer, got 'node_number'\n    \
              Invalid value node_number for configuration node.id: Not a number of type INT\n    \
              allowed: an integer from 0 to 2147483647\n    \
-             next: give this node a number of its own, for example node.id=1"
+             next: give this node a unique id, for example node.id=1"
         )
     );
 }
@@ -391,7 +391,7 @@ fn the_lecture_with_two_brokers() {
         &loaded,
         &format!("unknown key advertised.listener (line {line}): did you mean advertised.listeners?"),
     );
-    warns(&loaded, "clients are told the addresses in listeners");
+    warns(&loaded, "the addresses in listeners are advertised to clients");
     assert!(loaded.clone().strict().is_err());
     let config = loaded.config;
     assert!(config.roles.broker && config.roles.controller);
@@ -525,8 +525,8 @@ fn what_is_not_served_is_named_for_the_server_to_refuse() {
         &["authorizer.class.name=com.example.Authorizer", "remote.log.storage.system.enable=true"],
     ));
     let all = loaded.unserved.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
-    assert!(all.contains("com.example.Authorizer asks for a Java class"), "{all}");
-    assert!(all.contains("asks for tiered storage"), "{all}");
+    assert!(all.contains("com.example.Authorizer requires a Java class"), "{all}");
+    assert!(all.contains("requires tiered storage"), "{all}");
     warns(&good(&edited(KRAFT_SERVER, &["super.users=User:admin"])), "super.users has no effect");
     let secured = good(&edited(
         KRAFT_SERVER,

@@ -95,7 +95,7 @@ fn check_values(settings: &Settings, errors: &mut Vec<Problem>) {
                     "add process.roles=broker,controller for a node that does everything",
                 ),
                 "node.id" => (
-                    "node.id is missing: every node needs a unique id",
+                    "node.id is missing: every node has a number of its own",
                     "add node.id=1 (another number on every node)",
                 ),
                 _ => (

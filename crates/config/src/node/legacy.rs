@@ -8,7 +8,7 @@ use crate::value::split_list;
 const DROPPED: &[(&str, &str)] = &[
     ("advertised.host.name", "use advertised.listeners"),
     ("advertised.port", "use advertised.listeners"),
-    ("auto.include.jmx.reporter", "there is no JMX here"),
+    ("auto.include.jmx.reporter", "Ottla has no JMX"),
     ("broker.id.generation.enable", "set node.id"),
     ("control.plane.listener.name", "controllers have listeners of their own: controller.listener.names"),
     (
