@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_knows_stays_as_it_is_written() {
+    fn unknown_references_stay_unresolved() {
         for text in [
             "${file:/secrets/a.properties:other}",
             "${env:NO}",
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_read_can_be_bounded() {
+    fn allowlists_restrict_providers() {
         let paths = ("config.providers.file.param.allowed.paths", "/other,/secrets/");
         assert_eq!(resolved(&[paths], "${file:/secrets/a.properties:url}").as_deref(), Ok("http://x:1/"));
         for outside in ["/secrets/../secrets2/a", "/secretsx/a", "secrets/a", "/other/../etc/a"] {
@@ -341,10 +341,13 @@ mod tests {
 
     #[test]
     fn what_cannot_be_read_is_an_error_and_no_secret() {
-        let said = resolved(&[], "${file:/secrets/locked:password}").unwrap_err();
-        assert!(said.starts_with("Could not read properties from file /secrets/locked: "), "{said}");
-        let said = resolved(&[("config.providers.env.class", "com.example.Vault")], "x").unwrap_err();
-        assert!(said.contains("config.providers.env.class=com.example.Vault is a Java class"), "{said}");
+        let message = resolved(&[], "${file:/secrets/locked:password}").unwrap_err();
+        assert!(message.starts_with("Could not read properties from file /secrets/locked: "), "{message}");
+        let message = resolved(&[("config.providers.env.class", "com.example.Vault")], "x").unwrap_err();
+        assert!(
+            message.contains("config.providers.env.class=com.example.Vault is a Java class"),
+            "{message}"
+        );
         assert!(resolved(&[], "${env:/a:KEY}").unwrap_err().contains("Path is not supported"));
     }
 }

@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_odd_is_named_and_left_out() {
+    fn typos_are_reported_and_corrected() {
         for (value, word, intended) in [
             ("\u{a0}3", "no-break space", "3"),
             ("3\u{200b}", "U+200B", "3"),
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn directories_that_nobody_meant() {
+    fn suspicious_directory_names() {
         for (dir, word) in [
             ("\"/data\"", "quotes"),
             ("'/a", "quotes"),

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_told_with_its_line() {
+    fn undecodable_text_is_reported_with_its_line() {
         let error = decode(b"t,0,1\ncaf\xe9,0,2\n").unwrap_err();
         assert_eq!((error.line, error.readable), (2, 9));
         assert!(error.to_string().contains("UTF-8"), "{error}");

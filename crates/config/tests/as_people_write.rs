@@ -49,16 +49,19 @@ fn the_cause_is_named_and_not_what_follows_from_it() {
             "remove the whitespace",
         ),
     ] {
-        let said = load(line).expect_err(line).to_string();
-        assert!(said.contains(cause) && said.contains(next), "{line}: {said}");
-        assert!(!said.contains("security.protocol.map") && !said.contains("out of range"), "{line}: {said}");
+        let message = load(line).expect_err(line).to_string();
+        assert!(message.contains(cause) && message.contains(next), "{line}: {message}");
+        assert!(
+            !message.contains("security.protocol.map") && !message.contains("out of range"),
+            "{line}: {message}"
+        );
     }
 }
 
 #[test]
 fn a_misspelt_name_of_the_controllers_listener_is_the_cause() {
-    let said = load("controller.listener.names=CONTROLER").expect_err("no such listener").to_string();
-    assert!(said.contains("write controller.listener.names=CONTROLLER"), "{said}");
+    let message = load("controller.listener.names=CONTROLER").expect_err("no such listener").to_string();
+    assert!(message.contains("write controller.listener.names=CONTROLLER"), "{message}");
 }
 
 #[test]
@@ -70,7 +73,7 @@ fn quotes_around_a_text_are_warned_of() {
 }
 
 #[test]
-fn a_directory_that_nobody_meant_is_warned_of() {
+fn suspicious_directory_name_causes_a_warning() {
     for dirs in ["\"/data\"", "/data # the large disk", "~/kafka", "${HOME}/kafka", "C:\\\\kafka", "/a,/b;/c"]
     {
         let warnings = load(&format!("log.dirs={dirs}")).expect("it may be meant").warnings;
@@ -89,7 +92,7 @@ fn secrets_that_have_strayed_from_their_keys_are_not_repeated() {
         "ssl.truststore.pwd=hush",
     ] {
         let warnings = load(lines).expect("a file that starts").warnings;
-        let said = format!("{warnings:?}");
-        assert!(said.contains("unknown key") && !said.contains("hush"), "{said}");
+        let message = format!("{warnings:?}");
+        assert!(message.contains("unknown key") && !message.contains("hush"), "{message}");
     }
 }

@@ -181,9 +181,9 @@ fn dynamic_values_that_cannot_be_applied_are_named_and_left_out() {
         ]),
         &Overrides::new(),
     );
-    let said = problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
+    let message = problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
     for part in ["node.id", "listeners", "Not a number of type INT", "listener prefix", "using 15000"] {
-        assert!(said.contains(part), "{part} is not in\n{said}");
+        assert!(message.contains(part), "{part} is not in\n{message}");
     }
     assert_eq!(configs.current().topic_defaults.index_interval_bytes, 17);
     assert_eq!(configs.current().settings().int("group.share.assignment.interval.ms"), 15_000);
@@ -215,20 +215,20 @@ fn changes_of_a_broker_are_checked() {
 }
 
 #[test]
-fn what_would_lock_everybody_out_is_refused_and_not_applied() {
+fn zero_connection_limits_are_rejected_and_not_applied() {
     let mut configs = BrokerConfigs::new(node("num.network.threads=3\n"));
-    let said = |configs: &BrokerConfigs, key: &str, value: &str| {
-        let said = [false, true].map(|per_broker| {
+    let message = |configs: &BrokerConfigs, key: &str, value: &str| {
+        let message = [false, true].map(|per_broker| {
             configs.validate(&map(&[(key, value)]), per_broker).map(drop).map_err(|error| error.to_string())
         });
-        assert_eq!(said[0], said[1], "{key}: for the cluster as for a broker");
-        said[0].clone()
+        assert_eq!(message[0], message[1], "{key}: for the cluster as for a broker");
+        message[0].clone()
     };
     for key in ["max.connections", "max.connection.creation.rate"] {
         let refused = Err(format!("Invalid dynamic configuration: Invalid {key} 0"));
         for name in [key.to_owned(), format!("listener.name.plaintext.{key}")] {
-            assert_eq!(said(&configs, &name, "0"), refused, "{name}");
-            assert_eq!(said(&configs, &name, "1"), Ok(()), "{name}");
+            assert_eq!(message(&configs, &name, "0"), refused, "{name}");
+            assert_eq!(message(&configs, &name, "1"), Ok(()), "{name}");
             // An invalid value stored by an earlier version is skipped and does not block other keys.
             let stored = map(&[(&name, "0"), ("log.segment.bytes", "2000000")]);
             let problems = configs.set_dynamic(&stored, &Overrides::new());
@@ -245,19 +245,19 @@ fn what_would_lock_everybody_out_is_refused_and_not_applied() {
 fn threads_of_a_listener_grow_step_by_step() {
     let configs =
         BrokerConfigs::new(node("num.network.threads=3\nlistener.name.plaintext.num.network.threads=8\n"));
-    let said = |key: &str, value: &str| configs.validate(&map(&[(key, value)]), true).map(drop);
+    let message = |key: &str, value: &str| configs.validate(&map(&[(key, value)]), true).map(drop);
     let own = "listener.name.plaintext.num.network.threads";
     for (value, why) in [("400", "double the current value 8"), ("3", "half the current value 8")] {
-        let error = said(own, value).unwrap_err().to_string();
+        let error = message(own, value).unwrap_err().to_string();
         assert!(
             error.contains(&format!("for num.network.threads={value}")) && error.ends_with(why),
             "{error}"
         );
     }
-    assert_eq!(said(own, "16"), Ok(()));
-    assert_eq!(said("num.network.threads", "40"), Ok(()), "no listener goes by it");
+    assert_eq!(message(own, "16"), Ok(()));
+    assert_eq!(message("num.network.threads", "40"), Ok(()), "no listener goes by it");
     assert_eq!(
-        said("listener.name.later.num.network.threads", "400"),
+        message("listener.name.later.num.network.threads", "400"),
         Ok(()),
         "there is no such listener yet"
     );
@@ -385,8 +385,8 @@ fn providers_of_the_file_follow_references_that_are_set_later() {
         assert_eq!(configs.set_dynamic(&Overrides::new(), &set).len(), 1, "it is not applied");
         configs.validate(&set, true).expect_err(value).to_string()
     };
-    let said = refused("${file:/run/told:password}");
-    assert!(said.contains("max.connections") && !said.contains("hush"), "{said}");
+    let message = refused("${file:/run/told:password}");
+    assert!(message.contains("max.connections") && !message.contains("hush"), "{message}");
     assert!(refused("${file:/run/gone:x}").contains("Could not read properties from file /run/gone"));
     // A dynamically declared provider is ignored.
     let own = map(&[

@@ -519,7 +519,7 @@ fn duplicates_and_unknown_keys_are_warned() {
 
 /// Unsupported features: Java classes and tiered storage.
 #[test]
-fn what_is_not_served_is_named_for_the_server_to_refuse() {
+fn unsupported_features_are_reported() {
     let loaded = good(&edited(
         KRAFT_SERVER,
         &["authorizer.class.name=com.example.Authorizer", "remote.log.storage.system.enable=true"],

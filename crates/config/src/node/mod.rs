@@ -445,17 +445,17 @@ mod tests {
         assert_eq!(ops(1, "ottla.ops.listener=[::1]:0"), at("::1", 0));
         assert_eq!(ops(1, "ottla.ops.listener=OFF"), Ok(OpsListener::Off));
         for wrong in ["9400", ":9400", "localhost", "localhost:99999"] {
-            let said = ops(1, &format!("ottla.ops.listener={wrong}")).expect_err(wrong);
-            assert!(said.contains("ottla.ops.listener") && said.contains("or off"), "{said}");
+            let message = ops(1, &format!("ottla.ops.listener={wrong}")).expect_err(wrong);
+            assert!(message.contains("ottla.ops.listener") && message.contains("or off"), "{message}");
         }
     }
 
     #[test]
-    fn numbers_of_controllers_that_buy_nothing_are_named() {
-        let said: Vec<Option<String>> = (0..=5).map(fault_tolerance).collect();
+    fn single_and_even_controller_counts_cause_a_warning() {
+        let message: Vec<Option<String>> = (0..=5).map(fault_tolerance).collect();
         let text = |text: &str| Some(text.to_owned());
         assert_eq!(
-            said,
+            message,
             [
                 None,
                 text("1 controller: no fault tolerance for metadata; use 3"),
