@@ -1,4 +1,4 @@
-//! Record batches written byte by byte, right ones and wrong ones, and the requests that carry them.
+//! Hand-encoded record batches, valid and invalid, and the requests that carry them.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::frame::{self, Bytes, CREATE_TOPICS, PRODUCE};
 
-/// A batch of format 2 with every field open to change.
+/// A v2 record batch whose fields can all be overridden.
 pub struct Batch {
     pub base_offset: i64,
     pub magic: i8,
@@ -16,7 +16,7 @@ pub struct Batch {
     pub count: i32,
     /// Milliseconds since the epoch, of every record.
     pub time: i64,
-    /// What follows the header, as it is.
+    /// The encoded records that follow the header.
     pub records: Vec<u8>,
     /// Added to the true length and the true checksum.
     pub length_off: i32,
@@ -30,8 +30,8 @@ impl Batch {
         Batch::of(records, count)
     }
 
-    /// A batch that says it has `count` records, of now: with old ones a full disk frees itself by retention, and a
-    /// node that starts again forgets their producers.
+    /// Returns a batch that declares `count` records, with the current time. Old timestamps would let
+    /// retention free a full disk, and make a restarted node expire the producer.
     pub fn of(records: Vec<u8>, count: i32) -> Batch {
         Batch {
             base_offset: 0,
@@ -72,12 +72,12 @@ pub fn record(offset_delta: i32, value: &[u8]) -> Vec<u8> {
     signed(Bytes::new(), body.len() as i64).raw(&body).0
 }
 
-/// A number as records write it: zigzag, then a varint.
+/// Appends a zigzag varint.
 pub fn signed(bytes: Bytes, value: i64) -> Bytes {
     bytes.varint(((value << 1) ^ (value >> 63)) as u64)
 }
 
-/// The other way round: the number that `rest` begins with, which goes on behind it.
+/// Reads a zigzag varint and advances `rest`.
 pub fn read_signed(rest: &mut &[u8]) -> Result<i64> {
     let mut value = 0u64;
     for shift in (0..64).step_by(7) {
@@ -90,7 +90,7 @@ pub fn read_signed(rest: &mut &[u8]) -> Result<i64> {
     Ok((value >> 1) as i64 ^ -((value & 1) as i64))
 }
 
-/// The first `length` bytes of `rest`, which goes on behind them.
+/// Returns the first `length` bytes and advances `rest`.
 pub fn take<'a>(rest: &mut &'a [u8], length: i64) -> Result<&'a [u8]> {
     let (taken, left) =
         rest.split_at_checked(usize::try_from(length)?).context("a record that breaks off")?;
@@ -103,7 +103,7 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
     crc(bytes, 0x82f6_3b78)
 }
 
-/// A bit at a time: nothing here is in a hurry.
+/// Computes a CRC bit by bit. Speed does not matter here.
 fn crc(bytes: &[u8], polynomial: u32) -> u32 {
     let mut crc = !0u32;
     for byte in bytes {
@@ -130,12 +130,12 @@ pub fn produce(port: u16, topic: &str, records: &[u8]) -> Result<(i16, i64)> {
     produce_as(port, 7, topic, records)
 }
 
-/// As [`produce`], in a version of one's own.
+/// Like [`produce`], with the given request version.
 pub fn produce_as(port: u16, version: i16, topic: &str, records: &[u8]) -> Result<(i16, i64)> {
     send(port, topic, &produce_request(version, topic, -1, records))
 }
 
-/// As [`produce`], to a partition.
+/// Like [`produce`], for the given partition.
 pub fn produce_to(port: u16, topic: &str, partition: i32, records: &[u8]) -> Result<(i16, i64)> {
     send(port, topic, &request_to(7, topic, partition, -1, records))
 }
@@ -145,7 +145,7 @@ fn send(port: u16, topic: &str, request: &[u8]) -> Result<(i16, i64)> {
     let body = frame::ask(&mut stream, request, 21)?;
     // One topic: count, name, count of partitions, index, error code, base offset.
     let at = 4 + 2 + topic.len() + 4 + 4;
-    let fields = body.get(at..at + 10).context("a Produce response that breaks off")?;
+    let fields = body.get(at..at + 10).context("the Produce response is truncated")?;
     Ok((i16::from_be_bytes([fields[0], fields[1]]), i64::from_be_bytes(fields[2..].try_into()?)))
 }
 
@@ -159,7 +159,7 @@ pub fn create_topic(port: u16, name: &str, partitions: i32) -> Result<()> {
     let code = i16::from_be_bytes(answer.get(at..at + 2).context("a CreateTopics response")?.try_into()?);
     ensure!(code == 0, "{name} could not be created: error {code}");
     let start = std::time::Instant::now();
-    // An empty set of records tells whether the partition is there without adding to it.
+    // An empty Produce request shows whether the partition exists without appending to it.
     while matches!(produce(port, name, &[])?.0, 3 | 5 | 6) {
         ensure!(start.elapsed() < Duration::from_secs(60), "{name} has no leader after 60 s");
         std::thread::sleep(Duration::from_millis(10));
@@ -167,12 +167,12 @@ pub fn create_topic(port: u16, name: &str, partitions: i32) -> Result<()> {
     Ok(())
 }
 
-/// How many records, by offsets, the partition 0 of `topic` holds: its latest offset.
+/// Returns the latest offset of partition 0 of `topic`.
 pub fn end_offset(port: u16, topic: &str) -> Result<i64> {
     end_offset_of(port, topic, 0)
 }
 
-/// The same of any partition.
+/// Returns the latest offset of the given partition.
 pub fn end_offset_of(port: u16, topic: &str, partition: i32) -> Result<i64> {
     let mut stream = frame::connect(port, Duration::from_secs(60))?;
     // ListOffsets version 1: replica, topics (name, partitions (index, timestamp)).
@@ -185,7 +185,7 @@ pub fn end_offset_of(port: u16, topic: &str, partition: i32) -> Result<i64> {
     Ok(i64::from_be_bytes(fields[10..18].try_into()?))
 }
 
-/// gzip that does not compress: a right one, of up to 65,535 bytes.
+/// Returns a valid gzip stream that stores up to 65,535 bytes uncompressed.
 pub fn gzip_stored(bytes: &[u8]) -> Vec<u8> {
     let length = bytes.len() as u16;
     let mut out = vec![0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255, 1];
@@ -197,7 +197,7 @@ pub fn gzip_stored(bytes: &[u8]) -> Vec<u8> {
     out
 }
 
-/// gzip of `zeros` zeros behind `head`: a small stream that becomes very much.
+/// Returns a gzip bomb: a small stream that expands to `head` followed by `zeros` zeros.
 pub fn gzip_bomb(head: &[u8], zeros: usize) -> Vec<u8> {
     let mut out = vec![0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
     let mut bits = Bits::default();
@@ -218,7 +218,7 @@ pub fn gzip_bomb(head: &[u8], zeros: usize) -> Vec<u8> {
     }
     bits.high_first(0, 7);
     out.extend(bits.finish());
-    // Checksum and length, which only the end of all of it would show to be wrong.
+    // A wrong checksum and length, which a reader only notices after decompressing everything.
     out.extend([0; 8]);
     out
 }

@@ -1,4 +1,4 @@
-//! Key stores and certificates as people make them, with keytool and OpenSSL.
+//! Generates key stores and certificates with keytool and OpenSSL, as users do.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,11 +8,12 @@ use anyhow::{Context, Result};
 
 use crate::{machine, process};
 
-/// A JVM takes its time on a busy machine.
+/// Generous, because a JVM is slow on a busy machine.
 const LIMIT: Duration = Duration::from_secs(90);
 
-/// An authority of OpenSSL's, a server's store of keytool's and one with an ECDSA key, and clients: one comes too late, one is of
-/// another authority, and one has another kind of name and, before OpenSSL 3.2, is of version 1.
+/// Creates an OpenSSL CA, two server key stores (one from keytool, one with an ECDSA key) and client
+/// certificates. Of these, one is expired, one is from another CA, and one has an unusual subject and (before
+/// OpenSSL 3.2) is X.509 v1.
 pub fn certificates(dir: &Path) -> Result<()> {
     let script = r#"
 set -e

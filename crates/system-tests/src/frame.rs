@@ -1,4 +1,4 @@
-//! Kafka's frames, written byte by byte: just enough of the wire to ask a server things that no client library would.
+//! A minimal hand-written Kafka wire encoder, for sending requests that no client library would.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -12,7 +12,7 @@ pub const METADATA: i16 = 3;
 pub const API_VERSIONS: i16 = 18;
 pub const CREATE_TOPICS: i16 = 19;
 
-/// Bytes being written, big-endian as Kafka's.
+/// A big-endian byte buffer builder.
 #[derive(Default, Clone)]
 pub struct Bytes(pub Vec<u8>);
 
@@ -41,12 +41,12 @@ impl Bytes {
         self
     }
 
-    /// A string of the versions before the flexible ones.
+    /// Appends a non-flexible string.
     pub fn string(self, v: &str) -> Bytes {
         self.i16(v.len() as i16).raw(v.as_bytes())
     }
 
-    /// A string of the flexible versions.
+    /// Appends a compact string.
     pub fn compact_string(self, v: &str) -> Bytes {
         self.varint(v.len() as u64 + 1).raw(v.as_bytes())
     }
@@ -66,24 +66,24 @@ impl Bytes {
     }
 }
 
-/// A request with its length in front: header v1, or v2 when `flexible`.
+/// Returns a length-prefixed request with header v1, or v2 if `flexible`.
 pub fn request(key: i16, version: i16, correlation: i32, flexible: bool, body: Bytes) -> Vec<u8> {
     let header = Bytes::new().i16(key).i16(version).i32(correlation).string("judge");
     let header = if flexible { header.varint(0) } else { header };
     framed(&header.raw(&body.0).0)
 }
 
-/// `payload` behind its length.
+/// Prefixes `payload` with its length.
 pub fn framed(payload: &[u8]) -> Vec<u8> {
     Bytes::new().i32(payload.len() as i32).raw(payload).0
 }
 
-/// A connection that gives up after `limit` of silence.
+/// Connects to a local port, with `limit` as the connect, read and write timeout.
 pub fn connect(port: u16, limit: Duration) -> Result<TcpStream> {
     connect_to(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), limit)
 }
 
-/// The same, to another host.
+/// Like [`connect`], for any address.
 pub fn connect_to(at: SocketAddr, limit: Duration) -> Result<TcpStream> {
     let stream = TcpStream::connect_timeout(&at, limit).context("connect")?;
     stream.set_read_timeout(Some(limit))?;
@@ -92,14 +92,14 @@ pub fn connect_to(at: SocketAddr, limit: Duration) -> Result<TcpStream> {
     Ok(stream)
 }
 
-/// One response: correlation id and what follows it.
+/// Reads one response and returns its correlation id and the remaining bytes.
 pub fn response(stream: &mut TcpStream) -> Result<(i32, Vec<u8>)> {
     let mut length = [0; 4];
     stream.read_exact(&mut length).context("no response")?;
     let length = i32::from_be_bytes(length);
     ensure!((4..100_000_000).contains(&length), "a response of {length} bytes");
     let mut payload = vec![0; length as usize];
-    stream.read_exact(&mut payload).context("a response that breaks off")?;
+    stream.read_exact(&mut payload).context("the response is truncated")?;
     let correlation = i32::from_be_bytes(payload[..4].try_into()?);
     Ok((correlation, payload.split_off(4)))
 }
@@ -112,15 +112,15 @@ pub fn ask(stream: &mut TcpStream, request: &[u8], correlation: i32) -> Result<V
     Ok(body)
 }
 
-/// How many brokers the Metadata answer lists: a node that lists one is serving clients.
+/// Returns the number of brokers in a Metadata response. A node that lists one is serving clients.
 pub fn brokers(port: u16, limit: Duration) -> Result<i32> {
     let mut stream = connect(port, limit)?;
-    // Version 0 with no topic asks for all of them; version 1's empty list asks for none.
+    // In version 1 an empty topic list means no topics; in version 0 it would mean all.
     let body = ask(&mut stream, &request(METADATA, 1, 7, false, Bytes::new().i32(0)), 7)?;
-    Ok(i32::from_be_bytes(body.get(..4).context("a Metadata response that breaks off")?.try_into()?))
+    Ok(i32::from_be_bytes(body.get(..4).context("the Metadata response is truncated")?.try_into()?))
 }
 
-/// The (key, lowest, highest) versions that the server names.
+/// Returns the server's supported (API key, min version, max version) triples.
 pub fn api_versions(port: u16) -> Result<Vec<(i16, i16, i16)>> {
     let mut stream = connect(port, Duration::from_secs(60))?;
     let body = ask(&mut stream, &request(API_VERSIONS, 0, 9, false, Bytes::new()), 9)?;

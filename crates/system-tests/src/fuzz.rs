@@ -1,8 +1,8 @@
 //! `cargo xtask fuzz [--seconds N] [TARGET ...]`: builds the targets of `fuzz/` with libFuzzer and runs each for a time.
 //!
-//! The build is what `cargo fuzz build --sanitizer none` does, done here because it needs a few compiler flags and no
-//! program of its own. The inputs committed in `fuzz/corpus/TARGET` are where a run starts; what it finds on the way is
-//! kept in `target/fuzz/corpus/TARGET`, and an input that fails in `target/fuzz/failures/TARGET`.
+//! The build matches `cargo fuzz build --sanitizer none`, but only needs a few compiler flags and no extra
+//! tool. A run starts from the inputs in `fuzz/corpus/TARGET`. New inputs are kept in
+//! `target/fuzz/corpus/TARGET`, and failing ones in `target/fuzz/failures/TARGET`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ const TARGETS: [(&str, usize); 5] =
 /// Seconds for each target unless `--seconds` says otherwise.
 const SECONDS: u64 = 20;
 
-/// What the input of one run may make of memory, in MiB. The instrumented program itself takes about 50.
+/// The memory limit of a run, in MiB. The instrumented program itself uses about 50.
 const MEMORY_MIB: u32 = 512;
 
 const FLAGS: [&str; 8] = [
@@ -78,13 +78,13 @@ pub fn run(words: &[&str]) -> Result<()> {
     tally.close()
 }
 
-/// Builds every target; the directory that they are in.
+/// Builds every target and returns their directory.
 fn build() -> Result<PathBuf> {
     let rustc = process::checked(Command::new("rustc").arg("-vV"), Duration::from_secs(60))?;
     let host =
         rustc.lines().find_map(|line| line.strip_prefix("host: ")).context("rustc -vV names no host")?;
     let mut cargo = process::cargo();
-    // With a target of its own, build scripts and macros are built without the flags.
+    // With an explicit `--target`, build scripts and macros are built without the flags.
     cargo
         .current_dir(home())
         .args(["build", "--quiet", "--release", "--bins", "--target", host])

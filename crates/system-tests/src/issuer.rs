@@ -1,4 +1,4 @@
-//! An issuer of tokens on this machine, made of a key of OpenSSL's and a socket.
+//! A local OAuth token issuer that signs with OpenSSL.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -14,7 +14,7 @@ use crate::process;
 /// How long OpenSSL may take on a busy machine.
 const LIMIT: Duration = Duration::from_secs(90);
 
-/// As standard base64, or as URLs have it, without an end.
+/// Encodes as standard base64, or as unpadded URL-safe base64.
 pub fn base64(bytes: &[u8], for_urls: bool) -> String {
     let last = if for_urls { b"-_" } else { b"+/" };
     let letters: Vec<u8> = (b'A'..=b'Z').chain(b'a'..=b'z').chain(b'0'..=b'9').chain(*last).collect();
@@ -47,7 +47,7 @@ impl Key {
         Ok(Key(file))
     }
 
-    /// The set of keys that an issuer shows.
+    /// Returns the JWKS with this key.
     fn shown(&self) -> Result<String> {
         let mut tell = Command::new("openssl");
         let text = process::checked(tell.args(["rsa", "-noout", "-modulus", "-in"]).arg(&self.0), LIMIT)?;
@@ -58,7 +58,7 @@ impl Key {
         Ok(json!({ "keys": [key] }).to_string())
     }
 
-    /// A token with these claims, beside those that every good one has.
+    /// Signs a token with valid default claims, overridden by `claims`.
     pub fn token(&self, head: &Value, claims: &Value) -> Result<String> {
         let mut all =
             json!({"sub": "alice", "iss": "judge", "aud": "kafka", "iat": now(), "exp": now() + 300});
@@ -77,8 +77,8 @@ impl Key {
     }
 }
 
-/// Answers on a port of this machine, as long as this program runs: its keys at `/keys`, a token at `/token` for whoever
-/// knows the client's secret. Those of `/token/expired` and `/token/foreign` must not come in.
+/// Serves the JWKS at `/keys`, and tokens at `/token` for clients that know the secret, until the process
+/// exits. `/token/expired` and `/token/foreign` return tokens that a broker must reject.
 pub fn serve(dir: &Path) -> Result<(u16, Key)> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let port = listener.local_addr()?.port();

@@ -1,4 +1,4 @@
-//! librdkafka's sources out of cargo's registry, and its tests and its load generator built from them.
+//! Fetches librdkafka's sources through Cargo and builds its test suite and load generator.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,26 +14,26 @@ use crate::process;
 /// A build takes two to four minutes on two cores.
 const LIMIT: Duration = Duration::from_secs(1800);
 
-/// Where it is built, and where the verdicts of its tests are kept.
+/// Returns the directory for the build and for cached test results.
 pub fn directory() -> PathBuf {
     process::target().join("system-tests/librdkafka")
 }
 
-/// The test program, and where its sources are.
+/// A built librdkafka test suite.
 pub struct Built {
-    /// The directory of the tests: sources, the program `test-runner`, files that tests read.
+    /// The tests directory, with the sources, the `test-runner` executable and the tests' data files.
     pub tests: PathBuf,
     /// librdkafka's version.
     pub version: String,
 }
 
-/// Fetches, configures and builds, unless that was done.
+/// Fetches, configures and builds librdkafka, unless it is already built.
 pub fn build() -> Result<Built> {
     made("", &["--disable-ssl", "--disable-curl", "--disable-zstd"])
 }
 
-/// The same with TLS and SCRAM, which it takes from OpenSSL, with tokens, which it fetches by libcurl, and with zstd. Nothing
-/// is measured with it, so it is built the quick way.
+/// Like [`build`], with TLS and SCRAM (OpenSSL), OAuth token retrieval (libcurl) and zstd. The build is
+/// unoptimized, because no benchmark uses it.
 pub fn whole() -> Result<Built> {
     let with = [
         "--enable-ssl",
@@ -61,7 +61,7 @@ fn made(kind: &str, more: &[&str]) -> Result<Built> {
     }
     fs::create_dir_all(directory())?;
     process::checked(Command::new("cp").arg("-r").arg(&package).arg(&dir), Duration::from_secs(120))?;
-    // What the machine happens to have must not decide which tests there are.
+    // Disable optional features, so that the set of tests does not depend on the machine's libraries.
     let options = ["--disable-gssapi", "--disable-lz4-ext", "--disable-syslog"];
     process::checked(Command::new("./configure").args(options).args(more).current_dir(&dir), LIMIT)?;
     let jobs = std::thread::available_parallelism().map_or(2, usize::from);
@@ -73,7 +73,7 @@ fn made(kind: &str, more: &[&str]) -> Result<Built> {
     Ok(built)
 }
 
-/// Its load generator, the example `rdkafka_performance`.
+/// Builds librdkafka's load generator, `rdkafka_performance`, and returns its path.
 pub fn performance() -> Result<PathBuf> {
     ensure!(Need::Compiler.find().is_some(), "lacking: {}", Need::Compiler.how());
     let examples = build()?.tests.with_file_name("examples");
@@ -86,7 +86,7 @@ pub fn performance() -> Result<PathBuf> {
     Ok(program)
 }
 
-/// The directory that holds librdkafka inside the fetched package, and its version.
+/// Returns librdkafka's source directory inside the fetched package, and its version.
 fn fetch() -> Result<(PathBuf, String)> {
     let manifest = process::root().join("crates/system-tests/programs/librdkafka/Cargo.toml");
     let mut cargo = process::cargo();

@@ -1,5 +1,5 @@
-//! Clients at work while nodes change hands: Apache Kafka's Java client and librdkafka (kcat) as idempotent producers and as
-//! members of groups; an administrator; Apache Kafka's tools.
+//! Client programs that run while nodes are restarted or swapped: idempotent producers and group members
+//! (Kafka's Java client and kcat), an admin client and Kafka's tools.
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -17,19 +17,19 @@ use crate::machine::Need;
 use crate::peers::{self, Jars};
 use crate::{install, process};
 
-/// How long a program may take to end after it was asked to.
+/// How long a program may take to exit after it is asked to stop.
 const END: Duration = Duration::from_secs(90);
 
 /// How long a tool may take; a JVM on a busy machine is slow to start.
 const TOOL: Duration = Duration::from_secs(240);
 
-/// How clients come to a cluster: where it is and, if it asks who they are, the files that say so.
+/// Client connection settings: the bootstrap servers and, for a secured cluster, the properties files.
 #[derive(Clone, Default)]
 pub struct Way {
     pub bootstrap: String,
-    /// Properties of Java's clients.
+    /// The properties file for Java clients.
     pub java: Option<PathBuf>,
-    /// Properties of librdkafka.
+    /// The properties file for librdkafka.
     pub librdkafka: Option<PathBuf>,
 }
 
@@ -39,7 +39,7 @@ impl<T: AsRef<str> + ?Sized> From<&T> for Way {
     }
 }
 
-/// A program of one class, compiled.
+/// A compiled Java test program.
 pub struct Java {
     jars: Jars,
     classes: PathBuf,
@@ -47,12 +47,12 @@ pub struct Java {
 }
 
 impl Java {
-    /// `Mixed.java`.
+    /// Compiles `Mixed.java`.
     pub fn new() -> Result<Java> {
         Java::of("mixed", "Mixed")
     }
 
-    /// `crates/system-tests/programs/DIR/CLASS.java`.
+    /// Compiles `crates/system-tests/programs/DIR/CLASS.java`.
     pub fn of(dir: &str, class: &'static str) -> Result<Java> {
         Java::with(peers::install()?, dir, class)
     }
@@ -102,19 +102,19 @@ impl Java {
     }
 }
 
-/// Key and value of a line of `kafka-dump-log`.
+/// Returns the key and payload of a `kafka-dump-log` record line.
 pub fn dumped_record(line: &str) -> Option<(&str, &str)> {
     line.strip_prefix("| offset: ")?;
     line.split_once(" key: ")?.1.split_once(" payload: ")
 }
 
-/// A tool of Apache Kafka's release; what it says on standard output.
+/// Runs an Apache Kafka tool and returns its standard output.
 pub fn tool(name: &str, arguments: &[&str]) -> Result<String> {
     let mut tool = peers::quick_tool(&peers::install()?, name)?;
     process::checked(tool.args(arguments), TOOL)
 }
 
-/// A program in the background that works until its standard input ends. Dropped, it is killed.
+/// A background program that runs until its standard input is closed. It is killed on drop.
 pub struct Program {
     name: String,
     child: Child,
@@ -123,7 +123,7 @@ pub struct Program {
 }
 
 impl Program {
-    /// What it says goes to `DIR/NAME.out` and `DIR/NAME.err`.
+    /// Starts the program, with its output in `DIR/NAME.out` and `DIR/NAME.err`.
     pub fn start(dir: &Path, name: &str, mut command: Command) -> Result<Program> {
         let said = dir.join(format!("{name}.out"));
         command.stdin(Stdio::piped()).stdout(File::create(&said)?);
@@ -144,35 +144,37 @@ impl Program {
         lines[lines.len().saturating_sub(10)..].join("\n")
     }
 
-    /// It still works.
+    /// Fails if the program has exited.
     pub fn works(&mut self) -> Result<()> {
         if let Some(status) = self.child.try_wait()? {
-            bail!("{} ended ({status}):\n{}", self.name, self.complaints());
+            bail!("{} exited ({status}):\n{}", self.name, self.complaints());
         }
         Ok(())
     }
 
-    /// Ends its input: it may end from now on.
+    /// Closes standard input, which asks the program to exit.
     pub fn say_no_more(&mut self) {
         drop(self.input.take());
     }
 
-    /// kill -9.
+    /// Kills the program with SIGKILL.
     pub fn kill(mut self) -> Result<()> {
         self.child.kill()?;
         self.child.wait()?;
         Ok(())
     }
 
-    /// Ends its input, or sends it SIGTERM; it must end by itself, and well. What it said.
+    /// Closes standard input, sends SIGTERM if `by_signal` is set, and returns the output. Fails unless the
+    /// program exits successfully.
     pub fn end(mut self, by_signal: bool) -> Result<String> {
         self.say_no_more();
         if by_signal {
             process::signal(self.child.id(), "TERM");
         }
         let status = process::wait(&mut self.child, END)?;
-        let status = status.with_context(|| format!("{} does not end:\n{}", self.name, self.complaints()))?;
-        ensure!(status.success(), "{} ended with {status}:\n{}", self.name, self.complaints());
+        let status =
+            status.with_context(|| format!("{} does not exit:\n{}", self.name, self.complaints()))?;
+        ensure!(status.success(), "{} exited with {status}:\n{}", self.name, self.complaints());
         Ok(self.said())
     }
 }
@@ -206,7 +208,7 @@ impl Librdkafka {
         let mut command = kcat(way)?;
         command.args(["-P", "-E", "-t", topic, "-X", "enable.idempotence=true"]);
         command.args(["-X", "acks=all", "-X", "linger.ms=5"]);
-        // Each record goes to any partition: by itself it stays with one for seconds.
+        // Disable sticky partitioning, which would keep writing to one partition for seconds.
         command.args(["-X", "sticky.partitioning.linger.ms=0"]);
         let mut program = Program::start(dir, "librdkafka-producer", command)?;
         let mut input = program.input.take().context("its input")?;
@@ -228,7 +230,7 @@ impl Librdkafka {
         self.program.works()
     }
 
-    /// The number of records that it was given; it ends well when all of them are acknowledged.
+    /// Stops the producer and returns the number of records sent. Fails unless all were acknowledged.
     pub fn end(self) -> Result<usize> {
         self.stop.store(true, Ordering::Relaxed);
         let fed = self.feeder.join().map_err(|_| anyhow::anyhow!("kcat's feeder panicked"))?;
@@ -241,7 +243,7 @@ impl Librdkafka {
     }
 }
 
-/// librdkafka as a group's member; what it was given goes to its output, `PARTITION OFFSET VALUE`.
+/// Starts kcat as a group member. It prints `PARTITION OFFSET VALUE` for each record.
 pub fn librdkafka_member(dir: &Path, way: impl Into<Way>, topic: &str, group: &str) -> Result<Program> {
     let mut command = kcat(way)?;
     command.args(["-G", group, "-E", "-u", "-q", "-X", "auto.offset.reset=earliest"]);
@@ -249,7 +251,7 @@ pub fn librdkafka_member(dir: &Path, way: impl Into<Way>, topic: &str, group: &s
     Program::start(dir, "librdkafka-member", command)
 }
 
-/// Everything in a topic: each value with the places where it lies.
+/// Reads a whole topic and returns the (partition, offset) pairs of each value.
 pub fn read_all(way: impl Into<Way>, topic: &str) -> Result<HashMap<String, Vec<(i32, i64)>>> {
     let mut command = kcat(way)?;
     command.args(["-C", "-e", "-q", "-o", "beginning", "-t", topic]);
@@ -263,7 +265,7 @@ pub fn read_all(way: impl Into<Way>, topic: &str) -> Result<HashMap<String, Vec<
     Ok(found)
 }
 
-/// `PARTITION OFFSET VALUE`.
+/// Parses `PARTITION OFFSET VALUE`.
 fn three(line: &str) -> Result<(i32, i64, &str)> {
     let mut words = line.splitn(3, ' ');
     let partition = words.next().context("a partition")?.parse().with_context(|| line.to_owned())?;
@@ -271,10 +273,10 @@ fn three(line: &str) -> Result<(i32, i64, &str)> {
     Ok((partition, offset, words.next().context("a value")?))
 }
 
-/// How often each value was given to a member, from its book.
+/// Counts the deliveries of each value in a consumer's output.
 pub fn given(book: &str) -> HashMap<String, usize> {
     let mut counts = HashMap::new();
-    // The last line may be under way.
+    // The last line may be incomplete.
     let whole = &book[..book.rfind('\n').map_or(0, |at| at + 1)];
     for (_, _, value) in whole.lines().filter_map(|line| three(line).ok()) {
         *counts.entry(value.to_owned()).or_insert(0) += 1;
@@ -282,7 +284,7 @@ pub fn given(book: &str) -> HashMap<String, usize> {
     counts
 }
 
-/// A Java producer's book: (number, partition, offset) of every acknowledged record.
+/// Reads a Java producer's journal: (number, partition, offset) of every acknowledged record.
 pub fn acknowledged(book: &Path) -> Result<Vec<(usize, i32, i64)>> {
     let text = fs::read_to_string(book).with_context(|| book.display().to_string())?;
     let line = |line: &str| -> Result<(usize, i32, i64)> {
@@ -293,14 +295,16 @@ pub fn acknowledged(book: &Path) -> Result<Vec<(usize, i32, i64)>> {
     text.lines().map(line).collect()
 }
 
-/// Until `ready` says so.
+/// Polls `ready` until it returns true. Errors are retried until `limit` expires.
 pub fn until(what: &str, limit: Duration, mut ready: impl FnMut() -> Result<bool>) -> Result<()> {
     let start = Instant::now();
     loop {
         let last = ready();
         match last {
             Ok(true) => return Ok(()),
-            Ok(false) if start.elapsed() > limit => bail!("not {what} within {} s", limit.as_secs()),
+            Ok(false) if start.elapsed() > limit => {
+                bail!("timed out waiting for: {what} ({} s)", limit.as_secs())
+            }
             Err(error) if start.elapsed() > limit => return Err(error.context(what.to_owned())),
             _ => thread::sleep(Duration::from_millis(100)),
         }

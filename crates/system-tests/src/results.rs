@@ -1,4 +1,4 @@
-//! The tables of `docs/results/tables.md`: who measures something puts it into its row, and the other rows stay.
+//! Updates single rows of the tables in `docs/results/tables.md`.
 
 use std::fs;
 
@@ -6,7 +6,8 @@ use anyhow::{Context, Result};
 
 use crate::process;
 
-/// Puts a row into the table between these marks, in the place of the one with the same first cell or at the end.
+/// Writes a row to the table between the given markers. It replaces the row with the same first cell, or is
+/// appended.
 pub fn write(marks: &str, cells: &[&str]) -> Result<()> {
     let path = process::root().join("docs/results/tables.md");
     let mut page = fs::read_to_string(&path)?;
@@ -19,12 +20,12 @@ pub fn write(marks: &str, cells: &[&str]) -> Result<()> {
     Ok(fs::write(&path, page)?)
 }
 
-/// As [`write()`], where `UPDATE_DOCS` asks for it.
+/// Like [`write()`], but only if `UPDATE_DOCS` is set.
 pub fn update(marks: &str, cells: &[&str]) -> Result<()> {
     if std::env::var_os("UPDATE_DOCS").is_some() { write(marks, cells) } else { Ok(()) }
 }
 
-/// What a whole run of `cargo xtask COMMAND` has found, where `UPDATE_DOCS` asks for it.
+/// Records the result of a full run of `cargo xtask COMMAND`, if `UPDATE_DOCS` is set.
 pub fn judged(command: &str, found: &str) -> Result<()> {
     update("compatibility", &[&format!("`cargo xtask {command}`"), found])
 }

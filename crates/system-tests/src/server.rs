@@ -1,4 +1,5 @@
-//! One node under judgement: Apache Kafka's or ours, started, stopped and killed the same way on the same directory.
+//! A single node under test. Apache Kafka and Ottla are started, stopped and killed the same way, on the same
+//! directory.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -15,10 +16,10 @@ use crate::frame;
 use crate::peers::{self, HEAP_OF_SERVER};
 use crate::{build, process};
 
-/// The cluster id of every judged cluster.
+/// The cluster id of every test cluster.
 pub const CLUSTER: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 
-/// Whose server it is.
+/// The server implementation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum System {
     Apache,
@@ -41,7 +42,7 @@ impl System {
         }
     }
 
-    /// One of its programs, ready for its arguments: `kafka-storage`, `kafka-server-start`.
+    /// Returns the command for one of its programs, such as `kafka-storage` or `kafka-server-start`.
     pub fn program(self, name: &str) -> Result<Command> {
         match self {
             System::Apache => peers::quick_tool(&peers::install()?, name),
@@ -55,8 +56,8 @@ impl System {
 }
 
 impl System {
-    /// `kafka-storage format`, for the metadata version of a release if one is given. Where a newer Apache Kafka judges, ours
-    /// formats what that does without being asked.
+    /// Returns the `kafka-storage format` command, for the metadata version of `release` if given. If the
+    /// reference is a newer Apache Kafka, Ottla defaults to that release's metadata version.
     pub fn format(self, release: Option<&str>) -> Result<Command> {
         let mut format = self.program("kafka-storage")?;
         format.arg("format");
@@ -68,10 +69,10 @@ impl System {
     }
 }
 
-/// Another build of ours, which stands in for the checkout's.
+/// An Ottla binary to test instead of the one built from this checkout.
 static OTHER: OnceLock<PathBuf> = OnceLock::new();
 
-/// From now on our program is this one, and none is built.
+/// Uses this binary from now on, instead of building one.
 pub fn take_program(program: &str) -> Result<()> {
     let program = fs::canonicalize(program).with_context(|| format!("no program {program}"))?;
     OTHER.set(program).ok().context("only one program can be measured")
@@ -87,7 +88,7 @@ pub fn build() -> Result<()> {
     if OTHER.get().is_some() { Ok(()) } else { build::binary(None).map(drop) }
 }
 
-/// A node's directory, its ports, and what its configuration has beside the usual.
+/// A node's directory, ports and configuration overrides.
 #[derive(Clone)]
 pub struct Site {
     pub dir: PathBuf,
@@ -96,12 +97,12 @@ pub struct Site {
     /// A dynamic quorum, formatted with `--standalone`, in place of `controller.quorum.voters`.
     pub dynamic: bool,
     pub settings: Vec<(String, String)>,
-    /// What a JVM gets.
+    /// JVM flags, if the node runs Apache Kafka.
     jvm: &'static [&'static str],
 }
 
 impl Site {
-    /// An empty directory under `target/NAME` and two free ports.
+    /// Creates an empty directory under `target/system-tests/NAME` and picks two free ports.
     pub fn fresh(name: &str) -> Result<Site> {
         let dir = process::target().join("system-tests").join(name);
         if dir.exists() {
@@ -112,13 +113,14 @@ impl Site {
         Ok(Site { dir, port, controller_port, dynamic: false, settings: Vec::new(), jvm: HEAP_OF_SERVER })
     }
 
-    /// For nodes that live shortly and whose speed nobody measures: of Apache Kafka's only what is needed is compiled, and not well.
+    /// Tunes the JVM for a short-lived node whose speed is not measured: a small heap and no optimizing
+    /// compiler.
     pub fn brief(mut self) -> Site {
         self.jvm = &["-Xmx512m", "-XX:TieredStopAtLevel=1"];
         self
     }
 
-    /// The same site with one more line in its configuration.
+    /// Adds a configuration property.
     pub fn with(mut self, key: &str, value: impl Into<String>) -> Site {
         self.settings.push((key.to_owned(), value.into()));
         self
@@ -128,7 +130,7 @@ impl Site {
         format!("localhost:{}", self.port)
     }
 
-    /// Where the node keeps its partitions.
+    /// Returns the log directory.
     pub fn data(&self) -> PathBuf {
         self.dir.join("data")
     }
@@ -180,11 +182,11 @@ impl Site {
     }
 }
 
-/// Two ports below the range that outgoing connections take theirs from, free at this moment.
+/// Returns `N` currently free ports below the ephemeral port range.
 pub fn free_ports<const N: usize>() -> Result<[u16; N]> {
     let mut found = [0; N];
     let mut held = Vec::new();
-    // Different judges at the same time begin at different places: their writers must never meet each other's nodes.
+    // Concurrent test runs start at different ports, so that one run's producers never reach another's nodes.
     let mut port = match std::env::var("OTTLA_TEST_PORT_BASE") {
         Ok(base) => base.parse().context("OTTLA_TEST_PORT_BASE")?,
         Err(_) => 20_000 + (std::process::id() % 1_000) as u16 * 10,
@@ -211,11 +213,11 @@ pub fn no_panic(log: &str) -> Result<()> {
     }
 }
 
-/// A running node. Dropped, it is killed.
+/// A running node. It is killed on drop.
 pub struct Server {
     pub system: System,
     pub site: Site,
-    /// From the start of the process to its first Metadata answer that lists a broker.
+    /// The time from process start to the first Metadata response that lists a broker.
     pub ready: Duration,
     process: Process,
 }
@@ -226,7 +228,7 @@ impl Server {
         Server::start_within(system, site, Duration::from_secs(180))
     }
 
-    /// As [`Server::start`]; an error when it does not serve within `limit`.
+    /// Like [`Server::start`], but fails if the node is not ready within `limit`.
     pub fn start_within(system: System, site: &Site, limit: Duration) -> Result<Server> {
         site.format(system)?;
         let log = File::options().create(true).append(true).open(site.dir.join("server.log"))?;
@@ -245,10 +247,10 @@ impl Server {
         let mut server = Server { system, site: site.clone(), ready: Duration::ZERO, process };
         while !frame::brokers(site.port, Duration::from_secs(5)).is_ok_and(|n| n > 0) {
             if let Some(status) = server.process.exit()? {
-                bail!("{} ended before it served ({status}){}", system.name(), server.log_tail());
+                bail!("{} exited during startup ({status}){}", system.name(), server.log_tail());
             }
             if start.elapsed() > limit {
-                bail!("{} does not serve after {} s{}", system.name(), limit.as_secs(), server.log_tail());
+                bail!("{} is not ready after {} s{}", system.name(), limit.as_secs(), server.log_tail());
             }
             thread::sleep(Duration::from_millis(1));
         }
@@ -264,7 +266,7 @@ impl Server {
         self.site.bootstrap()
     }
 
-    /// What the node logged so far, in all its lives on this site.
+    /// Returns the node's log, across all restarts on this site.
     pub fn log(&self) -> String {
         fs::read(self.site.dir.join("server.log"))
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
@@ -277,7 +279,7 @@ impl Server {
         format!("\n--- its log\n{}", lines[lines.len().saturating_sub(30)..].join("\n"))
     }
 
-    /// SIGTERM; waits for a controlled end.
+    /// Sends SIGTERM and waits for the controlled shutdown.
     pub fn stop(mut self) -> Result<ExitStatus> {
         self.process.terminate()?;
         match self.process.wait(Duration::from_secs(120))? {
@@ -291,13 +293,13 @@ impl Server {
         Ok(self.process.kill()?)
     }
 
-    /// Whether the process is still there.
+    /// Returns whether the process is still running.
     pub fn alive(&mut self) -> bool {
         matches!(self.process.exit(), Ok(None))
     }
 }
 
-/// Processor seconds (user and system) that a process has used.
+/// Returns the CPU time (user and system) of a process, in seconds.
 pub fn cpu_seconds(pid: u32) -> Result<f64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
@@ -305,7 +307,7 @@ pub fn cpu_seconds(pid: u32) -> Result<f64> {
     Ok(ticks / ticks_per_second())
 }
 
-/// Processor seconds of all programs that this one has started and that have ended.
+/// Returns the CPU time of all child processes that have exited, in seconds.
 pub fn children_cpu_seconds() -> Result<f64> {
     let stat = fs::read_to_string("/proc/self/stat")?;
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
@@ -323,12 +325,12 @@ pub fn resident_mib(pid: u32) -> Result<f64> {
     status_mib(pid, "VmRSS:")
 }
 
-/// What of that is its own, and no page of a file, in MiB.
+/// Returns the anonymous (not file-backed) resident memory of a process, in MiB.
 pub fn private_mib(pid: u32) -> Result<f64> {
     status_mib(pid, "RssAnon:")
 }
 
-/// The most that a process was ever resident with, in MiB.
+/// Returns the peak resident memory of a process, in MiB.
 pub fn peak_mib(pid: u32) -> Result<f64> {
     status_mib(pid, "VmHWM:")
 }

@@ -1,5 +1,5 @@
-//! The producer and the share consumers that judge share groups (KIP-932): whatever happens to them and to the nodes, every record is
-//! acknowledged once, and given to nobody after that.
+//! A workload for share groups (KIP-932). Whichever consumers or nodes fail, every record must be
+//! acknowledged exactly once and never be delivered after that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -15,12 +15,12 @@ use crate::programs::{self, Java, Librdkafka, Program};
 pub const TOPIC: &str = "orders";
 pub const GROUP: &str = "workers";
 pub const PARTITIONS: i32 = 3;
-/// As the share coordinators write down what became of a record.
+/// Delivery states, as the share coordinator stores them.
 const ACKNOWLEDGED: i64 = 2;
 const ARCHIVING: i64 = 3;
 const ARCHIVED: i64 = 4;
 const LIMIT: Duration = Duration::from_secs(180);
-/// Members hold records for this time, and are missed after it.
+/// Short record locks and session timeouts.
 pub const SHORT: [(&str, &str); 6] = [
     ("group.share.min.record.lock.duration.ms", "1000"),
     ("group.share.record.lock.duration.ms", "6000"),
@@ -30,12 +30,12 @@ pub const SHORT: [(&str, &str); 6] = [
     ("group.share.heartbeat.interval.ms", "500"),
 ];
 
-/// On a busy machine a member may have a record for seconds before it can say anything of it. What it has for too long others
-/// get, too, and what comes back so often is given up: neither is to happen where nodes are killed.
+/// Longer locks and a higher delivery limit, for tests that kill nodes. On a busy machine a member can hold a
+/// record for seconds; its lock must not expire so often that the record is archived.
 pub const PATIENT: [(&str, &str); 2] =
     [("group.share.record.lock.duration.ms", "20000"), ("group.share.delivery.count.limit", "10")];
 
-/// Has a group begin at the first record.
+/// Sets `share.auto.offset.reset=earliest` for a group.
 pub fn earliest(bootstrap: &str, group: &str) -> Result<()> {
     let words = [
         "--bootstrap-server",
@@ -60,7 +60,8 @@ pub struct ShareMembers {
 }
 
 impl ShareMembers {
-    /// Two members of the usual release and one of 4.4; [`TOPIC`] is there, and the nodes' directories lie in `dir`.
+    /// Starts two members of the reference release and one of 4.4. [`TOPIC`] must exist, and `dir` must
+    /// contain the nodes' directories.
     pub fn start(dir: &Path, bootstrap: &str) -> Result<ShareMembers> {
         let (usual, newer) = (Java::of("groups", "Members")?, peers::streams_jars_of("4.4.0")?);
         let newer = usual.running_with(newer);
@@ -75,17 +76,17 @@ impl ShareMembers {
         Ok(ShareMembers { dir: dir.to_owned(), bootstrap: bootstrap.to_owned(), producer, members })
     }
 
-    /// kill -9 of the first member.
+    /// Kills the first member with SIGKILL.
     pub fn kill_one(&mut self) -> Result<()> {
         self.members[0].program.take().context("a member")?.kill()
     }
 
-    /// The living members are done with records of every partition that they were not done with before.
+    /// Waits until the running members have acknowledged new records of every partition.
     pub fn go_on(&mut self) -> Result<()> {
         let members = &mut self.members;
         let before: BTreeSet<PartitionOffset> =
             members.iter().flat_map(Member::acknowledged).map(|it| it.0).collect();
-        programs::until("done with more of each partition", LIMIT, || {
+        programs::until("new acknowledgements in every partition", LIMIT, || {
             for program in members.iter_mut().filter_map(|member| member.program.as_mut()) {
                 program.works()?;
             }
@@ -96,28 +97,29 @@ impl ShareMembers {
         })
     }
 
-    /// Ends it when the group is done with everything, and says how much that was.
+    /// Waits until every record is acknowledged, stops the workload and returns a summary.
     pub fn end(self) -> Result<String> {
         let ShareMembers { dir, bootstrap, mut producer, mut members } = self;
         producer.works()?;
         producer.end()?;
         let written = programs::read_all(&bootstrap, TOPIC)?;
         let places: BTreeSet<PartitionOffset> = written.values().flatten().copied().collect();
-        programs::until("done with everything", LIMIT, || {
+        programs::until("all records acknowledged", LIMIT, || {
             let done: BTreeSet<PartitionOffset> =
                 members.iter().flat_map(Member::acknowledged).map(|it| it.0).collect();
             let unheard = &places - &done;
             if unheard.is_empty() {
                 return Ok(true);
             }
-            // Whoever is killed, or loses its node, may not learn what counts all the same.
+            // A member that is killed, or loses its broker, may never learn that its acknowledgement
+            // succeeded.
             let stored = Stored::read(&dir)?;
             let lacking = &unheard - &stored.acknowledged;
             let mut reasons: BTreeMap<String, usize> = BTreeMap::new();
             lacking.iter().for_each(|place| *reasons.entry(stored.why(place)).or_default() += 1);
             ensure!(
                 lacking.is_empty(),
-                "{} of {} records were acknowledged by nobody, the first one is {:?}: {reasons:?}",
+                "{} of {} records were never acknowledged, starting with {:?}: {reasons:?}",
                 lacking.len(),
                 places.len(),
                 lacking.first()
@@ -137,23 +139,23 @@ impl ShareMembers {
         for (place, at, count) in members.iter().flat_map(Member::given) {
             again += usize::from(count > 1);
             if let Some(end) = ended.get(&place) {
-                ensure!(at <= *end, "{place:?} came again {} ms after it was acknowledged", at - end);
+                ensure!(at <= *end, "{place:?} was redelivered {} ms after it was acknowledged", at - end);
             }
         }
-        Ok(format!("{} records, {again} handed out again", places.len()))
+        Ok(format!("{} records, {again} redelivered", places.len()))
     }
 }
 
 /// A partition and an offset.
 type PartitionOffset = (i32, i64);
 
-/// What the share coordinators have written down of the group's records.
+/// The group's state, as stored by the share coordinators.
 #[derive(Debug, Default, PartialEq)]
 struct Stored {
     acknowledged: BTreeSet<PartitionOffset>,
-    /// Nobody gets them any more; how often they were handed out.
+    /// Archived records, with their delivery counts.
     given_up: BTreeMap<PartitionOffset, i64>,
-    /// Where the group goes on in each partition.
+    /// The start offset of each partition.
     starts: BTreeMap<i32, i64>,
 }
 
@@ -172,7 +174,7 @@ impl Stored {
         Stored::of(&programs::tool("kafka-dump-log", &words)?)
     }
 
-    /// Of what `kafka-dump-log` says.
+    /// Parses the output of `kafka-dump-log`.
     fn of(dumped: &str) -> Result<Stored> {
         let mut stored = Stored::default();
         for (key, payload) in dumped.lines().filter_map(programs::dumped_record) {
@@ -197,7 +199,7 @@ impl Stored {
         Ok(stored)
     }
 
-    /// Why nobody is done with a record that is not acknowledged.
+    /// Explains why a record is not acknowledged.
     fn why(&self, place: &PartitionOffset) -> String {
         let start = self.starts.get(&place.0).copied().unwrap_or(-1);
         match self.given_up.get(place) {
@@ -214,7 +216,7 @@ struct Member {
 }
 
 impl Member {
-    /// The lines of its book that begin with a letter, as numbers; the last one may be under way.
+    /// Returns the numbers in the journal lines that start with `letter`. An incomplete last line is skipped.
     fn lines(&self, letter: &str) -> Vec<Vec<i64>> {
         let text = fs::read(&self.book).map(|b| String::from_utf8_lossy(&b).into_owned()).unwrap_or_default();
         let whole = &text[..text.rfind('\n').map_or(0, |at| at + 1)];
@@ -222,12 +224,12 @@ impl Member {
         lines.map(|line| line.split_whitespace().filter_map(|word| word.parse().ok()).collect()).collect()
     }
 
-    /// The places of records that it was given, when, and how often they had been handed out by then.
+    /// Returns the position, time and delivery count of each delivered record.
     fn given(&self) -> Vec<(PartitionOffset, i64, i64)> {
         self.lines("G").into_iter().map(|it| ((it[1] as i32, it[2]), it[0], it[3])).collect()
     }
 
-    /// The places of records whose acknowledgement counts, and since when.
+    /// Returns the position and time of each confirmed acknowledgement.
     fn acknowledged(&self) -> Vec<(PartitionOffset, i64)> {
         self.lines("A").into_iter().map(|it| ((it[1] as i32, it[2]), it[0])).collect()
     }

@@ -1,5 +1,5 @@
-//! The word count of Kafka Streams that judges streams groups (KIP-1071): whatever happens to its members and their coordinator, every
-//! word is counted exactly once.
+//! A Kafka Streams word count for testing streams groups (KIP-1071). Whichever members or coordinators fail,
+//! every word must be counted exactly once.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,13 +10,13 @@ use anyhow::{Context, Result, ensure};
 use crate::peers;
 use crate::programs::{self, Java, Librdkafka, Program};
 
-/// The application, which is its group's id.
+/// The application id, which is also the group id.
 pub const GROUP: &str = "words";
-/// What it reads, and what it writes.
+/// The input and output topics.
 pub const TOPICS: [&str; 2] = ["lines", "counts"];
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Settings of nodes with which a silent member is missed soon, and what it left open is ended soon.
+/// Broker settings that quickly expire a dead member and abort its open transaction.
 pub const SHORT: [(&str, &str); 7] = [
     ("group.streams.min.session.timeout.ms", "3000"),
     ("group.streams.session.timeout.ms", "3000"),
@@ -24,11 +24,11 @@ pub const SHORT: [(&str, &str); 7] = [
     ("group.streams.heartbeat.interval.ms", "300"),
     ("group.streams.initial.rebalance.delay.ms", "500"),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "500"),
-    // What the broker makes for the application outlives a node, too.
+    // The application's internal topics must survive the loss of a node too.
     ("default.replication.factor", "3"),
 ];
 
-/// A number that a word had, and where it stands.
+/// The (partition, offset) of an output record, and the count in it.
 type Counted = ((i32, i64), usize);
 
 /// A producer of lines, and members that count their words.
@@ -41,8 +41,8 @@ pub struct WordCount {
 }
 
 impl WordCount {
-    /// Two members at work, of the usual release and of 4.4; [`TOPICS`] are there. A transaction that is open for longer than `patience`
-    /// is aborted, and the member that has it ends.
+    /// Starts two members, of the reference release and of 4.4. [`TOPICS`] must exist. `patience` is the
+    /// transaction timeout; a member whose transaction exceeds it exits.
     pub fn start(dir: &Path, bootstrap: &str, patience: Duration) -> Result<WordCount> {
         let releases = [peers::streams_jars()?, peers::streams_jars_of("4.4.0")?];
         let releases = releases.map(|jars| Java::with(jars, "groups", "Streams"));
@@ -61,7 +61,8 @@ impl WordCount {
         Program::start(&self.dir, name, java.command(&self.bootstrap, &["count", &state, &patience]))
     }
 
-    /// One more member, of 4.4 and without any state: until a task has moved to it that it had a copy of. The group has no standby tasks.
+    /// Adds a 4.4 member without local state, and waits until one of its warm-up tasks becomes active. The
+    /// group has no standby tasks.
     pub fn warm_up(&mut self) -> Result<()> {
         let java = Java::with(peers::streams_jars_of("4.4.0")?, "groups", "Streams")?;
         let mut member = self.member(&java, "member-3")?;
@@ -73,7 +74,7 @@ impl WordCount {
         Ok(())
     }
 
-    /// The living members count more lines than before.
+    /// Waits until the running members have counted more lines.
     pub fn goes_on(&mut self) -> Result<()> {
         let WordCount { bootstrap, members, .. } = self;
         let so_far = || -> Result<usize> { Ok(counts(bootstrap)?.get("p").map_or(0, Vec::len)) };
@@ -84,12 +85,12 @@ impl WordCount {
         })
     }
 
-    /// kill -9 of the first member.
+    /// Kills the first member with SIGKILL.
     pub fn kill_member(&mut self) -> Result<()> {
         self.members.remove(0).kill()
     }
 
-    /// Ends it when everything is counted: how many lines there were.
+    /// Waits until all lines are counted, verifies the counts and returns the number of lines.
     pub fn end(mut self) -> Result<usize> {
         self.producer.works()?;
         let lines = self.producer.end()?;
@@ -110,7 +111,7 @@ impl WordCount {
     }
 }
 
-/// What was counted: for each word the numbers that it had one after the other.
+/// Returns the successive counts of each word.
 fn counts(bootstrap: &str) -> Result<BTreeMap<String, Vec<usize>>> {
     let mut counts: BTreeMap<String, Vec<Counted>> = BTreeMap::new();
     for (text, places) in programs::read_all(bootstrap, TOPICS[1])? {

@@ -118,7 +118,7 @@ impl Node {
                 "listeners=PLAINTEXT://{},CONTROLLER://{host}:{CONTROLLER_PORT}",
                 node.address
             ));
-            // A wiped voter has a new directory id, so it cannot vote until it has replaced its former self.
+            // A wiped voter has a new directory id, so it cannot vote until it has replaced its old entry.
             lines.push("controller.quorum.auto.join.enable=true".into());
         } else {
             lines.push("process.roles=broker".into());

@@ -1,4 +1,4 @@
-//! Programs in Go, built with modules of their own under `target/`.
+//! Builds the Go programs, with a private module cache under `target/`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use crate::machine::Need;
 use crate::process;
 
-/// Builds the program whose sources lie in `sources`, and returns it.
+/// Builds the program in `sources` and returns its path.
 pub fn program(sources: &Path, name: &str) -> Result<PathBuf> {
     let program = process::target().join("peers").join(name);
     let mut build = go(sources)?;
@@ -18,7 +18,7 @@ pub fn program(sources: &Path, name: &str) -> Result<PathBuf> {
     Ok(program)
 }
 
-/// `go` in the directory of a module, with what it fetches and builds kept under `target/`.
+/// Returns a `go` command for a module, with its caches under `target/`.
 pub fn go(module: &Path) -> Result<Command> {
     let program = Need::Go.find().with_context(|| format!("lacking: {}", Need::Go.how()))?;
     let kept = process::target().join("peers/go");

@@ -23,7 +23,7 @@ const VERSIONS: &[(&str, &[&str], bool)] = &[
 
 const BASE: &[&str] = &["Judge", "Members"];
 
-/// What each class reports.
+/// The checks that each class reports.
 fn checks_of(class: &str) -> &'static [&'static str] {
     match class {
         "AdminOf1" => &["describe", "partitions", "delete"],
@@ -69,7 +69,8 @@ fn client(version: &str, classes: &'static [&'static str], zstd: bool) -> Result
     Ok(Client { name: format!("java {version}"), checks, run: Box::new(run) })
 }
 
-/// The program of any version as one types it into a shell, for a machine that is not this one; topics of two replicas.
+/// Returns a shell command that runs the program with this client version on a tutorial machine. Its topics
+/// have two replicas.
 pub fn typed(version: &str, bootstrap: &str, prefix: &str, phase: &str) -> Result<String> {
     let known = VERSIONS.iter().find(|(known, ..)| *known == version);
     let (classes, zstd) = known.map_or((VERSIONS[3].1, true), |(_, classes, zstd)| (*classes, *zstd));
@@ -85,7 +86,7 @@ pub fn typed(version: &str, bootstrap: &str, prefix: &str, phase: &str) -> Resul
     ))
 }
 
-/// The classes of one version, compiled once for as long as their sources are the same.
+/// Compiles the classes for one version, unless their sources are unchanged.
 fn compile(version: &str, jars: &Jars, classes: &[&str]) -> Result<PathBuf> {
     let files: Vec<PathBuf> =
         BASE.iter().chain(classes).map(|class| sources("java").join(format!("{class}.java"))).collect();

@@ -1,4 +1,4 @@
-//! kcat, the command line of librdkafka, as distributions carry it: what people type in a shell.
+//! kcat, librdkafka's command-line client, as Linux distributions ship it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,12 +14,12 @@ use crate::process;
 
 pub const NAME: &str = "kcat";
 
-/// How long it may take for anything, beside other clients on a busy machine.
+/// Hang guard for one kcat run on a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);
 const RECORDS: usize = 200;
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
-/// kcat, its checks written here: it has no language of its own.
+/// Returns the kcat client. Its checks are written here, because kcat cannot be scripted.
 pub fn client(program: PathBuf) -> Client {
     let checks = vec![
         "create",
@@ -128,7 +128,7 @@ impl Kcat {
         self.say(&all)?.lines().map(|line| serde_json::from_str(line).context("kcat's JSON")).collect()
     }
 
-    /// Topics that nobody created appear with the first record, with the server's number of partitions.
+    /// Checks that the first record auto-creates a topic with the broker's default partition count.
     fn create(&self) -> Result<()> {
         self.produce("auto", &["first".to_owned()], &[])?;
         let listed: Value = serde_json::from_str(&self.say(&["-L", "-J"])?)?;
@@ -154,7 +154,7 @@ impl Kcat {
         for (i, record) in records.iter().enumerate() {
             ensure!(record["offset"] == i, "offset {i}, not {}", record["offset"]);
             let (k, v) = (key(i), value(i));
-            // kcat's JSON keeps an empty key as it is in one version and writes null in another.
+            // Depending on the version, kcat's JSON shows an empty key as empty or as null.
             ensure!(record["key"].as_str().unwrap_or_default() == k, "the key of {i}, not {}", record["key"]);
             ensure!(record["payload"].as_str().unwrap_or_default() == v, "the value of {i}");
             ensure!(v.is_empty() == record["payload"].is_null(), "a tombstone at {i}");
@@ -207,7 +207,7 @@ impl Kcat {
         Ok(())
     }
 
-    /// Two members: the first has both partitions, they share, the second leaves.
+    /// Checks rebalancing: one member has both partitions, a second one joins and takes one, and then leaves.
     fn group(&self) -> Result<()> {
         self.produce("group", &["a".to_owned()], &["-p", "0"])?;
         let one = Member::join(self, "one")?;
@@ -239,7 +239,7 @@ impl Kcat {
         self.read_on(3, "value-7")
     }
 
-    /// The group reads `count` records, the first of which is `first`, and commits on its way out.
+    /// Reads `count` records as a group, starting with `first`, and commits on exit.
     fn read_on(&self, count: usize, first: &str) -> Result<()> {
         let group = self.topic("commit");
         let count = count.to_string();
@@ -254,7 +254,7 @@ impl Kcat {
     }
 }
 
-/// A kcat that is a member of the group for as long as it runs.
+/// A running kcat group member.
 struct Member {
     child: Child,
     out: PathBuf,
@@ -278,7 +278,7 @@ impl Member {
         Ok(Member { child: command.spawn()?, out, err })
     }
 
-    /// The partitions of the last assignment; nothing after a revocation.
+    /// Returns the partitions of the last assignment, or none after a revocation.
     fn owned(&self) -> Result<Vec<u32>> {
         let text = fs::read_to_string(&self.err)?;
         let Some(line) = text.lines().rfind(|line| line.contains("rebalanced")) else {

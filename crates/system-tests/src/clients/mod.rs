@@ -1,4 +1,4 @@
-//! Client libraries of many makers, each with a program of ours in its language and what that must report as passed.
+//! Third-party client libraries, each with a test program in its language and the checks that it must pass.
 
 pub mod go;
 pub mod java;
@@ -20,7 +20,7 @@ const LIMIT: Duration = Duration::from_secs(240);
 /// One client library in one version.
 pub struct Client {
     pub name: String,
-    /// The checks that it must report as passed, no fewer.
+    /// The checks that it must report as passed.
     pub checks: Vec<&'static str>,
     pub run: Box<Run>,
 }
@@ -28,14 +28,14 @@ pub struct Client {
 /// (bootstrap, prefix of topics and groups, phase) -> the lines `ok NAME` and `fail NAME: REASON`.
 pub type Run = dyn Fn(&str, &str, &str) -> Result<String> + Send + Sync;
 
-/// Replicas of the topics that the programs make; they read it from their environment.
+/// The replication factor of the programs' topics. They read it from the environment.
 pub static COPIES: AtomicUsize = AtomicUsize::new(1);
 
 fn copies() -> usize {
     COPIES.load(Ordering::Relaxed)
 }
 
-/// Runs a client's program; its end counts, and its lines.
+/// Runs a client's program, checks its exit status and returns its output.
 fn lines_of(command: &mut Command) -> Result<String> {
     command.env("JUDGE_COPIES", copies().to_string());
     let output = process::capture(command, LIMIT)?;
@@ -45,7 +45,7 @@ fn lines_of(command: &mut Command) -> Result<String> {
     Ok(output.stdout)
 }
 
-/// The directory of the judges' sources in this repository.
+/// Returns the directory of the test programs' sources.
 fn sources(name: &str) -> std::path::PathBuf {
     process::root().join("crates/system-tests/programs/clients").join(name)
 }

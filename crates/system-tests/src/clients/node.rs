@@ -1,4 +1,4 @@
-//! kafkajs, the newest, with the codecs that it leaves to others.
+//! The latest kafkajs, with its external compression codecs.
 
 use std::fs;
 use std::path::PathBuf;
@@ -44,7 +44,8 @@ pub fn client(node: PathBuf) -> Result<Client> {
     Ok(Client { name: format!("kafkajs {version}"), checks, run: Box::new(run) })
 }
 
-/// The packages under `target/`, and the judge beside them, where Node.js looks for what it requires.
+/// Installs the packages under `target/` and copies the test program beside them, where Node.js resolves its
+/// imports.
 pub fn install() -> Result<PathBuf> {
     let dir = install::npm_packages("node", &sources("node").join("package.json"))?;
     fs::copy(sources("node").join("judge.js"), dir.join("judge.js"))?;

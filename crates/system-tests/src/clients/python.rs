@@ -1,5 +1,5 @@
-//! The Python clients: kafka-python 2.0.2 on a Python that it still imports on, the newest confluent-kafka (librdkafka)
-//! and aiokafka; each in a virtual environment of its own under `target/`.
+//! The Python clients: kafka-python 2.0.2 on a Python old enough for it, and the latest confluent-kafka
+//! (librdkafka) and aiokafka. The virtual environments are under `target/`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,17 +1,17 @@
-//! Judges a history of sends and polls as Jepsen's workload for Kafka does, by the names it gives to anomalies. There are
-//! no transactions here, so every operation touches one partition.
+//! Checks a history of sends and polls like Jepsen's Kafka workload, and uses its names for anomalies. There
+//! are no transactions, so every operation touches one partition.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
-/// What became of a send.
+/// The outcome of a send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// Acknowledged; the offset, unless the broker said that it has the record already.
+    /// Acknowledged, with the offset unless the broker reported a duplicate.
     Taken(Option<i64>),
-    /// Refused before it could be appended.
+    /// Rejected before it could be appended.
     Refused,
-    /// Nobody knows. It may be appended long after its sender gave up.
+    /// Unknown. It may be appended long after the sender gave up.
     Unknown,
 }
 
@@ -21,13 +21,13 @@ pub enum What {
         value: u64,
         outcome: Outcome,
     },
-    /// In the order in which they were given.
+    /// The records, in the order in which they were received.
     Poll {
         records: Vec<(i64, u64)>,
     },
 }
 
-/// One operation of a process, which has one at a time.
+/// One operation. Each process runs one at a time.
 #[derive(Debug, Clone)]
 pub struct Operation {
     pub process: usize,
@@ -37,7 +37,7 @@ pub struct Operation {
     pub what: What,
 }
 
-/// Every anomaly, with its name in front. `history`: each process's operations in its order.
+/// Returns every anomaly, prefixed with its name. `history` has each process's operations in order.
 pub fn anomalies(history: &[Operation]) -> Vec<String> {
     let mut found = Vec::new();
     let versions = Versions::of(history, &mut found);
@@ -47,7 +47,7 @@ pub fn anomalies(history: &[Operation]) -> Vec<String> {
     found
 }
 
-/// Which value lies where, by all that was acknowledged and polled.
+/// Maps offsets to values, from all acknowledgements and polls.
 struct Versions {
     at: BTreeMap<(i32, i64), u64>,
     polled: HashSet<(i32, u64)>,
@@ -148,8 +148,8 @@ impl Versions {
     }
 }
 
-/// G0 and G1c with their process and realtime variants: write order, what was read from whom, each process's order and
-/// the order of what did not overlap must fit together.
+/// Checks G0 and G1c with their process and realtime variants: write-write, write-read, process and real-time
+/// order must not form a cycle.
 fn cycles(history: &[Operation], versions: &Versions, found: &mut Vec<String>) {
     let ops = history.len();
     let mut ends: Vec<(Duration, usize)> =
@@ -216,7 +216,7 @@ fn cycles(history: &[Operation], versions: &Versions, found: &mut Vec<String>) {
     }
 }
 
-/// What it did it had done when it ended.
+/// An operation that took effect by its end time.
 fn is_complete(operation: &Operation) -> bool {
     !matches!(operation.what, What::Send { outcome: Outcome::Unknown | Outcome::Refused, .. })
 }
@@ -257,7 +257,7 @@ mod tests {
             send(0, 3, 11, Outcome::Taken(None)),
             send(1, 4, 21, Outcome::Refused),
             poll(2, 5, &[(0, 10), (1, 11)]),
-            // What nobody knew of came in late.
+            // A send with an unknown outcome was appended late.
             poll(2, 6, &[(2, 20)]),
         ];
         assert_eq!(anomalies(&history), Vec::<String>::new());
@@ -291,7 +291,7 @@ mod tests {
                     poll(2, 3, &[(1, 11)]),
                 ],
             ),
-            // The second began after the first had ended, and lies before it.
+            // The second started after the first had finished, but has a lower offset.
             (
                 "G0 or G1c",
                 &[send(0, 1, 10, taken(1)), send(1, 2, 20, taken(0)), poll(2, 3, &[(0, 20), (1, 10)])],

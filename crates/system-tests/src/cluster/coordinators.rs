@@ -1,9 +1,9 @@
-//! Where groups are coordinated.
+//! Maps groups to their coordinators.
 
-/// The partition of `__consumer_offsets` that a group's records lie in: Java's hash of its name.
+/// Returns the `__consumer_offsets` partition of a group, from the Java hash code of its id.
 pub fn partition_of(group: &str, partitions: i32) -> i32 {
     let hash = group.encode_utf16().fold(0i32, |h, c| h.wrapping_mul(31).wrapping_add(i32::from(c)));
-    // Kafka's `Utils.abs`: the smallest number of all has no positive one.
+    // Like Kafka's `Utils.abs`, which handles `i32::MIN` specially.
     hash.checked_abs().unwrap_or(0) % partitions
 }
 
@@ -13,7 +13,7 @@ mod tests {
 
     #[test]
     fn groups_lie_where_java_puts_them() {
-        // "both".hashCode() is 3029889, "polygenelubricants".hashCode() is the smallest of all.
+        // "both".hashCode() is 3029889, and "polygenelubricants".hashCode() is `i32::MIN`.
         assert_eq!(partition_of("both", 5), 4);
         assert_eq!(partition_of("polygenelubricants", 5), 0);
         // Less than 0: -1068799201.

@@ -1,7 +1,8 @@
-//! The independent checker: writers that keep a book of every acknowledgement, and kcat, which reads all of it back.
+//! An independent data loss checker: producers that record every acknowledgement, and kcat, which reads
+//! everything back.
 //!
-//! A writer owns one partition. It is idempotent: it sends batch after batch of one record with the next sequence
-//! number, and sends the same one again until it is acknowledged, wherever the leader is by then.
+//! Each producer owns one partition and is idempotent. It sends single-record batches with consecutive
+//! sequence numbers, and retries each one on the current leader until it is acknowledged.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::TcpStream;
@@ -20,23 +21,23 @@ use crate::frame;
 use crate::machine::Need;
 use crate::process;
 
-/// How long one record may wait for its acknowledgement before its writer gives up. On a busy machine a JVM alone takes half a
-/// minute to start; what was lost stays lost for longer.
+/// How long a producer retries one record. It is generous because a JVM can take half a minute to start on a
+/// busy machine.
 const PATIENCE: Duration = Duration::from_secs(180);
-/// How long one request may wait: a leader that stands still shall be left soon.
+/// The request timeout. It is short so that a paused leader is abandoned soon.
 const ANSWER: Duration = Duration::from_secs(3);
-/// How long a writer that was asked to end still tries the record at hand.
+/// How long a stopping producer keeps retrying its current record.
 const STOPPING: Duration = Duration::from_secs(10);
-/// How long everything that was acknowledged may take to be shown: who leads since a moment ago shows the last records when its
-/// followers have confirmed them. What is lost stays lost.
+/// How long acknowledged records may take to become readable. A new leader exposes the last ones only after
+/// its followers have fetched them.
 const SHOWN: Duration = Duration::from_secs(60);
-/// Between two records of one writer: a full speed race would hide nothing, but fill the disk.
+/// The pause between two records of one producer. Full speed would only fill the disk.
 const PACE: Duration = Duration::from_millis(2);
-/// NOT_ENOUGH_REPLICAS_AFTER_APPEND and its like, and leaders that moved: the same record again.
+/// Retriable errors, such as leader changes and NOT_ENOUGH_REPLICAS_AFTER_APPEND.
 const AGAIN: &[i16] = &[3, 5, 6, 7, 8, 9, 13, 15, 16, 19, 20, 56, 74, 75, 76];
 const DUPLICATE_SEQUENCE: i16 = 46;
 
-/// One writer's book.
+/// One producer's acknowledgements.
 #[derive(Default)]
 struct Book {
     /// Offset (-1: acknowledged as a duplicate) of record 0, 1, 2 ...
@@ -44,7 +45,7 @@ struct Book {
     silence: Duration,
 }
 
-/// Writers at work, one for each partition.
+/// The running producers, one per partition.
 pub struct Ledger {
     topic: String,
     stop: Arc<AtomicBool>,
@@ -52,7 +53,7 @@ pub struct Ledger {
     writers: Vec<JoinHandle<Result<Book>>>,
 }
 
-/// What the readers found.
+/// The result of a successful verification.
 pub struct Verdict {
     pub records: usize,
     /// The longest time that a partition's writer waited for an acknowledgement.
@@ -71,11 +72,11 @@ impl Ledger {
         Ok(ledger)
     }
 
-    /// The same, without waiting for an acknowledgement.
+    /// Like [`Ledger::open`], without waiting for an acknowledgement.
     pub fn begin(nodes: &Nodes, topic: &str, partitions: i32, copies: i16) -> Result<Ledger> {
         until("the topic is created", || {
             match wire::create_topic(nodes.ports()[0], topic, partitions, copies)? {
-                // It may be there already from an attempt whose answer got lost.
+                // The topic may already exist if the response to an earlier attempt was lost.
                 0 | 36 => Ok(()),
                 code => bail!("CreateTopics: error {code}"),
             }
@@ -92,7 +93,7 @@ impl Ledger {
         Ok(Ledger { topic: topic.to_owned(), stop, count, writers })
     }
 
-    /// Where its records are.
+    /// Returns the topic's name.
     pub fn topic(&self) -> &str {
         &self.topic
     }
@@ -102,14 +103,15 @@ impl Ledger {
         let (start, before) = (Instant::now(), self.count.load(Ordering::Relaxed));
         while self.count.load(Ordering::Relaxed) < before + more {
             let ended = self.writers.iter().any(JoinHandle::is_finished);
-            ensure!(!ended, "a writer gave up: its reason stands at the end");
+            ensure!(!ended, "a producer gave up; its error is reported at the end");
             ensure!(start.elapsed() < PATIENCE, "no {more} acknowledgements in {} s", PATIENCE.as_secs());
             thread::sleep(Duration::from_millis(5));
         }
         Ok(())
     }
 
-    /// Ends the writers and lets kcat read everything: each acknowledged record at its offset, each once, in order.
+    /// Stops the producers and checks with kcat that every acknowledged record is at its offset, once and in
+    /// order.
     pub fn close(mut self, nodes: &Nodes) -> Result<Verdict> {
         self.stop.store(true, Ordering::Relaxed);
         let mut books = BTreeMap::new();
@@ -152,7 +154,7 @@ impl Ledger {
     }
 }
 
-/// The writers of a check that failed shall not meet the next cluster on the same ports.
+/// Stops the producers of a failed check, so that they cannot reach the next cluster on the same ports.
 impl Drop for Ledger {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
@@ -162,7 +164,7 @@ impl Drop for Ledger {
     }
 }
 
-/// Nothing lost, nothing doubled, everything in order, at the offsets that were acknowledged.
+/// Checks that no record is lost, duplicated, reordered or at another offset than acknowledged.
 fn judge(partition: i32, book: &Book, read: &[(i64, String)]) -> Result<()> {
     let mut next = 0;
     for (offset, found) in read {
@@ -171,12 +173,9 @@ fn judge(partition: i32, book: &Book, read: &[(i64, String)]) -> Result<()> {
             *found == expected,
             "offset {offset} of partition {partition} is '{found}', not '{expected}'"
         );
-        // The record that was under way when the writers ended is there or not, unacknowledged.
+        // The record in flight when the producer stopped may be present without an acknowledgement.
         if let Some(said) = book.offsets.get(next) {
-            ensure!(
-                *said == -1 || said == offset,
-                "'{found}' was acknowledged at {said} and lies at {offset}"
-            );
+            ensure!(*said == -1 || said == offset, "'{found}' was acknowledged at {said} but is at {offset}");
         }
         next += 1;
     }
@@ -246,7 +245,7 @@ fn write(ports: &[u16], topic: &str, partition: i32, stop: &AtomicBool, count: &
     Ok(book)
 }
 
-/// One request to the leader; its error code and offset.
+/// Sends one request to the leader and returns the error code and offset.
 fn attempt(
     ports: &[u16],
     topic: &str,
@@ -260,11 +259,11 @@ fn attempt(
     };
     let body = frame::ask(stream, request, 21)?;
     let at = 4 + 2 + topic.len() + 4 + 4;
-    let fields = body.get(at..at + 10).context("a Produce response that breaks off")?;
+    let fields = body.get(at..at + 10).context("the Produce response is truncated")?;
     Ok((i16::from_be_bytes([fields[0], fields[1]]), i64::from_be_bytes(fields[2..].try_into()?)))
 }
 
-/// To the leader, as the first broker that answers and knows one says. One after the other: one of them may be wrong.
+/// Connects to the leader. Queries the brokers in turn, because one may be down or have stale metadata.
 fn connect(ports: &[u16], topic: &str, partition: i32) -> Result<TcpStream> {
     for port in ports {
         let Ok(view) = wire::view(*port) else { continue };
@@ -283,7 +282,7 @@ fn request(topic: &str, partition: i32, records: &[u8]) -> Vec<u8> {
     frame::request(frame::PRODUCE, 7, 21, false, body.i32(records.len() as i32).raw(records))
 }
 
-/// Again and again until it succeeds.
+/// Retries until the attempt succeeds.
 fn until<T>(what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let start = Instant::now();
     loop {

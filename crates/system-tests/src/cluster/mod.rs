@@ -1,5 +1,5 @@
-//! Clusters of several nodes, Apache Kafka's or ours: their processes, what they say over the wire, and the book of what
-//! they acknowledged.
+//! Multi-node clusters of Apache Kafka or Ottla: their processes, wire requests to them, and the ledger of
+//! acknowledged records.
 
 pub mod bridge;
 pub mod checker;

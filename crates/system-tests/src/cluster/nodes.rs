@@ -1,4 +1,5 @@
-//! The processes of a judged cluster: Apache Kafka's or ours, in every topology, killed, paused, wiped and started again.
+//! The processes of a test cluster, Apache Kafka's or Ottla's, in any topology. They can be killed, paused,
+//! wiped and restarted.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -14,43 +15,43 @@ use crate::peers::{self, HEAP_OF_SERVER};
 use crate::process;
 use crate::server::{CLUSTER, System, free_ports, no_panic};
 
-/// No cluster of a judge is larger.
+/// The most ports that any test cluster needs.
 const MOST_PORTS: usize = 8;
-/// How long nodes may take to serve.
+/// How long nodes may take to become ready.
 const READY: Duration = Duration::from_secs(180);
 
-/// How a cluster is made.
+/// The topology of a cluster.
 #[derive(Clone, Copy)]
 pub enum Shape {
-    /// This many nodes that are both.
+    /// This many combined nodes (broker and controller).
     Combined(usize),
-    /// Brokers, and controllers of their own behind them.
+    /// This many brokers, followed by this many dedicated controllers.
     Split(usize, usize),
 }
 
-/// How the nodes know the voters.
+/// The kind of controller quorum.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Voters {
     Static,
     Dynamic,
-    /// Dynamic, and only so many controllers are voters from the beginning.
+    /// Dynamic, with only this many initial voters.
     First(usize),
 }
 
 pub struct Nodes {
     voters: Voters,
-    /// What every node's configuration has beside the usual.
+    /// Configuration overrides for every node.
     settings: Vec<(String, String)>,
-    /// What a JVM gets.
+    /// JVM flags for Apache Kafka nodes.
     heap: &'static [&'static str],
-    /// The release whose metadata version the cluster begins with; what its tools choose without one.
+    /// The release of the initial metadata version, or `None` for the tool's default.
     release: Option<&'static str>,
     pub all: Vec<Node>,
 }
 
 pub struct Node {
     pub id: i32,
-    /// Whose program it is now; a stopped node may change hands.
+    /// The implementation that it runs. This can change while the node is stopped.
     pub system: System,
     pub port: Option<u16>,
     pub controller_port: Option<u16>,
@@ -63,7 +64,7 @@ impl Node {
         self.dir.join("data")
     }
 
-    /// All its log directories that are there: [`Node::data`], and a second one where the settings ask for it.
+    /// Returns its existing log directories: [`Node::data`] and, if configured, a second one.
     pub fn dirs(&self) -> Vec<PathBuf> {
         let second = self.dir.join("data-2");
         std::iter::once(self.data()).chain(second.exists().then_some(second)).collect()
@@ -89,7 +90,7 @@ impl Node {
         self.process.is_some()
     }
 
-    /// Whether its process is there and not paused.
+    /// Whether it is started and not paused.
     fn is_running(&self) -> bool {
         self.process.as_ref().is_some_and(|process| !process.is_paused())
     }
@@ -104,13 +105,14 @@ impl Node {
 }
 
 impl Nodes {
-    /// A formatted cluster of one kind under `target/system-tests/NAME`; nothing runs yet.
+    /// Creates and formats a cluster of one implementation under `target/system-tests/NAME`, without starting
+    /// it.
     pub fn make(system: System, name: &str, shape: Shape, voters: Voters) -> Result<Nodes> {
         Nodes::of_kinds(&[system], HEAP_OF_SERVER, name, shape, voters, &[])
     }
 
-    /// As [`Nodes::make`], the nodes being of these kinds in turn, brokers first, with further `settings`, in which
-    /// `{dir}` is the node's place. What is formatted is formatted by the node's own kind.
+    /// Like [`Nodes::make`], cycling through `kinds` (brokers first) and adding `settings`, in which `{dir}`
+    /// is the node's directory. Each node is formatted by its own implementation.
     pub fn of_kinds(
         kinds: &[System],
         heap: &'static [&'static str],
@@ -212,7 +214,7 @@ impl Nodes {
         );
         for (key, value) in &self.settings {
             let value = value.replace("{dir}", &node.dir.display().to_string());
-            // In place of the usual one.
+            // Replace the default value.
             if let Some(at) = text.find(&format!("\n{key}=")) {
                 let end = text[at + 1..].find('\n').map_or(text.len(), |end| at + 1 + end);
                 text.replace_range(at..end, "");
@@ -222,7 +224,8 @@ impl Nodes {
         text
     }
 
-    /// `first`: the voters that a dynamic quorum begins with; empty for a node that comes to one.
+    /// Formats a node. `first` lists the initial voters of a dynamic quorum, and is empty for a node that
+    /// joins later.
     fn format(&self, node: &Node, first: &[String]) -> Result<()> {
         let mut format = node.system.format(self.release)?;
         format.args(["-t", CLUSTER, "-c"]).arg(node.file());
@@ -240,21 +243,21 @@ impl Nodes {
         self.all.iter_mut().find(|n| n.id == id).expect("a node of this cluster")
     }
 
-    // ---- life and death
+    // ---- starting and stopping
 
-    /// A stopped node's directory and configuration change hands.
+    /// Switches a stopped node to another implementation, keeping its directory and configuration.
     pub fn give(&mut self, id: i32, system: System) -> Result<()> {
         let node = self.at(id);
-        ensure!(node.process.is_none(), "node {id} runs");
+        ensure!(node.process.is_none(), "node {id} is running");
         node.system = system;
         Ok(())
     }
 
-    /// A stopped controller gets another port, in its own configuration alone; the port.
+    /// Gives a stopped controller a new port, in its own configuration only, and returns the port.
     pub fn readdress(&mut self, id: i32) -> Result<u16> {
         let [port] = free_ports::<1>()?;
         let node = self.at(id);
-        ensure!(node.process.is_none(), "node {id} runs");
+        ensure!(node.process.is_none(), "node {id} is running");
         let old = node.controller_port.replace(port).context("a controller")?;
         let text = fs::read_to_string(node.file())?;
         fs::write(node.file(), text.replace(&format!("localhost:{old}"), &format!("localhost:{port}")))?;
@@ -264,7 +267,7 @@ impl Nodes {
     pub fn start(&mut self, id: i32) -> Result<()> {
         let heap = self.heap;
         let node = self.at(id);
-        ensure!(node.process.is_none(), "node {id} runs already");
+        ensure!(node.process.is_none(), "node {id} is already running");
         let mut command = match node.system {
             System::Apache => {
                 let mut command = peers::java(&peers::install()?, heap, "INFO");
@@ -287,18 +290,18 @@ impl Nodes {
 
     /// kill -9.
     pub fn kill(&mut self, id: i32) -> Result<()> {
-        let mut process = self.at(id).process.take().with_context(|| format!("node {id} does not run"))?;
+        let mut process = self.at(id).process.take().with_context(|| format!("node {id} is not running"))?;
         Ok(process.kill()?)
     }
 
-    /// SIGTERM; it must end by itself, and well.
+    /// Sends SIGTERM. The node must shut down cleanly.
     pub fn stop(&mut self, id: i32) -> Result<()> {
-        let mut process = self.at(id).process.take().with_context(|| format!("node {id} does not run"))?;
+        let mut process = self.at(id).process.take().with_context(|| format!("node {id} is not running"))?;
         process.terminate()?;
         let Some(status) = process.wait(Duration::from_secs(120))? else {
             bail!("node {id} is still running 120 s after SIGTERM{}", self.at(id).tail());
         };
-        // A JVM ends with 128 + 15.
+        // A JVM exits with 128 + SIGTERM.
         ensure!(status.success() || status.code() == Some(143), "{status}{}", self.at(id).tail());
         Ok(())
     }
@@ -314,19 +317,19 @@ impl Nodes {
         Ok(())
     }
 
-    /// A node that must end by itself, with 1; what it said.
+    /// Starts a node that must exit with status 1, and returns its log.
     pub fn refuses(&mut self, id: i32, limit: Duration) -> Result<String> {
         self.start(id)?;
         let mut process = self.at(id).process.take().context("it was started")?;
         let Some(status) = process.wait(limit)? else {
-            bail!("node {id} is there after {} s{}", limit.as_secs(), self.at(id).tail());
+            bail!("node {id} is still running after {} s{}", limit.as_secs(), self.at(id).tail());
         };
-        ensure!(status.code() == Some(1), "exit 1, not {status}{}", self.at(id).tail());
+        ensure!(status.code() == Some(1), "expected exit status 1, got {status}{}", self.at(id).tail());
         no_panic(&self.node(id).log())?;
         Ok(self.node(id).log())
     }
 
-    /// Whether its process is there; one that ended by itself counts as stopped from then on.
+    /// Returns whether the process is running. One that has exited counts as stopped from then on.
     pub fn is_there(&mut self, id: i32) -> bool {
         let node = self.at(id);
         if node.process.is_some() && !node.alive() {
@@ -355,16 +358,16 @@ impl Nodes {
         process::checked(&mut format, READY).map(drop)
     }
 
-    /// Its data are gone, its directory is formatted anew.
+    /// Deletes and reformats a stopped node's log directory.
     pub fn wipe(&mut self, id: i32) -> Result<()> {
         let node = self.at(id);
-        ensure!(node.process.is_none(), "node {id} runs");
+        ensure!(node.process.is_none(), "node {id} is running");
         fs::remove_dir_all(node.data())?;
         let node = self.all.iter().find(|n| n.id == id).expect("a node of this cluster");
         self.format(node, &[])
     }
 
-    // ---- what they say
+    // ---- cluster state
 
     /// Clients' ports of the nodes that run.
     pub fn ports(&self) -> Vec<u16> {
@@ -389,14 +392,14 @@ impl Nodes {
         self.all_ports().iter().map(|p| format!("localhost:{p}")).collect::<Vec<_>>().join(",")
     }
 
-    /// Until every broker that runs lists every broker that runs.
+    /// Waits until every running broker lists all running brokers.
     pub fn ready(&mut self) -> Result<Duration> {
         let start = Instant::now();
         let wanted: Vec<i32> =
             self.all.iter().filter(|n| n.process.is_some() && n.port.is_some()).map(|n| n.id).collect();
         loop {
             for node in &mut self.all {
-                ensure!(node.process.is_none() || node.alive(), "node {} ended{}", node.id, node.tail());
+                ensure!(node.process.is_none() || node.alive(), "node {} exited{}", node.id, node.tail());
             }
             let sees = |port: &u16| {
                 wire::view(*port).is_ok_and(|view| wanted.iter().all(|id| view.brokers.contains_key(id)))
@@ -406,13 +409,13 @@ impl Nodes {
             }
             if start.elapsed() > READY {
                 let logs: String = self.all.iter().map(Node::tail).collect();
-                bail!("not all of {wanted:?} serve after {} s{logs}", READY.as_secs());
+                bail!("not all of the brokers {wanted:?} are ready after {} s{logs}", READY.as_secs());
             }
             thread::sleep(Duration::from_millis(10));
         }
     }
 
-    /// As the first broker that answers sees it.
+    /// Returns the metadata of the first broker that responds.
     pub fn view(&self) -> Result<View> {
         let (ports, start) = (self.ports(), Instant::now());
         loop {
@@ -431,7 +434,7 @@ impl Nodes {
         Ok(found.leader)
     }
 
-    /// The active controller, as itself says.
+    /// Waits until a controller reports itself as leader, and returns the one with the highest epoch.
     pub fn controller(&self) -> Result<i32> {
         let start = Instant::now();
         while start.elapsed() < READY {
@@ -445,7 +448,7 @@ impl Nodes {
         bail!("no active controller")
     }
 
-    /// Until every partition of `topic` has all its replicas in sync; how long that took.
+    /// Waits until every partition of `topic` has a full ISR, and returns how long that took.
     pub fn whole(&self, topic: &str) -> Result<Duration> {
         let start = Instant::now();
         loop {
@@ -458,7 +461,7 @@ impl Nodes {
             }
             if start.elapsed() > READY {
                 let logs: String = self.all.iter().map(Node::tail).collect();
-                bail!("the ISR is not whole after {} s: {short:?}{logs}", READY.as_secs());
+                bail!("the ISR is incomplete after {} s: {short:?}{logs}", READY.as_secs());
             }
             thread::sleep(Duration::from_millis(10));
         }

@@ -1,4 +1,4 @@
-//! What the cluster's judge asks over the wire: who leads, who is in sync, a producer's id, a topic.
+//! Wire requests for inspecting and setting up a cluster: leaders, ISRs, producer ids and topics.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -12,7 +12,7 @@ const FIND_COORDINATOR: i16 = 10;
 const DELETE_TOPICS: i16 = 20;
 const INIT_PRODUCER_ID: i16 = 22;
 const DESCRIBE_QUORUM: i16 = 55;
-/// A node that stands still shall not hold the judge up.
+/// The timeout for polling. It is short so that a paused node does not block the caller.
 const PATIENCE: Duration = Duration::from_millis(1500);
 /// Hang guard for a request that must succeed on the first attempt.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
@@ -26,7 +26,7 @@ pub struct Partition {
     pub isr: Vec<i32>,
 }
 
-/// A broker's Metadata answer.
+/// A broker's Metadata response.
 #[derive(Debug, Clone, Default)]
 pub struct View {
     /// The clients' port of each broker that is not fenced.
@@ -34,12 +34,12 @@ pub struct View {
     pub partitions: BTreeMap<(String, i32), Partition>,
 }
 
-/// Bytes that are read from the front.
+/// A cursor over a response.
 struct Reader<'b>(&'b [u8]);
 
 impl<'b> Reader<'b> {
     fn take(&mut self, count: usize) -> Result<&'b [u8]> {
-        let (taken, rest) = self.0.split_at_checked(count).context("an answer that breaks off")?;
+        let (taken, rest) = self.0.split_at_checked(count).context("the response is truncated")?;
         self.0 = rest;
         Ok(taken)
     }
@@ -66,12 +66,12 @@ impl<'b> Reader<'b> {
     }
 }
 
-/// Everything that the broker at `port` knows.
+/// Returns the metadata of the broker at `port`, with the short polling timeout.
 pub fn view(port: u16) -> Result<View> {
     view_at(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
 }
 
-/// The same, of another host.
+/// Like [`view`], for any address.
 pub fn view_at(at: SocketAddr) -> Result<View> {
     view_within(at, PATIENCE)
 }
@@ -137,7 +137,7 @@ pub fn producer_id(port: u16) -> Result<(i64, i16)> {
     producer_id_at(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
 }
 
-/// The same, of another host.
+/// Like [`producer_id`], for any address.
 pub fn producer_id_at(at: SocketAddr) -> Result<(i64, i16)> {
     let mut stream = frame::connect_to(at, Duration::from_secs(5))?;
     let body = Bytes::new().i16(-1).i32(60_000);
@@ -165,7 +165,7 @@ pub fn create_topic(port: u16, name: &str, partitions: i32, copies: i16) -> Resu
     create_topic_at(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), name, partitions, copies)
 }
 
-/// The same, of another host.
+/// Like [`create_topic`], for any address.
 pub fn create_topic_at(at: SocketAddr, name: &str, partitions: i32, copies: i16) -> Result<i16> {
     let mut stream = frame::connect_to(at, REQUEST_TIMEOUT)?;
     let body = Bytes::new().i32(1).string(name).i32(partitions).i16(copies);

@@ -1,6 +1,6 @@
-//! `cargo xtask compat clients`: client libraries of many years and makers, each doing with one server, or with three, what clients do:
-//! produce and consume with every compression, headers, times, groups with a rebalance, commits that survive a restart
-//! of the server, and the admin calls it has.
+//! `cargo xtask compat clients`: client libraries of many versions and vendors against one or three nodes.
+//! Each produces and consumes with every codec, uses headers, timestamps and groups with a rebalance, checks
+//! that commits survive a restart, and calls its admin API.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -17,7 +17,7 @@ use crate::peers::HEAP_OF_SERVER;
 use crate::server::{self, Server, Site, System};
 use crate::tally::Tally;
 
-/// The checks of the first run, in the columns of the table; then those after the restart.
+/// The checks of the first phase. `SECOND` lists those after the restart.
 const FIRST: &[&str] = &[
     "create",
     "none",
@@ -49,21 +49,21 @@ const FIRST: &[&str] = &[
 ];
 const SECOND: &[&str] = &["restart", "survived"];
 
-/// Programs that run at the same time: they wait for each other's rebalances more than they compute.
+/// The number of concurrent programs. They mostly wait for rebalances.
 const WORKERS: usize = 3;
 
-/// What is to be run.
+/// The command-line options.
 pub struct Choice {
     pub against: System,
     /// One node, or three with three replicas of everything.
     pub nodes: usize,
     /// Only clients whose name contains this.
     pub only: Option<String>,
-    /// A program that the machine lacks is a failure.
+    /// Whether a missing prerequisite is a failure.
     pub all: bool,
 }
 
-/// Those that this machine can run, and what it lacks for the others.
+/// Returns the clients that this machine can run, and the missing prerequisites of the others.
 fn clients(only: Option<&str>) -> Result<(Vec<Client>, Vec<Need>)> {
     let mut clients = Vec::new();
     let mut lacking = Vec::new();
@@ -103,7 +103,7 @@ fn clients(only: Option<&str>) -> Result<(Vec<Client>, Vec<Need>)> {
     Ok((clients, lacking))
 }
 
-/// Runs the judge.
+/// Runs the test.
 pub fn run(choice: &Choice) -> Result<()> {
     let mut tally = Tally::new("compat clients");
     let (clients, lacking) = clients(choice.only.as_deref())?;
@@ -158,7 +158,7 @@ pub fn run(choice: &Choice) -> Result<()> {
     Ok(())
 }
 
-/// What the clients talk to.
+/// The cluster under test.
 enum Servers {
     One(Option<Server>),
     Several(Nodes),
@@ -188,7 +188,7 @@ impl Servers {
         }
     }
 
-    /// One node is stopped and started; of several each in its turn.
+    /// Restarts the node, or does a rolling restart of several.
     fn restart(&mut self) -> Result<()> {
         match self {
             Servers::One(server) => {
@@ -229,7 +229,7 @@ impl Servers {
 
 type Outcome = std::result::Result<(), String>;
 
-/// Runs one phase of every client, some at a time.
+/// Runs one phase of every client, a few at a time.
 fn phase(
     clients: &[Client],
     bootstrap: &str,

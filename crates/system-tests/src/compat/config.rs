@@ -1,6 +1,6 @@
-//! `cargo xtask compat config`: the table of configuration keys, the `.properties` parser and the answers about configs
-//! against Apache Kafka's own definitions, its classes and a running broker of it. The comparisons are tests of the config
-//! crate; here they get the jars.
+//! `cargo xtask compat config`: compares the table of configuration keys, the `.properties` parser and the
+//! config API responses with Apache Kafka's classes and a running broker. The comparisons are tests of the
+//! config crate; this module provides the jars.
 
 use std::process::Command;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::peers;
 use crate::process;
 use crate::tally::Tally;
 
-/// Runs the judge.
+/// Runs the test.
 pub fn run() -> Result<()> {
     let jars = peers::install()?;
     let mut path = vec![jars.jdk.join("bin")];

@@ -1,8 +1,8 @@
 //! `cargo xtask compat franz-go`: franz-go's own tests of a broker.
 //!
-//! Its chains pass every record through three groups in a row while members come and go, and want each once and in order:
-//! with classic groups and with `group.protocol=consumer`, static or not, with and without transactions; another does so
-//! with share groups. Only tests that talk to a broker count.
+//! Its ETL chains pass every record through three groups while members join and leave, and expect each record
+//! once and in order. They cover classic and consumer groups, static members, transactions and share groups.
+//! Only tests that use a broker are counted.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -20,11 +20,11 @@ use crate::tally::Tally;
 
 const MODULE: &str = "github.com/twmb/franz-go";
 
-/// The records of a chain, where `KGO_TEST_RECORDS` does not say; franz-go itself takes 500,000.
+/// The records per chain unless `KGO_TEST_RECORDS` is set. franz-go's default is 500,000.
 const RECORDS: &str = "50000";
 
-/// Each of these has the cluster to itself. The others run in one process, as some of them need: what the broker serves is
-/// found out once, by whichever is first.
+/// Each of these runs alone. The other tests share one process, because some rely on an earlier test having
+/// detected the broker's features.
 const CHAINS: [&str; 3] = ["TestGroupETL", "TestShareGroupETL", "TestTxnEtl"];
 
 /// How long a chain may take, or all the others.
@@ -33,7 +33,7 @@ const LIMIT: Duration = Duration::from_secs(600);
 /// A test that calls one of these talks to a broker.
 const TO_A_BROKER: [&str; 5] = ["tmpTopic", "tmpNamedTopic", "tmpGroup(", "tmpShareGroup(", "adm()"];
 
-/// What a chain says, and passes, when a commit of a member that gives up partitions was refused as stale.
+/// A chain prints this and passes unchecked if a revoking member's commit was rejected as stale.
 const UNCHECKED: &str = "skipping validation";
 
 /// What to run.
@@ -52,7 +52,7 @@ struct Built {
     tests: Vec<String>,
 }
 
-/// Runs the judge.
+/// Runs the test.
 pub fn run(choice: &Choice) -> Result<()> {
     let mut built = build()?;
     built.tests.retain(|test| choice.only.as_ref().is_none_or(|only| test.contains(only)));
@@ -67,7 +67,7 @@ pub fn run(choice: &Choice) -> Result<()> {
         ("share.coordinator.state.topic.num.partitions", "5"),
         ("share.coordinator.state.topic.replication.factor", &copies),
         ("share.coordinator.state.topic.min.isr", if choice.nodes == 1 { "1" } else { "2" }),
-        // As franz-go's own broker has it: one member of a share group releases all that it gets.
+        // As in franz-go's own setup, because one share group member releases every record it gets.
         ("group.share.delivery.count.limit", "10"),
     ];
     let (name, shape) = (format!("franz-go-{:?}-{copies}", choice.against), Shape::Combined(choice.nodes));
@@ -126,7 +126,7 @@ fn with_a_broker(source: &str) -> Vec<String> {
     talking.filter_map(|function| Some(function.split_once('(')?.0.to_owned())).collect()
 }
 
-/// Runs the tests that an expression names to their end; what they said, which is in `file` too.
+/// Runs the tests that match an expression and returns their output, which is also in `file`.
 fn one(program: &Path, tests: &str, nodes: &Nodes, file: &Path) -> Result<String> {
     let output = File::create(file)?;
     let mut command = Command::new(program);
@@ -163,7 +163,7 @@ fn note(tally: &mut Tally, said: &str, file: &Path) {
     }
 }
 
-/// `PASS`, `FAIL` or `SKIP`, and whose that is.
+/// Returns `PASS`, `FAIL` or `SKIP` with the name of each test.
 fn verdicts(said: &str) -> Vec<(&str, &str)> {
     let told = said.lines().filter_map(|line| line.trim_start().strip_prefix("--- ")?.split_once(": "));
     told.filter_map(|(word, rest)| Some((word, rest.split_once(" (")?.0))).collect()

@@ -1,7 +1,7 @@
-//! `cargo xtask compat librdkafka`: librdkafka's own tests of a broker, against Apache Kafka and against ours.
+//! `cargo xtask compat librdkafka`: librdkafka's own test suite against Apache Kafka and Ottla.
 //!
-//! Only tests that talk to a broker count: those that need none, or bring a simulated one, say nothing about it. B is
-//! what Apache Kafka passes on as many nodes. A test that fails beside others gets a second try alone, on either system.
+//! Only tests that use a real broker are counted. The baseline B is the set that Apache Kafka passes with the
+//! same number of nodes. On either system, a test that fails in a parallel run is retried alone.
 
 mod mode;
 mod secured;
@@ -22,10 +22,10 @@ use crate::server::{self, Server, Site, System};
 pub use mode::Mode;
 use suite::{Door, Suite, Unit, Verdict};
 
-/// What to run.
+/// The command-line options.
 pub struct Choice {
-    /// One system only; for ours, B is then what an earlier run with Apache Kafka has left, or every test that does
-    /// not skip itself.
+    /// Test only this system. For Ottla, the baseline then comes from an earlier Apache Kafka run, or is
+    /// every test that does not skip itself.
     pub against: Option<System>,
     /// One node, or three with three replicas of everything.
     pub nodes: usize,
@@ -36,7 +36,7 @@ pub struct Choice {
 }
 
 impl Choice {
-    /// The options that tell one run of the whole from another.
+    /// Returns the options that identify a full run.
     fn options(&self) -> String {
         match self.mode {
             Mode::Classic => format!("--nodes {}", self.nodes),
@@ -45,7 +45,7 @@ impl Choice {
         }
     }
 
-    /// A word for the files of such a run.
+    /// Returns the name used for the files of such a run.
     fn name(&self) -> String {
         self.options().replace("--", "").replace(' ', "-")
     }
@@ -54,7 +54,7 @@ impl Choice {
 /// Verdicts by the test's name.
 type Verdicts = BTreeMap<String, Verdict>;
 
-/// Runs the judge.
+/// Runs the test.
 pub fn run(choice: &Choice) -> Result<()> {
     ensure!(Need::Compiler.find().is_some(), "lacking: {}", Need::Compiler.how());
     let built = match choice.mode {
@@ -123,9 +123,9 @@ fn on_both_scenarios(suite: &Suite, system: System, choice: &Choice, units: &[Un
             ("share.coordinator.state.topic.num.partitions", "4"),
             ("share.coordinator.state.topic.replication.factor", &copies),
             ("share.coordinator.state.topic.min.isr", if nodes == 1 { "1" } else { "2" }),
-            // As librdkafka's own clusters have it: some tests wait for a lock to end.
+            // As in librdkafka's own setup, because some tests wait for a record lock to expire.
             ("group.share.min.record.lock.duration.ms", "1000"),
-            // Kafka's default: some tests count the rebalances of members that come in one after the other.
+            // Kafka's default, because some tests count the rebalances of members that join in sequence.
             ("group.initial.rebalance.delay.ms", "3000"),
             ("auto.create.topics.enable", auto_create),
             // For the tests of ACLs.

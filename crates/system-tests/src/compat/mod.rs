@@ -1,4 +1,4 @@
-//! `cargo xtask compat`: judges that nobody here wrote, put beside ours and beside Apache Kafka.
+//! `cargo xtask compat`: compatibility tests against Apache Kafka and third-party clients.
 
 pub mod clients;
 pub mod config;
@@ -14,25 +14,25 @@ use anyhow::{Context, Result, bail};
 use crate::server::{self, System};
 
 const USAGE: &str = "\
-usage: cargo xtask compat JUDGE
+usage: cargo xtask compat TEST
 
-  wire                             every message and version through Apache Kafka's own classes
+  wire                             round-trip every message and version through Apache Kafka's classes
   clients [--against apache|ottla] [--nodes 1|3] [--only NAME] [--all]
-                                   client libraries in their versions, against one server
-  config                           the table of keys and the parser against Apache Kafka's own
-  disk [--against apache|ottla]    one directory under Apache Kafka and the other, in turn; its tools on the files
+                                   run many client libraries and versions (--all: fail if one is missing)
+  config                           compare the configuration keys and the parser with Apache Kafka's
+  disk [--against apache|ottla]    run both servers in turn on one directory, and Kafka's tools on its files
   franz-go [--against apache|ottla] [--nodes 1|3] [--only NAME] [--program FILE]
-                                   franz-go's own tests of a broker: chains of groups, transactions and share groups
+                                   run franz-go's broker tests: groups, transactions and share groups
   librdkafka [--against apache|ottla] [--nodes 1|3] [--only NAME] [--program FILE] [--consumer|--share|--secured]
-                                   librdkafka's own tests of a broker: passed P of the B that Apache Kafka passes
-                                   (--consumer: with group.protocol=consumer; --share: its share consumer;
-                                   --secured: over TLS and by logins; --program: another build of ours)
-  mixed [GROUP [WORD]]             Apache Kafka's nodes and ours in one cluster; a cluster moved over and back
-                                   (with WORD only the checks that have it in their names)
-  tools [TOOL ...] [--only WORD]   Kafka's command line tools: Apache's and ours, on Apache and on ours
+                                   run librdkafka's broker tests, with Apache Kafka's results as the baseline
+                                   (--consumer: with group.protocol=consumer; --share: the share consumer;
+                                   --secured: with TLS and SASL; --program: test another ottla binary)
+  mixed [GROUP [WORD]]             run Apache Kafka and Ottla in one cluster, and migrate between them
+                                   (WORD selects the checks whose names contain it)
+  tools [TOOL ...] [--only WORD]   compare Apache Kafka's and Ottla's command-line tools on both servers
 ";
 
-/// Runs one judge.
+/// Runs one compatibility test.
 pub fn run(words: &[&str]) -> Result<()> {
     match words {
         ["wire"] => wire::run(),
@@ -102,7 +102,7 @@ pub fn run(words: &[&str]) -> Result<()> {
         ["mixed", group, word] => mixed::run(Some(group), Some(word)),
         ["disk"] => disk::run(System::Ottla),
         ["disk", "--against", system] => disk::run(System::parse(system)?),
-        _ => bail!("no such judge\n\n{USAGE}"),
+        _ => bail!("unknown compatibility test\n\n{USAGE}"),
     }
 }
 

@@ -1,9 +1,10 @@
-//! `cargo xtask compat wire`: is what the protocol crate reads and writes what Apache Kafka 4.4.0 reads and writes?
+//! `cargo xtask compat wire`: checks that the protocol crate encodes and decodes exactly like Apache Kafka
+//! 4.4.0.
 //!
-//! Random values of every message in every version are written by an interpreter of the schema ([`generate`]), and
-//! read and written again by our generated code and by the classes in Apache Kafka's jars: both must give the same
-//! bytes. The schema itself is compared field by field with the schemas that lie in those jars. Nothing of the jars is
-//! kept in the repository.
+//! A schema interpreter ([`generate`]) writes random values of every message and version. Ottla's generated
+//! code and Apache Kafka's classes each decode and re-encode them, and must produce the same bytes. The
+//! schema is also compared field by field with the JSON schemas in Kafka's jars. Nothing from the jars is
+//! committed.
 
 mod fields;
 pub mod generate;
@@ -21,7 +22,7 @@ use crate::schema;
 use crate::tally::Tally;
 use schema::Message;
 
-/// The release whose messages the schema has, those of 4.3.1 among them.
+/// The release that the schema follows. It includes all messages of 4.3.1.
 const RELEASE: &str = "4.4.0";
 
 /// Values of every message and version.
@@ -30,7 +31,7 @@ const VALUES: usize = 50;
 /// Differences that are shown.
 const SHOWN: usize = 40;
 
-/// Runs the judge.
+/// Runs the test.
 pub fn run() -> Result<()> {
     let jars = peers::install_release(RELEASE)?;
     let out = process::target().join("system-tests/wire");
@@ -44,7 +45,7 @@ pub fn run() -> Result<()> {
     let (groups, values) = write_vectors(&vectors, &messages)?;
     println!("wire: {} messages, {groups} messages and versions, {values} values", messages.len());
 
-    // Both read the same file: the JVM works while ours is still being built.
+    // Both read the same file, so the JVM can work while the Rust side is being built.
     let mut java = java(&jars, &vectors, &out)?;
     let mut tally = Tally::new("compat wire");
     tally.check("values through the protocol crate", || rust(&vectors, &out));
@@ -116,7 +117,7 @@ fn rust(vectors: &Path, out: &Path) -> Result<()> {
     process::stream(recode.args([vectors, &out.join("apis-ours.txt")]))
 }
 
-/// Line by line: the table that the jars' classes tell and the one of the protocol crate.
+/// Compares the API table from Kafka's classes with the protocol crate's, line by line.
 fn compare_apis(out: &Path) -> Result<()> {
     let read = |name: &str| fs::read_to_string(out.join(name)).with_context(|| name.to_owned());
     let (theirs, ours) = (read("apis.txt")?, read("apis-ours.txt")?);

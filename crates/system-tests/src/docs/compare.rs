@@ -1,4 +1,4 @@
-//! What a block printed beside what its guide shows; the blocks of a guide beside those of its translation.
+//! Compares a block's output with the guide, and a guide's blocks with those of its translation.
 
 use std::path::Path;
 
@@ -6,8 +6,8 @@ use anyhow::{Context, Result, ensure};
 
 use super::markdown;
 
-/// Both texts are the same but for ids, process ids, times, durations and the widths of columns. A line `...` of the guide
-/// stands for any lines, `...` at the end of a line for any end of it.
+/// Checks that both texts are equal except for ids, pids, times, durations and column widths. In the guide, a
+/// line `...` matches any lines, and a trailing `...` matches the rest of a line.
 pub fn output(shown: &str, printed: &str) -> Result<()> {
     let wanted: Vec<String> = shown.lines().map(mask).collect();
     let got: Vec<String> = printed.lines().map(mask).collect();
@@ -106,7 +106,7 @@ fn is_uuid(text: &str) -> bool {
     parts == [8, 4, 4, 4, 12] && text.bytes().all(|b| b == b'-' || b.is_ascii_hexdigit())
 }
 
-/// A guide and its translation have the same blocks, where the words of comments may differ, and links to the same places.
+/// Checks that a guide and its translation have the same links and the same blocks, except for comments.
 pub fn translation(original: &str, translated: &str) -> Result<()> {
     let (ours, theirs) = (markdown::fences(original)?, markdown::fences(translated)?);
     for ((line, language, text), (their_line, their_language, their_text)) in ours.iter().zip(&theirs) {
@@ -126,7 +126,7 @@ pub fn translation(original: &str, translated: &str) -> Result<()> {
     Ok(())
 }
 
-/// Korean particles belong to the word before them, also where that is a name or code.
+/// Checks that Korean particles are attached to the preceding word, even if that is a name or code.
 pub fn particles(text: &str) -> Result<()> {
     const APART: &[&str] = &[
         "은",
@@ -186,14 +186,14 @@ fn bare(language: &str, text: &str) -> Vec<String> {
     text.lines().enumerate().map(without).filter(|line| !line.is_empty()).collect()
 }
 
-/// Where the links of a page lead that lead to this repository.
+/// Returns the targets of a page's links within this repository.
 fn targets(text: &str) -> impl Iterator<Item = &str> {
     let targets =
         text.match_indices("](").map(|(at, _)| text[at + 2..].split(')').next().unwrap_or_default());
     targets.filter(|target| !target.contains("://"))
 }
 
-/// Every link of a page to a file of this repository leads to one, and to a heading that is there.
+/// Checks that every link within this repository leads to an existing file and heading.
 pub fn links(page: &Path, text: &str) -> Result<()> {
     let dir = page.parent().context("a page has a directory")?;
     for target in targets(text) {

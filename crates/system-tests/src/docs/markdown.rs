@@ -1,28 +1,28 @@
-//! A guide as steps: its fenced blocks, in order, with what the invisible marks before them ask for.
+//! Parses a guide into steps: its fenced blocks in order, with their test directives.
 //!
-//! A mark is a comment of HTML on lines of its own, before the block that it is about:
+//! A directive is an HTML comment on its own lines, before the block that it applies to:
 //!
-//! | Mark | Means |
+//! | Directive | Meaning |
 //! | --- | --- |
-//! | `docs: not run: REASON` | the next block is not run |
-//! | `docs: preinstalled: python` | the next block installs; what the judges have installed already is put in its place |
-//! | `docs: needs java, node` | the next block is not run where one of these is lacking |
-//! | `docs: background until TEXT` | it goes on beside the others, once it has said TEXT |
-//! | `docs: fails` | it must end with an error |
-//! | `docs: within 20 s` | it is tried again until it succeeds and says what it shall |
-//! | `docs: on kafka1 kafka2` | it is typed on these hosts, one after the other |
-//! | `docs: set WORD: TEXT` | WORD in the block stands for TEXT |
-//! | `docs: hosts kafka1 kafka2` | from here on there are these hosts; unmarked blocks are typed on the first |
-//! | `docs: provide apache` | what the judges installed is put where the guide says that it lies |
-//! | `docs: fresh` | from here on everything begins anew: directories, processes |
-//! | `docs: in an empty directory` | the guide is not about a release tree |
-//! | `docs: run [on HOST]`, then lines | a block that the reader does not see |
+//! | `docs: not run: REASON` | skip the next block |
+//! | `docs: preinstalled: python` | the next block installs something; use the tests' own copy instead |
+//! | `docs: needs java, node` | skip the next block if one of these is missing |
+//! | `docs: background until TEXT` | run it in the background, and continue once it prints TEXT |
+//! | `docs: fails` | it must fail |
+//! | `docs: within 20 s` | retry it until it succeeds with the expected output |
+//! | `docs: on kafka1 kafka2` | run it on each of these hosts in turn |
+//! | `docs: set WORD: TEXT` | replace WORD in the block with TEXT |
+//! | `docs: hosts kafka1 kafka2` | use these hosts from here on; blocks run on the first by default |
+//! | `docs: provide apache` | put the tests' own installation where the guide expects it |
+//! | `docs: fresh` | start over with new directories and processes |
+//! | `docs: in an empty directory` | the guide does not use a release tree |
+//! | `docs: run [on HOST]`, then lines | a block that is hidden from the reader |
 //!
-//! A fence of the language `text` shows what the block before it prints.
+//! A `text` block shows the output of the block before it.
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// What the marks before a block ask for.
+/// The directives of a block.
 #[derive(Clone, Default, Debug, PartialEq, Eq)]
 pub struct Marks {
     pub not_run: Option<String>,
@@ -38,12 +38,12 @@ pub struct Marks {
 /// A fence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Block {
-    /// The line of its first fence, from 1 on.
+    /// The 1-based line of its opening fence.
     pub line: usize,
     pub language: String,
     pub text: String,
     pub marks: Marks,
-    /// What it prints, as the guide shows it.
+    /// The output that the guide shows.
     pub shown: Option<String>,
 }
 
@@ -142,7 +142,7 @@ pub fn steps_with_script(page: &str, script: &str) -> Result<Vec<Step>> {
     Ok(steps)
 }
 
-/// What the last block prints.
+/// Attaches expected output to the last block.
 fn shown(steps: &mut [Step], line: usize, text: String) -> Result<()> {
     let last = steps.iter_mut().rev().find_map(|step| match step {
         Step::Block(block) => Some(block),

@@ -1,6 +1,7 @@
-//! `cargo xtask docs --check`: every block of the README and of the guides is run, in order, in a fresh directory with the
-//! release tree, on hosts that are namespaces of their own; what a guide shows as output is compared. A guide and its
-//! translation have the same blocks, and links lead somewhere. What is not run is listed with its reason.
+//! `cargo xtask docs --check`: runs every code block of the README and the guides in order, in a fresh copy
+//! of the release tree, on hosts that are separate namespaces, and compares the output that a guide shows. It
+//! also checks links, and that each translation has the same blocks. Skipped blocks are listed with the
+//! reason.
 
 mod compare;
 mod markdown;
@@ -23,19 +24,19 @@ use crate::{dist, machine, process};
 use markdown::{Block, Step};
 use session::{How, Lan, Session};
 
-/// What blocks of the guides take beside cargo; those that lack something are listed as not run.
+/// The programs that the guides need besides cargo. Blocks with a missing prerequisite are listed as not run.
 pub const NEEDS: &[Need] = &[Need::Namespaces, Need::Kcat, Need::Jdk, Need::Maven, Need::Python, Need::Node];
 
 const USAGE: &str = "\
 usage: cargo xtask docs --check [GUIDE] [--as-it-lies]
 
-  --as-it-lies  with the release tree that lies in target/dist/ottla, which is not built anew
+  --as-it-lies  use the existing release tree in target/dist/ottla instead of rebuilding it
 ";
 /// The test directives of the README, which is kept free of them.
 const README_SCRIPT: &str = include_str!("readme-script.md");
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Checks all pages, or runs the one guide whose path has this word.
+/// Checks all pages, and runs all guides or only those whose path contains the given word.
 pub fn run(words: &[&str]) -> Result<()> {
     let (options, named): (Vec<&str>, Vec<&str>) =
         words.iter().copied().partition(|word| word.starts_with("--"));
@@ -91,7 +92,7 @@ impl Guide {
     }
 }
 
-/// Reads every page; what can be said without running anything is checked on the way.
+/// Reads every page, and runs the checks that need no execution.
 fn read(tally: &mut Tally, only: Option<&str>) -> Result<Vec<Guide>> {
     let root = process::root();
     let mut guides = Vec::new();
@@ -123,7 +124,7 @@ fn read(tally: &mut Tally, only: Option<&str>) -> Result<Vec<Guide>> {
         }
         let korean = root.join(path.replace(".md", ".ko.md"));
         tally.note(
-            &format!("{path}: it is there in Korean"),
+            &format!("{path}: has a Korean translation"),
             korean.exists().then_some(()).context("there is no .ko.md"),
         );
         let steps = match path.as_str() {
@@ -138,7 +139,7 @@ fn read(tally: &mut Tally, only: Option<&str>) -> Result<Vec<Guide>> {
     Ok(guides)
 }
 
-/// What this machine lacks for hosts of their own.
+/// Returns what this machine lacks for creating namespaces, if anything.
 fn lacking() -> Option<String> {
     let missing =
         ["bash", "unshare", "nsenter", "ip"].into_iter().find(|name| machine::on_path(name).is_none());
@@ -151,8 +152,8 @@ fn lacking() -> Option<String> {
     made.is_err().then(|| "the right to make namespaces (run as root)".to_owned())
 }
 
-/// Who is not root may be root of a user namespace: runs all of this there. False: this process is root, or stays what
-/// it is.
+/// Reruns this command as root of a user namespace. Returns false if this process is already root or cannot
+/// do that.
 fn as_root_of_a_namespace(words: &[&str], lay_out: &dyn Fn() -> Result<()>) -> Result<bool> {
     let id = process::checked(Command::new("id").arg("-u"), Duration::from_secs(5))?;
     let inside = ["--user", "--map-root-user"];
@@ -162,7 +163,7 @@ fn as_root_of_a_namespace(words: &[&str], lay_out: &dyn Fn() -> Result<()>) -> R
     if id.trim() == "0" || machine::on_path("unshare").is_none() || !may() {
         return Ok(false);
     }
-    // The build takes its own user's directories and rights.
+    // Build first, with the real user's directories and permissions.
     lay_out()?;
     process::stream(
         Command::new("unshare").args(inside).arg(std::env::current_exe()?).arg("docs").args(words),
@@ -170,7 +171,7 @@ fn as_root_of_a_namespace(words: &[&str], lay_out: &dyn Fn() -> Result<()>) -> R
     Ok(true)
 }
 
-/// One guide on its way.
+/// The state of one guide's run.
 struct Walk<'a> {
     guide: &'a Guide,
     tally: &'a mut Tally,
@@ -181,7 +182,7 @@ struct Walk<'a> {
     hosts: Vec<String>,
     sessions: BTreeMap<String, Session>,
     lan: Option<Lan>,
-    /// The place of the block that failed: what comes after it in this act means nothing.
+    /// The location of a failed block. Later blocks are skipped until the next fresh start.
     broken: Option<String>,
 }
 
@@ -191,7 +192,7 @@ impl<'a> Walk<'a> {
         let mut kept = vec![process::root(), target.clone(), target.join("peers")];
         kept.iter_mut().for_each(|path| *path = path.canonicalize().unwrap_or_else(|_| path.clone()));
         kept.sort();
-        // A directory in another that is kept comes with it.
+        // A directory inside another kept directory needs no mount of its own.
         let all = kept.clone();
         kept.retain(|path| !all.iter().any(|other| other != path && path.starts_with(other)));
         kept.dedup();
@@ -224,7 +225,7 @@ impl<'a> Walk<'a> {
                 Step::EmptyDirectory => self.empty = true,
                 Step::Provide { line, what } => {
                     let provided = match provide::lacks(what) {
-                        // The blocks that need it say so.
+                        // The blocks that need it report it as missing.
                         Ok(Some(_)) => Ok(()),
                         Ok(None) => provide::stand_in(what).and_then(|script| self.hidden(&[], &script)),
                         Err(error) => Err(error),
@@ -284,7 +285,7 @@ impl<'a> Walk<'a> {
         }
         if let Some(what) = &block.marks.stands_in {
             let reason =
-                format!("it installs from the network; what the judges installed for {what} stands in");
+                format!("it installs from the network; the tests' own copy of {what} is used instead");
             self.left.push((place.clone(), reason));
             if let Err(error) =
                 provide::stand_in(what).and_then(|script| self.hidden(&block.marks.on, &script))
@@ -370,7 +371,7 @@ impl<'a> Walk<'a> {
     }
 }
 
-/// Programs that stand in for others: a build that was done before, the JDK that was found.
+/// Writes wrappers that replace `cargo` with the existing build, and `java` with the detected JDK.
 fn programs(bin: &Path) -> Result<()> {
     fs::create_dir_all(bin)?;
     let tree = dist::tree().canonicalize()?;
@@ -378,13 +379,13 @@ fn programs(bin: &Path) -> Result<()> {
         "case \"$*\" in\n\
          'run --release -- '*) shift 3; exec '{tree}/bin/ottla' \"$@\" ;;\n\
          'xtask dist') mkdir -p target/dist && cp -a '{tree}' target/dist/ottla ;;\n\
-         *) echo \"cargo $*: nothing stands in for it\" >&2; exit 1 ;;\n\
+         *) echo \"cargo $*: there is no substitute for it\" >&2; exit 1 ;;\n\
          esac",
         tree = tree.display()
     );
     program(&bin.join("cargo"), &cargo)?;
     if let Some(jdk) = machine::jdk() {
-        // The judges' libraries have a logger that says everything, where a guide's reader has a silent one.
+        // The tests' jars include a verbose logger, whereas a guide's reader has a silent one.
         let java = jdk.join("bin/java");
         let quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=off";
         program(&bin.join("java"), &format!("exec '{}' {quiet} \"$@\"", java.display()))?;
@@ -397,7 +398,7 @@ fn program(file: &Path, script: &str) -> Result<()> {
     Ok(fs::set_permissions(file, fs::Permissions::from_mode(0o755))?)
 }
 
-/// Runs a block once on one host and looks at what it printed.
+/// Runs a block once on one host and checks its status and output.
 fn once(session: &mut Session, block: &Block, script: &str) -> Result<()> {
     let marks = &block.marks;
     let how = match &marks.background {
@@ -413,8 +414,8 @@ fn once(session: &mut Session, block: &Block, script: &str) -> Result<()> {
     block.shown.as_deref().map_or(Ok(()), |shown| compare::output(shown, &ran.printed))
 }
 
-/// The block as a script of the shell: its own lines, or a file that it is saved as and what its first line says to do
-/// with it.
+/// Returns the block as a shell script. A block in another language is saved to the file that its first line
+/// names, and then run with the command given there.
 fn script(block: &Block) -> Result<String> {
     if block.language == "sh" {
         return Ok(block.typed());

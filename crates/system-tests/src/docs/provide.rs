@@ -1,4 +1,4 @@
-//! What blocks need that their readers install from the network: the judges' own copies take its place.
+//! Local substitutes for the dependencies that a guide's reader installs from the network.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use crate::clients::{node, python};
 use crate::machine::{self, Need};
 use crate::{dist, fixtures, peers, process};
 
-/// Whether this machine has `name` (the word of a mark); else how to get it.
+/// Returns how to install `name` (as named in a directive), or `None` if it is available.
 pub fn lacks(name: &str) -> Result<Option<String>> {
     let need = match name {
         "python" => Need::Python,
@@ -38,12 +38,11 @@ pub fn lacks(name: &str) -> Result<Option<String>> {
     Ok(need.find().is_none().then(|| need.how().to_owned()))
 }
 
-/// Installs `name` for the judges, unless it is there, and returns the shell commands that put it where the guide's own
-/// commands would have put it.
+/// Installs `name` if needed, and returns shell commands that put it where the guide's own commands would.
 pub fn stand_in(name: &str) -> Result<String> {
     Ok(match name {
         "python" => {
-            let python = Need::Python.find().context("looked for before")?;
+            let python = Need::Python.find().context("availability was checked before")?;
             let inside = python::newest_environment(&python)?;
             let environment = inside.parent().and_then(|bin| bin.parent()).context("bin/python")?;
             format!("ln -s '{}' venv", environment.display())
@@ -77,7 +76,7 @@ pub fn stand_in(name: &str) -> Result<String> {
             )
         }
         "apache" => apache()?,
-        "librdkafka" => match librdkafka().context("looked for before")? {
+        "librdkafka" => match librdkafka().context("availability was checked before")? {
             Librdkafka::Installed => String::new(),
             Librdkafka::Built(sources) => format!(
                 "mkdir include; ln -s '{0}' include/librdkafka; export C_INCLUDE_PATH=$PWD/include LIBRARY_PATH='{0}' \
@@ -85,7 +84,7 @@ pub fn stand_in(name: &str) -> Result<String> {
                 sources.display()
             ),
         },
-        other => bail!("nothing stands in for '{other}'"),
+        other => bail!("there is no substitute for '{other}'"),
     })
 }
 
@@ -122,7 +121,7 @@ for i in $(seq 600); do grep -q 'Kafka Server started' kafka/server.out && break
 /// Where a C program finds librdkafka.
 enum Librdkafka {
     Installed,
-    /// By the judge `compat librdkafka`, here.
+    /// Built in this directory by `compat librdkafka`.
     Built(PathBuf),
 }
 
@@ -145,7 +144,7 @@ const FRANZ: &str = "github.com/twmb/franz-go@v1.19.5";
 
 fn go_modules() -> Result<PathBuf> {
     let dir = process::target().join("peers/go");
-    // Beside the modules, which `go mod tidy` would take for its own packages.
+    // Keep it beside the module cache, which `go mod tidy` would otherwise treat as its own packages.
     let hello = dir.join("hello");
     let made = hello.join(".made");
     if fs::read_to_string(&made).is_ok_and(|recipe| recipe == FRANZ) {
@@ -159,7 +158,7 @@ fn go_modules() -> Result<PathBuf> {
         hello.join("main.go"),
         "package main\n\nimport _ \"github.com/twmb/franz-go/pkg/kgo\"\n\nfunc main() {}\n",
     )?;
-    let go = go().context("looked for before")?;
+    let go = go().context("availability was checked before")?;
     for words in
         [&["mod", "init", "hello"][..], &["get", FRANZ], &["mod", "tidy"], &["build", "-o", "unused"]]
     {

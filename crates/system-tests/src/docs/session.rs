@@ -1,5 +1,5 @@
-//! A host as a guide means it: a shell in namespaces of its own, so that a block may take any port, path below `/tmp`,
-//! host name and process for its own, and is gone with everything it started when the session ends.
+//! A guide's host: a shell in its own namespaces, so that a block can use any port, host name or path under
+//! `/tmp`. Everything it started is killed when the session ends.
 
 use std::fs;
 use std::io::Write as _;
@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::process;
 
-/// What runs first inside: private mounts, the host's name, then the shell that blocks are given to.
+/// The script that sets up the private mounts and the host name in the session's shell.
 const PRELUDE: &str = r#"
 set -e
 work=$1 everyone=$2 name=$3; shift 3
@@ -52,15 +52,15 @@ echo ready >/mnt/docs/ready
 /// How a block is run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum How<'a> {
-    /// To its end, which must be good.
+    /// Run to completion. The block must succeed.
     Good,
-    /// To its end, whatever it is; the session goes on.
+    /// Run to completion. The session continues even if the block fails.
     Any,
-    /// Beside the blocks after it, once it has said this.
+    /// Run in the background, and continue once the output contains this text.
     Background(&'a str),
 }
 
-/// What a block did.
+/// The result of a block.
 pub struct Ran {
     pub good: bool,
     pub printed: String,
@@ -69,7 +69,7 @@ pub struct Ran {
 pub struct Session {
     child: Child,
     input: ChildStdin,
-    /// As seen from outside.
+    /// The host's directory, outside of the namespace.
     dir: PathBuf,
     count: usize,
 }
@@ -117,7 +117,7 @@ impl Session {
         Ok(session)
     }
 
-    /// Of the process that is in the namespaces, as seen from outside.
+    /// Returns the pid of the namespace's process, as seen from outside.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
@@ -135,7 +135,7 @@ impl Session {
         let start = Instant::now();
         while !reached() {
             if let Some(status) = self.child.try_wait()? {
-                // It may have come to its end in this moment.
+                // The condition may have become true just before the exit.
                 ensure!(reached(), "the shell ended ({status})");
                 break;
             }
@@ -145,7 +145,7 @@ impl Session {
         Ok(())
     }
 
-    /// Runs a script in this session's shell: its variables and its directory stay for the next.
+    /// Runs a script in this session's shell, which keeps its variables and working directory.
     pub fn run(&mut self, script: &str, how: How, limit: Duration) -> Result<Ran> {
         self.count += 1;
         let (number, docs) = (self.count, self.dir.join("docs"));
@@ -169,7 +169,7 @@ impl Session {
                 let waited = self.until(limit, || printed().contains(word));
                 return match waited {
                     Ok(()) => Ok(Ran { good: true, printed: printed() }),
-                    Err(error) => bail!("it does not say `{word}` ({error}); it printed\n{}", printed()),
+                    Err(error) => bail!("the output lacks `{word}` ({error}); it printed\n{}", printed()),
                 };
             }
         }
@@ -185,13 +185,13 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        // With the first process of its namespace everything inside goes.
+        // Killing the namespace's init process kills everything in it.
         process::signal(self.child.id(), "KILL");
         let _ = self.child.wait();
     }
 }
 
-/// A cable between the hosts of a guide: a bridge in a namespace of its own.
+/// The network between a guide's hosts: a bridge in its own namespace.
 pub struct Lan {
     child: Child,
 }

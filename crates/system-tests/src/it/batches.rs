@@ -1,4 +1,4 @@
-//! Wrong record batches: the error of the protocol, nothing appended, nobody harmed.
+//! Invalid record batches. Each must get the right protocol error, append nothing and leave the node healthy.
 
 use anyhow::{Result, ensure};
 
@@ -23,7 +23,7 @@ const ZSTD: i16 = 4;
 pub fn run(tally: &mut Tally, server: &mut Server) -> Result<()> {
     let port = server.site.port;
     batch::create_topic(port, TOPIC, 1)?;
-    tally.check("batch: a right one is taken", || taken(port));
+    tally.check("batch: a valid batch is accepted", || taken(port));
     for (name, version, bytes, codes) in wrong() {
         tally.check(&format!("batch: {name}"), || refused(port, version, &bytes, codes));
     }
@@ -39,9 +39,9 @@ pub fn run(tally: &mut Tally, server: &mut Server) -> Result<()> {
         ensure!(code == INVALID_REQUIRED_ACKS, "error {INVALID_REQUIRED_ACKS}, not {code}");
         Ok(())
     });
-    tally.check("batch: what an idempotent producer may not do", || sequences(port));
+    tally.check("batch: sequence and epoch checks of an idempotent producer", || sequences(port));
     tally.check("batch: a compressed bomb costs no memory", || bomb(server));
-    tally.check("batch: right ones are taken after all of this", || taken(port));
+    tally.check("batch: valid batches are still accepted afterwards", || taken(port));
     Ok(())
 }
 
@@ -62,7 +62,7 @@ fn refused(port: u16, version: i16, bytes: &[u8], codes: &[i16]) -> Result<()> {
     Ok(())
 }
 
-/// (what is wrong, the request's version, the records, the errors that Apache Kafka answers with)
+/// Returns (description, request version, records, error codes that Apache Kafka returns).
 fn wrong() -> Vec<(&'static str, i16, Vec<u8>, &'static [i16])> {
     let two = || [record(0, b"a"), record(1, b"b")].concat();
     let plain = || Batch::plain(2);
@@ -70,8 +70,8 @@ fn wrong() -> Vec<(&'static str, i16, Vec<u8>, &'static [i16])> {
     let mut case = |name, version, bytes, codes| cases.push((name, version, bytes, codes));
 
     case("a wrong checksum", 7, Batch { crc_off: 1, ..plain() }.bytes(), &[CORRUPT_MESSAGE]);
-    case("more records said than there are", 7, Batch::of(two(), 3).bytes(), &[INVALID_RECORD]);
-    case("fewer records said than there are", 7, Batch::of(two(), 1).bytes(), &[INVALID_RECORD]);
+    case("a record count that is too high", 7, Batch::of(two(), 3).bytes(), &[INVALID_RECORD]);
+    case("a record count that is too low", 7, Batch::of(two(), 1).bytes(), &[INVALID_RECORD]);
     case("no records at all", 7, Batch::of(Vec::new(), 0).bytes(), &[INVALID_RECORD]);
     case("a negative count", 7, Batch { count: -1, ..plain() }.bytes(), &[INVALID_RECORD]);
     case("a count of 2^31 - 1", 7, Batch { count: i32::MAX, ..plain() }.bytes(), &[INVALID_RECORD]);
@@ -82,7 +82,8 @@ fn wrong() -> Vec<(&'static str, i16, Vec<u8>, &'static [i16])> {
         &[INVALID_RECORD],
     );
     case("a negative last offset", 7, Batch { last_offset_delta: -1, ..plain() }.bytes(), &[INVALID_RECORD]);
-    // Within an uncompressed batch Kafka does not look; here it looks, and then stumbles over its own answer.
+    // Kafka validates offsets only in compressed batches, and then fails while building its own response
+    // (-1).
     let packed = |a: i32, b: i32| {
         let records = gzip_stored(&[record(a, b"a"), record(b, b"b")].concat());
         Batch { attributes: GZIP, ..Batch::of(records, 2) }.bytes()
@@ -104,7 +105,7 @@ fn wrong() -> Vec<(&'static str, i16, Vec<u8>, &'static [i16])> {
         &[INVALID_RECORD, CORRUPT_MESSAGE, UNSUPPORTED_COMPRESSION_TYPE, -1],
     );
     case(
-        "gzip that is none",
+        "invalid gzip data",
         7,
         Batch { attributes: GZIP, ..plain() }.bytes(),
         &[INVALID_RECORD, CORRUPT_MESSAGE, -1],
@@ -156,7 +157,7 @@ fn wrong() -> Vec<(&'static str, i16, Vec<u8>, &'static [i16])> {
     cases
 }
 
-/// Epochs and sequences of a producer that nobody handed out: the log keeps its own account.
+/// Tests epochs and sequences with a producer id that was never allocated. The log tracks them regardless.
 fn sequences(port: u16) -> Result<()> {
     let send = |epoch: i16, sequence: i32| {
         let batch = Batch { producer: (987_654, epoch, sequence), ..Batch::plain(2) };
@@ -180,7 +181,7 @@ fn sequences(port: u16) -> Result<()> {
     Ok(())
 }
 
-/// A batch of one record whose value is about so many zeros, in gzip.
+/// Returns a gzip batch with one record whose value is about this many zeros.
 pub fn of_zeros(about: usize) -> Vec<u8> {
     let zeros = about / 258 * 258;
     // The record's own frame: attributes, time, offset, no key, a value of all zeros but the last, no headers.
@@ -191,12 +192,12 @@ pub fn of_zeros(about: usize) -> Vec<u8> {
     Batch { attributes: GZIP, ..Batch::of(gzip_bomb(&head, zeros), 1) }.bytes()
 }
 
-/// One record of more than a gigabyte, in seven megabytes of gzip.
+/// Sends a record of more than 1 GB, compressed to 7 MB.
 fn bomb(server: &Server) -> Result<()> {
     let batch = of_zeros(1_100_000_000);
     let sent = batch.len();
     let before = peak_mib(server.pid())?;
-    // Kafka takes it, should the record be well formed; what counts is what it costs.
+    // Kafka accepts it if it is well formed. Only the memory use matters here.
     let (code, _) = batch::produce(server.site.port, TOPIC, &batch)?;
     ensure!([NONE, INVALID_RECORD, CORRUPT_MESSAGE, MESSAGE_TOO_LARGE].contains(&code), "error {code}");
     let grown = peak_mib(server.pid())? - before;

@@ -1,5 +1,5 @@
-//! Apache Kafka's own cases for rights, logins and quotas (`programs/security`): its clients meet the same at the judged node as at
-//! Apache Kafka's, case by case.
+//! Apache Kafka's own test cases for ACLs, authentication and quotas (`programs/security`). Each must have
+//! the same outcome on the node under test as on Apache Kafka.
 
 use std::fs;
 use std::thread;
@@ -24,12 +24,12 @@ const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule req
 pub fn run(tally: &mut Tally, system: System) {
     let (theirs, ours) = match both(system) {
         Ok(told) => told,
-        Err(error) => return tally.note("the cases of rights, logins and quotas", Err(error)),
+        Err(error) => return tally.note("the ACL, authentication and quota cases", Err(error)),
     };
     for (name, outcome) in &theirs {
         tally.check(name, || {
             let own = ours.iter().find(|(own, _)| own == name).map_or("nothing", |(_, outcome)| outcome);
-            ensure!(own == outcome, "Apache Kafka: {outcome}\njudged:       {own}");
+            ensure!(own == outcome, "Apache Kafka: {outcome}\nunder test:   {own}");
             Ok(())
         });
     }
@@ -38,7 +38,7 @@ pub fn run(tally: &mut Tally, system: System) {
 /// The outcome of each case by its name.
 type Told = Vec<(String, String)>;
 
-/// What clients meet at Apache Kafka's node, and at the judged one.
+/// Returns the outcomes on Apache Kafka and on the node under test.
 fn both(system: System) -> Result<(Told, Told)> {
     let java = Java::of("security", "Cases")?;
     let apache = Node::start(System::Apache, "apache")?;
@@ -51,7 +51,7 @@ fn both(system: System) -> Result<(Told, Told)> {
     })
 }
 
-/// A node where alice logs in at two listeners, with another password each.
+/// A node with two SASL listeners, on which alice has different passwords.
 struct Node {
     server: Server,
     logins: String,
@@ -76,7 +76,7 @@ impl Node {
             .with("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512")
             .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
             .with("super.users", "User:ANONYMOUS")
-            // A second's worth of a quota may come at once, not ten.
+            // Allow a burst of one second's quota instead of ten.
             .with("quota.window.num", "2")
             .with("controller.quota.window.num", "2");
         for (listener, password) in [("login", "alice-secret"), ("other", "other-secret")] {

@@ -1,5 +1,5 @@
-//! Compaction as readers see it: whatever is written, deleted and compacted meanwhile, the last value of each key is there,
-//! and in the end nothing else. The node's map of keys is so small that a log takes several rounds.
+//! Log compaction as consumers see it: the last value of each key is always present, and eventually nothing
+//! else is. The dedupe buffer is so small that a log needs several passes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,14 +20,14 @@ use crate::tally::Tally;
 
 const TABLE: &str = "table";
 const SEGMENT_BYTES: u64 = 65_536;
-/// The key of records that only fill segments: what is written to is never compacted.
+/// The key of records that only roll segments, because the active segment is never compacted.
 const FILLER: &str = "filler";
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 const OFFSET_COMMIT: i16 = 8;
 
 pub fn run(tally: &mut Tally, system: System) {
     let ended = all(tally, system);
-    tally.note("compaction: the node is there to the end, without a panic", ended);
+    tally.note("compaction: the node keeps running, without a panic", ended);
 }
 
 fn all(tally: &mut Tally, system: System) -> Result<()> {
@@ -40,17 +40,19 @@ fn all(tally: &mut Tally, system: System) -> Result<()> {
         .with("offsets.topic.num.partitions", "1");
     let mut server = Server::start(system, &site)?;
     tally.check(
-        "random writes and deletes, compacted meanwhile, kill -9 between: the last value of each key",
+        "random writes and deletes with compaction and a kill -9 keep the last value of each key",
         || table(system, &site, &mut server),
     );
-    tally.check("compact,delete: compacted, and the oldest goes when it is too much", || both(system, &site));
+    tally.check("compact,delete: compacts, and deletes the oldest segments beyond retention.bytes", || {
+        both(system, &site)
+    });
     if system == System::Ottla {
         tally.check("a group commits 25,000 times: its offsets stay small", || commits(&site));
         tally.check("a log with a corrupt batch is named by doctor, and the others are compacted", || {
             corrupt(&site, &mut server)
         });
     }
-    ensure!(server.alive(), "it ended");
+    ensure!(server.alive(), "the node exited");
     no_panic(&server.log())
 }
 
@@ -80,7 +82,7 @@ fn table(system: System, site: &Site, server: &mut Server) -> Result<()> {
         }
         let mut read = BTreeMap::new();
         read.extend(records(site, TABLE)?.into_iter().map(|(_, key, value)| (key, value)));
-        // Who is deleted may be gone altogether, or not yet.
+        // A deleted key may or may not still have its tombstone.
         read.retain(|_, value| !value.is_empty());
         let expected = table.iter().filter(|(_, value)| !value.is_empty());
         ensure!(read.iter().eq(expected), "after {codec}, round {round}: another table than was written");
@@ -117,7 +119,7 @@ fn both(system: System, site: &Site) -> Result<()> {
         left.retain(|(_, key, _)| key != FILLER);
         let found: Vec<i32> = left.iter().filter_map(|(_, key, _)| key.parse().ok()).collect();
         let first = found.first().copied().unwrap_or(keys);
-        // The newest are there without a gap, each once.
+        // The newest keys must be present exactly once, with no gaps.
         if first > keys / 2 && found.iter().copied().eq(first..keys) {
             return Ok(());
         }
@@ -126,7 +128,8 @@ fn both(system: System, site: &Site) -> Result<()> {
     }
 }
 
-/// Offsets are written to segments of 100 MiB, which would be full after a week of this.
+/// Checks that `__consumer_offsets` stays small, although its 100 MiB segments would take a week to fill at
+/// this rate.
 fn commits(site: &Site) -> Result<()> {
     until("a coordinator", LIMIT, || wire::coordinator(site.port, "steady").map(|_| true))?;
     let mut stream = frame::connect(site.port, LIMIT)?;
@@ -138,7 +141,7 @@ fn commits(site: &Site) -> Result<()> {
         ensure!(answer.ends_with(&[0, 0]), "OffsetCommit {offset}: {answer:?}");
         Ok(true)
     };
-    // The coordinator may still read its topic.
+    // The coordinator may still be loading.
     until("a commit that is taken", LIMIT, || commit(0))?;
     for offset in 1..25_000 {
         commit(offset)?;
@@ -157,7 +160,7 @@ fn commits(site: &Site) -> Result<()> {
     }
 }
 
-/// Its topic is compacted only after the damage: a batch among those that the compaction reads first.
+/// Corrupts an early batch and only then enables compaction, so that the cleaner runs into it.
 fn corrupt(site: &Site, server: &mut Server) -> Result<()> {
     create(System::Ottla, site, "damaged", &[])?;
     create(System::Ottla, site, "whole", &["cleanup.policy=compact"])?;
@@ -217,7 +220,7 @@ pub(super) fn create(system: System, site: &Site, topic: &str, configs: &[&str])
     process::checked(&mut command, LIMIT).map(drop)
 }
 
-/// Lines that fill so many segments.
+/// Returns enough input lines to fill this many segments.
 fn filler(segments: u64) -> String {
     format!("{FILLER}\t{}\n", "x".repeat(1_000)).repeat((segments * SEGMENT_BYTES / 1_000) as usize)
 }
@@ -250,7 +253,7 @@ pub(super) fn write(site: &Site, topic: &str, codec: &str, lines: &str) -> Resul
     Ok(())
 }
 
-/// Offset, key and value of everything there is.
+/// Returns the offset, key and value of every record.
 pub(super) fn records(site: &Site, topic: &str) -> Result<Vec<(i64, String, String)>> {
     let mut command = kcat(site, topic)?;
     command.args(["-C", "-e", "-o", "beginning", "-f", "%o\t%k\t%s\n"]);
@@ -263,7 +266,7 @@ pub(super) fn records(site: &Site, topic: &str) -> Result<Vec<(i64, String, Stri
     text.lines().map(|line| record(line).with_context(|| format!("kcat says '{line}'"))).collect()
 }
 
-/// The same numbers in every run: what differs is when the log is compacted.
+/// A deterministic generator, so that only the timing of compaction differs between runs.
 struct Random(u64);
 
 impl Random {

@@ -1,5 +1,5 @@
-//! The completion scripts of the release tree in the shells that they are for: what bash, zsh and fish offer on a line.
-//! The line's cluster is not there, so that names of topics are none.
+//! Runs the release tree's completion scripts in bash, zsh and fish. No cluster is running, so no topic names
+//! are offered.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use super::{good, scratch};
 use crate::{dist, machine};
 
-/// A line that is typed (the last word is the one that is completed), and what must and must not be offered.
+/// A command line whose last word is completed, the candidates it must offer, and those it must not.
 const LINES: &[(&[&str], &[&str], &[&str])] = &[
     (&["ottla", "kafka-t"], &["kafka-topics"], &["topic", "kafka-acls"]),
     (&["ottla", "topic", "s"], &["set", "set-rf"], &["list"]),
@@ -23,7 +23,7 @@ const LINES: &[(&[&str], &[&str], &[&str])] = &[
     (&["kafka-storage.sh", "ver"], &["version-mapping"], &["format"]),
 ];
 
-/// Every shell that is there.
+/// Tests every installed shell.
 pub(super) fn offered() -> Result<()> {
     let dir = scratch("completions")?;
     for (shell, file, ask) in [
@@ -38,7 +38,7 @@ pub(super) fn offered() -> Result<()> {
         let script = dist::tree().join(file);
         for (words, wanted, others) in LINES {
             let told = good(ask(&dir, &script, words).current_dir(&dir))?;
-            // fish tells a description behind a tab.
+            // fish prints a description after a tab.
             let found: Vec<&str> =
                 told.lines().map(|line| line.split('\t').next().unwrap_or_default().trim()).collect();
             for word in *wanted {
@@ -52,7 +52,7 @@ pub(super) fn offered() -> Result<()> {
     Ok(())
 }
 
-/// The function that `complete` registered, as readline would call it.
+/// Calls the function that `complete` registered, as readline would.
 fn bash(_: &Path, script: &Path, words: &[&str]) -> Command {
     let mut command = Command::new("bash");
     command.args(["--norc", "-c"]).arg(
@@ -64,7 +64,7 @@ fn bash(_: &Path, script: &Path, words: &[&str]) -> Command {
     command
 }
 
-/// Found by `compinit` in a directory of `fpath`, as any system's; what it adds is filtered as zsh would.
+/// Loads the script with `compinit` from `fpath`, and filters its candidates as zsh would.
 fn zsh(dir: &Path, script: &Path, words: &[&str]) -> Command {
     let mut command = Command::new("zsh");
     command.args(["-f", "-c"]).arg(
@@ -77,7 +77,7 @@ fn zsh(dir: &Path, script: &Path, words: &[&str]) -> Command {
     command
 }
 
-/// Asked as fish's own tests ask.
+/// Uses `complete -C`, as fish's own tests do.
 fn fish(dir: &Path, script: &Path, words: &[&str]) -> Command {
     let mut command = Command::new("fish");
     command.env("HOME", dir).args(["--no-config", "-c"]);

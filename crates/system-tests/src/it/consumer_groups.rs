@@ -1,6 +1,6 @@
-//! Groups of the consumer protocol (KIP-848), whose members the broker assigns: the same requests to Apache Kafka and to the judged
-//! node must have the same answers and leave the same records in `__consumer_offsets`; members of both makers of clients share a
-//! topic while one of them, and their coordinator, are killed.
+//! Consumer groups with broker-side assignment (KIP-848). The same requests must get the same responses and
+//! write the same `__consumer_offsets` records on Apache Kafka and on the node under test. Java and
+//! librdkafka members share a topic while one of them and their coordinator are killed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -27,7 +27,7 @@ const TOPIC: &str = "orders";
 const PARTITIONS: i32 = 6;
 const GROUP: &str = "billing";
 const LIMIT: Duration = Duration::from_secs(180);
-/// A silent member is missed after this time.
+/// A short session timeout and heartbeat interval.
 const SESSION: [(&str, &str); 4] = [
     ("group.consumer.min.session.timeout.ms", "4000"),
     ("group.consumer.session.timeout.ms", "4000"),
@@ -44,16 +44,20 @@ const SCRIPT: Script = Script {
 
 /// `consumer-groups`.
 pub fn run(tally: &mut Tally, system: System) {
-    tally.check("one script: the answers and the records of Apache Kafka", || SCRIPT.compare(system));
-    tally.check("the release's console consumer, and the tools that show its group", || console(system));
+    tally.check("a scripted session gives the same responses and records as Apache Kafka", || {
+        SCRIPT.compare(system)
+    });
+    tally.check("Kafka's console consumer joins, and both group tools describe it identically", || {
+        console(system)
+    });
     tally.check("our console consumer, which commits and leaves", || own_console(system));
-    tally.check("a group so large that it is assigned beside its coordinator", || large(system));
+    tally.check("a group large enough for its assignment to be offloaded", || large(system));
     tally.check("kill -9 of a member and of the coordinator: no partition has two owners", || kills(system));
 }
 
 // ---- the release's tools
 
-/// The console consumer, once it has read what was written to a new topic.
+/// Starts the console consumer and waits until it has read all records of a new topic.
 fn has_read(site: &Site, partitions: i32) -> Result<Program> {
     let bootstrap = site.bootstrap();
     let code = wire::create_topic(site.port, TOPIC, partitions, 1)?;
@@ -85,7 +89,7 @@ fn has_read(site: &Site, partitions: i32) -> Result<Program> {
     })?;
     programs::until("given all records", LIMIT, || {
         consumer.works()?;
-        // It also says that an option of its own is an old one.
+        // Skip its deprecation warning.
         let read: BTreeSet<u32> = consumer.said().lines().filter_map(|line| line.parse().ok()).collect();
         Ok(read.len() == 300)
     })?;
@@ -137,7 +141,7 @@ fn console(system: System) -> Result<()> {
     let site = Site::fresh("consumer-groups-console")?;
     let server = Server::start(system, &site)?;
     let (bootstrap, consumer) = (site.bootstrap(), has_read(&site, PARTITIONS)?);
-    // What it was assigned it may read before it has told so.
+    // A member can read its partitions before it has acknowledged the assignment.
     programs::until("stable", LIMIT, || {
         let mut state = System::Ottla.program("kafka-consumer-groups")?;
         state.args(["--bootstrap-server", &bootstrap, "--describe", "--state", "--group", GROUP]);
@@ -165,7 +169,7 @@ fn console(system: System) -> Result<()> {
     server.stop().map(drop)
 }
 
-// ---- members that die
+// ---- member failures
 
 fn kills(system: System) -> Result<()> {
     let java = Java::of("groups", "Members")?;
@@ -196,7 +200,7 @@ fn kills(system: System) -> Result<()> {
     let program = Program::start(&dir, "librdkafka", command)?;
     members.push(Member { name: "librdkafka", program: Some(program), book });
 
-    all_read(&mut members, 4).context("before anything happened")?;
+    all_read(&mut members, 4).context("before any fault")?;
     members[0].program.take().context("a member")?.kill()?;
     all_read(&mut members, 3).context("after kill -9 of a member")?;
     let mut coordinator = None;
@@ -219,7 +223,7 @@ fn kills(system: System) -> Result<()> {
         let given: BTreeSet<(i32, i64)> = members.iter().flat_map(Member::places).collect();
         match places.difference(&given).count() {
             0 => Ok(true),
-            lacking => bail!("{lacking} records were given to nobody"),
+            lacking => bail!("{lacking} records were never delivered"),
         }
     })?;
     one_owner(&members)?;
@@ -239,7 +243,7 @@ struct Member {
 }
 
 impl Member {
-    /// The lines of its book as numbers; the last one may be under way.
+    /// Parses its journal. An incomplete last line is skipped.
     fn lines(&self) -> Vec<(i64, i64, i64)> {
         let text = fs::read(&self.book).map(|b| String::from_utf8_lossy(&b).into_owned()).unwrap_or_default();
         let whole = &text[..text.rfind('\n').map_or(0, |at| at + 1)];
@@ -255,7 +259,7 @@ impl Member {
         self.name.starts_with("java")
     }
 
-    /// The places that it was given.
+    /// Returns the (partition, offset) of each record it received.
     fn places(&self) -> Vec<(i32, i64)> {
         let place = |(first, second, third): (i64, i64, i64)| match self.is_java() {
             true => (second as i32, third),
@@ -265,7 +269,7 @@ impl Member {
     }
 }
 
-/// All living members are given something, and all partitions have a reader.
+/// Waits until every running member receives new records, covering all partitions.
 fn all_read(members: &mut [Member], living: usize) -> Result<()> {
     let before: Vec<usize> = members.iter().map(|member| member.places().len()).collect();
     programs::until("read by all members", LIMIT, || {
@@ -285,7 +289,7 @@ fn all_read(members: &mut [Member], living: usize) -> Result<()> {
     })
 }
 
-/// In each epoch a partition was read by one member. Kafka's client says in which epoch it is.
+/// Checks that each partition had one owner per epoch. Only the Java client reports its epoch.
 fn one_owner(members: &[Member]) -> Result<()> {
     let mut owners: BTreeMap<(i64, i64), &str> = BTreeMap::new();
     for member in members.iter().filter(|member| member.is_java()) {

@@ -1,4 +1,4 @@
-//! `ottla dev --nodes 1`: a node for trying out, with one screen of words.
+//! `ottla dev --nodes 1`: a single development node and its one screen of output.
 
 use std::fs;
 use std::process::Command;
@@ -14,12 +14,12 @@ use crate::tally::Tally;
 
 pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check(
-        "dev formats ./ottla-data, prints one screen, stops on Ctrl-C, goes on with the same data",
+        "dev formats ./ottla-data, prints one screen, stops on Ctrl-C and restarts with the same data",
         twice,
     );
-    tally.check("dev --data-dir: a directory with other things in it stays as it is", foreign);
+    tally.check("dev --data-dir leaves a directory with unrelated files unchanged", foreign);
     tally.check("dev --ephemeral leaves nothing behind", ephemeral);
-    tally.check("dev on a port that is taken says so", taken);
+    tally.check("dev reports a port that is in use", taken);
     tally.check("ottla consume -G -c: a group commits what was shown, not what was fetched", counted);
     Ok(())
 }
@@ -72,7 +72,7 @@ fn foreign() -> Result<()> {
     let [port, _] = free_ports()?;
     let path = dir.display().to_string();
     refused(&mut dev(&["--port", &port.to_string(), "--data-dir", &path]), &[&path])?;
-    ensure!(contents(&dir) == before, "nothing changed");
+    ensure!(contents(&dir) == before, "the directory was modified");
     Ok(())
 }
 
@@ -85,7 +85,7 @@ fn ephemeral() -> Result<()> {
     command.current_dir(&dir).env("TMPDIR", &temporary);
     let mut node = Background::spawn(&mut command, dir.join("out"))?;
     node.until("Ctrl-C")?;
-    ensure!(frame::brokers(port, Duration::from_secs(60))? == 1, "it serves");
+    ensure!(frame::brokers(port, Duration::from_secs(60))? == 1, "the node does not list one broker");
     node.end("INT")?;
     let said = fs::read_to_string(dir.join("out"))?;
     ensure!(said.contains("the data is deleted") && !said.contains("the same data"), "{said}");
@@ -106,7 +106,7 @@ fn counted() -> Result<()> {
     let read = |count: &str| -> Result<String> {
         let mut command = Command::new(binary());
         command.args(["consume", "-b", &format!("localhost:{port}"), "-t", "five", "-G", "g", "-q"]);
-        // Where there are no more it would wait for ever.
+        // The timeout is needed because it waits forever if there are too few records.
         process::checked(command.args(["-c", count, "-f", "%o "]), Duration::from_secs(60))
     };
     let (first, second) = (read("3")?, read("2")?);

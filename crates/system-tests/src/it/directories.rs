@@ -1,5 +1,6 @@
-//! Several log directories: partitions spread over them and moved between them; one that fails takes only its own
-//! partitions, when the node starts and later; a flush that fails is never taken for one.
+//! Multiple log directories (JBOD). Partitions are spread over them and moved between them. A failed
+//! directory takes only its own partitions offline, at startup or later, and a failed flush is never
+//! acknowledged.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,12 +24,16 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 const STORAGE_ERROR: i16 = 56;
 
 pub fn run(tally: &mut Tally) -> Result<()> {
-    tally
-        .check("three log directories: spread; one that is gone takes only its partitions; back again", lost);
-    tally.check("a partition moves to another directory: written meanwhile, killed on the way", moved);
+    tally.check(
+        "partitions are spread over three directories, and a lost one takes only its own offline",
+        lost,
+    );
+    tally.check("a move between directories survives concurrent writes and a kill -9", moved);
     match machine::on_path("cc") {
         Some(cc) => {
-            tally.check("a flush that fails: not acknowledged, only its directory goes", || flush(&cc));
+            tally.check("a failed flush is not acknowledged and takes only its directory offline", || {
+                flush(&cc)
+            });
             tally.check("directories that cannot be read at the start: EIO", || unreadable(&cc));
         }
         None => {
@@ -88,7 +93,7 @@ impl JbodNode {
         self.until_led(|_, _| 1)
     }
 
-    /// Until each partition has its leader, or none (-1).
+    /// Waits until each partition has the expected leader, or -1 for none.
     fn until_led(&self, leader: impl Fn(&str, i32) -> i32) -> Result<()> {
         until("led as it should be", LIMIT, || {
             for ((topic, partition), known) in wire::view(self.port)?.partitions {
@@ -99,8 +104,8 @@ impl JbodNode {
         })
     }
 
-    /// Whether exactly the partitions that lie in `gone` are not served, and none of them was made anew elsewhere. The
-    /// others take a record at `offset`.
+    /// Checks that exactly the partitions in `gone` are offline and were not recreated elsewhere, and that
+    /// the others accept a record at `offset`.
     fn serves_without(&self, gone: &str, spread: &BTreeMap<i32, &str>, offset: i64) -> Result<()> {
         self.until_led(|topic, partition| if topic == TOPIC && spread[&partition] == gone { -1 } else { 1 })?;
         for (partition, answer) in self.produce()? {
@@ -110,11 +115,11 @@ impl JbodNode {
             }
         }
         let anew = self.spread().into_iter().find(|(partition, name)| spread[partition] != *name);
-        ensure!(anew.is_none(), "a partition was made anew elsewhere: {anew:?}");
+        ensure!(anew.is_none(), "a partition was recreated elsewhere: {anew:?}");
         Ok(())
     }
 
-    /// (partition, the error or the offset) of one more record to each.
+    /// Produces one record to each partition, and returns the error code and offset by partition.
     fn produce(&self) -> Result<BTreeMap<i32, (i16, i64)>> {
         let records = batch::Batch::plain(1).bytes();
         let one = |p: i32| Ok((p, batch::produce_to(self.port, TOPIC, p, &records)?));
@@ -131,7 +136,7 @@ fn lost() -> Result<()> {
         let count = spread.values().filter(|found| **found == name).count();
         ensure!(count == 3, "three partitions in {name}, not {count}: {spread:?}");
     }
-    ensure!(place.produce()?.values().all(|answer| *answer == (0, 0)), "all are taken");
+    ensure!(place.produce()?.values().all(|answer| *answer == (0, 0)), "a record was rejected");
     node.end("TERM")?;
 
     let (there, away) = (place.dir.join("b"), place.dir.join("b-away"));
@@ -139,7 +144,7 @@ fn lost() -> Result<()> {
     fs::write(&there, "a file where a directory was\n")?;
     let node = place.start("second", &[])?;
     place.serves_without("b", &spread, 1)?;
-    // What is new goes where there is room; nobody makes anew what may lie in the directory that is gone.
+    // New partitions go to the online directories. Those of the offline directory must not be recreated.
     batch::create_topic(place.port, "later", 4)?;
     for (name, count) in [("a", 2), ("c", 2)] {
         let later = (0..4).filter(|p| place.dir.join(name).join(format!("later-{p}")).is_dir()).count();
@@ -170,7 +175,7 @@ fn lost() -> Result<()> {
     refused(script("kafka-server-start.sh").arg(&place.file), &[&said])
 }
 
-/// Whether a partition of `topic` is on its way into a directory: its copy there has records.
+/// Returns whether `dir` has a non-empty future log of `topic`, which means that a move is in progress.
 pub(super) fn is_growing(dir: &Path, topic: &str) -> bool {
     let is_copy = |name: &str| name.starts_with(&format!("{topic}-")) && name.ends_with("-future");
     let copies = fs::read_dir(dir).into_iter().flatten().flatten();
@@ -181,7 +186,7 @@ pub(super) fn is_growing(dir: &Path, topic: &str) -> bool {
     copies.any(|copy| fs::read_dir(copy.path()).into_iter().flatten().flatten().any(has_records))
 }
 
-/// The node is killed in the middle of the move, and goes on with it by itself.
+/// Kills the node in the middle of a move, which must resume after the restart.
 fn moved() -> Result<()> {
     let place = JbodNode::make("directories-moved", &[])?;
     let node = place.start("first", &[])?;
@@ -241,14 +246,15 @@ fn moved() -> Result<()> {
     node.end("TERM").map(drop)
 }
 
-/// A disk that answers every open with EIO: the node goes on without it. With none that answers it does not start.
+/// The node must start without a directory whose every open fails with EIO, and must not start if all of them
+/// fail.
 fn unreadable(cc: &Path) -> Result<()> {
     let place = JbodNode::make("unreadable", &[])?;
     let shim = shim(cc, &place.dir)?;
     let node = place.start("first", &[])?;
     batch::create_topic(place.port, TOPIC, PARTITIONS)?;
     let spread = place.spread();
-    ensure!(place.produce()?.values().all(|answer| *answer == (0, 0)), "all are taken");
+    ensure!(place.produce()?.values().all(|answer| *answer == (0, 0)), "a record was rejected");
     node.end("TERM")?;
     let below = format!("{}/", place.dir.join("c").display());
     let node = place.start("second", &[("LD_PRELOAD", &*shim), ("FAIL_OPEN_BELOW", &*below)])?;
@@ -257,7 +263,7 @@ fn unreadable(cc: &Path) -> Result<()> {
     ensure!(text.contains("Input/output error"), "what the disk said is told:\n{text}");
     no_panic(&text)?;
     let below = format!("{}/", place.dir.display());
-    // The file with the configuration lies there, too.
+    // Move the configuration file out of the failing directory.
     let file = place.dir.with_extension("properties");
     fs::copy(&place.file, &file)?;
     let mut command = script("kafka-server-start.sh");
@@ -265,8 +271,8 @@ fn unreadable(cc: &Path) -> Result<()> {
     refused(&mut command, &["No readable meta.properties files found.", "Input/output error"])
 }
 
-/// `fsync` and `fdatasync` of files below FAIL_FLUSH_BELOW fail with EIO once the file FAIL_FLUSH_WHEN is there; every
-/// open of a file below FAIL_OPEN_BELOW does.
+/// An `LD_PRELOAD` shim. `fsync` and `fdatasync` of files under `FAIL_FLUSH_BELOW` fail with EIO once the
+/// file `FAIL_FLUSH_WHEN` exists. Every open of a file under `FAIL_OPEN_BELOW` fails with EIO.
 const SHIM: &str = r#"
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -335,7 +341,7 @@ fn flush(cc: &Path) -> Result<()> {
     let node = place.start("first", &environment)?;
     batch::create_topic(place.port, TOPIC, PARTITIONS)?;
     let spread = place.spread();
-    ensure!(place.produce()?.values().all(|answer| *answer == (0, 0)), "all are taken");
+    ensure!(place.produce()?.values().all(|answer| *answer == (0, 0)), "a record was rejected");
     fs::write(&trigger, "")?;
     let answers = place.produce()?;
     let first = answers.iter().find(|(p, _)| spread[*p] == "b").context("a partition in b")?.1;
@@ -346,7 +352,7 @@ fn flush(cc: &Path) -> Result<()> {
             _ => ensure!((*code, *offset) == (0, 1), "partition {partition}: error {code}, offset {offset}"),
         }
     }
-    // The disk works again; what is in doubt stays closed until the node starts anew.
+    // The disk works again, but the directory must stay offline until a restart.
     fs::remove_file(&trigger)?;
     for (partition, (code, offset)) in place.produce()? {
         match spread[&partition] {
@@ -361,7 +367,7 @@ fn flush(cc: &Path) -> Result<()> {
     let node = place.start("second", &[])?;
     place.until_all_lead()?;
     for (partition, (code, offset)) in place.produce()? {
-        // What was not acknowledged is there or not.
+        // The unacknowledged record may or may not have survived.
         let right = if spread[&partition] == "b" { (1..=2).contains(&offset) } else { offset == 3 };
         ensure!(code == 0 && right, "partition {partition}: error {code}, offset {offset}");
     }

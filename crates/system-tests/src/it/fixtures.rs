@@ -1,4 +1,5 @@
-//! The fixtures of `fixtures/`: each tested by its own tests, with a real client of its language, in the package that is given away.
+//! Runs the tests of each package in `fixtures/`, in its published form and with a real client of its
+//! language.
 
 use std::path::Path;
 use std::process::Command;
@@ -26,20 +27,22 @@ const SUITES: [(&str, Suite); 4] = [
     ("JUnit: the jar's own program, Apache Kafka's client; javac -Werror", java),
 ];
 
-/// They are of Ottla alone, and wait a good deal: side by side.
+/// Runs the suites concurrently, because they mostly wait. They only apply to Ottla.
 pub fn run(tally: &mut Tally, _: System) {
     let program = dist::tree().join("bin/ottla");
     let outcomes: Vec<Result<()>> = thread::scope(|scope| {
         let program = &program;
         let all: Vec<_> = SUITES.iter().map(|(_, suite)| scope.spawn(move || suite(program))).collect();
-        all.into_iter().map(|one| one.join().unwrap_or_else(|_| Err(anyhow!("the judge panicked")))).collect()
+        all.into_iter()
+            .map(|one| one.join().unwrap_or_else(|_| Err(anyhow!("the suite's thread panicked"))))
+            .collect()
     });
     for ((name, _), outcome) in SUITES.iter().zip(outcomes) {
         tally.note(name, outcome);
     }
 }
 
-/// Runs a command of a suite where nothing names our program.
+/// Runs a suite's command without the `OTTLA` variable, so that the package must find the binary itself.
 fn good(command: &mut Command) -> Result<()> {
     process::checked(command.env_remove("OTTLA"), LIMIT).map(drop)
 }

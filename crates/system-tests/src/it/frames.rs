@@ -1,5 +1,5 @@
-//! What the network may send: wrong lengths, unknown keys, cut bodies, counts of two thousand millions, floods of tagged
-//! fields. The connection may close, the node may not: others are served, and memory stays in bounds.
+//! Malformed requests: wrong lengths, unknown API keys, truncated bodies, huge counts and floods of tagged
+//! fields. The node may close the connection, but must keep serving other clients with bounded memory.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -18,31 +18,33 @@ const UNSUPPORTED_VERSION: i16 = 35;
 pub fn run(tally: &mut Tally, server: &mut Server) -> Result<()> {
     let port = server.site.port;
     batch::create_topic(port, "frames", 1)?;
-    // It stays open all the while, and is served at the end.
+    // This connection stays open throughout and must still work at the end.
     let mut bystander = frame::connect(port, PATIENCE)?;
     ping(&mut bystander)?;
 
     for (name, bytes) in closing() {
         tally.check(&format!("frame: {name}: the connection closes"), || closes(port, &bytes));
     }
-    tally.check("frame: ApiVersions of a version to come: answered with version 0 and what there is", || {
-        future(port)
-    });
-    tally.check("frame: answers come in the order of the questions", || in_order(port));
+    tally.check(
+        "frame: a future ApiVersions version gets a version 0 response with the supported range",
+        || future(port),
+    );
+    tally.check("frame: responses are in request order", || in_order(port));
     tally.check("frame: one byte at a time", || byte_by_byte(port));
-    tally.check("frame: a client that goes away in the middle", || half(port));
-    tally.check("frame: every API and version with bodies that are none", || every_api(server));
+    tally.check("frame: a client that disconnects in the middle of a request", || half(port));
+    tally.check("frame: every API and version with malformed bodies", || every_api(server));
     tally.check("frame: counts of 2^31 - 1 and floods of tagged fields cost no memory", || floods(server));
     if server.system == System::Ottla {
-        // Apache Kafka allocates what is announced, and has no memory left for others.
-        tally
-            .check("frame: two hundred connections that announce much and send little", || announced(server));
+        // Apache Kafka allocates the declared size and would run out of memory.
+        tally.check("frame: 200 connections that declare large requests and send little", || {
+            announced(server)
+        });
     }
     tally.check("frame: the bystander is still served", || ping(&mut bystander));
     Ok(())
 }
 
-/// Frames after which nothing more can be understood.
+/// Returns frames that must make the node close the connection.
 fn closing() -> Vec<(&'static str, Vec<u8>)> {
     let versions = |v: i16| request(API_VERSIONS, v, 1, v >= 3, Bytes::new());
     let mut cases = vec![
@@ -66,20 +68,20 @@ fn closing() -> Vec<(&'static str, Vec<u8>)> {
         ("TLS", vec![0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3]),
     ];
     let mut cut = versions(3);
-    // Its header says that tagged fields follow, and none do.
+    // The header declares tagged fields that are missing.
     *cut.last_mut().expect("a request has bytes") = 200;
     cases.push(("tagged fields that are not there", cut));
     cases
 }
 
-/// A question that every version of everything answers.
+/// Sends ApiVersions v0, which every server supports.
 fn ping(stream: &mut TcpStream) -> Result<()> {
     let answer = frame::ask(stream, &request(API_VERSIONS, 0, 77, false, Bytes::new()), 77)?;
     ensure!(answer.len() > 100 && answer[..2] == [0, 0], "a list of versions, not {} bytes", answer.len());
     Ok(())
 }
 
-/// What came until the other side closed.
+/// Reads until the peer closes the connection.
 fn until_closed(stream: &mut TcpStream) -> Result<Vec<u8>> {
     let mut all = Vec::new();
     match stream.read_to_end(&mut all) {
@@ -108,7 +110,7 @@ fn future(port: u16) -> Result<()> {
     let row =
         answer[6..].chunks_exact(6).find(|r| r[..2] == API_VERSIONS.to_be_bytes()).context("its own row")?;
     ensure!(row[2..4] == [0, 0] && row[5] >= 4, "the versions of ApiVersions itself: {row:?}");
-    // The same connection goes on.
+    // The connection must remain usable.
     ping(&mut stream)
 }
 
@@ -118,7 +120,7 @@ fn in_order(port: u16) -> Result<()> {
     for i in 0..50 {
         all.extend(match i % 3 {
             0 => request(API_VERSIONS, 0, i, false, Bytes::new()),
-            // As kafka-python asks: right behind the other, before its answer.
+            // Pipeline it without waiting for the previous response, as kafka-python does.
             1 => request(METADATA, 0, i, false, Bytes::new().i32(0)),
             _ => batch::produce_request(7, "frames", -1, &batch::Batch::plain(1).bytes()),
         });
@@ -153,10 +155,10 @@ fn half(port: u16) -> Result<()> {
     ping(&mut frame::connect(port, PATIENCE)?)
 }
 
-/// Bodies that no schema allows, for everything that is advertised. An answer or a closed connection, within the limit.
+/// Sends malformed bodies for every advertised API version. Each must get a response or a disconnect in time.
 fn every_api(server: &Server) -> Result<()> {
     let port = server.site.port;
-    // Apache Kafka never answers some of what makes no sense to its transaction coordinator.
+    // Apache Kafka's transaction coordinator never responds to some invalid requests.
     let patience = if server.system == System::Apache { Duration::from_millis(500) } else { PATIENCE };
     let mut asked = 0;
     for (key, low, high) in frame::api_versions(port)? {
@@ -165,7 +167,7 @@ fn every_api(server: &Server) -> Result<()> {
                 for body in bodies(key, version) {
                     let mut stream = frame::connect(port, patience)?;
                     stream.write_all(&request(key, version, 3, flexible, Bytes::new().raw(&body)))?;
-                    // No more comes from here: whoever waits for the rest learns that there is none.
+                    // Half-close, so that a server waiting for more bytes sees the end of the stream.
                     stream.shutdown(Shutdown::Write)?;
                     let what = || format!("API {key} version {version} with {} bytes", body.len());
                     let end = until_closed(&mut stream);
@@ -182,7 +184,7 @@ fn every_api(server: &Server) -> Result<()> {
 }
 
 fn bodies(key: i16, version: i16) -> Vec<Vec<u8>> {
-    // Always the same bytes for the same API and version.
+    // The bytes are deterministic for each API and version.
     let mut state = 0x9e37_79b9_u64 ^ ((key as u64) << 20) ^ version as u64;
     let mut next = || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -193,12 +195,12 @@ fn bodies(key: i16, version: i16) -> Vec<Vec<u8>> {
         vec![0x7f, 0xff, 0xff, 0xff],
         vec![0xff; 40],
         (0..64).map(|_| next()).collect(),
-        // Mostly small numbers reach deeper into a message than noise does.
+        // Mostly small numbers get further into the decoder than uniform noise.
         (0..200).map(|_| if next() < 96 { next() } else { next() % 4 }).collect(),
     ]
 }
 
-/// Small frames that say they hold very much, and a large one full of tagged fields.
+/// Sends small frames with huge declared counts, and large frames full of tagged fields.
 fn floods(server: &Server) -> Result<()> {
     let port = server.site.port;
     let before = peak_mib(server.pid())?;
@@ -206,7 +208,7 @@ fn floods(server: &Server) -> Result<()> {
     let mut sent = 0;
     let mut send = |bytes: Vec<u8>| -> Result<()> {
         let mut stream = frame::connect(port, PATIENCE)?;
-        // It may close before it has taken all of it.
+        // The node may close the connection before it has read everything.
         let _ = stream.write_all(&bytes);
         let _ = stream.shutdown(Shutdown::Write);
         sent += bytes.len();
@@ -221,7 +223,7 @@ fn floods(server: &Server) -> Result<()> {
     send(request(METADATA, 12, 1, true, compact()))?;
     send(request(PRODUCE, 9, 1, true, Bytes::new().varint(0).i16(1).i32(1000).raw(&compact().0)))?;
     send(request(API_VERSIONS, 3, 1, true, compact()))?;
-    // A million tagged fields of no bytes, in the header and in the body.
+    // A million empty tagged fields, in the header and in the body.
     let mut tags = Bytes::new().varint(1_000_000);
     for tag in 0..1_000_000 {
         tags = tags.varint(tag + 100).varint(0);
@@ -247,7 +249,7 @@ fn announced(server: &Server) -> Result<()> {
         stream.write_all(&Bytes::new().i32(100_000_000).i16(PRODUCE).i16(7).i32(1).raw(&[0; 2000]).0)?;
         streams.push(stream);
     }
-    // They are all held open while another is served.
+    // Another client must be served while all of them stay open.
     ping(&mut frame::connect(server.site.port, PATIENCE)?)?;
     std::thread::sleep(Duration::from_millis(300));
     let grown = resident_mib(server.pid())? - before;

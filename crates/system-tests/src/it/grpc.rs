@@ -1,4 +1,5 @@
-//! The operations port as gRPC's own client sees it, which knows of the node's messages what reflection tells.
+//! Tests the operations port with the Python gRPC client, which learns the message types through server
+//! reflection.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,7 +10,7 @@ use super::Background;
 use crate::machine::Need;
 use crate::{batch, process};
 
-/// Begins to watch the cluster, with these options of `watch.py`. `name` tells one who watches from others.
+/// Starts `watch.py` with these options. `name` distinguishes concurrent watchers.
 fn watch(port: u16, name: &str, options: &[&str]) -> Result<Background> {
     let judge = process::root().join("crates/system-tests/programs/grpc");
     let python = Need::Python.find().context("a Python")?;
@@ -19,7 +20,7 @@ fn watch(port: u16, name: &str, options: &[&str]) -> Result<Background> {
     Background::spawn(&mut command, process::scratch(&format!("grpc-{name}"))?.join("out"))
 }
 
-/// On a node where nobody logs in: health, what there is, and the cluster as it changes.
+/// Tests health, reflection and the cluster watch on a node without authentication.
 pub(super) fn open(at: u16, port: u16) -> Result<()> {
     if Need::Python.find().is_none() {
         println!("skipped: the gRPC client\n{}{}", crate::machine::MISSING, Need::Python.how());
@@ -41,11 +42,12 @@ pub(super) fn open(at: u16, port: u16) -> Result<()> {
     sees.until("\"name\": \"by-grpc\"")?;
     let text = sees.text();
     let change = text.lines().find(|line| line.contains("by-grpc")).context("a change")?;
-    ensure!(!change.contains("letters"), "what has not changed is told again: {change}");
+    ensure!(!change.contains("letters"), "a change repeats unchanged topics: {change}");
     Ok(())
 }
 
-/// On a node where clients log in: `alice` may not see the topic `hidden`, and `admin` may. Both are `USER:PASSWORD`.
+/// Tests a node with authentication: `admin` can see the topic `hidden`, and `alice` cannot. Both are
+/// `USER:PASSWORD`.
 pub(super) fn secured(
     port: u16,
     ca: &Path,

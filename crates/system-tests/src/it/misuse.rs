@@ -1,4 +1,4 @@
-//! Clusters put together wrongly: the message of its row, a clear refusal, nothing lost, and no other node down.
+//! Misconfigured clusters. Each mistake must give a clear error, lose no data and stop no other node.
 
 use std::fs;
 use std::time::Duration;
@@ -17,22 +17,25 @@ const OTHER: &str = "L5PYZLFDQZGPtCwp-Yj2lg";
 const SOON: Duration = Duration::from_secs(60);
 
 pub fn run(tally: &mut Tally) -> Result<()> {
-    tally.check("a node of another cluster ends and says so; the others go on", other_cluster);
-    tally.check("a broker at the controller of another cluster ends and says so", broker_of_another);
-    tally.check("a second node with an id in use: whose it is, exit 1", same_id);
-    tally.check("voters that changed in the file alone: Kafka's sentence, nothing changed", other_voters);
+    tally.check("a node of another cluster exits with an error, and the others keep running", other_cluster);
+    tally.check(
+        "a broker that registers with another cluster's controller exits with an error",
+        broker_of_another,
+    );
+    tally.check("a node with an id in use names the registered owner and exits with status 1", same_id);
+    tally.check("voters changed only in the file: Kafka's message, and nothing is modified", other_voters);
     tally.check("voter lists that differ between nodes: the cluster serves", unlike_voters);
-    tally.check("the own voter entry on a client port: which port it should be", own_entry);
-    tally.check("a voter whose name does not resolve: one line", unresolved);
+    tally.check("the node's own voter entry has a client port: the error names the right port", own_entry);
+    tally.check("an unresolvable voter is logged once", unresolved);
     tally.check("a listener that cannot be bound: its address, exit 1", unbound);
-    tally.check("missing peers: who and why, one line for each change", missing);
-    tally.check("one voter and two are warned of", even);
+    tally.check("unreachable voters are logged with the cause, once per change", missing);
+    tally.check("one and two voters cause a warning", even);
     Ok(())
 }
 
 fn says(log: &str, words: &[&str]) -> Result<()> {
     for word in words {
-        ensure!(log.contains(word), "it does not say `{word}`:\n{log}");
+        ensure!(log.contains(word), "the output lacks `{word}`:\n{log}");
     }
     Ok(())
 }
@@ -58,7 +61,7 @@ fn other_cluster() -> Result<()> {
     };
     ensure!(meta(&before) == meta(&contents(&nodes.node(3).data())), "meta.properties changed");
     created(&nodes, "goes-on", 2)?;
-    // Formatted for the right one it comes in.
+    // Once it is formatted with the right cluster id, it joins.
     nodes.wipe(3)?;
     nodes.start(3)?;
     nodes.ready()?;
@@ -100,7 +103,7 @@ fn other_voters() -> Result<()> {
     nodes.stop(1)?;
     let own = nodes.node(1).controller_port.context("a controller")?;
     let [new] = free_ports()?;
-    // Its log lies there, too.
+    // Ignore the server log, which is in the same directory.
     let data = |nodes: &Nodes| {
         let mut files = contents(&nodes.node(1).data());
         files.retain(|path, _| !path.ends_with("server.log"));
@@ -154,7 +157,7 @@ fn own_entry() -> Result<()> {
     refused(script("kafka-server-start.sh").arg(&file), &[&said])
 }
 
-/// A node whose one peer is `peer`; what it says in a while.
+/// Starts a node whose only other voter is `peer`, waits for `word` and then for `then`, and returns the log.
 fn with_peer(name: &str, peer: &str, word: &str, then: Duration) -> Result<String> {
     let dir = scratch(name)?;
     let ports = free_ports()?;
@@ -183,7 +186,7 @@ fn unresolved() -> Result<()> {
 fn unbound() -> Result<()> {
     let dir = scratch("misuse-bind")?;
     let ports: [u16; 2] = free_ports()?;
-    // An address for documentation: nobody's.
+    // 192.0.2.1 is reserved for documentation, so no interface has it.
     for (host, words) in [
         ("192.0.2.1", ["192.0.2.1", "PLAINTEXT", "address"]),
         ("kafka1.mydomain.invalid", ["cannot resolve kafka1.mydomain.invalid", "PLAINTEXT", "listen on all"]),

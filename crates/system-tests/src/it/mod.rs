@@ -1,5 +1,5 @@
-//! `cargo xtask it`: the program as a user meets it: processes, directories, scripts, messages, and what the network may
-//! send. Against the release tree that `dist` lays out.
+//! `cargo xtask it`: end-to-end tests of processes, directories, scripts, messages and malformed network
+//! input. They run against the release tree that `dist` lays out.
 
 mod batches;
 mod cases;
@@ -47,7 +47,7 @@ use crate::tally::Tally;
 
 pub use seeds::relay;
 
-/// How long one of our commands may take, or what follows from it, on a machine that builds something beside.
+/// Hang guard for one Ottla command or its effects, allowing for a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);
 
 type Group = fn(&mut Tally) -> Result<()>;
@@ -234,8 +234,8 @@ fn run_into(tally: &mut Tally, name: &str) {
     }
 }
 
-/// The network's bad input, or one group of clusters, against Apache Kafka: proves that what these groups expect is
-/// Kafka's own behaviour.
+/// Runs the malformed input groups, or one cluster group, against Apache Kafka, to prove that they expect
+/// Kafka's own behavior.
 pub fn prove_on_apache(only: Option<&str>, word: Option<&str>) -> Result<()> {
     let mut tally = Tally::new("it against Apache Kafka").only(word);
     if let Some(only) = only {
@@ -259,7 +259,7 @@ fn on_a_node(
     let mut server = Server::start(system, &site)?;
     group(tally, &mut server)?;
     let alive = server.alive();
-    tally.note("the node is still the one that was started", if alive { Ok(()) } else { bail_dead(&server) });
+    tally.note("the node is still running", if alive { Ok(()) } else { bail_dead(&server) });
     tally.note("no panic in its log", no_panic(&server.log()));
     Ok(())
 }
@@ -267,10 +267,10 @@ fn on_a_node(
 fn bail_dead(server: &Server) -> Result<()> {
     let log = server.log();
     let lines: Vec<&str> = log.lines().collect();
-    bail!("it ended; its last lines:\n{}", lines[lines.len().saturating_sub(15)..].join("\n"))
+    bail!("the node exited; its last log lines:\n{}", lines[lines.len().saturating_sub(15)..].join("\n"))
 }
 
-// ---- what the groups are made of
+// ---- helpers for the groups
 
 /// A script of the release tree.
 fn script(name: &str) -> Command {
@@ -279,29 +279,34 @@ fn script(name: &str) -> Command {
     command
 }
 
-/// Runs to its end.
+/// Runs a command and returns its output, whatever the exit status.
 fn say(command: &mut Command) -> Result<Output> {
     process::capture(command, LIMIT)
 }
 
-/// It must succeed; returns its standard output.
+/// Runs a command that must succeed, and returns its standard output.
 fn good(command: &mut Command) -> Result<String> {
     process::checked(command, LIMIT)
 }
 
-/// It must end with 1 and say each of `words` (on either stream).
+/// Runs a command that must exit with status 1 and print each of `words` on either stream.
 fn refused(command: &mut Command, words: &[&str]) -> Result<()> {
     let output = say(command)?;
-    ensure!(output.status.code() == Some(1), "exit 1, not {}{}", output.status, output.tail());
+    ensure!(
+        output.status.code() == Some(1),
+        "expected exit status 1, got {}{}",
+        output.status,
+        output.tail()
+    );
     let all = format!("{}{}", output.stdout, output.stderr);
     for word in words {
-        ensure!(all.contains(word), "it does not say `{word}`:{}", output.tail());
+        ensure!(all.contains(word), "the output lacks `{word}`:{}", output.tail());
     }
     ensure!(!all.contains("panicked at"), "it panicked:{}", output.tail());
     Ok(())
 }
 
-/// A copy of the stock configuration with lines of its own in place of those with the same keys.
+/// Writes a copy of the default configuration with these properties overridden.
 fn config(dir: &Path, changes: &[(&str, &str)]) -> Result<PathBuf> {
     let stock = fs::read_to_string(dist::tree().join("config/kraft/server.properties"))?;
     let key = |line: &str| line.split('=').next().unwrap_or_default().trim().to_owned();
@@ -314,7 +319,7 @@ fn config(dir: &Path, changes: &[(&str, &str)]) -> Result<PathBuf> {
     Ok(file)
 }
 
-/// The stock configuration with two ports, a node id and a directory of its own.
+/// Writes the default configuration with the given ports and node id, and a log directory in `dir`.
 fn own_config(dir: &Path, node: u16, ports: [u16; 2]) -> Result<PathBuf> {
     let data = dir.join("data").display().to_string();
     config(
@@ -347,13 +352,17 @@ impl Background {
         fs::read(&self.log).map(|b| String::from_utf8_lossy(&b).into_owned()).unwrap_or_default()
     }
 
-    /// Until its output holds `word`; an error when it ends before.
+    /// Waits until the output contains `word`. Fails if the process exits first.
     fn until(&mut self, word: &str) -> Result<()> {
         let start = Instant::now();
         while !self.text().contains(word) {
             if let Some(status) = self.child.try_wait()? {
-                // It may have said the word on its way out.
-                ensure!(self.text().contains(word), "it ended ({status}) without `{word}`:\n{}", self.text());
+                // It may have printed the word just before it exited.
+                ensure!(
+                    self.text().contains(word),
+                    "the process exited ({status}) without printing `{word}`:\n{}",
+                    self.text()
+                );
                 break;
             }
             ensure!(start.elapsed() < LIMIT, "no `{word}` within {} s:\n{}", LIMIT.as_secs(), self.text());
@@ -362,13 +371,13 @@ impl Background {
         Ok(())
     }
 
-    /// Sends the signal; it must end by itself with 0.
+    /// Sends the signal and returns the output. The process must exit with status 0.
     fn end(mut self, signal: &str) -> Result<String> {
         process::signal(self.child.id(), signal);
         let status = process::wait(&mut self.child, LIMIT)?;
         let status =
             status.with_context(|| format!("still there {} s after SIG{signal}", LIMIT.as_secs()))?;
-        ensure!(status.success(), "it ended with {status} after SIG{signal}:\n{}", self.text());
+        ensure!(status.success(), "the process exited with {status} after SIG{signal}:\n{}", self.text());
         no_panic(&self.text())?;
         Ok(self.text())
     }
@@ -381,7 +390,7 @@ impl Drop for Background {
     }
 }
 
-/// Every file below a directory with its bytes: to see that nothing changed.
+/// Returns the contents of every file under a directory, for checking that nothing changed.
 fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut all = BTreeMap::new();
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {

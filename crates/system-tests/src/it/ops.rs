@@ -1,4 +1,4 @@
-//! The operations port of a node: health, figures, the API behind the console, and whom it does not answer.
+//! The operations port: health checks, metrics, the console's API, and requests that it must reject.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
@@ -16,44 +16,41 @@ use crate::server::{Server, Site, System, resident_mib};
 use crate::tally::Tally;
 use crate::{frame, machine, process};
 
-/// What must be shown as it is, and never become a part of the page.
+/// A value that the console must display as text and never interpret as HTML.
 const MARKUP: &str = "<script>alert(1)</script>";
 
 pub fn run(tally: &mut Tally) -> Result<()> {
     let site = Site::fresh("it-ops")?.with("ottla.ops.listener", "127.0.0.1:0");
     let server = Server::start(System::Ottla, &site)?;
-    let port = said(&server.log()).context("the log does not say where the port is")?;
+    let port = said(&server.log()).context("the log does not contain the operations port")?;
     let at = server.site.port;
     batch::create_topic(at, "letters", 1)?;
     batch::produce(at, "letters", &Batch::plain(3).bytes())?;
     batch::produce(at, "letters", &Batch::of(record(0, MARKUP.as_bytes()), 1).bytes())?;
-    tally.check("/livez and /readyz of a node that serves", || health(port));
-    tally.check("/metrics under the names that dashboards know, with what happened", || metrics(port));
-    tally.check("the API tells topics, partitions and records; markup stays text", || api(port));
-    tally.check("/api/watch tells the cluster, and then what changes", || watched(at, port));
+    tally.check("/livez and /readyz of a running node", || health(port));
+    tally.check("/metrics has the standard metric names and correct values", || metrics(port));
+    tally.check("the API returns topics, partitions and records; HTML stays text", || api(port));
+    tally.check("/api/watch streams the cluster state and then its changes", || watched(at, port));
     tally.check("gRPC: health, reflection, and the cluster as it changes", || grpc::open(at, port));
     tally.check("the console is one page that loads nothing from elsewhere", || page(port));
-    tally.check(
-        "the console in a browser: a line for each record, and a form that says what is wrong",
-        || drawn(port),
-    );
-    tally.check("names of others, pages of others, and writes are refused", || strangers(port));
-    tally.check("a head without end is refused, and forty silent connections keep nobody out", || {
+    tally.check("the console in a browser shows one line per record, and form errors", || drawn(port));
+    tally.check("foreign Host headers, cross-origin requests and writes are rejected", || strangers(port));
+    tally.check("endless headers are rejected, and 40 idle connections block no other client", || {
         idlers(port)
     });
-    tally.check("a batch that becomes very large is not opened to be shown", || bomb(&server, port));
-    tally.check("a node without its quorum, and one that lost it: /readyz says what the log says", waiting);
+    tally.check("the record browser does not decompress a compression bomb", || bomb(&server, port));
+    tally.check("/readyz reports a quorum that has not formed, and one that was lost", waiting);
     Ok(())
 }
 
-/// The port that a node said last.
+/// Returns the last operations port that the node logged.
 pub(super) fn said(log: &str) -> Option<u16> {
     let line =
         log.lines().rev().find_map(|line| Some(line.split_once("metrics and health at http://")?.1))?;
     line.split_once('/')?.0.rsplit_once(':')?.1.parse().ok()
 }
 
-/// Status, head and body of an answer.
+/// An HTTP response.
 pub(super) struct HttpResponse {
     pub(super) status: u16,
     pub(super) head: String,
@@ -99,7 +96,7 @@ fn health(port: u16) -> Result<()> {
     Ok(())
 }
 
-/// The value of a figure, whose labels are written as they stand.
+/// Returns the value of a metric. `name` includes the labels exactly as printed.
 fn figure(text: &str, name: &str) -> Result<f64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     line.with_context(|| format!("no {name} in\n{text}"))?.parse().with_context(|| name.to_owned())
@@ -124,13 +121,13 @@ fn metrics(port: u16) -> Result<()> {
         let found = figure(&text, name)?;
         ensure!(found == value, "{name} is {found}, not {value}");
     }
-    // The creation of the topic asked with an empty set of records, perhaps more than once.
+    // Creating the topic sends one or more empty Produce requests too.
     let produced =
         figure(&text, "kafka_server_brokertopicmetrics_totalproducerequests_total{topic=\"letters\"}")?;
     ensure!(produced >= 3.0, "{produced}");
     ensure!(figure(&text, "kafka_network_requestmetrics_requests_total{request=\"Produce\"}")? >= produced);
     ensure!(figure(&text, "process_resident_memory_bytes")? > 1e6);
-    // A family is named once, before its figures.
+    // Each metric family is declared only once.
     let mut families: Vec<&str> = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")).collect();
     let all = families.len();
     families.sort_unstable();
@@ -199,7 +196,7 @@ fn page(port: u16) -> Result<()> {
     Ok(())
 }
 
-/// What a browser makes of the console.
+/// Renders the console in a headless browser.
 fn drawn(port: u16) -> Result<()> {
     let known = ["chromium", "chromium-browser", "google-chrome"];
     let Some(browser) = known.iter().find_map(|name| machine::on_path(name)) else {
@@ -255,7 +252,7 @@ fn idlers(port: u16) -> Result<()> {
     endless.write_all(b"GET /livez HTTP/1.1\r\n")?;
     let start = Instant::now();
     loop {
-        // Refused while it writes, or afterwards.
+        // The server may reject the request during the write or after it.
         if endless.write_all(line.as_bytes()).is_err() {
             break;
         }
@@ -299,7 +296,7 @@ fn waiting() -> Result<()> {
     };
     let waits = "Waiting for controller quorum: 1 of 2 reachable, need 2. Missing: 2@localhost:";
     loop {
-        // Before the port is open there is no answer at all.
+        // Until the port is open, the request fails.
         if let Ok(answer) = get(port, "/readyz") {
             ensure!(answer.status == 503, "ready without a quorum: {}", answer.body);
             if answer.body.contains(waits) {

@@ -1,5 +1,5 @@
-//! What a release is handed out as: sums, the Debian package, the units of systemd and what they wait for, the entry
-//! script of the container image (run here without a container).
+//! The release artifacts: checksums, the Debian package, the systemd units and their readiness notification,
+//! and the container image's entry script (run without a container).
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,18 +17,18 @@ use crate::tally::Tally;
 use crate::{dist, frame, machine, process};
 
 pub fn run(tally: &mut Tally) -> Result<()> {
-    tally.check("dist --deb: every package is what its sums say", sums);
-    tally.check("the Debian package: fields, files, sums; what it installs runs", debian);
-    tally.check("completions: what bash, zsh and fish offer on a line", completions::offered);
-    tally.check("the units are what systemd takes, and may start what they name", units);
+    tally.check("dist --deb: every package matches its checksums", sums);
+    tally.check("the Debian package has the right fields, files and checksums, and its programs run", debian);
+    tally.check("completions in bash, zsh and fish", completions::offered);
+    tally.check("the systemd units pass systemd-analyze verify", units);
     tally.check("Type=notify: READY=1 when clients are served, STOPPING=1 at SIGTERM", notifies);
-    tally.check("container: variables, the same directory again, another cluster's", variables);
-    tally.check("container: a mounted file, variables over it, arguments over them", mounted);
-    tally.check("container: the stock configuration when nothing is said", nothing_said);
+    tally.check("container: environment variables, a restart, and another cluster's directory", variables);
+    tally.check("container: arguments override variables, which override a mounted file", mounted);
+    tally.check("container: the default configuration without any variables", nothing_said);
     tally.check("container: the variables and the volume of bitnami/kafka", bitnami);
     tally.check("container: the users of bitnami/kafka, the secrets of apache/kafka", credentials);
-    tally.check("container: the address that clients are told, and nothing else", advertised_alone);
-    tally.check("container: a controller that advertises, arguments that are none", refusals);
+    tally.check("container: only the advertised listeners are set", advertised_alone);
+    tally.check("container: an advertising controller and invalid arguments are rejected", refusals);
     Ok(())
 }
 
@@ -57,7 +57,7 @@ fn package() -> Result<PathBuf> {
     Ok(packages[0].clone())
 }
 
-/// The package's files below `to`: by dpkg where it is, else as what it is, an archive of archives.
+/// Extracts the package to `to`, with `dpkg-deb` if available, and with `ar` and `tar` otherwise.
 fn unpack(package: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     if machine::on_path("dpkg-deb").is_some() {
@@ -102,7 +102,7 @@ fn debian() -> Result<()> {
         list.lines().all(|line| line.contains(" root/root ") || line.contains(" 0/0 ")),
         "root owns all:\n{list}"
     );
-    // A system of its own: dpkg's books below it, its scripts told so (DPKG_ROOT).
+    // Install into a private root with its own dpkg database. The package's scripts honor DPKG_ROOT.
     let system = dir.join("system");
     fs::create_dir_all(system.join("var/lib/dpkg/updates"))?;
     fs::create_dir_all(system.join("var/lib/dpkg/info"))?;
@@ -139,7 +139,7 @@ fn units() -> Result<()> {
             unit.contains("ExecStart=/opt/ottla/bin/ottla kafka.Kafka /etc/ottla/"),
             "what {name} starts"
         );
-        // Where the tree lies here.
+        // Point the unit at the local release tree.
         let here = unit.replace("/opt/ottla", &dist::tree().canonicalize()?.display().to_string());
         let file = dir.join(name.replace('@', "@one"));
         fs::write(&file, here)?;
@@ -156,7 +156,7 @@ fn notifies() -> Result<()> {
     let ports = free_ports()?;
     let file = own_config(&dir, 1, ports)?;
     good(script("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
-    // Short: the name of a socket has 108 bytes at most.
+    // Use a short path: a Unix socket's name is limited to 108 bytes.
     let socket = std::env::temp_dir().join(format!("ottla-notify-{}", std::process::id()));
     let _ = fs::remove_file(&socket);
     let manager = UnixDatagram::bind(&socket)?;
@@ -180,7 +180,7 @@ fn notifies() -> Result<()> {
     outcome
 }
 
-/// The image's paths below a directory: the tree as `/opt/kafka`, with a `config` of its own.
+/// A directory that simulates the image: the release tree as `/opt/kafka`, with its own `config`.
 struct Image {
     dir: PathBuf,
 }
@@ -209,13 +209,13 @@ impl Image {
 
     fn start(&self, command: &mut Command) -> Result<Background> {
         let mut node = Background::spawn(command, self.dir.join("out"))?;
-        // The words that programs wait for that start containers.
+        // Container tools such as Testcontainers wait for these log lines.
         node.until("Transitioning from RECOVERY to RUNNING")?;
         node.until("Kafka Server started")?;
         Ok(node)
     }
 
-    /// The lines of the file that the node was started with.
+    /// Returns the properties that the node was started with.
     fn lines(&self) -> Result<BTreeMap<String, String>> {
         let text = fs::read_to_string(self.dir.join("kafka/config/server.properties"))?;
         let pair = |line: &str| line.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned()));
@@ -250,7 +250,7 @@ fn variables() -> Result<()> {
     ];
     for _ in 0..2 {
         let node = image.start(&mut image.run(&given))?;
-        ensure!(frame::brokers(clients, Duration::from_secs(60))? == 1, "it serves");
+        ensure!(frame::brokers(clients, Duration::from_secs(60))? == 1, "the node does not list one broker");
         node.end("TERM")?;
     }
     let lines = image.lines()?;
@@ -267,7 +267,7 @@ fn mounted() -> Result<()> {
     own_config(&image.dir.join("mounted"), 3, ports)?;
     let mut command = image.run(&[("KAFKA_NUM_PARTITIONS", "5"), ("KAFKA_LOG_RETENTION_HOURS", "5")]);
     let node = image.start(command.arg("KAFKA_LOG_RETENTION_HOURS=6"))?;
-    ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "it serves");
+    ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "the node does not list one broker");
     node.end("TERM")?;
     let lines = image.lines()?;
     let got =
@@ -283,7 +283,7 @@ fn nothing_said() -> Result<()> {
     let ports = free_ports()?;
     let stock = own_config(&image.dir.join("kafka/config/kraft"), 1, ports)?;
     let node = image.start(&mut image.run(&[]))?;
-    ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "it serves");
+    ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "the node does not list one broker");
     node.end("TERM")?;
     let (ours, stock) = (fs::read(image.dir.join("kafka/config/server.properties"))?, fs::read(stock)?);
     ensure!(ours == stock, "the stock file as it is");
@@ -315,7 +315,7 @@ fn bitnami() -> Result<()> {
     let lines = image.lines()?;
     ensure!(lines["log.dirs"] == format!("{volume}/data") && lines["num.partitions"] == "5", "{lines:?}");
     ensure!(lines.len() == 7, "no line that is no key: {lines:?}");
-    // The data say which cluster it is.
+    // The cluster id is now read from the data directory.
     given.retain(|(name, _)| *name != "KAFKA_KRAFT_CLUSTER_ID");
     image.start(&mut image.run(&given))?.end("TERM")?;
     let meta = fs::read_to_string(format!("{volume}/data/meta.properties"))?;
@@ -385,7 +385,7 @@ fn credentials() -> Result<()> {
     refused(image.run(&given).env("KAFKA_CLIENT_PASSWORDS", "one"), &["KAFKA_CLIENT_USERS"])
 }
 
-/// The address that clients are told, and nothing else.
+/// Tests setting only the advertised listeners.
 fn advertised_alone() -> Result<()> {
     let image = Image::make("container-advertised")?;
     let [client, controller, outside] = free_ports()?;
@@ -393,7 +393,7 @@ fn advertised_alone() -> Result<()> {
     own_config(&image.dir.join("kafka/config/kraft"), 1, ports)?;
     let advertised = format!("PLAINTEXT://127.0.0.1:{}", ports[0]);
     let node = image.start(&mut image.run(&[("KAFKA_ADVERTISED_LISTENERS", &advertised)]))?;
-    ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "it serves");
+    ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "the node does not list one broker");
     node.end("TERM")?;
     let lines = image.lines()?;
     ensure!(
@@ -401,7 +401,7 @@ fn advertised_alone() -> Result<()> {
         "{lines:?}"
     );
 
-    // One for containers and one for the host, as compose files have them.
+    // One listener for containers and one for the host, as is common in compose files.
     let advertised = format!("{advertised},OUTSIDE://127.0.0.1:{outside}");
     let map = "PLAINTEXT:PLAINTEXT,OUTSIDE:PLAINTEXT";
     let given = [("KAFKA_ADVERTISED_LISTENERS", &*advertised), ("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", map)];
@@ -416,6 +416,6 @@ fn refusals() -> Result<()> {
     let given = [("KAFKA_PROCESS_ROLES", "controller"), ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://a:1")];
     refused(&mut image.run(&given), &["KAFKA_ADVERTISED_LISTENERS is not supported on a KRaft controller."])?;
     refused(image.run(&[]).arg("kafka-topics.sh"), &["'kafka-topics.sh' is not NAME=value"])?;
-    // A listener whose name nobody maps: the node's own words, before anything is formatted.
+    // An incomplete configuration fails with the node's own error, before anything is formatted.
     refused(&mut image.run(&[("KAFKA_NODE_ID", "1")]), &["process.roles"])
 }

@@ -1,5 +1,5 @@
-//! Quotas of users, client ids and addresses, and delegation tokens, as Java's tools and librdkafka meet them.
-//! `it --prove-on-apache quotas` shows that Apache Kafka holds clients to the same rates.
+//! User, client id and IP quotas, and delegation tokens, tested with Kafka's tools and librdkafka. `it
+//! --prove-on-apache quotas` shows that Apache Kafka enforces the same rates.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -19,13 +19,13 @@ use crate::tally::Tally;
 
 pub const NEEDS: &[Need] = &[Need::Kcat, Need::Jdk, Need::Maven];
 
-/// A JVM takes its time on a busy machine.
+/// Generous, because a JVM is slow on a busy machine.
 const LIMIT: Duration = Duration::from_secs(120);
 const RECORDS: usize = 4_000;
 const RECORD_BYTES: usize = 1_000;
-/// Bytes a second.
+/// The quota, in bytes per second.
 const RATE: usize = 250_000;
-/// As long as the quota makes all records take.
+/// The time that sending all records should take under the quota.
 const WANTED_SECONDS: f64 = (RECORDS * RECORD_BYTES) as f64 / RATE as f64;
 /// How often a rate is measured before it counts as too low.
 const ATTEMPTS: usize = 4;
@@ -35,12 +35,12 @@ const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule req
 
 pub fn run(tally: &mut Tally, system: System) {
     let ended = limits(tally, system);
-    tally.note("the node with quotas is there to the end", ended);
+    tally.note("the node with quotas keeps running", ended);
     let ended = tokens(tally, system);
-    tally.note("the node with tokens is there to the end", ended);
+    tally.note("the node with delegation tokens keeps running", ended);
 }
 
-/// A node in plaintext, where everybody is the same user.
+/// A plaintext node, on which every client is the user ANONYMOUS.
 struct Limited {
     bootstrap: String,
     system: System,
@@ -61,21 +61,21 @@ fn limits(tally: &mut Tally, system: System) -> Result<()> {
     let both = format!("producer_byte_rate={RATE},consumer_byte_rate={RATE}");
     let own = format!("producer_byte_rate={RATE}");
     let name = system.name();
-    tally.check(&format!("{name}: a quota of a client id holds Java's clients to its rate"), || {
+    tally.check(&format!("{name}: a client id quota throttles Java's clients to its rate"), || {
         node.set(&client("app"), &both)?;
         node.holds("Java's producer", || node.java_produces("app"))?;
         node.holds("Java's consumer", || node.java_consumes("app"))
     });
-    tally.check(&format!("{name}: and librdkafka"), || {
+    tally.check(&format!("{name}: a client id quota throttles librdkafka"), || {
         node.set(&client("kcat"), &own)?;
         node.holds("kcat", || node.kcat_produces("kcat"))
     });
-    tally.check(&format!("{name}: a user's quota counts before that of a client id"), || {
+    tally.check(&format!("{name}: a user quota takes precedence over a client id quota"), || {
         node.set(&client("slow"), "producer_byte_rate=1000")?;
         node.set(&USER, &own)?;
         node.holds("Java's producer", || node.java_produces("slow"))
     });
-    tally.check(&format!("{name}: and one of both before these"), || {
+    tally.check(&format!("{name}: a (user, client id) quota takes precedence over both"), || {
         node.set(&[USER, client("pair")].concat(), &own)?;
         node.holds("Java's producer", || node.java_produces("pair"))
     });
@@ -88,7 +88,7 @@ fn limits(tally: &mut Tally, system: System) -> Result<()> {
             Ok(())
         });
     }
-    tally.check(&format!("{name}: without the quotas nobody is held back"), || {
+    tally.check(&format!("{name}: deleting the quotas ends the throttling"), || {
         node.alter(&USER, "--delete-config", "producer_byte_rate")?;
         node.alter(&client("kcat"), "--delete-config", "producer_byte_rate")?;
         until("unthrottled", LIMIT, || {
@@ -97,9 +97,11 @@ fn limits(tally: &mut Tally, system: System) -> Result<()> {
             Ok(true)
         })
     });
-    tally.check(&format!("{name}: who has made too many partitions waits"), || node.mutations());
-    tally.check(&format!("{name}: an address connects no faster than it may"), || node.connections());
-    ensure!(server.alive(), "it ended");
+    tally.check(&format!("{name}: the controller mutation quota throttles topic creation"), || {
+        node.mutations()
+    });
+    tally.check(&format!("{name}: the per-IP connection rate is limited"), || node.connections());
+    ensure!(server.alive(), "the node exited");
     no_panic(&server.log())
 }
 
@@ -114,7 +116,7 @@ impl Limited {
         self.alter(entity, "--add-config", quotas)
     }
 
-    /// What a tool says of all quotas, line by line in order.
+    /// Returns a tool's description of all quotas, with the lines sorted.
     fn describe(&self, whose: System) -> Result<String> {
         let mut lines = Vec::new();
         for types in [&["users"][..], &["clients"], &["users", "clients"]] {
@@ -127,7 +129,8 @@ impl Limited {
         Ok(lines.join("\n"))
     }
 
-    /// All records take as long as the quota says, within some tenths: ten seconds' worth passes at once, and is waited for.
+    /// Checks that sending all records takes the time that the quota implies, within 35%. Ten seconds' worth
+    /// can pass in a burst, which is then paid back by throttling.
     fn holds(&self, client: &str, measure: impl Fn() -> Result<f64>) -> Result<()> {
         let wanted = WANTED_SECONDS;
         let mut seconds = measure()?;
@@ -174,7 +177,7 @@ impl Limited {
         let file = process::scratch("it-quotas-kcat")?.join("lines");
         fs::write(&file, format!("{}\n", "x".repeat(RECORD_BYTES)).repeat(RECORDS))?;
         let mut produce = Command::new("kcat");
-        // Whoever is too fast waits after the answer: of a few large requests the last one's wait would be missing.
+        // Throttling follows the response, so with a few large requests the last delay would not be measured.
         produce.args(["-b", &self.bootstrap, "-P", "-t", "t", "-l", "-X", "batch.size=16384", "-X"]);
         produce.arg(format!("client.id={id}")).arg(file);
         let began = Instant::now();
@@ -182,7 +185,8 @@ impl Limited {
         Ok(began.elapsed().as_secs_f64())
     }
 
-    /// At one partition a second eleven may be made at once, and more; then what is owed is waited for.
+    /// At one mutation per second the burst is 11. One request may exceed it, and later ones are throttled
+    /// until the debt is paid.
     fn mutations(&self) -> Result<()> {
         self.set(&EVERYBODY, "controller_mutation_rate=1")?;
         let create = |topic: &str, partitions: &str| {
@@ -206,7 +210,7 @@ impl Limited {
         for _ in 0..100 {
             let mut stream = TcpStream::connect(&address)?;
             stream.set_read_timeout(Some(LIMIT))?;
-            // One that is closed already is none that came in.
+            // A connection that is already closed counts as rejected.
             let _ = stream.write_all(&versions);
             open.push(stream);
         }
@@ -217,11 +221,11 @@ impl Limited {
     }
 }
 
-/// A node where bob logs in, and lends others a token.
+/// A node on which bob authenticates and creates delegation tokens.
 struct Lender {
     dir: PathBuf,
     address: String,
-    /// Whose tools make the tokens.
+    /// The implementation whose tools create the tokens.
     whose: System,
 }
 
@@ -248,11 +252,14 @@ fn tokens(tally: &mut Tally, system: System) -> Result<()> {
         if system == System::Ottla { vec![System::Apache, System::Ottla] } else { vec![System::Apache] };
     for whose in makers {
         let lender = Lender { dir: site.dir.clone(), address: format!("localhost:{port}"), whose };
-        let name =
-            format!("{}: {}'s tool makes a token, and clients log in by it", system.name(), whose.name());
+        let name = format!(
+            "{}: {}'s tool creates a delegation token, and clients authenticate with it",
+            system.name(),
+            whose.name()
+        );
         tally.check(&name, || lender.lends());
     }
-    ensure!(server.alive(), "it ended");
+    ensure!(server.alive(), "the node exited");
     let log = server.log();
     ensure!(!log.contains("token-secret"), "the secret key is in the log");
     no_panic(&log)
@@ -292,7 +299,7 @@ impl Lender {
             let mut create = self.tool(whose, "kafka-topics", &holder)?;
             process::checked(create.args(["--create", "--topic", &format!("{whose:?}-{id}")]), LIMIT)?;
         }
-        // Who has only a token may not make another one.
+        // A client that authenticated with a token cannot create another.
         let mut again = self.tool(self.whose, "kafka-delegation-tokens", &holder)?;
         let refused = process::capture(again.args(["--create", "--max-life-time-period", "-1"]), LIMIT)?;
         ensure!(!refused.status.success(), "a token makes tokens:{}", refused.tail());
@@ -304,7 +311,7 @@ impl Lender {
         let mut late = self.tool(System::Ottla, "kafka-topics", &holder)?;
         let late = process::capture(late.arg("--list"), LIMIT)?;
         let all = format!("{}{}", late.stdout, late.stderr);
-        ensure!(all.contains("invalid credentials with SASL mechanism"), "it still counts:{}", late.tail());
+        ensure!(all.contains("the expired token is still accepted:{}"), "it still counts:{}", late.tail());
         Ok(())
     }
 }

@@ -1,5 +1,4 @@
-//! What a node finds when it starts after a bad end: torn tails, indexes that are gone or wrong, files that nobody can
-//! read any more.
+//! Log recovery after a crash: torn writes, missing or corrupt indexes, and unreadable files.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -15,19 +14,22 @@ use crate::server::{CLUSTER, Server, Site, System};
 use crate::tally::Tally;
 
 pub fn run(tally: &mut Tally) -> Result<()> {
-    tally.check("kill -9: every acknowledged record is there again", killed);
-    tally.check("a torn tail is cut off, what is before it stays", torn);
-    tally.check("indexes that are gone, empty or noise are made anew", indexes);
-    tally.check("a batch that went bad in the middle after kill -9: cut there, as Kafka does", rotten);
-    tally.check("a metadata log that nobody can read: file and position, exit 1, untouched", metadata);
+    tally.check("kill -9: every acknowledged record is recovered", killed);
+    tally.check("a torn write is truncated, and earlier records are kept", torn);
+    tally.check("missing, empty or corrupt indexes are rebuilt", indexes);
+    tally.check("a corrupt batch found after kill -9 truncates the log there, as in Kafka", rotten);
+    tally.check(
+        "a corrupt metadata log: names the file and position, exits with status 1, changes nothing",
+        metadata,
+    );
     match Need::Mount.find() {
-        Some(_) => tally.check("a full disk: one clear line, and what was acknowledged is kept", full),
+        Some(_) => tally.check("a full disk is logged clearly, and acknowledged records are kept", full),
         None => println!("skipped: a full disk\n{}{}", crate::machine::MISSING, Need::Mount.how()),
     }
     Ok(())
 }
 
-/// A node of ours with a topic of `count` records, and where the topic lies.
+/// Starts a node with a topic of `count` records. Also returns the partition's directory.
 fn filled(name: &str, count: i64) -> Result<(Site, Server, PathBuf)> {
     let site = Site::fresh(&format!("it-recovery-{name}"))?;
     let server = Server::start(System::Ottla, &site)?;
@@ -66,7 +68,7 @@ fn torn() -> Result<()> {
     server.kill()?;
     let log = segment(&dir, ".log");
     let whole = fs::read(&log)?;
-    // Half of one more batch: a write that the machine did not finish.
+    // Append half a batch to simulate an interrupted write.
     let batch = batch::Batch { base_offset: 50, ..batch::Batch::plain(5) }.bytes();
     File::options().append(true).open(&log)?.write_all(&batch[..batch.len() / 2])?;
     expect(&site, 50)?;
@@ -82,7 +84,7 @@ fn indexes() -> Result<()> {
     fs::remove_file(segment(&dir, ".index"))?;
     fs::write(segment(&dir, ".timeindex"), [0xff; 36])?;
     expect(&site, 50)?;
-    // After a clean end nothing is read anew unless it has to be.
+    // After a clean shutdown, segments are only rescanned if an index is invalid.
     fs::write(segment(&dir, ".index"), b"noise that is not a multiple")?;
     fs::remove_file(segment(&dir, ".timeindex"))?;
     expect(&site, 55)
@@ -96,7 +98,7 @@ fn rotten() -> Result<()> {
     let each = bytes.len() / 10;
     bytes[each * 6 + each - 2] ^= 0xff;
     fs::write(&log, bytes)?;
-    // Six batches of five are whole; from the seventh on the log ends.
+    // Six batches of five records are intact, and the log is truncated at the seventh.
     expect(&site, 30)
 }
 
@@ -118,8 +120,8 @@ fn metadata() -> Result<()> {
     Ok(())
 }
 
-/// A small file system of its own, filled by records. Where nobody may mount, the log crate's simulated disk
-/// is what remains.
+/// Fills a small tmpfs with records. Without permission to mount, only the log crate's simulated disk covers
+/// this case.
 fn full() -> Result<()> {
     let dir = super::scratch("full")?;
     let data = dir.join("data");
@@ -153,7 +155,7 @@ fn full() -> Result<()> {
     }
     super::no_panic(&node.text())?;
     drop(node);
-    // With room again, all that was acknowledged is there.
+    // After the disk is enlarged, every acknowledged record must be there.
     process::checked(
         std::process::Command::new("mount").args(["-o", "remount,size=64m"]).arg(&data),
         super::LIMIT,

@@ -1,5 +1,5 @@
-//! The release tree's scripts: from any directory, through links, under any name of its path, as any user; in the
-//! background; and stopped by their own stop script.
+//! The release tree's scripts: run from any directory, through symlinks, from paths with spaces, as any user,
+//! as a daemon, and stopped by the stop script.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -24,7 +24,7 @@ pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("-daemon: returns when it serves; LOG_DIR; the stop script ends it", daemon);
     tally.check("-daemon that cannot start: exit 1 with the reason", daemon_refused);
     tally.check("the stop script with nothing to stop", || {
-        // Of a node id that nobody has: the script must not end other people's servers.
+        // Use an unused node id, so that the script cannot stop an unrelated server.
         refused(script("kafka-server-stop.sh").arg("--node-id=64099"), &["No kafka server", "to stop"])
     });
     tally.check("the .tgz unpacks to a tree that runs", archive);
@@ -66,14 +66,14 @@ fn anywhere() -> Result<()> {
 fn as_any_user() -> Result<()> {
     let root = process::checked(Command::new("id").arg("-u"), LIMIT)?.trim() == "0";
     if !root {
-        // This process is such a user itself.
+        // This process is already unprivileged.
         return Ok(());
     }
     let base = std::env::temp_dir().join(format!("ottla-it-{}", std::process::id()));
     let _guard = Removed(base.clone());
     let tree = base.join("kafka");
     copy_tree(&dist::tree(), &tree)?;
-    // What earlier runs from this tree left.
+    // Remove the logs of earlier runs.
     let _ = fs::remove_dir_all(tree.join("logs"));
     let home = base.join("home");
     fs::create_dir_all(&home)?;
@@ -89,7 +89,7 @@ fn as_any_user() -> Result<()> {
     good(run("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
     let mut node = Background::spawn(run("kafka-server-start.sh").arg(&file), base.join("out"))?;
     node.until("Kafka Server started")?;
-    ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "it serves");
+    ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "the node does not list one broker");
     node.end("TERM")?;
     ensure!(!tree.join("logs").exists(), "nothing was written into a tree of others");
     Ok(())
@@ -118,7 +118,7 @@ fn daemon() -> Result<()> {
         output.status,
         output.tail()
     );
-    // The launcher waited: it serves at once.
+    // The launcher waits for readiness, so the node must respond immediately.
     ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "it serves when the launcher returns");
     let out = fs::read_to_string(logs.join("kafkaServer.out")).context("logs/kafkaServer.out")?;
     ensure!(out.contains("Kafka Server started"), "its line in kafkaServer.out: {out}");

@@ -1,5 +1,5 @@
-//! Listeners that ask for TLS and a login, with key stores and clients as people have them: keytool's and OpenSSL's,
-//! Java's tools, kcat and our own commands; and those who must not come in.
+//! TLS and SASL listeners, with key stores from keytool and OpenSSL, tested with Kafka's tools, kcat and
+//! Ottla's commands. Includes clients that must be rejected.
 
 mod nodes;
 mod rights;
@@ -24,21 +24,21 @@ use crate::tally::Tally;
 
 pub const NEEDS: &[Need] = &[Need::Kcat, Need::Jdk, Need::Maven];
 
-/// A JVM takes its time on a busy machine.
+/// Generous, because a JVM is slow on a busy machine.
 const LIMIT: Duration = Duration::from_secs(90);
-/// What the node does at once.
+/// Hang guard for things that the node does immediately.
 const SOON: Duration = Duration::from_secs(60);
-/// Passwords, none of which may stand in a log or an error.
+/// Passwords that must never appear in a log or an error.
 const SECRETS: [&str; 4] = ["bob-secret", "ann-secret", "store-secret", "wrong-secret"];
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 
 pub fn run(tally: &mut Tally, system: System) {
     let ended = all(tally, system);
-    tally.note("security: the node is there to the end, without a panic or a secret in its log", ended);
+    tally.note("security: the node keeps running, with no panic or secret in its log", ended);
     let ended = rights::run(tally, system);
-    tally.note("security: the node with an authorizer is there to the end", ended);
-    tally.check("three nodes reach each other by TLS and logins, with rights, and lose one", || {
+    tally.note("security: the node with an authorizer keeps running", ended);
+    tally.check("three nodes with TLS, SASL and ACLs between them survive the loss of one", || {
         nodes::lose_one([system; 3])
     });
     if system == System::Ottla {
@@ -48,12 +48,12 @@ pub fn run(tally: &mut Tally, system: System) {
     }
 }
 
-/// A node with a listener for everything, and the files of its clients.
+/// A node with one listener per security protocol, and its clients' files.
 struct Secured {
     system: System,
     dir: PathBuf,
     internal: String,
-    /// SASL_SSL, SASL_PLAINTEXT, and SSL with certificates of clients.
+    /// The SASL_SSL, SASL_PLAINTEXT and mutual TLS ports.
     ports: [u16; 3],
 }
 
@@ -90,32 +90,31 @@ fn all(tally: &mut Tally, system: System) -> Result<()> {
         .with("config.providers.file.class", "org.apache.kafka.common.config.provider.FileConfigProvider");
     let mut server = Server::start(system, &site)?;
     let node = Secured { system, dir, internal: site.bootstrap(), ports };
-    tally.check("users are made by kafka-configs, and described without their secrets", || node.users());
+    tally.check("kafka-configs creates SCRAM users and describes them without secrets", || node.users());
     for whose in [System::Apache, System::Ottla] {
         let name = whose.name();
         tally.check(&format!("{name}'s console tools: SASL_SSL with SCRAM, PLAIN and a certificate"), || {
             node.consoles(whose)
         });
-        tally.check(&format!("{name}'s tools: a wrong password ends them, with the reason"), || {
+        tally.check(&format!("{name}'s tools: a wrong password fails with the reason"), || {
             node.wrong_password(whose)
         });
     }
     tally.check("kcat: SASL_SSL with PLAIN, and with a certificate", || node.kcat());
-    tally.check(
-        "a certificate that is late or of a foreign authority does not come in, nor does none",
-        || node.certificates(),
-    );
-    tally.check("a certificate whose name no rule maps does not come in", || node.nobody(&server));
-    tally.check("a key store is renewed with a password that a provider tells", || node.renewed(&server));
-    tally.check("a mechanism that is not enabled is told, with those that are", || node.mechanism());
-    tally.check("who speaks another protocol is disconnected at once, and named", || node.strangers(&server));
-    tally.check("ten thousand who begin to come in and fall silent cost little, and keep nobody out", || {
+    tally.check("an expired, untrusted or missing client certificate is rejected", || node.certificates());
+    tally.check("a certificate that matches no principal mapping rule is rejected", || node.nobody(&server));
+    tally.check("a key store is replaced with a password from a config provider", || node.renewed(&server));
+    tally.check("a disabled SASL mechanism is rejected with the list of enabled ones", || node.mechanism());
+    tally.check("a client with the wrong security protocol is disconnected and logged", || {
+        node.strangers(&server)
+    });
+    tally.check("10,000 stalled handshakes use little memory and do not block other clients", || {
         silence::costs_little(&node, &server)
     });
-    ensure!(server.alive(), "it ended");
+    ensure!(server.alive(), "the node exited");
     let log = server.log();
     no_panic(&log)?;
-    // Apache's own log has options of JAAS hidden, too.
+    // Apache Kafka hides JAAS options in its log too.
     let shown = SECRETS.iter().find(|secret| log.contains(**secret));
     ensure!(shown.is_none(), "a secret is in the log: {shown:?}");
     Ok(())
@@ -126,7 +125,7 @@ impl Secured {
         format!("localhost:{}", self.ports[at])
     }
 
-    /// A client's configuration in a file.
+    /// Writes a client properties file.
     fn client(&self, name: &str, lines: &[&str]) -> Result<PathBuf> {
         let file = self.dir.join(format!("{name}.properties"));
         let trust = format!(
@@ -146,7 +145,8 @@ impl Secured {
     }
 
     fn users(&self) -> Result<()> {
-        // One user by their tool, one by ours; and one mechanism at a time, as Kafka wants it.
+        // Use Kafka's tool for one credential and Ottla's for the other. Kafka accepts one mechanism per
+        // request.
         for (whose, mechanism) in [(System::Apache, "SCRAM-SHA-256"), (System::Ottla, "SCRAM-SHA-512")] {
             let mut alter = whose.program("kafka-configs")?;
             alter.args(["--bootstrap-server", &self.internal, "--alter", "--entity-type", "users"]);
@@ -157,7 +157,7 @@ impl Secured {
         let mut describe = System::Ottla.program("kafka-configs")?;
         describe.args(["--bootstrap-server", &self.internal, "--describe", "--entity-type", "users"]);
         let said = process::capture(describe.args(["--entity-name", "bob"]), LIMIT)?;
-        // Quotas may not be served; the users are asked for in another request.
+        // Ignore the exit status: the tool also requests quotas, separately from the credentials.
         let all = format!("{}{}", said.stdout, said.stderr);
         ensure!(!SECRETS.iter().any(|secret| all.contains(secret)), "a secret is shown:\n{all}");
         Ok(())
@@ -201,7 +201,7 @@ impl Secured {
             ("SCRAM-SHA-512", "due to invalid credentials with SASL mechanism SCRAM-SHA-512"),
         ] {
             let config = self.login("wrong", "SASL_SSL", mechanism, ["ann", "wrong-secret"])?;
-            // Whoever went on trying would do it for longer than a JVM takes to start on a busy machine.
+            // Make a retrying client run longer than a slow JVM start, so that the two can be told apart.
             fs::write(&config, fs::read_to_string(&config)? + "default.api.timeout.ms=85000\n")?;
             let mut list = whose.program("kafka-topics")?;
             list.args(["--bootstrap-server", &self.address(0), "--list", "--command-config"]).arg(config);
@@ -210,13 +210,13 @@ impl Secured {
             let all = format!("{}{}", output.stdout, output.stderr);
             ensure!(
                 !output.status.success() && all.contains(said),
-                "it does not say `{said}`:{}",
+                "the output lacks `{said}`:{}",
                 output.tail()
             );
             ensure!(!all.contains("wrong-secret"), "the password is shown:{}", output.tail());
             ensure!(
                 started.elapsed() < Duration::from_secs(60),
-                "it went on trying for {:?}",
+                "the tool kept retrying for {:?}",
                 started.elapsed()
             );
         }
@@ -253,7 +253,8 @@ impl Secured {
         Ok(())
     }
 
-    /// OpenSSL's client, with a certificate or none: what it says, and whether the connection lived for so many seconds.
+    /// Connects with `openssl s_client` and the given certificate options, stays connected for `seconds`, and
+    /// returns its output.
     fn shake(&self, own: &[&str], seconds: u32) -> Result<Output> {
         let mut client = Command::new("openssl");
         client.args(["s_client", "-connect", &self.address(2), "-CAfile", "ca.pem", "-verify_return_error"]);
@@ -271,17 +272,17 @@ impl Secured {
         for (what, own) in [
             ("an expired certificate", &["-cert", "late.pem", "-key", "late.key"][..]),
             ("a foreign certificate", &["-cert", "foreign.pem", "-key", "foreign.key"]),
-            ("whoever has none", &[]),
+            ("a client without a certificate", &[]),
         ] {
-            // A busy node may take longer than a second to say so.
+            // A busy node may take longer than a second to send the alert.
             let told = self.shake(own, 1)?;
             let told = if refused(&told) { told } else { self.shake(own, 15)? };
-            ensure!(refused(&told), "{what} comes in:{}", told.tail());
+            ensure!(refused(&told), "{what} is accepted:{}", told.tail());
         }
         Ok(())
     }
 
-    /// Somebody with this certificate lists topics.
+    /// Lists topics with the named client certificate.
     fn lists(&self, name: &str) -> Result<Output> {
         let store = format!("ssl.keystore.location={}", self.dir.join(format!("{name}-store.pem")).display());
         let config = self.client(name, &["security.protocol=SSL", "ssl.keystore.type=PEM", &store])?;
@@ -292,16 +293,17 @@ impl Secured {
 
     fn nobody(&self, server: &Server) -> Result<()> {
         let said = self.lists("client")?;
-        ensure!(said.status.success(), "who has a rule:{}", said.tail());
+        ensure!(said.status.success(), "a mapped certificate is rejected:{}", said.tail());
         let said = self.lists("nobody")?;
-        ensure!(!said.status.success(), "nobody comes in:{}", said.tail());
-        // Apache Kafka tells it at another level than its log has here.
+        ensure!(!said.status.success(), "an unmapped certificate is accepted:{}", said.tail());
+        // Apache Kafka logs this below the configured level.
         let named =
             || server.system == System::Apache || server.log().contains("No rules apply to CN=Nobody");
         until("named in the log", LIMIT, || Ok(named()))
     }
 
-    /// The password stands in a file of the node's machine, and nowhere in the cluster.
+    /// Replaces the key store. Its password is in a file on the node's machine and never in the cluster
+    /// metadata.
     fn renewed(&self, server: &Server) -> Result<()> {
         let secrets = self.dir.join("secrets.properties");
         fs::write(&secrets, "store=store-secret\nwrong=wrong-secret\n")?;
@@ -332,7 +334,7 @@ impl Secured {
         if self.system == System::Ottla { self.written_anew(&store) } else { Ok(()) }
     }
 
-    /// Nobody says anything to the node: another store lies where it had its own.
+    /// Overwrites the key store file and checks that the node reloads it without any request.
     fn written_anew(&self, store: &Path) -> Result<()> {
         let mut pack = Command::new("openssl");
         pack.args(["pkcs12", "-export", "-inkey", "nobody.key", "-in", "nobody.pem", "-passout"]);
@@ -357,13 +359,13 @@ impl Secured {
             let output = process::capture(&mut list, LIMIT)?;
             let said = "not enabled in the server, enabled mechanisms are [SCRAM-SHA-256]";
             let all = format!("{}{}", output.stdout, output.stderr);
-            ensure!(all.contains(said), "{}: it does not say `{said}`:{}", whose.name(), output.tail());
+            ensure!(all.contains(said), "{}: the output lacks `{said}`:{}", whose.name(), output.tail());
         }
         Ok(())
     }
 
     fn strangers(&self, server: &Server) -> Result<()> {
-        // ApiVersions in the clear, and the beginning of a TLS handshake.
+        // A plaintext ApiVersions request, and the start of a TLS handshake.
         let clear = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
         let tls = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];
         for (at, bytes, said) in [
@@ -378,7 +380,7 @@ impl Secured {
             let ended = stream.read_to_end(&mut answer);
             ensure!(
                 ended.is_ok() || ended.is_err_and(|e| e.kind() == std::io::ErrorKind::ConnectionReset),
-                "port {at} holds on"
+                "port {at} did not close the connection"
             );
             ensure!(answer.len() < 20, "port {at} answers {} bytes", answer.len());
             until(&format!("`{said}` in the log of {:?}", self.system), SOON, || {

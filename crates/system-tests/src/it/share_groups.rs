@@ -1,6 +1,6 @@
-//! Share groups (KIP-932), whose members read the same partitions together: the same requests to Apache Kafka and to the judged node
-//! must have the same answers and leave the same records; Kafka's own share consumers and tools work, while one of them, the leaders
-//! and the coordinators are killed.
+//! Share groups (KIP-932). The same requests must get the same responses and write the same records on Apache
+//! Kafka and on the node under test. Kafka's share consumers and tools must keep working while members,
+//! leaders and coordinators are killed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -42,12 +42,13 @@ const SCRIPT: Script = Script {
 
 /// `share-groups`.
 pub fn run(tally: &mut Tally, system: System) {
-    tally.check("one script: the answers and the records of Apache Kafka", || SCRIPT.compare(system));
-    tally.check("the release's share consumers and tools, and ours", || tools(system));
-    tally.check(
-        "kill -9 of a member, a leader and the coordinators: nothing is lost, nothing comes again",
-        || kills(system),
-    );
+    tally.check("a scripted session gives the same responses and records as Apache Kafka", || {
+        SCRIPT.compare(system)
+    });
+    tally.check("Apache Kafka's and Ottla's share consumers and tools work", || tools(system));
+    tally.check("kill -9 of a member, a leader and the coordinators loses and redelivers nothing", || {
+        kills(system)
+    });
 }
 
 // ---- the tools
@@ -83,7 +84,7 @@ fn tools(system: System) -> Result<()> {
         ensure!(consumer.said().lines().count() == records.len(), "some came twice");
         let members = described(system, &bootstrap, &["--describe", "--members", "--group", group])?;
         ensure!(members.contains(&format!("{TOPIC}:0,1,2")), "{members}");
-        // A program that a signal has ended says so in its status, however well it ended.
+        // A program stopped by a signal has a non-zero status even after a clean shutdown.
         let ended = consumer.end(true);
         ended.or_else(|error| {
             let is_well = format!("{error:#}").contains("Processed a total of 1000 messages");
@@ -112,7 +113,7 @@ fn tools(system: System) -> Result<()> {
     server.stop().map(drop)
 }
 
-/// What both `kafka-share-groups` say, which must be the same.
+/// Runs both versions of `kafka-share-groups` and returns their output, which must be identical.
 fn described(system: System, bootstrap: &str, words: &[&str]) -> Result<String> {
     let arguments = [&["--bootstrap-server", bootstrap][..], words].concat();
     let theirs = programs::tool("kafka-share-groups", &arguments)?;
@@ -122,7 +123,7 @@ fn described(system: System, bootstrap: &str, words: &[&str]) -> Result<String> 
     Ok(theirs)
 }
 
-// ---- members and nodes that die
+// ---- member and node failures
 
 fn kills(system: System) -> Result<()> {
     let (shape, settings) = (Shape::Combined(3), [&SHORT[..], &PATIENT].concat());
@@ -134,7 +135,7 @@ fn kills(system: System) -> Result<()> {
     ensure!(code == 0, "CreateTopics: error {code}");
     nodes.whole(TOPIC)?;
     let mut members = ShareMembers::start(nodes.dir(), &nodes.bootstrap())?;
-    members.go_on().context("before anything happened")?;
+    members.go_on().context("before any fault")?;
     members.kill_one()?;
     members.go_on().context("after kill -9 of a member")?;
     let mut killed = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! `kafka-server-start.sh`: how a node starts, what it prints, how it ends, and what it says when it cannot start.
+//! `kafka-server-start.sh`: startup, output, shutdown and startup errors.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -26,21 +26,27 @@ pub fn run(tally: &mut Tally) -> Result<()> {
         ensure!(good(script("kafka-server-start.sh").arg("--help"))?.contains("USAGE"), "the usage");
         Ok(())
     });
-    tally.check("foreground: `Kafka Server started`, SIGTERM and SIGINT stop it, it goes on", foreground);
+    tally.check(
+        "foreground: prints `Kafka Server started`, stops on SIGTERM and SIGINT, restarts",
+        foreground,
+    );
     tally.check("--override, more than one", overrides);
-    tally.check("not formatted: Kafka's sentence, the command to type, nothing made", not_formatted);
-    tally.check("variables of a JVM are ignored in one line", jvm_variables);
+    tally.check(
+        "unformatted directory: Kafka's message and the format command; nothing is created",
+        not_formatted,
+    );
+    tally.check("JVM variables are ignored with one log line", jvm_variables);
     tally.check("both listeners listen on all addresses", listening);
-    tally.check("the port is taken: the port, the listener and whose it is", port_taken);
-    tally.check("a second process on the same directory: which process holds it", same_directory);
+    tally.check("port in use: names the port, the listener and the owning process", port_taken);
+    tally.check("locked log directory: names the process that holds it", same_directory);
     tally.check("formatted for another node id: both are named, nothing changed", other_node);
-    tally.check("an unknown key: warned of, with the key that was meant", unknown_key);
-    tally.check("a value that cannot be: file, line, key", bad_value);
-    tally.check("meta.properties that is no longer one: named, untouched", bad_meta);
+    tally.check("unknown key: warns and suggests the intended key", unknown_key);
+    tally.check("invalid value: names the file, line and key", bad_value);
+    tally.check("corrupt meta.properties: named in the error and left unchanged", bad_meta);
     Ok(())
 }
 
-/// A formatted directory and its configuration.
+/// Creates a configuration file and formats its log directory.
 fn formatted(name: &str, node: u16) -> Result<(std::path::PathBuf, std::path::PathBuf, [u16; 2])> {
     let dir = scratch(name)?;
     let ports = free_ports()?;
@@ -54,8 +60,8 @@ fn foreground() -> Result<()> {
     for signal in ["TERM", "INT"] {
         let mut node = Background::spawn(script("kafka-server-start.sh").arg(&file), dir.join("out"))?;
         node.until("Kafka Server started")?;
-        ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "it serves");
-        // The script's process is the server: its pid and its signals.
+        ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "the node does not list one broker");
+        // The script execs the server, so the signal reaches it directly.
         node.end(signal)?;
         ensure!(
             dir.join("data/.kafka_cleanshutdown").exists(),
@@ -98,7 +104,7 @@ fn not_formatted() -> Result<()> {
         script("kafka-server-start.sh").arg(&file),
         &[&said, "kafka-storage.sh", "format", &file.display().to_string()],
     )?;
-    ensure!(contents(&dir) == before, "nothing was made");
+    ensure!(contents(&dir) == before, "files were created");
     Ok(())
 }
 
@@ -181,7 +187,8 @@ fn other_node() -> Result<()> {
     unchanged(&dir, &before)
 }
 
-/// Nothing but the lock file, which Kafka makes too, and a log of what was said, is new in the data directory.
+/// Checks that the log directory is unchanged, except for the lock file (which Kafka creates too) and the
+/// server log.
 fn unchanged(dir: &Path, before: &BTreeMap<PathBuf, Vec<u8>>) -> Result<()> {
     let spoken = |path: &Path| {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();

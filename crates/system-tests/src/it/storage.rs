@@ -1,4 +1,4 @@
-//! `kafka-storage.sh`: ids, formatting, and what it says when something is wrong.
+//! `kafka-storage.sh`: cluster ids, formatting and error messages.
 
 use std::fs;
 
@@ -8,20 +8,20 @@ use super::{config, contents, good, own_config, refused, say, scratch, script};
 use crate::dist;
 use crate::tally::Tally;
 
-/// The id that a tutorial shows.
+/// The cluster id from one of the tutorials.
 const SEED: &str = "L5PYZLFDQZGPtCwp-Yj2lg";
 
 pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("random-uuid: one line and nothing else", random_uuid);
     tally.check("format: Kafka's line, the directory with its parents", format);
-    tally.check("format without an id, with a file that is not there", format_without);
-    tally.check("the stock files have the keys that people edit", stock_files);
-    tally.check("process.roles: what is allowed, with file and line", roles);
-    tally.check("a word in place of the node id: file, line, word", placeholder);
-    tally.check("formatted twice: said, refused, untouched; -g goes on", twice);
+    tally.check("format with an empty id or a missing file fails", format_without);
+    tally.check("the default configuration files have the commonly edited keys", stock_files);
+    tally.check("invalid process.roles: names the file, line and allowed values", roles);
+    tally.check("non-numeric node.id: names the file, line and value", placeholder);
+    tally.check("formatting twice fails and changes nothing; -g succeeds", twice);
     tally.check("meta.properties can be read with cat and grep", meta);
     tally.check("format --standalone makes a dynamic quorum; info describes it", standalone);
-    tally.check("format: a directory that cannot be made is named", not_a_directory);
+    tally.check("format names a directory that it cannot create", not_a_directory);
     Ok(())
 }
 
@@ -56,9 +56,9 @@ fn format_without() -> Result<()> {
     let dir = scratch("format-without")?;
     let data = dir.join("data");
     let file = config(&dir, &[("log.dirs", &data.display().to_string())])?;
-    // An unset variable of the shell gives an empty word.
+    // An unset shell variable expands to an empty argument.
     refused(script("kafka-storage.sh").args(["format", "-t", "", "-c"]).arg(&file), &["random-uuid"])?;
-    ensure!(!data.exists(), "nothing was made");
+    ensure!(!data.exists(), "files were created");
     let missing = dir.join("missing.properties");
     refused(
         script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&missing),
@@ -113,7 +113,7 @@ fn roles() -> Result<()> {
         )?;
         refused(script("kafka-server-start.sh").arg(&file), &[&place, "process.roles"])?;
     }
-    // A space after the comma is what people type.
+    // Users often put a space after the comma.
     let file = config(
         &dir,
         &[("process.roles", "broker, controller"), ("log.dirs", &dir.join("data").display().to_string())],
@@ -129,7 +129,7 @@ fn placeholder() -> Result<()> {
     let words = [said.as_str(), "integer", "'node_number'"];
     refused(script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&file), &words)?;
     refused(script("kafka-server-start.sh").arg(&file), &words)?;
-    ensure!(!dir.join("data").exists(), "nothing was made");
+    ensure!(!dir.join("data").exists(), "files were created");
     Ok(())
 }
 
@@ -144,7 +144,7 @@ fn twice() -> Result<()> {
     );
     let again = ["format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c"];
     refused(script("kafka-storage.sh").args(again).arg(&file), &[&said, SEED])?;
-    ensure!(contents(&dir) == before, "nothing changed");
+    ensure!(contents(&dir) == before, "the directory was modified");
     for flag in ["-g", "--ignore-formatted"] {
         let output =
             good(script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&file).arg(flag))?;
@@ -153,7 +153,7 @@ fn twice() -> Result<()> {
             "{flag} says: {output}"
         );
     }
-    ensure!(contents(&dir) == before, "nothing changed");
+    ensure!(contents(&dir) == before, "the directory was modified");
     Ok(())
 }
 

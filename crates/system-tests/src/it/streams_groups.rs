@@ -1,6 +1,6 @@
-//! Streams groups (KIP-1071): the same requests to Apache Kafka and to the judged node must have the same answers and leave the same
-//! records; a Kafka Streams application counts every word exactly once while one of its members, and the coordinator, are killed, and
-//! another one warms up for its tasks.
+//! Streams groups (KIP-1071). The same requests must get the same responses and write the same records on
+//! Apache Kafka and on the node under test. A Kafka Streams application must count every word exactly once
+//! while a member and the coordinator are killed and a new member warms up.
 
 use std::time::Duration;
 
@@ -20,7 +20,8 @@ use crate::word_count::{GROUP, SHORT, TOPICS, WordCount};
 pub const NEEDS: &[Need] = &[Need::Jdk, Need::Maven, Need::Kcat];
 
 const LIMIT: Duration = Duration::from_secs(120);
-/// What a member that was killed left open is ended soon; a coordinator that moves on a busy machine has time to.
+/// The transaction timeout: short enough to abort a killed member's transaction soon, but long enough for a
+/// coordinator failover on a busy machine.
 const SOON: Duration = Duration::from_secs(10);
 const SCRIPT: Script = Script {
     class: "Streams",
@@ -29,9 +30,9 @@ const SCRIPT: Script = Script {
     topics: &[("__consumer_offsets", "--offsets-decoder")],
 };
 
-/// `streams-groups`. Static members, offsets of tasks and tags of clients came with Apache Kafka 4.4.
+/// Runs `streams-groups`. Static members, task offsets and client tags need Apache Kafka 4.4.
 pub fn run(tally: &mut Tally, system: System) {
-    tally.check("one script: the answers and the records of Apache Kafka 4.4", || {
+    tally.check("a scripted session gives the same responses and records as Apache Kafka 4.4", || {
         let _judge = Judge::of("4.4.0");
         SCRIPT.compare(system)
     });
@@ -52,7 +53,7 @@ fn kills(system: System) -> Result<()> {
     let bootstrap = nodes.bootstrap();
     let mut words = WordCount::start(nodes.dir(), &bootstrap, SOON)?;
     shown(system, &bootstrap)?;
-    words.goes_on().context("before anything happened")?;
+    words.goes_on().context("before any fault")?;
     words.kill_member()?;
     words.goes_on().context("after kill -9 of a member")?;
     words.warm_up()?;
@@ -65,7 +66,8 @@ fn kills(system: System) -> Result<()> {
     nodes.no_panic()
 }
 
-/// Both tools of streams groups show it, and the same; ours is that of 4.4.
+/// Checks that both versions of `kafka-streams-groups` describe the group identically. Ottla's follows Kafka
+/// 4.4.
 fn shown(system: System, bootstrap: &str) -> Result<()> {
     let _judge = Judge::of("4.4.0");
     let describe = |words: &[&str]| -> Result<String> {

@@ -1,5 +1,6 @@
-//! Client telemetry (KIP-714): the same questions and pushes to Apache Kafka and to the judged node must have the same answers; Kafka's
-//! Java client and librdkafka push by themselves what a subscription asks for, and the operations port shows it.
+//! Client telemetry (KIP-714). The same requests must get the same responses from Apache Kafka and the node
+//! under test. Kafka's Java client and librdkafka must push the subscribed metrics, and the operations port
+//! must show them.
 
 use std::process::Command;
 use std::time::Duration;
@@ -28,9 +29,9 @@ const SCRIPT: Script = Script {
 
 /// `telemetry`.
 pub fn run(tally: &mut Tally, system: System) {
-    tally.check("one script: the answers of Apache Kafka", || SCRIPT.compare(system));
+    tally.check("a scripted session gives the same responses as Apache Kafka", || SCRIPT.compare(system));
     if system == System::Ottla {
-        tally.check("Kafka's client and librdkafka push, and the node shows what", clients);
+        tally.check("Kafka's client and librdkafka push metrics, and the node exposes them", clients);
     }
 }
 

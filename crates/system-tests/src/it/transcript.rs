@@ -1,5 +1,5 @@
-//! One script of requests, said to Apache Kafka's node and to the judged one: the answers must be the same, and so must be the records
-//! that the coordinators leave in their topics.
+//! Sends one script of requests to Apache Kafka and to the node under test, and compares the responses and
+//! the records that the coordinators write.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -15,27 +15,27 @@ use crate::server::{Server, Site, System};
 
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// Records of which one is written for each member, in the order of Java's maps.
+/// Record types that are written once per member, in Java's map order.
 const OF_ALL_MEMBERS: [&str; 3] = ["7", "13", "21"];
 
-/// A script, where it is said, and what it leaves.
+/// A request script, the node settings it needs and the topics to compare afterwards.
 pub struct Script {
-    /// `programs/groups/CLASS.java`, which takes the word `script`.
+    /// The class in `programs/groups/`. It is run with the argument `script`.
     pub class: &'static str,
     pub jars: fn() -> Result<Jars>,
     pub settings: &'static [(&'static str, &'static str)],
-    /// Coordinators' topics of one partition, each with the option by which `kafka-dump-log` reads it.
+    /// The single-partition coordinator topics, each with its `kafka-dump-log` decoder option.
     pub topics: &'static [(&'static str, &'static str)],
 }
 
-/// What a broker answered, and what it wrote.
+/// A broker's responses and the records it wrote.
 struct Transcript {
     answers: Vec<String>,
     records: Vec<String>,
 }
 
 impl Script {
-    /// Says it to both, side by side.
+    /// Runs the script against both nodes concurrently and compares the results.
     pub fn compare(&self, system: System) -> Result<()> {
         let release = peers::install()?;
         let java = Java::with((self.jars)()?, "groups", self.class)?;
@@ -56,7 +56,7 @@ impl Script {
     fn start(&self, system: System, name: &str) -> Result<(Site, Server)> {
         let site = Site::fresh(&format!("{}-{name}", self.class.to_lowercase()))?.brief();
         let site = self.settings.iter().fold(site, |site, (key, value)| site.with(key, *value));
-        // By itself ours tells a member that waits another interval.
+        // By default Ottla gives a waiting member a different heartbeat interval than Kafka does.
         let site = site.with("ottla.early.heartbeat.enable", "false");
         let server = Server::start(system, &site)?;
         Ok((site, server))
@@ -94,13 +94,13 @@ fn same(what: &str, theirs: &[String], ours: &[String]) -> Result<()> {
     for at in 0..theirs.len().max(ours.len()) {
         let nothing = "nothing".to_owned();
         let (theirs, ours) = (theirs.get(at).unwrap_or(&nothing), ours.get(at).unwrap_or(&nothing));
-        ensure!(theirs == ours, "{what} {at}:\n  Apache Kafka: {theirs}\n  judged:       {ours}");
+        ensure!(theirs == ours, "{what} {at}:\n  Apache Kafka: {theirs}\n  under test:   {ours}");
     }
     Ok(())
 }
 
-/// The records without what depends on the moment, or on the order in which Java's maps have members and topics: times are `now`,
-/// hashes of topics (whose ids are random) are numbered, what is written of several members at once stands in their order.
+/// Normalizes what depends on timing or on Java's map order: timestamps become `now`, topic hashes (of random
+/// ids) are numbered, and records written for several members together are sorted.
 fn timeless<'a>(records: impl Iterator<Item = (&'a str, &'a str)>) -> Result<Vec<String>> {
     let mut hashes = Vec::new();
     let mut runs: Vec<((String, bool), Vec<String>)> = Vec::new();

@@ -11,10 +11,10 @@ use anyhow::{Context, Result};
 use crate::machine::{self, Need};
 use crate::process;
 
-/// The release that is the judge of everything here. `KAFKA_VERSION=4.4.0` before a command has another one judge.
+/// The Apache Kafka release that the tests compare with. Set `KAFKA_VERSION=4.4.0` to use another one.
 pub const VERSION: &str = "4.3.1";
 
-/// The judge's release, where it is another one than usual.
+/// Returns the reference release if it differs from [`VERSION`].
 pub fn newer() -> Option<String> {
     Some(version()).filter(|version| version != VERSION)
 }
@@ -24,10 +24,10 @@ fn version() -> String {
     std::env::var("KAFKA_VERSION").unwrap_or_else(|_| chosen.to_owned())
 }
 
-/// The release that judges just now, where that is not [`VERSION`].
+/// The current override of [`VERSION`], if any.
 static CHOSEN: Mutex<Option<&'static str>> = Mutex::new(None);
 
-/// Another release judges until it is dropped.
+/// A guard that selects another reference release until it is dropped.
 pub struct Judge(());
 
 impl Judge {
@@ -65,12 +65,12 @@ impl Jars {
     }
 }
 
-/// Brokers, controllers, tools and the newest stable client, of [`VERSION`].
+/// Installs the server, tools and client of the reference release.
 pub fn install() -> Result<Jars> {
     install_release(&version())
 }
 
-/// The same of another release.
+/// Like [`install`], for a given release.
 pub fn install_release(version: &str) -> Result<Jars> {
     fetch("peers/pom.xml", &format!("kafka-{version}"), &[format!("-Dkafka.version={version}")])
 }
@@ -86,7 +86,7 @@ pub fn streams_jars() -> Result<Jars> {
     streams_jars_of(&version())
 }
 
-/// The same of another release.
+/// Like [`streams_jars`], for a given release.
 pub fn streams_jars_of(version: &str) -> Result<Jars> {
     fetch("streams/pom.xml", &format!("streams-{version}"), &[format!("-Dkafka.version={version}")])
 }
@@ -96,7 +96,7 @@ pub fn client_jars(version: &str) -> Result<Jars> {
     fetch("clients/java/pom.xml", &format!("clients-{version}"), &[format!("-Dclients.version={version}")])
 }
 
-/// Kafka's LogCompactionTester, of the last release that has it.
+/// Installs Kafka's `LogCompactionTester` from the last release that has it.
 pub fn tester() -> Result<Jars> {
     fetch("compacted/tester.xml", "tester", &[])
 }
@@ -112,7 +112,7 @@ fn fetch(pom: &str, name: &str, settings: &[String]) -> Result<Jars> {
     fetch_with(jdk, COPY, pom, name, settings)
 }
 
-/// What Maven does with the artefacts of a list.
+/// The Maven goals that fetch the artifacts of a POM.
 const COPY: &str = "dependency:copy-dependencies";
 const UNPACK: &str = "dependency:unpack-dependencies";
 
@@ -122,7 +122,7 @@ fn fetch_with(jdk: PathBuf, goal: &str, pom: &str, name: &str, settings: &[Strin
     let jars = Jars { dir, jdk };
     let complete = jars.dir.join(".complete");
     let pom = process::root().join("crates/system-tests/programs").join(pom);
-    // Fetched anew when the list of artefacts changed.
+    // Fetch again whenever the POM changes.
     let wanted = fs::read_to_string(&pom).with_context(|| pom.display().to_string())?;
     if fs::read_to_string(&complete).ok().as_deref() == Some(&wanted) {
         return Ok(jars);
@@ -146,6 +146,6 @@ fn bring(mvn: &Path, goal: &str, pom: &Path, jars: &Jars, settings: &[String]) -
         command.arg(format!("-DoutputDirectory={}", jars.dir.display())).env("JAVA_HOME", &jars.jdk);
         process::checked(&mut command, Duration::from_secs(600))
     };
-    // A fetch that broke off halfway goes on where it stopped.
+    // Retry once: Maven resumes an interrupted download.
     run().or_else(|_| run()).map(drop)
 }

@@ -1,5 +1,5 @@
-//! `cargo xtask peers`: the real Apache Kafka beside ours. It comes from Maven as ordinary artefacts; nothing of it is
-//! committed.
+//! `cargo xtask peers`: installs and runs Apache Kafka, the reference implementation. Its jars come from
+//! Maven and are not committed.
 
 mod install;
 mod node;
@@ -20,12 +20,12 @@ const USAGE: &str = "\
 usage: cargo xtask peers COMMAND
 
   install                        fetch Apache Kafka's jars with Maven (once)
-  run TOOL ARGS...               any tool by the name its release gives it (`.sh` optional), or a class
+  run TOOL ARGS...               run a Kafka tool by its script name (`.sh` is optional), or a class
   up DIR N [key=value ...]       start N combined nodes: ids 1..N, clients on BASE+id, controllers on BASE+100+id
   down DIR                       stop them (SIGTERM), keep the files
   kill DIR ID | start DIR ID     kill -9 one node, start it again
 
-PEER_PORT_BASE is BASE (19091).
+BASE is the environment variable PEER_PORT_BASE (default 19091).
 ";
 
 /// Runs one `peers` command.
@@ -57,7 +57,7 @@ fn absolute(dir: &str) -> Result<PathBuf> {
     Ok(Path::new(dir).canonicalize()?)
 }
 
-/// The tool takes this process's place, its exit code included.
+/// Replaces this process with the tool, so that the exit status is the tool's.
 fn become_it(mut command: Command) -> Result<()> {
     use std::os::unix::process::CommandExt as _;
     Err(command.exec().into())

@@ -1,4 +1,4 @@
-//! Nodes of Apache Kafka that outlive the command that started them: `peers up`, `down`, `kill`, `start`.
+//! Apache Kafka nodes that outlive the command that started them: `peers up`, `down`, `kill` and `start`.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -13,7 +13,7 @@ use crate::process;
 
 const CLUSTER: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 
-/// Writes, formats and starts `count` combined nodes under `dir`; returns when every one answers.
+/// Configures, formats and starts `count` combined nodes under `dir`, and waits until all of them listen.
 pub fn up(jars: &Jars, dir: &Path, count: u16, overrides: &[&str]) -> Result<()> {
     ensure!((1..=99).contains(&count), "1 to 99 nodes");
     let base = base()?;
@@ -67,7 +67,7 @@ pub fn start(jars: &Jars, dir: &Path, id: u16) -> Result<Child> {
     Ok(child)
 }
 
-/// SIGTERM to every node of `dir`, then SIGKILL to those that are there 20 seconds later.
+/// Sends SIGTERM to every node of `dir`, and SIGKILL to those still running 20 seconds later.
 pub fn down(dir: &Path) -> Result<()> {
     let mut pids = Vec::new();
     for entry in fs::read_dir(dir)? {

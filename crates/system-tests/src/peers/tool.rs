@@ -1,4 +1,4 @@
-//! Apache Kafka's programs by the names that its release gives them.
+//! Runs Apache Kafka's tools by the names of their scripts.
 
 use std::process::Command;
 
@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use super::Jars;
 use crate::process;
 
-/// The heap that the release's scripts give a broker, and a tool.
+/// The heap size that Kafka's scripts give a broker.
 pub const HEAP_OF_SERVER: &[&str] = &["-Xmx1G", "-Xms1G"];
 const HEAP_OF_TOOL: &[&str] = &["-Xmx256M"];
 
@@ -52,10 +52,10 @@ const TOOLS: &[(&str, &str)] = &[
     ("trogdor-coordinator", "org.apache.kafka.trogdor.coordinator.Coordinator"),
 ];
 
-/// Where `kafka-configs` is from 4.4 on.
+/// The main class of `kafka-configs` since Kafka 4.4.
 const CONFIGS_FROM_4_4: &str = "org.apache.kafka.tools.ConfigCommand";
 
-/// The class of a tool of the release, or the class that was named itself.
+/// Returns the main class of a tool. A class name is returned unchanged.
 pub fn class(name: &str) -> Result<&str> {
     let bare = name.strip_suffix(".sh").unwrap_or(name);
     if bare == "kafka-configs" && super::newer().is_some() {
@@ -68,7 +68,7 @@ pub fn class(name: &str) -> Result<&str> {
     }
 }
 
-/// The flags of the release's own scripts.
+/// The JVM flags of Kafka's own scripts.
 const OF_THE_RELEASE: &[&str] = &[
     "-server",
     "-XX:+UseG1GC",
@@ -76,15 +76,16 @@ const OF_THE_RELEASE: &[&str] = &[
     "-XX:InitiatingHeapOccupancyPercent=35",
     "-XX:+ExplicitGCInvokesConcurrent",
 ];
-/// A program that ends soon is not worth compiling well: it takes half the processor time.
+/// JVM flags for short-lived programs. They halve the CPU time by skipping the optimizing compiler.
 const QUICK: &[&str] = &["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
 
-/// A tool of the release, ready for its arguments, as fast as it gets. Its log goes to standard error from WARN on.
+/// Returns the command for a Kafka tool, with the JVM tuned for peak throughput. It logs WARN and above to
+/// standard error.
 pub fn tool(jars: &Jars, name: &str) -> Result<Command> {
     tool_with(OF_THE_RELEASE, jars, name)
 }
 
-/// As [`tool`], for a question or two.
+/// Like [`tool`], with the JVM tuned for a short run.
 pub fn quick_tool(jars: &Jars, name: &str) -> Result<Command> {
     tool_with(QUICK, jars, name)
 }
@@ -98,7 +99,7 @@ fn tool_with(flags: &[&str], jars: &Jars, name: &str) -> Result<Command> {
     Ok(command)
 }
 
-/// A JVM with the flags of the release's own scripts and every jar on its class path, ready for a class.
+/// Returns a `java` command with Kafka's JVM flags and class path. The caller appends the main class.
 pub fn java(jars: &Jars, heap: &[&str], level: &str) -> Command {
     java_with(OF_THE_RELEASE, jars, heap, level)
 }

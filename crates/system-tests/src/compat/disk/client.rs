@@ -1,4 +1,4 @@
-//! The Java program that fills a node and says what it serves.
+//! The Java program that fills a node with data and dumps what it serves.
 
 use std::fs;
 use std::path::PathBuf;
@@ -35,7 +35,7 @@ impl Client {
         Ok(Client { jars, classes })
     }
 
-    /// Does `steps` with the node.
+    /// Runs `steps` against the node.
     pub fn steps(&self, server: &Server, steps: &[&str]) -> Result<()> {
         let logging = process::root().join("crates/system-tests/programs/peers/log4j2.properties");
         let mut java = Command::new(self.jars.java());
@@ -47,7 +47,7 @@ impl Client {
         process::checked(&mut java, Duration::from_secs(300)).map(drop).with_context(what)
     }
 
-    /// What the node serves, line by line.
+    /// Returns a dump of everything that the node serves.
     pub fn dump(&self, server: &Server, name: &str) -> Result<Vec<String>> {
         let file = server.site.dir.join(format!("{name}.dump"));
         self.steps(server, &[&format!("dump={}", file.display())])?;

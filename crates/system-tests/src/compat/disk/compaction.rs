@@ -1,5 +1,5 @@
-//! One directory, compacted by each: the same segments, batches and records are left. Then each goes on with what the other
-//! has compacted.
+//! Both implementations compact copies of one directory and must leave the same segments, batches and
+//! records. Each then continues with the other's result.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +15,7 @@ use crate::process;
 use crate::server::{Server, Site, System};
 use crate::tally::Tally;
 
-/// A JVM on a busy machine needs its time.
+/// Generous, because a JVM is slow on a busy machine.
 const LIMIT: Duration = Duration::from_secs(120);
 /// Partitions of the topic `table`, one for each codec.
 const PARTITIONS: i32 = 5;
@@ -44,7 +44,7 @@ pub fn run(tally: &mut Tally, client: &Client, other: System) -> Result<()> {
         Ok(())
     });
 
-    // Each with what the other left.
+    // Swap the directories.
     let said = log_of(&ours).len();
     let mut tables = Vec::new();
     for (system, site) in [(System::Apache, &ours), (other, &apache)] {
@@ -64,7 +64,7 @@ pub fn run(tally: &mut Tally, client: &Client, other: System) -> Result<()> {
     Ok(())
 }
 
-/// Looks for something to compact all the time.
+/// Makes the log cleaner run continuously.
 fn eager(site: Site) -> Site {
     let site = site.with("offsets.topic.num.partitions", "1").with("log.cleaner.backoff.ms", "100");
     site.with("transaction.state.log.num.partitions", "1")
@@ -90,7 +90,7 @@ fn base(file: &Path) -> i64 {
     file.file_stem().and_then(|name| name.to_str()?.parse().ok()).unwrap_or(-1)
 }
 
-/// Waits until every partition is compacted up to the segment that is written to.
+/// Waits until every partition is compacted up to its active segment.
 fn compacted(site: &Site) -> Result<()> {
     let started = Instant::now();
     loop {
@@ -111,8 +111,9 @@ fn compacted(site: &Site) -> Result<()> {
     }
 }
 
-/// What `kafka-dump-log` says of the topic's segments, but for what may differ: bytes of compressed batches, the time of the
-/// compaction, and the bare header that Apache Kafka 4.3 leaves at the end of each round (KAFKA-20452).
+/// Returns the `kafka-dump-log` output of the topic without what may differ: the bytes of compressed batches,
+/// the compaction time, and the empty batch that Apache Kafka 4.3 leaves at the end of each pass
+/// (KAFKA-20452).
 fn left(site: &Site) -> Result<Vec<String>> {
     let mut lines = Vec::new();
     for partition in 0..PARTITIONS {

@@ -15,7 +15,7 @@ use crate::tally::Tally;
 
 /// How long a tool of Apache Kafka may take on a busy machine.
 const LIMIT: Duration = Duration::from_secs(120);
-/// Words of `kafka-dump-log` that tell of a fault in what it reads.
+/// Text that `kafka-dump-log` prints when it finds a problem.
 const COMPLAINTS: &[&str] = &[
     "isvalid: false",
     "mismatch",
@@ -30,12 +30,12 @@ const COMPLAINTS: &[&str] = &[
     "Non-sequential",
 ];
 
-/// How the directory was left.
+/// The expected state of the directory.
 #[derive(Clone, Copy)]
 pub struct Left {
-    /// Stopped, not killed: the indexes are trimmed to their entries and the clean-shutdown marker is there.
+    /// The node was shut down cleanly, so the indexes are trimmed and the clean shutdown marker exists.
     pub stopped: bool,
-    /// Transactions were among what was written.
+    /// The data includes transactions.
     pub transactions: bool,
 }
 
@@ -128,7 +128,7 @@ pub fn read(tally: &mut Tally, name: &str, site: &Site, left: Left) -> Result<()
 fn files(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for partition in fs::read_dir(dir)?.flatten().filter(|e| e.path().is_dir()) {
-        // A directory that waits for its deletion is nobody's any more.
+        // Skip directories that are scheduled for deletion.
         if partition.file_name().to_string_lossy().ends_with("-delete") {
             continue;
         }
@@ -143,7 +143,7 @@ fn with_suffix(files: &[&PathBuf], suffix: &str) -> Vec<PathBuf> {
     files.iter().filter(|f| f.to_string_lossy().ends_with(suffix)).map(|f| (*f).clone()).collect()
 }
 
-/// What `kafka-dump-log` says of `files`; an error with the place when it complains.
+/// Runs `kafka-dump-log` on `files`. Fails, naming the file, if it reports a problem.
 pub fn dump_log(files: &[PathBuf], flags: &[&str]) -> Result<String> {
     ensure!(!files.is_empty(), "no files");
     let list: Vec<String> = files.iter().map(|f| f.display().to_string()).collect();
@@ -163,7 +163,7 @@ fn complaints(text: &str) -> Result<()> {
         if let Some(name) = line.strip_prefix("Dumping ") {
             file = name;
         }
-        // A record's own text may say anything.
+        // Ignore the payload, which may contain anything.
         let own = line.split(" payload: ").next().unwrap_or_default();
         if COMPLAINTS.iter().any(|word| own.contains(word)) {
             found.entry(file).or_default().push(line);
@@ -173,7 +173,7 @@ fn complaints(text: &str) -> Result<()> {
     bail!("{file}: {}", lines[..lines.len().min(3)].join("\n"))
 }
 
-/// The log itself, which the shell opens as it opens a snapshot.
+/// Opens the metadata log with `kafka-metadata-shell`, which reads it like a snapshot.
 fn shell(data: &Path) -> Result<()> {
     let dir = data.join("__cluster_metadata-0");
     let mut files: Vec<PathBuf> = fs::read_dir(&dir)?.flatten().map(|e| e.path()).collect();
@@ -181,7 +181,7 @@ fn shell(data: &Path) -> Result<()> {
     let log = files.iter().rfind(|f| f.to_string_lossy().ends_with(".log")).context("no metadata log")?;
     let mut shell = peers::quick_tool(&peers::install()?, "kafka-metadata-shell")?;
     shell.arg("--snapshot").arg(log).args(["ls", "/image/topics/byName"]);
-    // On a busy machine it may answer before it has read the file.
+    // On a busy machine the shell may respond before it has loaded the file.
     programs::until("all topics in the metadata", LIMIT, || {
         let text = process::checked(&mut shell, LIMIT)?;
         for topic in ["none", "transactions", "tombstones", "segments"] {

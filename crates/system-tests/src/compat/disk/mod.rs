@@ -1,6 +1,6 @@
-//! `cargo xtask compat disk`: the same directory under both systems, in turn. Apache Kafka fills it and is stopped (or
-//! killed); the other serves every record and offset, adds more, is stopped (or killed); Apache Kafka serves all of
-//! that; and its own tools read every file on the way.
+//! `cargo xtask compat disk`: both implementations take turns on one directory. Apache Kafka fills it and is
+//! stopped or killed. The other serves every record and offset, adds more, and is stopped or killed. Apache
+//! Kafka then serves all of it, and its tools read every file along the way.
 
 mod client;
 mod compaction;
@@ -21,7 +21,7 @@ enum End {
     Killed,
 }
 
-/// Runs the judge; `other` takes the turns between those of Apache Kafka.
+/// Runs the test. `other` takes the turns between those of Apache Kafka.
 pub fn run(other: System) -> Result<()> {
     if other == System::Ottla {
         server::build()?;
@@ -31,7 +31,7 @@ pub fn run(other: System) -> Result<()> {
     for (name, end, dynamic) in [("stopped", End::Stopped, false), ("killed", End::Killed, true)] {
         println!("-- Apache Kafka, {}, Apache Kafka; each {name}", other.name());
         if let Err(error) = turns(&mut tally, &client, name, other, end, dynamic) {
-            // What comes after needs what failed here.
+            // The remaining steps depend on the one that failed.
             tally.note(&format!("{name}: all turns"), Err(error));
         }
     }
@@ -46,7 +46,7 @@ pub fn run(other: System) -> Result<()> {
     tally.close()
 }
 
-/// A directory that the other formatted and filled, under Apache Kafka.
+/// Runs Apache Kafka on a directory that the other implementation formatted and filled.
 fn begun(tally: &mut Tally, client: &Client, other: System) -> Result<()> {
     let mut site = Site::fresh("disk-begun")?.brief().with("offsets.topic.num.partitions", "4");
     site = site.with("transaction.state.log.num.partitions", "2");
@@ -134,9 +134,9 @@ fn finish(server: Server, end: End) -> Result<()> {
         End::Stopped => {
             let system = server.system;
             let status = server.stop()?;
-            // The JVM says 128 + SIGTERM after a controlled shutdown.
+            // The JVM exits with 128 + SIGTERM after a controlled shutdown.
             let controlled = status.success() || (system == System::Apache && status.code() == Some(143));
-            ensure!(controlled, "{} ended with {status}", system.name());
+            ensure!(controlled, "{} exited with {status}", system.name());
             Ok(())
         }
         End::Killed => server.kill(),
@@ -148,17 +148,18 @@ fn log_of(site: &Site) -> String {
         .map_or(String::new(), |b| String::from_utf8_lossy(&b).into_owned())
 }
 
-/// What Apache Kafka logs when it does not like what it opens. After a kill it looks through the segments that were
-/// not flushed; after a clean stop it has nothing to do.
+/// Checks that Apache Kafka logged no problem while loading the directory. Recovering unflushed segments is
+/// expected after a kill, but not after a clean shutdown.
 fn no_complaint(log: &str, end: End) -> Result<()> {
     let always =
         ["] ERROR ", "corrupt", "Corrupt", "Rebuilding", "Could not find offset index", "inconsistent"];
     let when_stopped = ["Recovering unflushed segment", "Attempting recovery", "not cleanly shut"];
     let stopped: &[&str] = if end == End::Stopped { &when_stopped } else { &[] };
     let bad = |(line, next): &(&str, &str)| {
-        // The metadata log is looked through at every start.
+        // The metadata log is recovered at every start.
         let expected = line.contains("partition=__cluster_metadata-0") && !line.contains("] ERROR ");
-        // Its controller was asked by itself a moment before it led: nothing that it has read.
+        // The broker contacted its own controller just before it became active. This is unrelated to the
+        // data.
         let is_early =
             line.contains("Unexpected error handling request") && next.contains("NotControllerException");
         !expected && !is_early && always.iter().chain(stopped).any(|word| line.contains(word))
@@ -186,8 +187,8 @@ fn of_every_kind(dump: &[String], topics: &BTreeSet<&str>) -> Result<()> {
     Ok(())
 }
 
-/// Both nodes say the same, line by line. Where a log begins after records were deleted is checkpointed every minute, as
-/// in Apache Kafka: after a kill the deleted ones may be there again.
+/// Checks that two dumps are equal. As in Apache Kafka, the log start offset is checkpointed once a minute,
+/// so deleted records may reappear after a kill.
 fn same(before: &[String], after: &[String], end: End) -> Result<()> {
     let counts = |line: &&String| end == End::Stopped || !line.contains(" trimmed-0 ");
     let before: BTreeSet<&String> = before.iter().filter(counts).collect();
@@ -207,11 +208,11 @@ fn same(before: &[String], after: &[String], end: End) -> Result<()> {
     bail!(text)
 }
 
-/// Every record of before is there, and more.
+/// Checks that `after` has every record of `before`, and more.
 fn grown(before: &[String], after: &[String]) -> Result<()> {
     let records = |dump: &[String]| -> BTreeSet<String> {
         let record = |line: &&String| line.starts_with("read_") && line.contains(" value ");
-        // What was deleted in between is not missed.
+        // Ignore records that were deleted in between.
         dump.iter().filter(record).filter(|l| !l.contains(" trimmed-0 ")).cloned().collect()
     };
     let (before, after) = (records(before), records(after));

@@ -1,4 +1,4 @@
-//! Which of librdkafka's tests a run takes, and what they are told.
+//! Selects and configures the librdkafka tests of a run.
 
 use super::secured;
 use super::suite::Unit;
@@ -59,7 +59,7 @@ const OF_GROUPS: &[&str] = &[
     "0081_admin/do_test_ListConsumerGroup",
 ];
 
-/// What a run is about.
+/// The kind of run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mode {
     /// Every test but those of the share consumer; groups are classic.
@@ -68,7 +68,7 @@ pub enum Mode {
     Consumer,
     /// The tests of the share consumer.
     Share,
-    /// Over TLS and by logins: the tests that are about these, and some of the others.
+    /// With TLS and SASL: the security tests and a sample of the others.
     Secured,
 }
 
@@ -82,7 +82,7 @@ impl Mode {
         }
     }
 
-    /// Whether it runs this test without being asked to.
+    /// Returns whether this mode runs the test by default.
     pub(super) fn has(self, unit: &Unit) -> bool {
         let shares = unit.tests.iter().any(|test| test.contains("_share_"));
         match self {
@@ -93,7 +93,7 @@ impl Mode {
         }
     }
 
-    /// The variables that its tests get.
+    /// Returns the environment variables for its tests.
     pub(super) fn environment(self) -> Vec<(String, String)> {
         let protocol = if self == Mode::Consumer { "consumer" } else { "classic" };
         vec![("TEST_CONSUMER_GROUP_PROTOCOL".to_owned(), protocol.to_owned())]

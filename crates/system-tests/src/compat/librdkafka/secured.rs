@@ -1,5 +1,5 @@
-//! librdkafka's tests of TLS and logins, and some of the others, at listeners that ask for a certificate, a password or a
-//! token.
+//! librdkafka's TLS and SASL tests, and a sample of the others, on listeners that require a certificate,
+//! password or token.
 
 use std::path::Path;
 use std::process::Command;
@@ -20,7 +20,7 @@ const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule req
 const BEARER: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
 const VALIDATOR: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
 
-/// What is run by certificate and by password: what is about TLS and logins; records, groups and transactions.
+/// The tests to run with a certificate and with a password: security, records, groups and transactions.
 pub(super) const TESTS: &[&str] = &[
     "0097_ssl_verify",
     "0135_sasl_credentials",
@@ -33,25 +33,26 @@ pub(super) const TESTS: &[&str] = &[
     "0103_transactions",
 ];
 
-/// What is run with tokens.
+/// The tests to run with tokens.
 pub(super) const WITH_TOKENS: &[&str] =
     &["0126_oauthbearer_oidc", "0142_reauthentication", "0012_produce_consume"];
 
-/// The ports of the three nodes' listeners, by what these ask for.
+/// The ports of the three nodes' listeners, by authentication method.
 struct Ports<'p> {
     /// A password, or a token of the issuer.
     login: &'p [u16],
     certificate: &'p [u16],
-    /// A token that nobody has signed: with these the tests say how long a token lives.
+    /// Unsigned tokens, whose lifetime the tests can set.
     unsigned: &'p [u16],
 }
 
-/// The tests at three nodes, by each way in; `each`: each of them by each way.
+/// Runs the tests on three nodes with each authentication method. With `each`, every test runs with every
+/// method.
 pub(super) fn at(suite: &Suite, system: System, units: &[Unit], each: bool) -> Result<Verdicts> {
     let name = format!("librdkafka-secured-{system:?}");
     let issuer =
         format!("http://localhost:{}", issuer::serve(&process::scratch(&format!("{name}-issuer"))?)?.0);
-    // Apache Kafka asks no address that it was not told of.
+    // Apache Kafka only contacts URLs on its allow list.
     let allowed: &str = format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={issuer}/keys").leak();
     let jvm = [HEAP_OF_SERVER, &[allowed]].concat().leak();
     let mut nodes = Nodes::of_kinds(&[system], jvm, &name, Shape::Combined(3), Voters::Static, &[])?;
@@ -122,7 +123,7 @@ fn configure(nodes: &mut Nodes, id: i32, dir: &Path, ports: &Ports<'_>, issuer: 
             ("ssl.truststore.location", &store("trust.jks")),
             ("ssl.truststore.password", "store-secret"),
             ("listener.name.cert.ssl.client.auth", "required"),
-            // The test of logins that are done again takes some fifteen times as long.
+            // The re-authentication test takes about fifteen times this long.
             ("connections.max.reauth.ms", "5000"),
             ("num.partitions", "4"),
             ("share.coordinator.state.topic.num.partitions", "4"),
@@ -132,10 +133,11 @@ fn configure(nodes: &mut Nodes, id: i32, dir: &Path, ports: &Ports<'_>, issuer: 
     )
 }
 
-/// A way in: its name, its tests, its settings.
+/// An authentication method: its name, tests and settings.
 type Way = (&'static str, &'static [&'static str], Door);
 
-/// The ways in, with the files and variables that librdkafka's own environment gives its tests.
+/// Returns the authentication methods, with the files and variables that librdkafka's own test environment
+/// provides.
 fn doors(dir: &Path, ports: &Ports<'_>, issuer: &str) -> Result<Vec<Way>> {
     let script = "set -e
 openssl pkcs12 -export -inkey client.key -in client.pem -certfile ca.pem -out client.p12 -passout pass:store-secret

@@ -1,4 +1,4 @@
-//! The tests of librdkafka: which there are, how one is run, what it says.
+//! Lists and runs librdkafka's tests, and parses their results.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
@@ -17,22 +17,22 @@ use crate::librdkafka::Built;
 use crate::peers;
 use crate::process;
 
-/// Tests at the same time: they wait more than they work.
+/// The number of concurrent tests. They mostly wait.
 const TOGETHER: usize = 4;
 
 /// The slowest test, of cooperative rebalancing, takes seven to ten minutes: it waits for dozens of rebalances.
 const LIMIT: Duration = Duration::from_secs(900);
 
-/// The broker version that tests are told.
+/// The broker version that the tests assume.
 const BROKER: &str = "4.3.1";
 
-/// The test whose many parts are judged one by one, by the functions that it calls.
+/// The test whose subtests are run and counted separately.
 const ADMIN: &str = "0081_admin";
 
-/// Tests of which one part needs what the others do not, with a piece of each part's name.
+/// Tests with one subtest that has extra requirements, and a substring of each subtest's name.
 const PARTED: [(&str, &[&str]); 3] = [
     ("0061_consumer_lag", &["lag without transactions", "lag with transactions"]),
-    // Its other parts are about how a client comes by a token: by an assertion, or from the services of a cloud.
+    // Its other subtests cover obtaining a token by assertion or from a cloud service.
     ("0126_oauthbearer_oidc", &["client_credentials", "invalid_token_endpoint", "expired_token"]),
     (
         "0137_barrier_batch_consume",
@@ -46,14 +46,14 @@ const PARTED: [(&str, &[&str]); 3] = [
     ),
 ];
 
-/// What became of a test.
+/// The result of a test.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Verdict {
     /// Passed; `alone`: only on its second try, with no other test beside it.
     Passed {
         alone: bool,
     },
-    /// It found that it does not apply.
+    /// The test skipped itself.
     Skipped(String),
     Failed(String),
 }
@@ -71,7 +71,7 @@ pub struct Unit {
     pub tests: Vec<String>,
     /// The only part of the test that is run.
     pub part: Option<String>,
-    /// Whether topics are created by asking for them.
+    /// Whether it needs automatic topic creation.
     pub scenario: &'static str,
 }
 
@@ -80,7 +80,7 @@ impl Unit {
         &self.tests[0][..4]
     }
 
-    /// What it is called in reports: a test, or `test/part`.
+    /// Returns its name in reports: `test` or `test/part`.
     pub(super) fn names(&self) -> Vec<String> {
         match &self.part {
             Some(part) => vec![format!("{}/{part}", self.tests[0])],
@@ -94,13 +94,13 @@ impl Unit {
     }
 }
 
-/// Where the tests find a broker, and how they come in.
+/// How the tests connect to the broker.
 #[derive(Default)]
 pub struct Door {
     pub bootstrap: String,
-    /// More lines of their configuration.
+    /// Additional configuration lines.
     pub settings: String,
-    /// What they are told by variables.
+    /// Additional environment variables.
     pub environment: Vec<(String, String)>,
 }
 
@@ -145,7 +145,7 @@ impl Suite {
         self.units.iter().filter(wanted).cloned().collect()
     }
 
-    /// Runs `units` against the broker behind `door`; logs go below `dir`.
+    /// Runs `units` against the broker at `door`, with their logs under `dir`.
     pub fn run(&self, door: &Door, dir: &Path, units: &[&Unit]) -> Result<BTreeMap<String, Verdict>> {
         let target = Target { door, logs: dir.join("tests"), kafka: dir.join("kafka") };
         fs::create_dir_all(&target.logs)?;
@@ -192,13 +192,13 @@ impl Suite {
     }
 
     fn attempt(&self, target: &Target<'_>, unit: &Unit, suffix: &str) -> Result<Vec<(String, Verdict)>> {
-        // Without a broker every test would wait for one as long as it can.
+        // Without a broker, every test would run into its timeout.
         let one = target.door.bootstrap.split(',').next().unwrap_or_default();
         TcpStream::connect(one).with_context(|| format!("nobody listens on {one}"))?;
         let part = unit.part.as_deref().unwrap_or_default();
         let name = format!("{}{}{suffix}", unit.number(), part.replace(' ', "-"));
         let log = target.logs.join(format!("{name}.log"));
-        // The program cuts this path off after 127 bytes, so it gets one from where it runs.
+        // The program truncates this path at 127 bytes, so pass a relative one.
         let short = format!("report-{}-{name}.json", std::process::id());
         let report = self.built.tests.join(&short);
         let _ = fs::remove_file(&report);
@@ -215,7 +215,7 @@ impl Suite {
             .env("KAFKA_PATH", &target.kafka)
             .env("BROKERS", &target.door.bootstrap)
             .envs(target.door.environment.iter().map(|(name, value)| (name, value)))
-            // Longer patience, no measurements of latency: the machine is shared with the broker.
+            // Use longer timeouts and no latency checks, because the broker shares the machine.
             .env("CI", "true")
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
@@ -233,7 +233,7 @@ impl Suite {
         let written = fs::read_to_string(&report).unwrap_or_default();
         let _ = fs::remove_file(&report);
         let report: Value = serde_json::from_str(&written).unwrap_or_default();
-        // A part of which nothing has passed has skipped itself.
+        // A subtest with no PASS line has skipped itself.
         let any_part =
             |part: &str| log.lines().any(|l| l.contains("[ ") && l.contains(part) && l.contains(": PASS"));
         let verdict = |test: &String| match report["tests"][test]["state"].as_str() {
@@ -248,14 +248,14 @@ impl Suite {
     }
 }
 
-/// Where a broker is, and where what is written about it goes.
+/// A broker's connection settings and the directory for its test logs.
 struct Target<'p> {
     door: &'p Door,
     logs: PathBuf,
     kafka: PathBuf,
 }
 
-/// Apache Kafka has asked for segments of 1 MiB since 4.0 and keeps another key for tests that want smaller ones.
+/// Since 4.0, Apache Kafka requires segments of at least 1 MiB, and has an internal key for smaller ones.
 const SMALL_SEGMENTS: &str = r#"for word; do
   shift
   case "$word" in segment.bytes=*) word="internal.$word" ;; esac
@@ -263,7 +263,7 @@ const SMALL_SEGMENTS: &str = r#"for word; do
 done
 "#;
 
-/// The tools that some tests call by their names: Apache Kafka's, whoever serves.
+/// Writes the tool scripts that some tests call. They run Apache Kafka's tools against either broker.
 fn write_tools(home: &Path) -> Result<()> {
     let bin = home.join("bin");
     fs::create_dir_all(&bin)?;
@@ -322,7 +322,8 @@ fn parts_of_admin(source: &str) -> Result<Vec<String>> {
     Ok(parts)
 }
 
-/// Why a test failed or skipped itself: what it said when it failed, else the closing table's last column.
+/// Returns why a test failed or was skipped: its failure message, or else the last column of the summary
+/// table.
 fn reason(log: &str, test: &str) -> String {
     let mut lines = log.lines();
     let failed = format!("### Test \"{test}");

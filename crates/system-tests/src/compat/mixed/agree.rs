@@ -1,5 +1,5 @@
-//! What must be the same on every node: each batch of each log at its offset, byte for byte. And what Apache Kafka's nodes say
-//! of their peers.
+//! Checks that all replicas of each log are byte-identical, and that Apache Kafka's nodes logged no errors
+//! caused by their peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -22,7 +22,7 @@ const SOON: Duration = Duration::from_secs(60);
 /// Base offset to the bytes of each batch of one partition on one node.
 pub type Batches = BTreeMap<i64, Vec<u8>>;
 
-/// Reads a partition's segments. The last batch may be under way.
+/// Reads a partition's segments. An incomplete last batch is skipped.
 pub fn batches(node: &Node, partition: &str) -> Result<Batches> {
     let dir = place(node, partition).with_context(|| format!("node {} has no {partition}", node.id))?;
     let mut found = Batches::new();
@@ -36,7 +36,7 @@ pub(super) fn read_into(mut rest: &[u8], found: &mut Batches) -> Result<()> {
     while rest.len() >= HEADER {
         let base = i64::from_be_bytes(rest[..8].try_into()?);
         let length = 12 + usize::try_from(i32::from_be_bytes(rest[8..12].try_into()?))?;
-        // Preallocated bytes, or a write under way.
+        // Preallocated space, or a write in progress.
         if length == 12 || rest.len() < length {
             break;
         }
@@ -60,7 +60,7 @@ pub(super) fn with_suffix(dir: &Path, suffix: &str) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Where a node keeps a partition.
+/// Returns the directory of a partition on a node.
 fn place(node: &Node, partition: &str) -> Option<PathBuf> {
     node.dirs().iter().map(|dir| dir.join(partition)).find(|dir| dir.exists())
 }
@@ -113,7 +113,7 @@ fn same_table(one: &Batches, other: &Batches) -> Result<()> {
     bail!("the key {key:02x?} has {:02x?} and {:02x?}", one.get(key), other.get(key))
 }
 
-/// Every node that has the partition has the same batches, and nobody lacks the end of another. Where it ends.
+/// Waits until all replicas of the partition have the same batches and end, and returns the end offset.
 pub fn logs(nodes: &Nodes, partition: &str) -> Result<i64> {
     let start = Instant::now();
     loop {
@@ -141,7 +141,7 @@ fn all_same(found: &[(i32, Batches)], partition: &str) -> Result<i64> {
         verdict.with_context(|| format!("{partition} of nodes {one} and {other}"))?;
     }
     for (id, batches) in found {
-        // The metadata log grows by itself: what was appended while it was read may be missing.
+        // The metadata log grows continuously, so a replica that was read earlier may be shorter.
         let lag = furthest - end(batches);
         let allowed = if partition == METADATA { 8 } else { 0 };
         ensure!(lag <= allowed, "{partition}: node {id} ends {lag} offsets before another");
@@ -161,13 +161,13 @@ pub fn topic(nodes: &Nodes, topic: &str) -> Result<()> {
     Ok(())
 }
 
-/// The metadata: the same log everywhere, and what each node made of it.
+/// Checks that all nodes have the same metadata log and the same metadata image.
 pub fn metadata(nodes: &Nodes) -> Result<()> {
     ensure!(logs(nodes, METADATA)? > 0, "no metadata");
     state::same(nodes)
 }
 
-/// Faults of Apache Kafka's nodes: what none of them says as long as its peers are of its own kind.
+/// Errors that an Apache Kafka node never logs when all its peers are Apache Kafka.
 const FAULTS: &[&str] = &[
     "Encountered fatal fault",
     "Encountered nonfatal fault",
@@ -185,7 +185,7 @@ const FAULTS: &[&str] = &[
     "KafkaStorageException",
     "RuntimeException",
 ];
-/// The line after says that it is the usual coming and going of leaders.
+/// Text on the same or the next line that shows an error to be an ordinary leader change.
 const USUAL: &[&str] = &[
     "NotControllerException",
     "NotLeaderOrFollowerException",
@@ -197,11 +197,11 @@ const USUAL: &[&str] = &[
     "DuplicateBrokerRegistrationException",
     "CoordinatorNotAvailableException",
     "REQUEST_TIMED_OUT",
-    // A node that stops has closed its meters, and counts the answer to its last request there.
+    // A stopping node records its last response in a meter that is already closed.
     "RequestMetrics$ErrorMeter.getOrCreateMeter()",
 ];
 
-/// No node panicked, and none of Apache Kafka's met what it did not expect of a peer.
+/// Checks that no node panicked, and that no Apache Kafka node logged an unexpected error.
 pub fn content(nodes: &Nodes) -> Result<()> {
     nodes.no_panic()?;
     nodes.all.iter().try_for_each(|node| match faults(&node.log()) {
@@ -229,7 +229,7 @@ pub(super) fn short(line: &str) -> String {
     line.chars().take(400).collect()
 }
 
-/// All of it: what a check ends with, while the nodes still run.
+/// Runs all comparisons. Call it at the end of a check, while the nodes are still running.
 pub fn everything(nodes: &Nodes, topics: &[&str]) -> Result<()> {
     metadata(nodes).context("the metadata")?;
     topics.iter().try_for_each(|name| topic(nodes, name))?;

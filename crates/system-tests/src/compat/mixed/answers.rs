@@ -1,5 +1,5 @@
-//! The same request of a peer to a node of each kind in the same place: what they answer, byte for byte. Where they differ on
-//! purpose, `docs/formats/mixed.md` says why.
+//! Sends the same inter-node request to a node of each implementation in the same role, and compares the
+//! responses byte for byte. `docs/formats/mixed.md` explains the intended differences.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -26,9 +26,9 @@ struct Question {
     key: i16,
     version: i16,
     body: Bytes,
-    /// Bytes of the answer that are a node's own: where its log begins, a broker drawn at random.
+    /// The node-specific bytes of the response, such as a log start offset or a randomly chosen broker.
     own: Range<usize>,
-    /// Apache Kafka cannot write its answer; ours has this error for the partition.
+    /// Set if Apache Kafka fails to encode its response: the partition error that Ottla returns.
     unwritten: Option<i16>,
 }
 
@@ -46,7 +46,7 @@ impl Question {
         Question { unwritten: Some(ours), ..self }
     }
 
-    /// From this byte on the answer is a text, which each says in its own words, and what follows it.
+    /// Ignores the response from this byte on, where an implementation-specific message starts.
     fn words_from(self, at: usize) -> Question {
         self.own(at..usize::MAX)
     }
@@ -66,7 +66,7 @@ pub fn run(tally: &mut Tally) {
         Ok(nodes) => nodes,
         Err(error) => return tally.note("a cluster to ask", Err(error)),
     };
-    // Under a leader of ours, one follower is of each kind.
+    // With an Ottla leader, there is one follower of each implementation.
     if let Err(error) = led_by(&mut nodes, O) {
         return tally.note("a leader of ours", Err(error));
     }
@@ -87,7 +87,7 @@ pub fn run(tally: &mut Tally) {
             same(&question, &ask(ports[0], &question)?, &ask(ports[1], &question)?)
         });
     }
-    // The leader of each kind, one after the other; the answers hold no epochs.
+    // Query a leader of each implementation in turn. The responses contain no epochs.
     let ours = of_leader(&mut nodes, O);
     let theirs = of_leader(&mut nodes, A);
     match (ours, theirs) {
@@ -122,7 +122,8 @@ fn led_by(nodes: &mut Nodes, wanted: System) -> Result<()> {
         }
         nodes.kill(id)?;
         if wanted == A {
-            // Two of ours would mostly elect one of ours: Apache Kafka's meets one that has just started.
+            // Two Ottla nodes would usually elect one of themselves, so restart both to give Apache Kafka a
+            // head start.
             let other =
                 nodes.all.iter().find(|n| n.system == O && n.id != id).map(|n| n.id).context("another")?;
             nodes.kill(other)?;
@@ -173,7 +174,7 @@ fn same(question: &Question, theirs: &[u8], ours: &[u8]) -> Result<()> {
     Ok(())
 }
 
-// ---- what is asked
+// ---- the requests
 
 /// One topic with one partition, as raft's requests name the metadata log.
 fn of_metadata(body: Bytes, partition: Bytes) -> Bytes {
@@ -206,17 +207,17 @@ fn fetch(topic: [u8; 16], epoch: i32, offset: i64, last_epoch: i32) -> Bytes {
     head.varint(2).raw(&topic).varint(2).raw(&partition.0).varint(0).varint(1).compact_string("")
 }
 
-/// Of the metadata's snapshot that ends at offset 1 of epoch 1, which nobody has.
+/// A request for the nonexistent metadata snapshot at offset 1, epoch 1.
 fn fetch_snapshot(epoch: i32) -> Bytes {
     let snapshot = Bytes::new().i64(1).i32(1).varint(0);
     let partition = Bytes::new().i32(0).i32(epoch).raw(&snapshot.0).i64(0);
     of_metadata(Bytes::new().i32(-1).i32(1_000_000), partition)
 }
 
-/// Where an answer to FetchSnapshot has the partition's error: behind the throttle time, the error, the topic's name and the
-/// partition.
+/// The position of the partition error in a FetchSnapshot response: after the throttle time, top-level error,
+/// topic name and partition.
 const ERROR_AT: usize = 1 + 4 + 2 + 1 + 1 + METADATA_TOPIC.len() + 1 + 4;
-/// UNKNOWN_SERVER_ERROR for the whole, and no topic.
+/// A top-level UNKNOWN_SERVER_ERROR with no topics.
 const UNWRITTEN: [u8; 9] = [0, 0, 0, 0, 0, 0xff, 0xff, 1, 0];
 
 fn heartbeat(id: i32, epoch: i64) -> Bytes {
@@ -266,13 +267,14 @@ fn update_voter(epoch: i32) -> Bytes {
     one_listener(voter(cluster_id().i32(epoch), 9)).i16(0).i16(1).varint(0)
 }
 
-/// Questions that Apache Kafka knows from 4.4 on.
+/// Requests that Apache Kafka supports since 4.4.
 fn from_4_4() -> Vec<Question> {
     let all = [question("UnregisterController of nobody", 94, 0, Bytes::new().i32(77))];
     all.into_iter().filter(|_| peers::newer().is_some()).collect()
 }
 
-/// To controllers that are not the active one, as it would ask. A second leader of one epoch ends Apache Kafka's process.
+/// Requests to standby controllers, sent as the active one would. A second leader in one epoch would crash
+/// Apache Kafka.
 fn to_followers(leader: i32, epoch: i32) -> Vec<Question> {
     let mut all = vec![
         question("Vote of another cluster", 52, 2, vote("another", 1, (leader, epoch + 5), 0)),
@@ -307,7 +309,7 @@ fn to_followers(leader: i32, epoch: i32) -> Vec<Question> {
     all
 }
 
-/// To brokers, as a replica asks.
+/// Requests to brokers, as a follower sends them.
 fn to_brokers() -> Vec<Question> {
     let epochs =
         Bytes::new().i32(2).varint(2).compact_string("nowhere").varint(2).i32(0).i32(0).i32(0).varint(0);
@@ -318,7 +320,7 @@ fn to_brokers() -> Vec<Question> {
     ]
 }
 
-/// To the active controller; what in the answers depends on the epoch is its own.
+/// Requests to the active controller. The epoch-dependent bytes of the responses are ignored.
 fn to_leaders(epoch: i32) -> Vec<Question> {
     let without = &FEATURES[1..];
     let narrow: Vec<(&str, i16, i16)> = FEATURES.iter().map(|(name, min, _)| (*name, *min, *min)).collect();

@@ -45,12 +45,12 @@ pub fn run(tally: &mut Tally) {
     }
 }
 
-/// Everything that happens to one of the two brokers while the other one goes on.
+/// Pauses, kills and stops one of the two brokers while the other keeps serving.
 fn life(nodes: &mut Nodes, ledger: &Ledger, id: i32) -> Result<()> {
     let other = 3 - id;
     let port = nodes.all.iter().find(|n| n.id == other).and_then(|n| n.port).expect("a broker has a port");
     let listed = move || Ok(wire::view(port)?.brokers.contains_key(&id));
-    // Silent for longer than its session: fenced, and out of every ISR; then back.
+    // Pause it for longer than its session, so that it is fenced and leaves every ISR.
     nodes.pause(id, true)?;
     programs::until("fenced", Duration::from_secs(90), || Ok(!listed()?))?;
     ledger.until_more(SOME)?;
@@ -79,7 +79,7 @@ fn life(nodes: &mut Nodes, ledger: &Ledger, id: i32) -> Result<()> {
     ledger.until_more(SOME)
 }
 
-/// Until the broker leads what it is the first replica of.
+/// Waits until the broker leads the partitions for which it is the preferred replica.
 fn lead(nodes: &Nodes, id: i32) -> Result<()> {
     let bootstrap = nodes.bootstrap();
     let arguments =

@@ -1,4 +1,4 @@
-//! What an administrator does to topics whose replicas are of both kinds.
+//! Admin operations on topics with replicas on both implementations.
 
 use std::time::Duration;
 

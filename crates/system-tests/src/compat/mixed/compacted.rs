@@ -1,4 +1,4 @@
-//! What each replica compacts by itself: batches differ, and the newest record of every key is the same.
+//! Compacted replicas: their batches differ, but the newest record of every key must be the same.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub fn is_compacted(partition: &str) -> bool {
 /// The newest record of every key that is not deleted: its offset and its value.
 pub type Table = BTreeMap<Vec<u8>, (i64, Vec<u8>)>;
 
-/// What is left of a partition. Coordinators write uncompressed.
+/// Returns the compacted contents of a partition. Coordinators write uncompressed batches.
 pub fn table(batches: &Batches) -> Result<Table> {
     let mut table = Table::new();
     for (base, bytes) in batches {

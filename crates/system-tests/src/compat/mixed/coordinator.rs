@@ -1,4 +1,4 @@
-//! Groups whose coordinator moves between the kinds while they consume.
+//! Consumer groups whose coordinator moves between the implementations while they consume.
 
 use std::time::Duration;
 
@@ -17,13 +17,14 @@ pub(super) const OFFSETS: &str = "__consumer_offsets";
 const SOME: usize = 300;
 
 pub fn run(tally: &mut Tally) {
-    tally.check("a group goes on while its coordinator moves between the kinds", || {
+    tally.check("a group keeps consuming while its coordinator moves between the implementations", || {
         attached("classic", false)
     });
-    tally.check("a group goes on while its coordinator is killed", || attached("classic", true));
-    tally.check("a group with members of both protocols goes on while its coordinator is killed", || {
-        attached("consumer", true)
-    });
+    tally.check("a group keeps consuming while its coordinator is killed", || attached("classic", true));
+    tally.check(
+        "a group with members of both protocols keeps consuming while its coordinator is killed",
+        || attached("consumer", true),
+    );
     tally
         .check("a group of the consumer protocol keeps its offsets from Apache Kafka to ours and back", kept);
 }
@@ -39,10 +40,10 @@ fn start(name: &str) -> Result<(Nodes, Ledger)> {
 
 fn place(nodes: &Nodes) -> Result<std::path::PathBuf> {
     let dir = nodes.all[0].data();
-    Ok(dir.parent().and_then(|d| d.parent()).context("the judge's place")?.to_path_buf())
+    Ok(dir.parent().and_then(|d| d.parent()).context("the test's directory")?.to_path_buf())
 }
 
-/// Java's member speaks this protocol, the other one the classic one.
+/// The Java member uses `protocol`, and the librdkafka member the classic protocol.
 fn attached(protocol: &str, killed: bool) -> Result<()> {
     let java = Java::new()?;
     let (mut nodes, ledger) =
@@ -86,7 +87,7 @@ fn attached(protocol: &str, killed: bool) -> Result<()> {
         if met.contains(&A) && met.contains(&O) && met.len() > 3 {
             break;
         }
-        // The next coordinator is the next replica in the row: moved there by hand.
+        // Move the coordinator to the next replica.
         let next = id % 3 + 1;
         reassign(&nodes, (OFFSETS, partition), &[next, next % 3 + 1, (next + 1) % 3 + 1])?;
         goes_on().with_context(|| format!("after the coordinator moved to node {next}"))?;
@@ -98,7 +99,7 @@ fn attached(protocol: &str, killed: bool) -> Result<()> {
     let all = given();
     other.end(true)?;
     let doubled = all.values().filter(|n| **n > 1).count();
-    // Everything was given and everything was committed.
+    // Every record must have been delivered and committed.
     let text = programs::tool(
         "kafka-consumer-groups",
         &["--bootstrap-server", &bootstrap, "--describe", "--group", "both"],
@@ -109,7 +110,7 @@ fn attached(protocol: &str, killed: bool) -> Result<()> {
         let lag = line.split_whitespace().nth(5).unwrap_or_default();
         ensure!(lag == "0", "a lag of {lag}: {text}");
     }
-    println!("      {} records; coordinators {met:?}; {doubled} given twice", verdict.records);
+    println!("      {} records; coordinators {met:?}; {doubled} delivered twice", verdict.records);
     agree::everything(&nodes, &[TOPIC, OFFSETS])
 }
 
@@ -120,7 +121,7 @@ fn elect(nodes: &Nodes) -> Result<()> {
     programs::tool("kafka-leader-election", &arguments).map(drop)
 }
 
-/// The replicas of the partition in this order, the first one leading.
+/// Reassigns the partition to these replicas and makes the first one the leader.
 pub(super) fn reassign(nodes: &Nodes, (topic, partition): (&str, i32), replicas: &[i32]) -> Result<()> {
     let file = place(nodes)?.join("reassignment.json");
     let entry = format!("{{\"topic\":\"{topic}\",\"partition\":{partition},\"replicas\":{replicas:?}}}");
@@ -139,12 +140,12 @@ pub(super) fn reassign(nodes: &Nodes, (topic, partition): (&str, i32), replicas:
     })
 }
 
-/// A group of the new protocol lives on Apache Kafka, lies with ours for a while, and is whole when it comes back.
+/// Moves a KIP-848 group's coordinator from Apache Kafka to Ottla and back. Its offsets must be preserved.
 fn kept() -> Result<()> {
     let java = Java::new()?;
     let (mut nodes, ledger) = start("coordinator-kept")?;
     let (dir, bootstrap) = (place(&nodes)?, nodes.bootstrap());
-    // Any record of any group makes the topic.
+    // Any group creates the offsets topic.
     let words = ["consume", TOPIC, "first", &dir.join("first.book").display().to_string(), "classic"];
     let first = Program::start(&dir, "first", java.command(&bootstrap, &words))?;
     programs::until("an offsets topic", Duration::from_secs(60), || {
@@ -181,7 +182,7 @@ fn kept() -> Result<()> {
     reassign(&nodes, (OFFSETS, partition), &[1, 2, 3])?;
     let after = offsets().context("with Apache Kafka again")?;
     ensure!(after == before, "with Apache Kafka again: {after:?}, not {before:?}");
-    // And its members go on where they were.
+    // Its members must resume at the committed offsets.
     let words = ["consume", TOPIC, group, &dir.join("again.book").display().to_string(), "consumer"];
     let member = Program::start(&dir, "again", java.command(&bootstrap, &words))?;
     let again = || programs::given(&std::fs::read_to_string(dir.join("again.book")).unwrap_or_default());

@@ -1,4 +1,5 @@
-//! Dead-letter queues of share groups (KIP-1191): leaders of both kinds write the same of what a member rejects.
+//! Dead-letter queues of share groups (KIP-1191): leaders of both implementations must write the same records
+//! for rejected messages.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -22,13 +23,13 @@ const PARTITIONS: i32 = 3;
 const RECORDS: usize = 20;
 const LIMIT: Duration = Duration::from_secs(90);
 
-/// Apache Kafka has them from 4.4 on.
+/// Runs the check, which needs Apache Kafka 4.4 or later.
 pub fn run(tally: &mut Tally) {
     if peers::newer().is_none() {
         println!("      left out: only KAFKA_VERSION=4.4.0 has dead-letter queues");
         return;
     }
-    tally.check("what a member rejects lies in the queue, whichever kind leads its partition", rejected);
+    tally.check("rejected records reach the queue, whichever implementation leads their partition", rejected);
 }
 
 fn rejected() -> Result<()> {
@@ -84,7 +85,7 @@ fn kcat(words: &[&str]) -> Result<Command> {
     Ok(kcat)
 }
 
-/// Records whose values say where they lie.
+/// Produces records whose values are their partition and offset.
 fn produce(bootstrap: &str, partition: i32) -> Result<()> {
     let at = partition.to_string();
     let mut command = kcat(&["-P", "-b", bootstrap, "-t", TOPIC, "-p", &at, "-X", "acks=all"])?;
@@ -99,7 +100,7 @@ fn produce(bootstrap: &str, partition: i32) -> Result<()> {
     Ok(())
 }
 
-/// Value and headers of each record in the queue, by the partition where it was, in order.
+/// Returns the value and headers of each queued record, by source partition and in order.
 fn letters(bootstrap: &str) -> Result<BTreeMap<i32, Vec<String>>> {
     let mut command = kcat(&["-C", "-e", "-q", "-b", bootstrap, "-t", QUEUE, "-f", "%s %h\\n"])?;
     let text = process::checked(&mut command, LIMIT)?;

@@ -1,4 +1,4 @@
-//! Features that Apache Kafka's tool raises and lowers, under a controller of each kind.
+//! Feature upgrades and downgrades with Apache Kafka's tool, under a controller of each implementation.
 
 use std::time::Duration;
 
@@ -18,15 +18,15 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// A metadata version: its level and its name.
 type Version = (i16, &'static str);
 
-/// The versions that a release is judged with.
+/// The versions to test with a release.
 struct Versions {
-    /// What the cluster begins with.
+    /// The initial version.
     first: Version,
-    /// One from which there is a way back to the first.
+    /// A version that can be downgraded to the first.
     next: Version,
-    /// That of the release, from which there is none.
+    /// The release's own version, which cannot be downgraded.
     last: Version,
-    /// Up to where `share.version` goes.
+    /// The highest `share.version`.
     share: i16,
 }
 
@@ -91,7 +91,7 @@ impl Features<'_> {
         programs::tool("kafka-features", &[&["--bootstrap-server", &self.nodes.bootstrap()], words].concat())
     }
 
-    /// Sets a feature, and waits until the brokers tell so.
+    /// Sets a feature and waits until the brokers report it.
     fn set(&self, command: &str, feature: &str, (level, name): (i16, &str)) -> Result<()> {
         self.tool(&[command, "--feature", &format!("{feature}={level}")])?;
         programs::until(&format!("{feature} {name}"), MINUTE, || Ok(self.level(feature)? == name))

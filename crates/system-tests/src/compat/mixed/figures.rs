@@ -1,5 +1,5 @@
-//! How long a node with 1,000 partitions is away when it is swapped, beside a restart of Apache Kafka in the same run; and how long
-//! a producer waits for an acknowledgement meanwhile.
+//! Measures the downtime of swapping a node with 1,000 partitions, compared with a restart of Apache Kafka in
+//! the same run, and the longest wait of a producer meanwhile.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -14,28 +14,28 @@ use crate::cluster::wire;
 use crate::server::System;
 use crate::tally::Tally;
 
-/// What the swapped node has replicas of.
+/// The topic with many partitions.
 const MANY: &str = "many";
 const PARTITIONS: i32 = 1000;
-/// What the producers write to.
+/// The topic that the producers write to.
 const WRITTEN: &str = "written";
 /// The node that is swapped.
 const NODE: i32 = 3;
-/// Times that each step is taken: one alone would be chance.
+/// How often each step is repeated, to reduce noise.
 const ROUNDS: usize = 3;
-/// Of the size that Kafka's own script asks for: 1,000 partitions are too many for less.
+/// Kafka's default heap size, which 1,000 partitions need.
 const HEAP: &[&str] = &["-Xmx1g"];
-/// Everything else is as a user has it. Snapshots are compared at the end.
+/// All other settings are defaults. Snapshots are needed for the final comparison.
 const SETTINGS: &[(&str, &str)] = &[("metadata.log.max.snapshot.interval.ms", "45000")];
-/// The most that a swap may take of Apache Kafka's own restart.
+/// The longest allowed swap, as a fraction of an Apache Kafka restart.
 const SHARE: f64 = 1.0 / 3.0;
-/// The longest that an acknowledgement may be waited for while a node goes and comes cleanly.
+/// The longest allowed wait for an acknowledgement during a clean swap, in milliseconds.
 const SILENCE: u64 = 1000;
 
-/// What one step took.
+/// The measurements of one step.
 struct Step {
     whole: Duration,
-    /// Of a Java producer, in milliseconds.
+    /// The Java producer's longest wait, in milliseconds.
     silence: u64,
 }
 
@@ -64,7 +64,7 @@ fn measured(leads: System) -> Result<()> {
     nodes.whole(MANY)?;
     let ledger = Ledger::open(&nodes, WRITTEN, 3, 3)?;
     nodes.whole(WRITTEN)?;
-    // Not by the node that is swapped.
+    // The active controller must not be the swapped node.
     while quorum::elect(&mut nodes, &ledger, leads)? == NODE {
         nodes.kill(NODE)?;
         nodes.controller()?;
@@ -107,16 +107,16 @@ fn measured(leads: System) -> Result<()> {
     Ok(())
 }
 
-/// The node is stopped, is this program from now on, and is back in every ISR.
+/// Restarts the node as `to` and waits until it is back in every ISR.
 fn step(nodes: &mut Nodes, java: &Java, to: System) -> Result<Step> {
     let from = kind(nodes, NODE);
     let dir = nodes.dir().to_path_buf();
     let book = dir.join("figures.book");
-    // Of the step before.
+    // Remove the previous step's journal.
     let _ = std::fs::remove_file(&book);
     let words = ["produce", WRITTEN, "java", &book.display().to_string()];
     let producer = Program::start(&dir, "figures-producer", java.command(&nodes.bootstrap(), &words))?;
-    // The client has warmed up, and what it waited for at first is no silence.
+    // Let the client warm up, so that its startup is not measured.
     acknowledges(&book, 400)?;
     let start = Instant::now();
     nodes.stop(NODE)?;
@@ -141,7 +141,7 @@ fn step(nodes: &mut Nodes, java: &Java, to: System) -> Result<Step> {
     Ok(Step { whole, silence })
 }
 
-/// Until so many more lines are in the book.
+/// Waits until the journal has `more` further lines.
 fn acknowledges(book: &Path, more: usize) -> Result<()> {
     let lines = || std::fs::read_to_string(book).map_or(0, |text| text.lines().count());
     let before = lines();

@@ -1,4 +1,4 @@
-//! Clients of both libraries that write and read, each in a group, while nodes change hands around them.
+//! Java and librdkafka producers and group members that run while nodes are swapped.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use super::programs::{self, Java, Librdkafka, Program, Way};
 use crate::cluster::nodes::Nodes;
 
-/// How long what was written may take to each group: its members are JVMs that start, or nodes change hands around them.
+/// How long records may take to reach each group, allowing for JVM startup and node swaps.
 const LIMIT: Duration = Duration::from_secs(180);
 /// What they write to and read.
 pub(super) const TOPIC: &str = "moved";
@@ -25,7 +25,7 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// Begins to write and to read. The ways are those of Java's producer, of its member and of librdkafka.
+    /// Starts the clients. `ways` are the settings of the Java producer, the Java member and librdkafka.
     pub(super) fn start(nodes: &Nodes, java: &Java, ways: [&Way; 3]) -> Result<Load> {
         let dir = nodes.dir().to_path_buf();
         let [producer, member, librdkafka] = ways.map(Way::clone);
@@ -55,7 +55,7 @@ impl Load {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// Both groups are given what both producers write from now on.
+    /// Waits until both groups receive new records from both producers.
     pub(super) fn goes_on(&mut self) -> Result<()> {
         let count = |book: &str, tag: &str| book.lines().filter(|l| l.contains(tag)).count();
         let seen = |load: &Load| -> Vec<usize> {
@@ -73,7 +73,8 @@ impl Load {
         })
     }
 
-    /// Ends everything: what was acknowledged lies in the log once, in order, and each group was given all of it.
+    /// Stops the clients. Checks that every acknowledged record is in the log once and in order, and was
+    /// delivered to each group.
     pub(super) fn end(self, clean: bool) -> Result<()> {
         let said = self.java.end(false).context("the Java producer")?;
         let fed = self.librdkafka.end().context("librdkafka's producer")?;
@@ -93,12 +94,12 @@ impl Load {
         for number in 0..fed {
             let value = format!("librdkafka:{number}");
             let places = all.get(&value).with_context(|| format!("'{value}' is lost"))?;
-            ensure!(places.len() == 1, "'{value}' lies at {places:?}");
+            ensure!(places.len() == 1, "'{value}' is at {places:?}");
         }
         ensure!(all.len() == book.len() + fed, "{} values, {} written", all.len(), book.len() + fed);
         in_order(&all)?;
 
-        // The members still work on what came last.
+        // The members may still be consuming the last records.
         let wanted = all.len();
         let member = |load: &PathBuf| {
             let bytes = std::fs::read(load.join("member.book")).unwrap_or_default();
@@ -113,10 +114,10 @@ impl Load {
         let java_says = self.java_member.end(false).context("the Java member")?;
         self.librdkafka_member.end(true).context("librdkafka's member")?;
         let doubled = member(&self.dir).values().filter(|n| **n > 1).count();
-        // It commits after every poll: without a kill nobody is given a record again.
+        // It commits after every poll, so there are no duplicates unless a node was killed.
         ensure!(doubled == 0 || !clean, "the Java group was given {doubled} records twice");
         println!(
-            "      java: {}; librdkafka: {fed}; {}; {doubled} given twice",
+            "      java: {}; librdkafka: {fed}; {}; {doubled} delivered twice",
             said.trim(),
             java_says.trim()
         );

@@ -1,7 +1,7 @@
-//! `cargo xtask compat mixed`: Apache Kafka's nodes and ours in one cluster, and a cluster that moves from one to the other
-//! and back on its own disks.
+//! `cargo xtask compat mixed`: Apache Kafka and Ottla nodes in one cluster, and a cluster that migrates from
+//! one to the other and back on the same disks.
 //!
-//! After every check the nodes' logs are compared batch by batch, and what each kind made of the metadata by a dump.
+//! After every check, the nodes' logs are compared batch by batch, and their metadata images by a dump.
 
 mod agree;
 mod answers;
@@ -33,7 +33,7 @@ use crate::tally::Tally;
 const A: System = System::Apache;
 const O: System = System::Ottla;
 
-/// Apache Kafka's nodes with as little memory as they can do with: three of them share a machine with everything else.
+/// A minimal heap, because three Apache Kafka nodes share the machine with everything else.
 const HEAP: &[&str] = &["-Xmx256m", "-XX:TieredStopAtLevel=1"];
 
 type Group = fn(&mut Tally);
@@ -78,7 +78,7 @@ pub fn run(only: Option<&str>, word: Option<&str>) -> Result<()> {
     tally.close()
 }
 
-/// What a hosted job runs: the move and what is refused, in less than four minutes.
+/// Runs the short form for CI: the migration and the rejected directories, in under four minutes.
 pub fn short() -> Result<()> {
     server::build()?;
     let mut tally = Tally::new("compat mixed, the short form");
@@ -87,7 +87,7 @@ pub fn short() -> Result<()> {
     tally.close()
 }
 
-/// What makes a judge's cluster quick to snapshot and quick to miss a node.
+/// Settings for frequent snapshots and fast failure detection.
 const QUICK: &[(&str, &str)] = &[
     ("metadata.log.max.record.bytes.between.snapshots", "2000"),
     ("broker.session.timeout.ms", "6000"),
@@ -97,7 +97,7 @@ const QUICK: &[(&str, &str)] = &[
     ("initial.broker.registration.timeout.ms", "180000"),
 ];
 
-/// A formatted cluster of these kinds in turn, brokers first; nothing runs yet.
+/// Creates and formats a cluster that cycles through `kinds`, brokers first, without starting it.
 fn cluster(name: &str, kinds: &[System], shape: Shape, voters: Voters) -> Result<Nodes> {
     Nodes::of_kinds(kinds, HEAP, &format!("mixed-{name}"), shape, voters, QUICK)
 }

@@ -1,5 +1,5 @@
-//! The move: three nodes of Apache Kafka under producers and groups; each in turn stopped and started as ours on its own
-//! disk and configuration; then all three moved back.
+//! The migration: three Apache Kafka nodes under load are each restarted as Ottla on the same disk and
+//! configuration, and then all are moved back.
 
 use std::time::{Duration, Instant};
 
@@ -34,16 +34,17 @@ pub fn run(tally: &mut Tally) {
     });
 }
 
-/// How a node goes from one program to the other.
+/// How a node is switched to the other implementation.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum How {
     Clean,
-    /// Each node meets another accident: its first start as the other is killed and begun again; it was killed itself and
-    /// left its directory unclean; its first start as the other is killed, and it goes back and over once more.
+    /// Each node has a different accident. Node 1 is killed during its first start and restarted. Node 2 is
+    /// killed beforehand and leaves an unclean directory. Node 3 is killed during its first start, switched
+    /// back, and switched again.
     Killed,
 }
 
-/// When a start is killed: in the middle of it, as far as the two take the same time on every machine.
+/// Returns the delay after which a kill hits roughly the middle of a startup.
 fn middle(of: System, id: i32) -> Duration {
     match (of, id) {
         (O, 1) => Duration::from_millis(40),
@@ -74,7 +75,7 @@ fn moved(name: &str, voters: Voters, how: How) -> Result<()> {
     agree::everything(&nodes, &[TOPIC, "__consumer_offsets"])
 }
 
-/// One node's turn: stopped, started as the other on its disk, back in every ISR.
+/// Restarts one node as the other implementation, and waits until it is back in every ISR.
 pub(super) fn swap(nodes: &mut Nodes, id: i32, to: System, how: How) -> Result<()> {
     let start = Instant::now();
     let clean = how == How::Clean || id != 2;
@@ -118,7 +119,7 @@ pub(super) fn swap(nodes: &mut Nodes, id: i32, to: System, how: How) -> Result<(
         serves.as_secs_f64(),
         start.elapsed().as_secs_f64()
     );
-    // What each leaves behind is what the other's own tool takes for a formatted directory.
+    // Apache Kafka's tool must accept the directory.
     let mut info = A.program("kafka-storage")?;
     let text =
         process::checked(info.args(["info", "-c"]).arg(nodes.node(id).file()), Duration::from_secs(60))?;
@@ -126,7 +127,7 @@ pub(super) fn swap(nodes: &mut Nodes, id: i32, to: System, how: How) -> Result<(
     Ok(())
 }
 
-/// Until the node answers clients.
+/// Waits until the node responds to clients.
 fn serves(nodes: &Nodes, id: i32) -> Result<()> {
     let port = nodes.node(id).port.context("a broker")?;
     programs::until("serving", Duration::from_secs(180), || {

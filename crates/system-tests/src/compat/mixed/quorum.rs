@@ -1,5 +1,5 @@
-//! Metadata quorums of both kinds: each is elected, followed, killed, comes back; logs, snapshots and divergent ends pass
-//! between them.
+//! Mixed metadata quorums. Each implementation is elected, followed, killed and restarted, and they exchange
+//! logs and snapshots and truncate divergent suffixes.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -35,10 +35,9 @@ pub fn run(tally: &mut Tally) {
             .check(&format!("{}, {how} voters: a new disk is filled from a snapshot", shown(&kinds)), || {
                 filled(&place("snapshot"), &kinds, voters)
             });
-        tally.check(
-            &format!("{}, {how} voters: an end that nobody else has is cut off", shown(&kinds)),
-            || cut_off(&place("cut"), &kinds, voters),
-        );
+        tally.check(&format!("{}, {how} voters: a divergent log suffix is truncated", shown(&kinds)), || {
+            cut_off(&place("cut"), &kinds, voters)
+        });
     }
 }
 
@@ -60,14 +59,15 @@ fn filled(name: &str, kinds: &[System], voters: Voters) -> Result<()> {
     let (mut nodes, ledger) = started(name, kinds, voters)?;
     for (leads, wiped) in [(A, O), (O, A)] {
         let mut leader = nodes.controller()?;
-        // Again if another node led by the time the disk was full.
+        // Retry if the leader changed while the node was catching up.
         for _ in 0..4 {
             elect(&mut nodes, &ledger, leads)?;
             snapshots(&nodes)?;
             leader = nodes.controller()?;
             let id = *ids(&nodes, wiped).iter().find(|id| **id != leader).context("a follower")?;
             nodes.stop(id)?;
-            // A voter of a dynamic quorum is its directory, too: a new disk would be another voter.
+            // A dynamic voter is identified by its directory id too, so a wiped disk would be a different
+            // voter.
             if voters == Voters::Static {
                 nodes.wipe(id)?;
             } else {
@@ -88,7 +88,7 @@ fn filled(name: &str, kinds: &[System], voters: Voters) -> Result<()> {
     finish(&nodes, ledger)
 }
 
-/// The end of a leader of each kind is cut off under a leader of the other kind.
+/// Checks that a leader of each implementation truncates its divergent suffix under a leader of the other.
 fn cut_off(name: &str, kinds: &[System], voters: Voters) -> Result<()> {
     let (mut nodes, ledger) = started(name, kinds, voters)?;
     for leads in [A, O] {
@@ -128,14 +128,14 @@ fn started(name: &str, kinds: &[System], voters: Voters) -> Result<(Nodes, Ledge
 fn finish(nodes: &Nodes, ledger: Ledger) -> Result<()> {
     let verdict = ledger.close(nodes)?;
     println!(
-        "      {} records acknowledged and read back; the longest silence was {} ms",
+        "      {} records acknowledged and read back; the longest gap between acknowledgements was {} ms",
         verdict.records,
         verdict.silence.as_millis()
     );
     agree::everything(nodes, &[TOPIC])
 }
 
-/// Until a node of this kind is the active controller: those of the other kind that lead are killed and started again.
+/// Restarts leaders of the other implementation until a `wanted` node is the active controller.
 pub fn elect(nodes: &mut Nodes, ledger: &Ledger, wanted: System) -> Result<i32> {
     for _ in 0..6 {
         let id = nodes.controller()?;
@@ -143,8 +143,8 @@ pub fn elect(nodes: &mut Nodes, ledger: &Ledger, wanted: System) -> Result<i32> 
             return Ok(id);
         }
         nodes.kill(id)?;
-        // With two of the other kind left, who wins is chance; alone, a node of the wanted kind meets one that has just
-        // started and waits longer.
+        // With another node of that implementation left, the winner would be random. Restart it too, so that
+        // the wanted node's election timer expires first.
         let others: Vec<i32> = ids(nodes, kind(nodes, id)).into_iter().filter(|other| *other != id).collect();
         for other in &others {
             nodes.kill(*other)?;
@@ -161,7 +161,7 @@ pub fn elect(nodes: &mut Nodes, ledger: &Ledger, wanted: System) -> Result<i32> 
     bail!("no node of {} was elected in six elections", wanted.name())
 }
 
-/// Until the active controller can give a snapshot away.
+/// Waits until the active controller has a snapshot.
 fn snapshots(nodes: &Nodes) -> Result<()> {
     let start = Instant::now();
     let id = nodes.controller()?;
@@ -179,14 +179,14 @@ fn snapshots(nodes: &Nodes) -> Result<()> {
     }
 }
 
-/// The node's copy of the metadata is gone, its directory is its own still, and it has not heard of a leader: Apache Kafka's
-/// process ends when it finds the leader that it remembers and knows no voters.
+/// Deletes the node's metadata log, keeping its directory id. Also clears the stored leader, because Apache
+/// Kafka exits if it finds a remembered leader but knows no voters.
 fn forget(nodes: &Nodes, id: i32) -> Result<()> {
     let dir = nodes.node(id).data().join(agree::METADATA);
     for entry in std::fs::read_dir(&dir)?.flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         let kept = ["quorum-state", "partition.metadata"].contains(&name.as_str());
-        // The voters of the beginning stay known.
+        // Keep the initial voter set.
         if !kept && name != "00000000000000000000-0000000000.checkpoint" {
             std::fs::remove_file(entry.path())?;
         }
@@ -198,18 +198,18 @@ fn forget(nodes: &Nodes, id: i32) -> Result<()> {
     Ok(std::fs::write(&file, format!("{before}\"leaderId\":-1,{after}"))?)
 }
 
-/// The leader `id` appends what its followers do not get, dies, and comes back to others that went on without it. Who led
-/// them, and how many batches of its own it has no more.
+/// Makes leader `id` append unreplicated batches, kills it, and restarts it under a new leader. Returns that
+/// leader and the number of truncated batches.
 fn diverge(nodes: &mut Nodes, id: i32) -> Result<(i32, usize)> {
     let system = kind(nodes, id);
-    // One of the other kind wakes first, so that it mostly leads.
+    // Resume a node of the other implementation first, so that it usually wins.
     let mut others: Vec<i32> = nodes.all.iter().map(|n| n.id).filter(|other| *other != id).collect();
     others.sort_by_key(|other| kind(nodes, *other) == system);
     for other in &others {
         nodes.pause(*other, true)?;
     }
-    // Records that keep an idle quorum moving; a leader that hears nobody for 3 s resigns. The first of them may be the
-    // answer to a fetch that the followers had sent.
+    // Wait for no-op records. The first may still go out in response to a pending fetch, and an isolated
+    // leader resigns after 3 s.
     let count = |nodes: &Nodes| agree::batches(nodes.node(id), agree::METADATA).map(|b| b.len());
     let (start, before) = (Instant::now(), count(nodes)?);
     while count(nodes)? < before + 3 && start.elapsed() < Duration::from_millis(2500) {
@@ -225,11 +225,11 @@ fn diverge(nodes: &mut Nodes, id: i32) -> Result<(i32, usize)> {
     ensure!(next != id, "it is dead and leads");
     nodes.start(id)?;
     nodes.ready()?;
-    // Now all have the same; what a follower was sent before it stood still may have been kept by all.
+    // The logs now agree. Batches sent before the pause may have survived.
     agree::logs(nodes, agree::METADATA)?;
     let now = agree::batches(nodes.node(id), agree::METADATA)?;
     let lost = alone.range(first_offset(&now)..).filter(|(base, batch)| now.get(base) != Some(batch));
     let lost = lost.count();
-    // Whoever leads by now, this one was there when the ends met.
+    // `next` was the leader at the truncation, whoever leads now.
     Ok((next, lost))
 }

@@ -1,5 +1,5 @@
-//! What our node must not take over: it says what it met and which step back is safe, and leaves the directory as it was,
-//! so that Apache Kafka opens it as before. And a move that was interrupted.
+//! Directories that Ottla must refuse to start on. It must name the problem and the safe way back, and leave
+//! the directory unchanged for Apache Kafka. Also tests interrupted migrations.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,12 +20,12 @@ use crate::tally::Tally;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Where a newer release may have written what we do not know.
+/// A file in which a newer release may have written unknown records.
 #[derive(Clone, Copy, PartialEq)]
 enum MetadataFile {
     Log,
     Snapshot,
-    /// What its `kafka-storage format` leaves for the first leader.
+    /// The checkpoint that `kafka-storage format` writes for the first leader.
     Bootstrap,
 }
 
@@ -35,7 +35,7 @@ const PLACES: &[(MetadataFile, &str)] = &[
     (MetadataFile::Bootstrap, "in a directory that was formatted and never started"),
 ];
 
-/// (what, the frame of a record in the metadata log, what has to be said about it)
+/// (description, framed metadata record, expected text of the error)
 const RECORDS: &[(&str, &[u8], &str)] = &[
     // metadata.version 34, of the release after Apache Kafka 4.4.
     ("a newer metadata.version", &frame_of_level(34), "metadata.version level 34 is not supported"),
@@ -45,10 +45,10 @@ const RECORDS: &[(&str, &[u8], &str)] = &[
     ("a record of an unknown version", &[1, 2, 7, 0], "7"),
 ];
 
-/// A name, settings, and what the refusal says.
+/// A description, settings, and the expected text of the error.
 type Line = (&'static str, &'static [(&'static str, &'static str)], &'static str);
 
-/// (what, lines of the configuration, what has to be said): refused for what the file asks for.
+/// Configurations that must be rejected.
 const LINES: &[Line] = &[
     (
         "TLS for clients",
@@ -130,18 +130,20 @@ pub fn run(tally: &mut Tally) {
             outcome
         });
     }
-    tally.check("what was never touched starts as Apache Kafka again", || {
+    tally.check("Apache Kafka still starts on the untouched directories", || {
         for site in [&site, &new] {
             Server::start(System::Apache, site)?.stop()?;
         }
         Ok(())
     });
-    tally.check("a move that broke off leaves a directory that either kind opens", || broken_off(&site));
+    tally.check("an interrupted migration leaves a directory that both implementations open", || {
+        broken_off(&site)
+    });
 }
 
 /// One node of Apache Kafka, stopped, with a topic and a snapshot.
 fn filled() -> Result<Site> {
-    // The snapshots of every NoOpRecord: one is there at any time.
+    // Take a snapshot after every record, so that one always exists.
     let site =
         Site::fresh("mixed-refused")?.brief().with("metadata.log.max.record.bytes.between.snapshots", "1");
     let server = Server::start(System::Apache, &site)?;
@@ -152,7 +154,7 @@ fn filled() -> Result<Site> {
     Ok(site)
 }
 
-/// A directory that Apache Kafka's tool has formatted, and nobody started.
+/// Returns a directory that Apache Kafka's tool formatted and that was never started.
 fn formatted() -> Result<Site> {
     let site = Site::fresh("mixed-refused-new")?.brief();
     site.format(System::Apache)?;
@@ -164,7 +166,7 @@ fn snapshot(site: &Site) -> Result<PathBuf> {
     files.into_iter().next_back().context("no snapshot")
 }
 
-/// Puts a batch where it would be read; the file and its bytes as they were.
+/// Inserts a batch into a metadata file. Returns the path and its original contents.
 fn insert(site: &Site, place: MetadataFile, batch: &Batch) -> Result<(PathBuf, Vec<u8>)> {
     let path = match place {
         MetadataFile::Log => site.data().join(agree::METADATA).join("00000000000000000000.log"),
@@ -196,7 +198,8 @@ fn restore((path, sound): (PathBuf, Vec<u8>)) -> Result<()> {
     Ok(fs::write(path, sound)?)
 }
 
-/// A start says `said` and ends, `doctor` names `named`, and nothing in the directory is different.
+/// Checks that startup fails with the expected words, that `doctor` reports `named`, and that the directory
+/// is unchanged.
 fn met(site: &Site, said: &[&str], named: &str) -> Result<()> {
     let before = contents(&site.data());
     start_refused(site, said)?;
@@ -209,7 +212,7 @@ fn met(site: &Site, said: &[&str], named: &str) -> Result<()> {
     for (path, bytes) in &before {
         ensure!(after.get(path) == Some(bytes), "{} is not what it was", path.display());
     }
-    // The lock says that nobody else has the directory; either kind makes it when it looks.
+    // Both implementations create the lock file, even just to inspect the directory.
     let lock = site.data().join(".lock");
     let new: Vec<&PathBuf> =
         after.keys().filter(|path| !before.contains_key(*path) && **path != lock).collect();
@@ -232,17 +235,22 @@ fn start_refused(site: &Site, words: &[&str]) -> Result<()> {
     let mut start = System::Ottla.program("kafka-server-start")?;
     start.arg(site.properties()).current_dir(&site.dir).env("LOG_DIR", site.dir.join("logs"));
     let output: Output = process::capture(&mut start, LIMIT)?;
-    ensure!(output.status.code() == Some(1), "exit 1, not {}{}", output.status, output.tail());
+    ensure!(
+        output.status.code() == Some(1),
+        "expected exit status 1, got {}{}",
+        output.status,
+        output.tail()
+    );
     let all = format!("{}{}", output.stdout, output.stderr);
     for word in words {
-        ensure!(all.contains(word), "it does not say `{word}`:{}", output.tail());
+        ensure!(all.contains(word), "the output lacks `{word}`:{}", output.tail());
     }
     ensure!(!all.contains("panicked at"), "it panicked:{}", output.tail());
     Ok(())
 }
 
-/// Ours is killed at moments of its first start on Apache Kafka's directory, and Apache Kafka at moments of its start on ours;
-/// both open what that leaves.
+/// Kills each implementation at various points of its first start on the other's directory. Both must be able
+/// to open the result.
 fn broken_off(site: &Site) -> Result<()> {
     for after in [1, 5, 15, 30, 60, 120, 300] {
         killed(System::Ottla, site, after)?;
@@ -268,7 +276,7 @@ fn killed(system: System, site: &Site, after: u64) -> Result<()> {
     Ok(process.kill()?)
 }
 
-/// It serves what is there, and ends well.
+/// Checks that the node serves the existing topic and shuts down cleanly.
 fn opens(system: System, site: &Site) -> Result<()> {
     let server = Server::start(system, site)?;
     let view = wire::view_blocking(site.port)?;

@@ -1,4 +1,5 @@
-//! Partitions with replicas of both kinds: each leads and follows in turn, is killed, truncates what nobody acknowledged.
+//! Partitions with replicas on both implementations. Each leads and follows in turn, is killed, and truncates
+//! unreplicated records.
 
 use std::process::Command;
 use std::thread;
@@ -33,10 +34,11 @@ pub fn run(tally: &mut Tally) {
             finish(&nodes, ledger)
         });
         tally.check(
-            &format!("{}: what a dead leader had alone is cut off when it follows", shown(&kinds)),
+            &format!("{}: a dead leader's unreplicated records are truncated when it follows", shown(&kinds)),
             || {
                 let (mut nodes, ledger) = started(&kinds, "truncation")?;
-                // Node 1 is the only one of its kind; so is a follower then, and a leader.
+                // Node 1 is the only one of its implementation, so this covers each as follower and as
+                // leader.
                 for id in [1, 2] {
                     leads(&nodes, id)?;
                     truncated(&mut nodes, id)?;
@@ -62,14 +64,14 @@ fn started(kinds: &[System], name: &str) -> Result<(Nodes, Ledger)> {
 fn finish(nodes: &Nodes, ledger: Ledger) -> Result<()> {
     let verdict = ledger.close(nodes)?;
     println!(
-        "      {} records acknowledged and read back; the longest silence was {} ms",
+        "      {} records acknowledged and read back; the longest gap between acknowledgements was {} ms",
         verdict.records,
         verdict.silence.as_millis()
     );
     agree::everything(nodes, &[TOPIC])
 }
 
-/// Every preferred leader leads, so that `id` does.
+/// Elects the preferred leaders, so that `id` leads a partition.
 fn leads(nodes: &Nodes, id: i32) -> Result<()> {
     let bootstrap = nodes.bootstrap();
     let arguments =
@@ -89,7 +91,8 @@ fn node(nodes: &Nodes, id: i32) -> &Node {
     nodes.all.iter().find(|n| n.id == id).expect("a node of this cluster")
 }
 
-/// Leader `id` takes a record with acks=1 that no follower fetches, dies, and follows another leader afterwards.
+/// Makes leader `id` accept an acks=1 record that no follower fetches, kills it, and checks that it truncates
+/// the record as a follower.
 fn truncated(nodes: &mut Nodes, id: i32) -> Result<()> {
     let view = nodes.view()?;
     let mine = view.partitions.iter().find(|((topic, _), p)| topic == TOPIC && p.leader == id);
@@ -99,7 +102,7 @@ fn truncated(nodes: &mut Nodes, id: i32) -> Result<()> {
     for other in &others {
         nodes.pause(*other, true)?;
     }
-    // What the leader holds of their fetches has run out by then; else it would answer them with the record.
+    // Let the followers' pending fetches expire, or the leader would return the record in them.
     thread::sleep(Duration::from_millis(1200));
     let port = node(nodes, id).port.context("a broker")?;
     let kcat = Need::Kcat.find().with_context(|| format!("lacking: {}", Need::Kcat.how()))?;
@@ -122,8 +125,8 @@ fn truncated(nodes: &mut Nodes, id: i32) -> Result<()> {
     let leader = nodes.leader(TOPIC, *partition)?;
     let kept = agree::batches(node(nodes, leader), &name)?;
     let only = |batch: &[u8]| batch.windows(33).any(|w| w == b"a record that only the leader has");
-    ensure!(alone.values().any(|b| only(b)), "the leader did not append it: the check shows nothing");
-    ensure!(!kept.values().any(|b| only(b)), "a follower has it: the check shows nothing");
+    ensure!(alone.values().any(|b| only(b)), "the leader did not append it, so the check proves nothing");
+    ensure!(!kept.values().any(|b| only(b)), "a follower has it, so the check proves nothing");
     nodes.start(id)?;
     nodes.ready()?;
     nodes.whole(TOPIC)?;

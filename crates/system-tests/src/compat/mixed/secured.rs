@@ -1,6 +1,6 @@
-//! The move of a cluster that asks who comes: nodes of Apache Kafka that reach each other by SASL_SSL become ours one by one
-//! under load, and go back. Who may come in does, who may not does not, quotas hold and tokens count, at the node that has
-//! just changed hands; and what was made under one kind of node counts under the other.
+//! The migration of a secured cluster. Apache Kafka nodes with SASL_SSL between them become Ottla one by one
+//! under load, and are moved back. Authentication, ACLs, quotas and delegation tokens must work on each
+//! swapped node, whichever implementation created them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -23,7 +23,8 @@ use crate::tally::Tally;
 const LIMIT: Duration = Duration::from_secs(60);
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
-/// Bytes a second that `slow` may write to each broker, and the records of 1,000 bytes that he writes.
+/// The produce quota of the user `slow` per broker, in bytes per second, and the number of 1,000-byte records
+/// that it writes.
 const RATE: usize = 100_000;
 const RECORDS: usize = 300;
 
@@ -64,10 +65,10 @@ fn moved() -> Result<()> {
     agree::everything(&nodes, &[TOPIC, "__consumer_offsets"])
 }
 
-/// Three nodes of Apache Kafka whose first record is the user by whom they come to each other, and the ports where clients
-/// log in. In plaintext nobody may do more than look.
+/// Creates three Apache Kafka nodes with the inter-node user in the bootstrap metadata, and returns their
+/// SASL ports. Plaintext clients may only describe.
 fn formatted() -> Result<(Nodes, Vec<u16>)> {
-    // Ours formats in no time; then the real thing does, with another configuration.
+    // Format with Ottla first because it is fast, then again with Apache Kafka and the final configuration.
     let mut nodes = cluster("secured", &[O], Shape::Combined(3), Voters::Static)?;
     let dir = nodes.dir().to_path_buf();
     certificates(&dir)?;
@@ -106,7 +107,7 @@ fn formatted() -> Result<(Nodes, Vec<u16>)> {
                 ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
                 ("super.users", "User:node"),
                 ("delegation.token.secret.key", "token-secret"),
-                // A second's worth of a quota may come at once, not ten.
+                // Allow a burst of one second's quota instead of ten.
                 ("quota.window.num", "2"),
             ],
         )?;
@@ -117,18 +118,18 @@ fn formatted() -> Result<(Nodes, Vec<u16>)> {
     Ok((nodes, ports))
 }
 
-/// Those who come to the cluster: alice and whoever is new may write to the nodes' own topics, eve has no right, dan is
-/// denied what his right would allow, slow has a quota. carol has a password of PLAIN.
+/// The test users. alice and new users may write to the nodes' topics, eve has no ACLs, dan has a deny ACL
+/// that overrides an allow ACL, `slow` has a quota, and carol uses PLAIN.
 struct People {
     dir: PathBuf,
     ports: Vec<u16>,
-    /// The files of all who may write: users and holders of tokens.
+    /// The properties files of all users and token holders that may write.
     come_in: Vec<PathBuf>,
     /// The HMAC of alice's token.
     token: String,
 }
 
-/// The topic that one node has alone: who may write there is decided by it.
+/// Returns the topic whose only replica is on this node, so that this node authorizes its writes.
 fn own_topic(id: i32) -> String {
     format!("on-{id}")
 }
@@ -139,7 +140,7 @@ impl People {
         self.ports.iter().map(|port| format!("localhost:{port}")).collect::<Vec<_>>().join(",")
     }
 
-    /// How a user logs in; as a holder of a token with `more`.
+    /// Writes a user's properties file. `more` adds JAAS options, as for a token.
     fn login(&self, name: &str, user: &str, password: &str, more: &str) -> Result<PathBuf> {
         let file = self.dir.join(format!("{name}.properties"));
         let text = format!(
@@ -157,14 +158,14 @@ impl People {
         self.login(user, user, &format!("{user}-secret"), "")
     }
 
-    /// One of our tools, which start in no time, as somebody.
+    /// Returns an Ottla tool (for its fast startup) with a user's settings.
     fn tool(&self, name: &str, at: &str, login: &Path) -> Result<Command> {
         let mut tool = O.program(name)?;
         tool.args(["--bootstrap-server", at, "--command-config"]).arg(login);
         Ok(tool)
     }
 
-    /// As the nodes' own user, who may do everything.
+    /// Runs a tool as the inter-node super user.
     fn done(&self, name: &str, words: &[&str]) -> Result<String> {
         let node = self.user("node")?;
         process::checked(self.tool(name, &self.all(), &node)?.args(words), LIMIT)
@@ -185,7 +186,7 @@ impl People {
         self.done("kafka-acls", &words).map(drop)
     }
 
-    /// A token of a user's own: the file of who holds it, and its HMAC.
+    /// Creates a user's delegation token, and returns its properties file and HMAC.
     fn new_token(&self, user: &str) -> Result<(PathBuf, String)> {
         let mut create = self.tool("kafka-delegation-tokens", &self.all(), &self.user(user)?)?;
         let made = process::checked(create.args(["--create", "--max-life-time-period", "-1"]), LIMIT)?;
@@ -196,7 +197,8 @@ impl People {
         Ok((file, hmac.to_owned()))
     }
 
-    /// Users, rights, quotas and a token, made while all nodes are Apache Kafka's; how the three clients of the load come.
+    /// Creates users, ACLs, quotas and a token while all nodes are Apache Kafka. Returns the settings of the
+    /// three load clients.
     fn settle(&mut self) -> Result<[Way; 3]> {
         const WRITE_TO_ALL: [&str; 5] =
             ["--producer", "--topic", "on-", "--resource-pattern-type", "prefixed"];
@@ -236,19 +238,19 @@ impl People {
         Ok([java(holder), java(alice), Way { librdkafka: Some(carol), ..way.clone() }])
     }
 
-    /// Somebody who was not there before the node `id` changed hands, with a token of his own.
+    /// Creates a new user with a token after node `id` was swapped.
     fn welcome(&mut self, user: &str, id: i32) -> Result<()> {
         let login = self.new_user(user)?;
         self.allow(user, &["--producer", "--topic", &own_topic(id)])?;
         self.allow(user, &["--producer", "--topic", "on-", "--resource-pattern-type", "prefixed"])?;
-        // Every broker knows of him a moment after the controller.
+        // The brokers learn of the user shortly after the controller.
         programs::until("a user for everybody", LIMIT, || Ok(self.writes(&login, id)?.0))?;
         let (holder, _) = self.new_token(user)?;
         self.come_in.extend([login, holder]);
         Ok(())
     }
 
-    /// Somebody writes to the topic of a node, by that node; whether it was taken, and what was said.
+    /// Writes to a node's topic through that node. Returns whether it succeeded, and the output.
     fn writes(&self, login: &Path, id: i32) -> Result<(bool, Output)> {
         let at = format!("localhost:{}", self.ports[id as usize - 1]);
         let mut write = self.tool("kafka-console-producer", &at, login)?;
@@ -256,7 +258,7 @@ impl People {
         Ok((said.status.success() && !said.stderr.contains("rror"), said))
     }
 
-    /// At this node everybody may do what he may, and nothing else.
+    /// Checks that this node allows and denies exactly what it should.
     fn hold(&self, id: i32) -> Result<()> {
         for login in &self.come_in {
             let who = login.file_stem().unwrap_or_default().to_string_lossy();
@@ -300,7 +302,7 @@ impl People {
         Ok(began.elapsed().as_secs_f64())
     }
 
-    /// What there is of users, quotas, rights and tokens, line by line.
+    /// Returns a listing of all users, quotas, ACLs and tokens.
     fn told(&self) -> Result<BTreeSet<String>> {
         let all = [
             self.done("kafka-acls", &["--list"])?,
@@ -310,7 +312,7 @@ impl People {
         Ok(all.iter().flat_map(|text| text.lines()).map(|line| line.trim().to_owned()).collect())
     }
 
-    /// alice's token was made by Apache Kafka, has seen ours, and ends everywhere.
+    /// Checks that alice's token, created by Apache Kafka and used with Ottla, can be expired on all nodes.
     fn end_token(&self) -> Result<()> {
         let mut expire = self.tool("kafka-delegation-tokens", &self.all(), &self.user("alice")?)?;
         expire.args(["--expire", "--expiry-time-period", "-1", "--hmac", &self.token]);

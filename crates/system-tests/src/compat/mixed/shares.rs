@@ -1,4 +1,4 @@
-//! A share group (KIP-932) whose coordinators move between the kinds while its members read.
+//! A share group (KIP-932) whose coordinators move between the implementations while its members consume.
 
 use anyhow::{Context, Result, ensure};
 

@@ -1,5 +1,5 @@
-//! What the nodes made of the metadata: Apache Kafka's `kafka-dump-log` reads the logs and snapshots of both kinds, its
-//! `kafka-metadata-shell` walks a snapshot of each.
+//! Compares the nodes' metadata images. Apache Kafka's `kafka-dump-log` reads the logs and snapshots of both
+//! implementations, and its `kafka-metadata-shell` walks a snapshot of each.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -17,10 +17,11 @@ use crate::server::System;
 
 /// How long a tool of Apache Kafka may take on a busy machine.
 const TOOL: Duration = Duration::from_secs(120);
-/// How long a node may take to write down what there is.
+/// How long a node may take to write a snapshot.
 const WRITTEN: Duration = Duration::from_secs(120);
 
-/// Every node's log is read by Apache Kafka's tool; the nodes' snapshots say the same, record by record and path by path.
+/// Checks that Apache Kafka's tool reads every node's log, and that the snapshots have the same records and
+/// paths.
 pub fn same(nodes: &Nodes) -> Result<()> {
     let mut files = Vec::new();
     for node in &nodes.all {
@@ -29,7 +30,7 @@ pub fn same(nodes: &Nodes) -> Result<()> {
     let text = dump(&files)?;
     let records = text.contains("FEATURE_LEVEL_RECORD") || text.contains("NO_OP_RECORD");
     ensure!(records, "no record in the metadata");
-    // A broker that is late with a heartbeat on a busy machine comes and goes between the snapshots of two nodes.
+    // On a busy machine, a broker may be fenced and unfenced between the snapshots of two nodes.
     let start = Instant::now();
     loop {
         let newest = newest(nodes)?;
@@ -40,10 +41,10 @@ pub fn same(nodes: &Nodes) -> Result<()> {
     }
 }
 
-/// A snapshot of every node that runs, with all that is in the logs now.
+/// Returns a snapshot of every running node that covers the current log.
 fn newest(nodes: &Nodes) -> Result<BTreeMap<i32, PathBuf>> {
     let start = Instant::now();
-    // Nothing changes any more; until every node has written down what there is, the next snapshot shows it.
+    // The metadata no longer changes, so wait for each node's next snapshot.
     let floor =
         nodes.all.iter().map(|n| batches(n, METADATA).map(|b| end(&b))).collect::<Result<Vec<_>>>()?;
     let floor = floor.into_iter().max().unwrap_or(0);
@@ -97,7 +98,7 @@ fn walked(nodes: &Nodes, newest: &BTreeMap<i32, PathBuf>) -> Result<()> {
     for kind in [System::Apache, System::Ottla] {
         let of_kind = |id: &i32| nodes.node(*id).system == kind;
         let Some((id, file)) = newest.iter().find(|(id, _)| of_kind(id)) else { continue };
-        // The shell wants the lock of the directory that a snapshot lies in, which its node has.
+        // The shell locks the snapshot's directory, which the running node has already locked.
         let copy = nodes.dir().join(format!("walked-{id}/{METADATA}"));
         fs::create_dir_all(&copy)?;
         let copy = copy.join(file.file_name().context("a name")?);
@@ -118,7 +119,7 @@ fn paths(snapshot: &Path) -> Result<BTreeSet<String>> {
         let mut shell = peers::quick_tool(&peers::install()?, "kafka-metadata-shell")?;
         let text = process::checked(shell.arg("--snapshot").arg(snapshot).args(["find", "/image"]), TOOL)?;
         let paths: BTreeSet<String> = text.lines().map(str::to_owned).collect();
-        // On a busy machine it may answer before it has read the file.
+        // On a busy machine the shell may respond before it has loaded the file.
         if paths.iter().any(|path| path.starts_with("/image/cluster/brokers/")) {
             return Ok(paths);
         }
@@ -130,7 +131,7 @@ fn paths(snapshot: &Path) -> Result<BTreeSet<String>> {
     }
 }
 
-/// What a line of the dump says beside where it lies: `payload: {...}`, or a control record's content.
+/// Returns the content of a dump line without its position: the payload, or a control record.
 fn record(line: &str) -> Option<String> {
     if let Some((_, payload)) = line.split_once(" payload: ") {
         return Some(sets_in_order(payload));
@@ -145,7 +146,7 @@ fn record(line: &str) -> Option<String> {
     line.split_once("KRaftVersion ").map(|(_, rest)| rest.to_owned())
 }
 
-/// A registration's features and listeners are sets: whoever writes a snapshot writes them in an order of its own.
+/// Sorts a registration's features and listeners, whose order depends on the implementation.
 fn sets_in_order(payload: &str) -> String {
     ["\"features\":[", "\"endPoints\":["].iter().fold(payload.to_owned(), |payload, key| {
         let Some(from) = payload.find(key).map(|at| at + key.len()) else { return payload };

@@ -1,4 +1,5 @@
-//! A streams group (KIP-1071) whose coordinator moves between the kinds while its members count words.
+//! A streams group (KIP-1071) whose coordinator moves between the implementations while its members count
+//! words.
 
 use std::time::Duration;
 
@@ -48,7 +49,7 @@ fn moved() -> Result<()> {
     agree::everything(&nodes, &[OFFSETS])
 }
 
-/// kill -9 of the node that has the group: ours, from which Apache Kafka takes over, and then that.
+/// Kills the group's coordinator twice: first Ottla, so that Apache Kafka takes over, and then Apache Kafka.
 fn killed() -> Result<()> {
     let (mut nodes, mut words) = start("mixed-streams-killed")?;
     let partition = partition_of(GROUP, 5);

@@ -1,4 +1,4 @@
-//! Voters of one kind that join a quorum of the other, and leave it.
+//! Voters of one implementation that join and leave a quorum of the other.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ pub fn run(tally: &mut Tally) {
 
 fn joins(old: System, new: System) -> Result<()> {
     let name = format!("mixed-voters-{}", new.name().replace(' ', "-"));
-    // The broker is ours; nodes 2 and 3 are voters from the beginning, node 4 joins.
+    // The broker is Ottla, nodes 2 and 3 are the initial voters, and node 4 joins.
     let kinds = [O, old, old, new];
     let mut nodes = Nodes::of_kinds(&kinds, HEAP, &name, Shape::Split(1, 3), Voters::First(2), QUICK)?;
     for id in 1..=3 {
@@ -56,7 +56,7 @@ fn joins(old: System, new: System) -> Result<()> {
     programs::until("a voter", Duration::from_secs(90), || Ok(status(4)? != "Observer"))?;
     ledger.until_more(SOME)?;
 
-    // It counts: with one of the old ones gone, the quorum needs it.
+    // The new voter must count: with an old one down, the majority needs it.
     nodes.kill(2)?;
     let leader = nodes.controller()?;
     ensure!(leader == 3 || leader == 4, "node {leader} leads");
@@ -70,7 +70,7 @@ fn joins(old: System, new: System) -> Result<()> {
         Ok(text.lines().filter(|l| l.ends_with("Follower") || l.trim_end().ends_with("Follower")).count()
             == 2)
     })?;
-    // The voters as both kinds wrote them down.
+    // Compare the voter sets that both implementations stored.
     agree::metadata(&nodes).context("with three voters")?;
 
     let directory = directory_of(&nodes, 4)?;
@@ -88,13 +88,13 @@ fn joins(old: System, new: System) -> Result<()> {
     })?;
     programs::until("an observer again", Duration::from_secs(60), || Ok(status(4)? == "Observer"))?;
     ledger.until_more(SOME)?;
-    // And back: a voter that has been one.
+    // Add the former voter again.
     programs::until("added again", Duration::from_secs(60), || {
         programs::tool("kafka-metadata-quorum", &add).map(|_| true)
     })?;
     programs::until("a voter again", Duration::from_secs(90), || Ok(status(4)? != "Observer"))?;
     ledger.until_more(SOME)?;
-    // A voter that moved tells the leader where it is now (UpdateRaftVoter).
+    // A voter with a new address reports it to the leader (UpdateRaftVoter).
     nodes.stop(4)?;
     let port = nodes.readdress(4)?;
     nodes.start(4)?;
@@ -108,8 +108,8 @@ fn joins(old: System, new: System) -> Result<()> {
     agree::everything(&nodes, &[])
 }
 
-/// A quorum of static voters of both kinds becomes a dynamic one: its leader has heard from every voter which directory it
-/// has (UpdateRaftVoter). Then a voter leaves and joins, and all forget their static list.
+/// Upgrades a mixed static quorum to a dynamic one, once the leader knows every voter's directory id
+/// (UpdateRaftVoter). Then a voter leaves and rejoins, and the static voter lists are removed.
 fn raised(leads: System) -> Result<()> {
     let kinds = if leads == A { [A, O, O] } else { [O, A, A] };
     let name = format!("raised-by-{}", leads.name().replace(' ', "-"));
@@ -146,7 +146,7 @@ fn raised(leads: System) -> Result<()> {
     }
     agree::metadata(&nodes).context("at kraft.version 1")?;
 
-    // Voters come and go now. Node 3 is of the other kind than the leader.
+    // Voters can now be changed. Node 3 runs a different implementation than the leader.
     let (directory, file) = (directory_of(&nodes, 3)?, nodes.node(3).file().display().to_string());
     programs::until("removed", MINUTE, || {
         let of_three = ["--controller-id", "3", "--controller-directory-id", &directory];
@@ -179,12 +179,12 @@ fn raised(leads: System) -> Result<()> {
     agree::everything(&nodes, &[TOPIC])
 }
 
-/// The voters in what `describe --status` says.
+/// Returns the voters line of `describe --status`.
 fn voters_line(status: &str) -> String {
     status.lines().find(|line| line.starts_with("CurrentVoters:")).unwrap_or_default().to_owned()
 }
 
-/// Until the node of the new kind leads: the old ones stop in turn.
+/// Restarts the old voters in turn until the new one leads.
 fn lead(nodes: &mut Nodes, wanted: System) -> Result<()> {
     for _ in 0..8 {
         let id = nodes.controller()?;

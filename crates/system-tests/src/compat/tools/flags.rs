@@ -1,11 +1,11 @@
-//! Which flags a tool has, told by Apache's own help, and which of them the invocations use.
+//! Extracts a tool's flags from Apache Kafka's help, to check that the invocations cover them.
 
 use std::collections::BTreeSet;
 
-/// A tool's help (of the tool itself, or of one of its commands) read for its flags.
+/// The flags in the help of a tool or one of its subcommands.
 #[derive(Default)]
 pub struct Flags {
-    /// Every spelling of every flag, but those that ask for the help.
+    /// Every spelling of every flag, except the help flags.
     pub names: BTreeSet<String>,
     /// argparse4j's commands: `{describe,upgrade}`.
     pub commands: Vec<String>,
@@ -23,7 +23,7 @@ pub fn read(help: &str) -> Flags {
             (false, _) if line.starts_with('-') => line,
             _ => continue,
         };
-        // The text behind the column may name other flags.
+        // The description after the column may mention other flags.
         let column = column.split("  ").next().unwrap_or_default();
         for word in column.split([' ', ',', '/']) {
             if is_flag(word) && !OF_HELP.contains(&word) {
@@ -49,7 +49,7 @@ fn is_flag(word: &str) -> bool {
         && bare.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
 }
 
-/// What stands in braces in the usage and is no option's argument.
+/// Returns the subcommands: the braced list in the usage that is not an option's argument.
 fn commands(help: &str) -> Vec<String> {
     let usage: String = help.lines().take_while(|line| !line.trim().is_empty()).collect::<Vec<_>>().join(" ");
     let mut before = "";

@@ -1,4 +1,4 @@
-//! The JVM in which Apache Kafka's tools run: one for the whole judge, asked through pipes.
+//! One shared JVM that runs Apache Kafka's tools, controlled through pipes.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -18,7 +18,7 @@ use crate::process;
 
 type Waiting = Arc<Mutex<HashMap<u32, Sender<ToolOutput>>>>;
 
-/// The JVM. Dropped, it ends.
+/// The JVM process. It exits on drop.
 pub struct Jvm {
     child: Child,
     requests: Mutex<(u32, ChildStdin)>,
@@ -52,7 +52,7 @@ impl Jvm {
                     let _ = sender.send(answer);
                 }
             }
-            // Nobody waits for a JVM that is gone.
+            // Wake all waiters when the JVM exits.
             of_reader.lock().expect("waiting").clear();
         });
         Ok(Jvm { child, requests, waiting })

@@ -1,30 +1,30 @@
-//! What is never the same twice, replaced by a name. These are all the masks:
+//! Masks the parts of a tool's output that differ between runs. These are all the masks:
 //!
 //! | Mask | Replaces |
 //! | --- | --- |
-//! | `{dir}`, `{data}`, `{properties}` | the way's directory, its node's log directory and configuration |
-//! | `{port}`, `{cport}`, `{sport}` | the ports of the way's node |
-//! | `{uuid}` | an UUID of 36 letters, or of Kafka's 22 (topics, directories, members) |
-//! | `{ms}` | milliseconds since 1970: thirteen digits of the years 2014 to 2033 |
-//! | `{time}` | a date with a time, with or without seconds and milliseconds |
-//! | `{hmac}` | the 64 bytes of a delegation token's secret |
-//! | `{request}` | the connection and the session with which Apache Kafka names a request that it denies |
-//! | `console-consumer-{n}`, `perf-consumer-{n}` | the random number of a group that nobody named |
-//! | `crc: {crc}` | the checksum of a batch, which depends on its time |
-//! | `Epoch: {epoch}` | the end of the metadata log where `kafka-features` tells it |
-//! | `{number}` | where the invocation says `figures`, every number, and `NaN` |
-//! | (shortened) | `Exception in thread "main" joptsimple.X: ` before a misuse of flags; blanks where the invocation says `figures` and where a group has a random number |
-//! | (sorted) | names of options, states and types in an error: Apache's tools have them in the order of an immutable set, which each JVM draws |
-//! | (sorted) | resources of `kafka-acls` and the rules of each: see `rules` |
-//! | (left out) | log4j's lines, `[{time}] LEVEL ...`; a Java stack trace behind its first line |
+//! | `{dir}`, `{data}`, `{properties}` | the working directory, and the node's log directory and configuration file |
+//! | `{port}`, `{cport}`, `{sport}` | the node's ports |
+//! | `{uuid}` | a 36-character UUID, or Kafka's 22-character form (topics, directories, members) |
+//! | `{ms}` | a 13-digit timestamp in the years 2014 to 2033 |
+//! | `{time}` | a date and time, with or without seconds and milliseconds |
+//! | `{hmac}` | the 64-byte HMAC of a delegation token |
+//! | `{request}` | the connection and session that Apache Kafka prints for a denied request |
+//! | `console-consumer-{n}`, `perf-consumer-{n}` | the random number in a generated group id |
+//! | `crc: {crc}` | a batch checksum, which depends on the timestamp |
+//! | `Epoch: {epoch}` | the metadata offset that `kafka-features` prints |
+//! | `{number}` | every number and `NaN`, if the invocation has the `figures` directive |
+//! | (shortened) | `Exception in thread "main" joptsimple.X: ` before a usage error; whitespace, with `figures` or a generated group id |
+//! | (sorted) | option, state and type names in errors, which Apache's tools print in the random order of an immutable set |
+//! | (sorted) | the resources and ACLs of `kafka-acls`; see `rules` |
+//! | (removed) | log4j lines (`[{time}] LEVEL ...`), and Java stack traces after their first line |
 
-/// What a way's own world is called in its outputs.
+/// The environment-specific strings to mask.
 pub struct Own {
-    /// Texts and the names that stand for them, the longest texts first.
+    /// Strings and their masks, longest first.
     pub names: Vec<(String, &'static str)>,
 }
 
-/// A text with everything masked, as lines.
+/// Masks a text and returns its lines.
 pub fn lines(text: &str, own: &Own, figures: bool) -> Vec<String> {
     let mut text = text.replace('\r', "");
     for (from, to) in &own.names {
@@ -58,7 +58,7 @@ fn hmacs(text: &str) -> String {
     text.split_inclusive("==").map(|piece| mask(piece).unwrap_or_else(|| piece.to_owned())).collect()
 }
 
-/// A record of log4j ends with its logger's name in brackets, which may stand some lines further.
+/// Removes log4j records. A record ends with its logger's name in parentheses, possibly some lines later.
 fn without_logs(text: &str) -> Vec<&str> {
     let (mut kept, mut lines) = (Vec::new(), text.lines().peekable());
     while let Some(line) = lines.next() {
@@ -107,7 +107,7 @@ fn denied(line: &str) -> Option<String> {
     Some(format!("{before}{{request}} needs {after}"))
 }
 
-/// The names that an error lists, in the order of the alphabet.
+/// Sorts the names that an error message lists.
 fn sorted(line: &str) -> Option<String> {
     const BEFORE: [&str; 5] = [
         " of these options: ",
@@ -219,7 +219,8 @@ fn is_uuid(word: &str) -> bool {
     })
 }
 
-/// 22 letters of base64 for 16 bytes (the last one carries two bits alone), with both cases in it, as words seldom have.
+/// Matches 22 base64 characters that encode 16 bytes (the last carries only two bits) and have mixed case,
+/// which words rarely do.
 fn is_kafka_uuid(word: &str) -> bool {
     word.len() == 22
         && word.ends_with(['A', 'Q', 'g', 'w'])
@@ -244,7 +245,7 @@ fn numbers(line: &str) -> String {
         while chars.next_if(|c| c.is_ascii_digit() || *c == '.').is_some() {}
         out.push_str("{number}");
     }
-    // Columns are as wide as their numbers. What has not happened yet has no average.
+    // Column widths depend on the numbers. An average without samples is `NaN`.
     let words = out.split_whitespace().map(|word| if word == "NaN" { "{number}" } else { word });
     words.collect::<Vec<_>>().join(" ")
 }

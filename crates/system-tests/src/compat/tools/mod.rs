@@ -1,7 +1,8 @@
-//! `cargo xtask compat tools [TOOL ...] [--only WORD]`: Kafka's command line tools four ways. Apache's tool on a node of
-//! Apache Kafka is the reference; ours on the same kind of node, ours on ours and Apache's on ours are compared with it:
-//! exit code, standard output and standard error of every invocation of `SCRIPTS`, after `masks`. What may differ
-//! stands in `expected`, with its reason. Every flag of Apache's help must be used by an invocation.
+//! `cargo xtask compat tools [TOOL ...] [--only WORD]`: runs Kafka's command-line tools in four combinations.
+//! The reference is Apache's tool on an Apache Kafka node. Ottla's tool on either node, and Apache's tool on
+//! Ottla, must give the same exit status, standard output and standard error for every invocation in
+//! `SCRIPTS`, after `masks`. `expected` lists the allowed differences. The invocations must use every flag in
+//! Apache's help.
 
 mod expected;
 mod flags;
@@ -31,9 +32,9 @@ use stage::Stage;
 use verdict::{Outcome, Used, Verdict};
 use way::{Apache, ROSTER, WAYS, World};
 
-/// The invocations of every tool, in the order in which they are judged.
+/// The invocation scripts, in execution order.
 const SCRIPTS: &[&str] = &[
-    // First those that show what the group coordinator has written: later, clients of both kinds have their own part in it.
+    // First the scripts that dump the group coordinator's records, before different clients add their own.
     include_str!("invocations/dump_log.txt"),
     include_str!("invocations/console_offsets.txt"),
     include_str!("invocations/topics.txt"),
@@ -78,7 +79,7 @@ const SCRIPTS: &[&str] = &[
     include_str!("invocations/delegation_tokens_secured.txt"),
 ];
 
-/// Which tools, and which of their invocations.
+/// The selection of tools and invocations.
 #[derive(Default)]
 pub struct Choice {
     pub tools: Vec<String>,
@@ -101,7 +102,7 @@ fn bare(tool: &str) -> &str {
     tool.strip_prefix("kafka-").unwrap_or(tool)
 }
 
-/// Runs the judge.
+/// Runs the test.
 pub fn run(choice: &Choice) -> Result<()> {
     let scripts = SCRIPTS.iter().map(|text| script::parse(text)).collect::<Result<Vec<Script>>>()?;
     for tool in &choice.tools {
@@ -176,7 +177,7 @@ struct Judge<'j> {
     used: &'j mut Used,
 }
 
-/// What was counted of one tool.
+/// The comparison counts of one tool.
 #[derive(Default)]
 struct Count {
     invocations: usize,
@@ -233,7 +234,7 @@ impl Judge<'_> {
         Ok(())
     }
 
-    /// A step in every way's world, all at the same time.
+    /// Runs a step in all four environments concurrently.
     fn everywhere(&mut self, step: impl Fn(&mut World, &Jvm) -> Result<()> + Sync) -> Result<()> {
         let (step, jvm) = (&step, self.jvm);
         thread::scope(|scope| {
@@ -243,7 +244,7 @@ impl Judge<'_> {
         })
     }
 
-    /// The help of the tool and of each of its commands, judged as invocations; returns the flags that none uses.
+    /// Compares the help of the tool and its subcommands. Returns the flags that no invocation uses.
     fn helps(&mut self, script: &Script, count: &mut Count, transcript: &mut File) -> Result<Vec<String>> {
         if self.choice.only.is_some() || script.again.is_some() {
             return Ok(Vec::new());
@@ -271,7 +272,7 @@ impl Judge<'_> {
         Ok(unused)
     }
 
-    /// One invocation in every way, compared; returns the reference's outcome.
+    /// Runs and compares one invocation in all combinations. Returns the reference's outcome.
     fn invocation(
         &mut self,
         script: &Script,

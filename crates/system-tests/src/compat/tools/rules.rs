@@ -1,5 +1,5 @@
-//! What `kafka-acls` prints, in one order. Apache's tool has resources and their rules in hash maps of Java's enums, whose
-//! order each JVM draws; here every rule stays under its resource, and no letter is changed.
+//! Sorts the output of `kafka-acls`. Apache's tool keeps resources and ACLs in hash maps keyed by Java enums,
+//! whose order varies between JVM runs. Each ACL stays under its resource, and no text is changed.
 
 /// The lines with the rules of each resource sorted, and the resources that follow each other.
 pub fn sorted(mut lines: Vec<String>) -> Vec<String> {

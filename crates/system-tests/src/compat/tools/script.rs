@@ -1,29 +1,38 @@
-//! The invocations of a tool, as a text: one directive a line. `tool NAME` comes first, `as a process` says that it cannot
-//! live in the judge's JVM, `tries N SECONDS` that Apache's process may get stuck: after so many seconds it is
-//! killed and started again, N times at most, `again NAME` that another script judges the help and the flags of the same tool, `help WORDS` that its help is asked for with other words than `--help`,
-//! `on STAGE` that it needs other nodes than the plain ones (see `stage`). Then, in the order in which they happen in every way's cluster:
+//! The script format for a tool's invocations, with one directive per line. The header directives are:
 //!
 //! ```text
-//! file NAME                 a file in {dir}; its lines follow as `| text`
-//! setup TOOL WORDS          our tool, the same in every way; it must succeed. `< text` lines are its input
-//!   kill SECONDS            it is killed then instead, with SIGKILL
-//! capture NAME AFTER TOOL WORDS   as setup; the word that follows AFTER in its output becomes {NAME}
-//! apache TOOL WORDS         Apache's tool, the same in every way; what becomes of it is not judged
-//! members GROUP WORDS       members join, settle, commit or leave, as `Roster.java` says; it must succeed
-//! settle                    until the broker knows all that was changed before
-//! with TOOL                 the invocations that follow are another tool's; none of them may change anything
-//! copy FROM TO              a copy of a file, below {dir}
-//! pause MS                  what the nodes do by themselves gets its time
-//! run WORDS                 an invocation that is judged. `< text` lines are its input
-//!   limit SECONDS           it may take longer than the usual limit
-//!   interrupt SECONDS       it gets SIGINT then
-//!   until TEXT              it gets SIGINT once it has said this on standard output; only where Apache's tool is a process
-//!   figures                 numbers are measured ones and masked
+//! tool NAME                 the tool; must come first
+//! as a process              Apache's tool cannot run in the shared JVM
+//! tries N SECONDS           Apache's process may hang: kill it after SECONDS and start it up to N times
+//! again NAME                another script checks the help and flags of the same tool
+//! help WORDS                the arguments that print the help, if not --help
+//! on STAGE                  the kind of nodes that it needs (see `stage`)
 //! ```
 //!
-//! Words are separated by blanks and quoted as in a shell with `'` or `"`. In all texts `{b}` is the address of the broker,
-//! `{c}` that of the controller, `{s}` the one with a login, `{port}` the broker's port, `{dead}` an address where nobody listens, `{dir}` the way's
-//! own directory, `{data}` the node's log directory, `{properties}` its configuration.
+//! The steps follow. They run in order in each of the four environments:
+//!
+//! ```text
+//! file NAME                 create a file in {dir}; its lines follow as `| text`
+//! setup TOOL WORDS          run Ottla's tool, which must succeed; `< text` lines are its input
+//!   kill SECONDS            kill it with SIGKILL after this time instead
+//! capture NAME AFTER TOOL WORDS   like setup; the word after AFTER in its output becomes {NAME}
+//! apache TOOL WORDS         run Apache's tool and ignore the result
+//! members GROUP WORDS       make members join, settle, commit or leave (see `Roster.java`); must succeed
+//! settle                    wait until the broker has applied all earlier changes
+//! with TOOL                 the following invocations use another tool and must change nothing
+//! copy FROM TO              copy a file into {dir}
+//! pause MS                  wait for the nodes' background work
+//! run WORDS                 an invocation to compare; `< text` lines are its input
+//!   limit SECONDS           allow it more time than usual
+//!   interrupt SECONDS       send SIGINT after this time
+//!   until TEXT              send SIGINT once standard output has TEXT; needs `as a process`
+//!   figures                 mask all numbers, which are measurements
+//! ```
+//!
+//! Words are separated by spaces and quoted as in a shell, with `'` or `"`. These placeholders work
+//! everywhere: `{b}` (broker address), `{c}` (controller address), `{s}` (SASL address), `{port}` (broker
+//! port), `{dead}` (an address where nothing listens), `{dir}` (working directory), `{data}` (log directory)
+//! and `{properties}` (the node's configuration file).
 
 use std::time::Duration;
 
@@ -34,15 +43,15 @@ use super::stage::Stage;
 /// How long an invocation may take.
 const LIMIT: Duration = Duration::from_secs(40);
 
-/// A tool and what is done with it.
+/// A parsed script.
 pub struct Script {
     /// `kafka-topics`.
     pub tool: String,
-    /// What makes Apache's tool print its help.
+    /// The arguments that make Apache's tool print its help.
     pub help: String,
     /// Apache's tool gets a process of its own each time.
     pub process: bool,
-    /// Another script of the same tool judges its help and flags; what this one is called beside it.
+    /// Set if another script checks this tool's help and flags: the suffix of this script's title.
     pub again: Option<String>,
     /// How often Apache's process is started until it ends, and how long it may take.
     pub tries: Option<(usize, Duration)>,
@@ -51,7 +60,7 @@ pub struct Script {
 }
 
 impl Script {
-    /// What it is called among the scripts: `kafka-acls`, `kafka-acls-secured`.
+    /// Returns the script's title, such as `kafka-acls` or `kafka-acls-secured`.
     pub fn title(&self) -> String {
         self.again.as_ref().map_or_else(|| self.tool.clone(), |again| format!("{}-{again}", self.tool))
     }
@@ -89,22 +98,22 @@ pub struct Setup {
     pub tool: String,
     pub words: Vec<String>,
     pub input: String,
-    /// A name, and the word in the output behind which its value stands.
+    /// A name, and the word in the output that precedes its value.
     pub capture: Option<(String, String)>,
-    /// It is killed then, in the middle of what it does.
+    /// The time after which it is killed.
     pub kill: Option<Duration>,
 }
 
-/// One judged invocation.
+/// An invocation to compare.
 #[derive(Clone)]
 pub struct Run {
-    /// As it is written in the script; the second and later of the same get ` #2`.
+    /// The text from the script. Repetitions get a suffix such as ` #2`.
     pub name: String,
     pub words: Vec<String>,
     pub input: String,
     pub limit: Duration,
     pub interrupt: Option<Duration>,
-    /// Said on standard output, it is time for SIGINT.
+    /// The text on standard output that triggers SIGINT.
     pub until: Option<String>,
     pub figures: bool,
 }

@@ -1,4 +1,4 @@
-//! The kinds of nodes on which tools are judged. Each kind is started once, for all scripts that ask for it.
+//! The kinds of nodes that tools are tested on. Each kind is started once for all scripts that need it.
 
 use anyhow::{Result, bail};
 
@@ -8,15 +8,16 @@ use crate::server::{Site, System};
 /// The nodes of a script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stage {
-    /// Open to everybody.
+    /// No authentication or authorization.
     Plain,
     /// Nodes and tools of Apache Kafka 4.4, where members stay in their groups without a heartbeat.
     Groups,
-    /// StandardAuthorizer and delegation tokens. At `{s}` clients log in; who comes by `{b}` or `{c}` may do everything.
+    /// StandardAuthorizer and delegation tokens. `{s}` requires SASL, and clients of `{b}` and `{c}` are
+    /// super users.
     Secured,
 }
 
-/// Who may log in with PLAIN; each has `NAME.properties` in the way's directory. The first one is a super user.
+/// The PLAIN users. Each has `NAME.properties` in the working directory, and the first is a super user.
 pub const USERS: [&str; 4] = ["admin", "alice", "bob", "nobody"];
 
 /// Longer than any script.
@@ -40,12 +41,12 @@ impl Stage {
         }
     }
 
-    /// Its release judges until this is dropped.
+    /// Selects this stage's reference release until the guard is dropped.
     pub fn release(self) -> Option<peers::Judge> {
         (self == Stage::Groups).then(|| peers::Judge::of("4.4.0"))
     }
 
-    /// A site with what this kind has of its own; `login` is the port for SASL.
+    /// Adds this stage's settings to a site. `login` is the SASL port.
     pub fn configure(self, site: Site, node: System, login: u16) -> Site {
         match self {
             Stage::Plain => site,
@@ -55,7 +56,7 @@ impl Stage {
     }
 }
 
-/// Assignments are made at once, so that epochs depend on no clock.
+/// Makes assignments immediate, so that epochs do not depend on timing.
 fn for_groups(mut site: Site, node: System) -> Site {
     for kind in ["consumer", "share", "streams"] {
         site = site

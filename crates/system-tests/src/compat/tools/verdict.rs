@@ -1,10 +1,10 @@
-//! Two outputs beside each other: as lines, their difference, and what the list of expected differences says of it.
+//! Diffs two outputs and matches the differences against the expected ones.
 
 use super::expected::{self, Expected, Side, What};
 use super::way::Way;
 use crate::server::System;
 
-/// How an invocation ended, as it is compared.
+/// The masked result of an invocation.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Outcome {
     pub code: Option<i32>,
@@ -22,7 +22,7 @@ impl Outcome {
     }
 }
 
-/// What became of one comparison.
+/// The result of one comparison.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Verdict {
     Equal,
@@ -40,7 +40,7 @@ impl Used {
         Used(expected::all().map(|entry| vec![false; entry.patterns().len().max(1)]).collect())
     }
 
-    /// What matched nothing, of the tools that `ran` says were judged in full.
+    /// Returns the patterns that matched nothing, for the tools that `ran` in full.
     pub fn stale(&self, ran: impl Fn(&str) -> bool) -> Vec<String> {
         let mut stale = Vec::new();
         let must = |entry: &Expected| !matches!(entry.what, What::Drawn(_) | What::DrawnOrder);
@@ -55,7 +55,7 @@ impl Used {
     }
 }
 
-/// Compares what a way gave with the reference.
+/// Compares one combination's outcome with the reference.
 pub fn judge(
     tool: &str,
     run: &str,
@@ -154,7 +154,7 @@ impl Expected {
     }
 }
 
-/// `*` stands for any letters.
+/// Matches a pattern in which `*` is a wildcard.
 pub fn matches(pattern: &str, text: &str) -> bool {
     let mut parts = pattern.split('*');
     let first = parts.next().unwrap_or_default();
@@ -176,7 +176,7 @@ pub fn difference(first: &[String], second: &[String]) -> Vec<String> {
     let (first, second) = (&first[same..], &second[same..]);
     let tail = first.iter().rev().zip(second.iter().rev()).take_while(|(a, b)| a == b).count();
     let (first, second) = (&first[..first.len() - tail], &second[..second.len() - tail]);
-    // Lengths of the longest common rests.
+    // The lengths of the longest common subsequences of all suffixes.
     let width = second.len() + 1;
     let mut common = vec![0u32; (first.len() + 1) * width];
     for i in (0..first.len()).rev() {

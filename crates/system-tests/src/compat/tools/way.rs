@@ -1,5 +1,5 @@
-//! The four ways: whose tool on whose node. Each has a node of its own, so that what a tool changes is seen by the same
-//! way alone, and everything has the same name everywhere.
+//! The four combinations of tool and node. Each has its own node, so that the tools cannot affect each other
+//! and can all use the same names.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -30,15 +30,15 @@ const START: Duration = Duration::from_secs(180);
 /// The class of the members of groups.
 pub const ROSTER: &str = "Roster";
 
-/// How an invocation ended.
+/// The raw result of an invocation.
 pub struct ToolOutput {
-    /// None: it was still running when its time was over.
+    /// `None` if it was still running at its time limit.
     pub code: Option<i32>,
     pub out: String,
     pub err: String,
 }
 
-/// Whose tool, on whose node.
+/// A combination of tool and node implementations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Way {
     pub tool: System,
@@ -73,14 +73,14 @@ impl Way {
     }
 }
 
-/// A way with its running node.
+/// The environment of one combination: its running node and working directory.
 pub struct World {
     pub way: Way,
     /// Killed when the world is dropped.
     _server: Server,
-    /// Where its tools run and find their files.
+    /// The working directory of its tools.
     dir: PathBuf,
-    /// What `{NAME}` stands for.
+    /// The values of the `{NAME}` placeholders.
     names: BTreeMap<String, String>,
     /// How many marks [`World::settle`] has set.
     marks: u32,
@@ -91,7 +91,7 @@ impl World {
     pub fn start(way: Way, stage: Stage, ports: [u16; 3]) -> Result<World> {
         let mut site = Site::fresh(&format!("compat-tools/{}/{}", stage.name(), way.directory()))?
             .with("group.min.session.timeout.ms", "1000")
-            // Four nodes on a busy machine: a broker that comes late is not gone.
+            // Four nodes share a busy machine, so a late heartbeat must not fence a broker.
             .with("broker.session.timeout.ms", "120000")
             .with("offsets.topic.num.partitions", "1")
             .with("transaction.state.log.num.partitions", "1")
@@ -126,7 +126,7 @@ impl World {
         Ok(world)
     }
 
-    /// The texts of this world that no other has.
+    /// Returns the strings that are specific to this environment.
     pub fn own(&self) -> Own {
         let of = |name: &str| self.names[name].clone();
         Own {
@@ -154,12 +154,12 @@ impl World {
         words.iter().map(|word| self.fill(word)).collect()
     }
 
-    /// Writes a file into the way's directory.
+    /// Writes a file into the working directory.
     pub fn write(&self, name: &str, text: &str) -> Result<()> {
         fs::write(self.place(name)?, self.fill(text)).with_context(|| name.to_owned())
     }
 
-    /// Copies a file into the way's directory.
+    /// Copies a file into the working directory.
     pub fn copy(&self, from: &str, to: &str) -> Result<()> {
         let from = self.fill(from);
         fs::copy(&from, self.place(to)?).with_context(|| from.clone()).map(drop)
@@ -199,13 +199,12 @@ impl World {
         Ok(())
     }
 
-    /// A step of the preparation, done with Apache's tool in every world. What the node does not serve fails here and is
-    /// judged by what follows.
+    /// Runs a setup step with Apache's tool. Failures are ignored here and show up in later comparisons.
     pub fn apache(&self, tool: &str, words: &[String], jvm: &Jvm) -> Result<()> {
         jvm.run(peers::class(tool)?, &self.fill_all(words), "", SETUP, None).map(drop)
     }
 
-    /// Has members of a group do something.
+    /// Runs a command on the members of a group.
     pub fn members(&self, words: &[String], jvm: &Jvm) -> Result<()> {
         let all = [vec![self.fill("{b}")], self.fill_all(words)].concat();
         let answer = jvm.run(ROSTER, &all, "", START, None)?;
@@ -219,8 +218,9 @@ impl World {
         Ok(())
     }
 
-    /// Waits until the broker acts on all that the controller has been told: it sets a quota behind it and waits for that. Twice,
-    /// because Apache Kafka shows a piece of its metadata before its authorizer has heard of the same piece.
+    /// Waits until the broker has applied all earlier metadata changes, by setting a quota as a marker and
+    /// waiting for it. Does so twice, because Apache Kafka publishes metadata before its authorizer has
+    /// applied it.
     pub fn settle(&mut self) -> Result<()> {
         let server = self.fill("{b}");
         let configs = |words: &[&str]| {
@@ -239,7 +239,7 @@ impl World {
         Ok(())
     }
 
-    /// One judged invocation.
+    /// Runs an invocation to compare.
     pub fn run(&self, tool: &str, run: &Run, apache: &Apache<'_>) -> Result<ToolOutput> {
         let words = self.fill_all(&run.words);
         let input = self.fill(&run.input);
@@ -284,7 +284,7 @@ impl World {
         let mut child = command.spawn().with_context(|| process::shown(command))?;
         let mut stdin = child.stdin.take().context("its input")?;
         let typed = input.to_owned();
-        // A tool that does not read must not hold the judge up.
+        // Write on another thread, so that a tool that does not read its input cannot block the test.
         thread::spawn(move || stdin.write_all(typed.as_bytes()));
         let out = Said::of(child.stdout.take().context("its output")?);
         let err = Said::of(child.stderr.take().context("its errors")?);
@@ -293,7 +293,7 @@ impl World {
     }
 }
 
-/// What runs Apache's tools.
+/// The means to run Apache's tools.
 pub struct Apache<'j> {
     pub jvm: &'j Jvm,
     pub jars: &'j Jars,
@@ -307,11 +307,11 @@ pub struct Apache<'j> {
 enum Interrupt<'t> {
     Never,
     After(Duration),
-    /// As soon as it has said this on standard output.
+    /// As soon as standard output contains this text.
     Said(&'t str),
 }
 
-/// What a process has said so far.
+/// A process's output so far.
 struct Said {
     bytes: Arc<Mutex<Vec<u8>>>,
     reader: thread::JoinHandle<()>,
@@ -334,7 +334,7 @@ impl Said {
         String::from_utf8_lossy(&self.bytes.lock().expect("not poisoned")).contains(text)
     }
 
-    /// All of it, once the process has ended.
+    /// Returns the complete output, once the process has exited.
     fn whole(self) -> Result<String> {
         ensure!(self.reader.join().is_ok(), "its output cannot be read");
         Ok(String::from_utf8_lossy(&self.bytes.lock().expect("not poisoned")).into_owned())

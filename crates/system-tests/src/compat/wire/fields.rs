@@ -1,4 +1,4 @@
-//! Compares our schema with the JSON schemas in Apache Kafka's jars: field by field, nothing taken from either on trust.
+//! Compares Ottla's schema with the JSON schemas in Apache Kafka's jars, field by field.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -72,7 +72,7 @@ fn versions_of(value: &Value, key: &str) -> Result<Versions> {
     value[key].as_str().map_or(Ok(Versions::NONE), |text| Versions::parse(text.trim()))
 }
 
-/// The versions of a field; one that names none is there wherever it is tagged.
+/// Returns a field's versions, which default to its tagged versions.
 fn field_versions(field: &Value) -> Result<Versions> {
     versions_of(field, if field["versions"].is_string() { "versions" } else { "taggedVersions" })
 }
@@ -153,7 +153,7 @@ impl Comparison<'_> {
         shared: &BTreeMap<&str, &Value>,
         walked: &mut BTreeSet<String>,
     ) -> Result<()> {
-        // Fields of versions that were removed are of no use to either side.
+        // Skip fields that exist only in removed versions.
         let lives = |here: Versions| versions(self.message).any(|v| here.has(v));
         let ours: Vec<&Field> = ours.iter().filter(|f| lives(f.versions)).collect();
         let theirs: Vec<&Value> = theirs

@@ -1,6 +1,6 @@
-//! Random values of the schema's messages, as the bytes that Kafka's own classes write for them: a tagged field that has
-//! its default is left out, tags ascend, a nullable struct is marked as its place demands. It interprets the schema tree
-//! and knows nothing of the generated code that it is used to judge.
+//! Generates random messages, encoded as Kafka's classes would: tagged fields with default values are
+//! omitted, tags ascend, and nullable structs have the marker that their position requires. It interprets the
+//! schema and is independent of the generated code under test.
 
 use anyhow::{Result, bail, ensure};
 
@@ -15,7 +15,8 @@ impl Rng {
         Rng(seed)
     }
 
-    /// A source of its own for every message and version, so that one message's change leaves the others' values alone.
+    /// Returns a separate generator per message and version, so that changing one message does not affect the
+    /// others' values.
     pub fn of(name: &str, version: i16) -> Rng {
         let mut hash = 0xcbf2_9ce4_8422_2325u64 ^ version as u64;
         for byte in name.bytes() {
@@ -109,7 +110,7 @@ impl<'m> Generator<'m, '_> {
         Ok(())
     }
 
-    /// What `write` writes, kept apart from the message.
+    /// Returns what `write` writes, without adding it to the message.
     fn aside(&mut self, write: impl FnOnce(&mut Self) -> Result<()>) -> Result<Vec<u8>> {
         let message = std::mem::take(&mut self.out);
         write(self)?;
@@ -202,7 +203,7 @@ impl<'m> Generator<'m, '_> {
         Ok(())
     }
 
-    /// A number for the field: often one at which something could turn over.
+    /// Returns a number for the field, biased towards boundary values.
     fn number(&mut self, field: &Field) -> Result<i64> {
         let default = default_number(field)?;
         let random = self.rng.next_u64() as i64;

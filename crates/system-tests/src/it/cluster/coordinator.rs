@@ -1,6 +1,6 @@
-//! kill -9 of a group's coordinator while clients of three makers and twelve years produce and consume.
-//! Nothing that was acknowledged is lost, nothing below a committed offset was not given to a member,
-//! and no client is started again or told anything.
+//! Kills a group's coordinator while three client libraries, spanning twelve years, produce and consume. No
+//! acknowledged record may be lost, every record below a committed offset must have been delivered, and no
+//! client is restarted or reconfigured.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs;
@@ -23,16 +23,17 @@ pub const NEEDS: &[Need] = &[Need::Jdk, Need::Maven, Need::OlderPython, Need::Py
 
 const TOPIC: &str = "orders";
 const OFFSETS: &str = "__consumer_offsets";
-/// What every group must be given before the next event.
+/// The number of records that every group must receive between two events.
 const SOME: usize = 300;
-/// Apache Kafka misses a broker after nine seconds, and its clients may need as long again.
+/// Apache Kafka fences a broker after nine seconds, and its clients may need as long again.
 const GOES_ON: Duration = Duration::from_secs(90);
-/// The group with members of two makers.
+/// The group with members of two libraries.
 const TOGETHER: &str = "together";
 
 /// `cluster-coordinator`.
 pub fn run(tally: &mut Tally, system: System) {
-    tally.check("kill -9 of every group's coordinator, three makers' clients at work", || kills(system));
+    tally
+        .check("kill -9 of every group's coordinator, with three client libraries running", || kills(system));
     tally.check("kill -9 of the only controller: leaders and groups go on without it", || {
         without_controller(system)
     });
@@ -69,7 +70,7 @@ impl Makers {
 const MAKERS: [(&str, &str); 3] =
     [("old", "kafka-python"), ("new", "confluent-kafka"), ("java", "Java client")];
 
-/// A program and the book that it keeps.
+/// A client program and its journal file.
 struct Keeper {
     maker: &'static str,
     /// The group of a member, the tag of a producer.
@@ -78,7 +79,7 @@ struct Keeper {
     book: PathBuf,
 }
 
-/// Everything at work.
+/// All running producers and consumers.
 struct Crowd {
     dir: PathBuf,
     producers: Vec<Keeper>,
@@ -117,7 +118,7 @@ impl Crowd {
         groups
     }
 
-    /// Places that members of each group were given, by group.
+    /// Returns the (partition, offset) pairs that each group has received.
     fn given(&self) -> BTreeMap<String, HashSet<(i32, i64)>> {
         let mut all: BTreeMap<String, HashSet<(i32, i64)>> = BTreeMap::new();
         for member in &self.members {
@@ -126,7 +127,7 @@ impl Crowd {
         all
     }
 
-    /// Every producer and every group go on.
+    /// Waits until every producer and every group makes progress.
     fn goes_on(&mut self) -> Result<()> {
         let before = self.given();
         let acknowledged = |keeper: &Keeper| fs::metadata(&keeper.book).map_or(0, |m| m.len());
@@ -150,7 +151,7 @@ impl Crowd {
         })
     }
 
-    /// Ends everybody and judges what the books say.
+    /// Stops all clients and verifies their journals.
     fn judge(self, nodes: &Nodes) -> Result<()> {
         let bootstrap = nodes.bootstrap();
         let mut silences = Vec::new();
@@ -166,10 +167,10 @@ impl Crowd {
         for (value, place) in &acknowledged {
             let found =
                 log.get(value).with_context(|| format!("'{value}' is lost: acknowledged at {place:?}"))?;
-            ensure!(found.contains(place), "'{value}' was acknowledged at {place:?} and lies at {found:?}");
-            // kafka-python sends again what it is not sure of.
+            ensure!(found.contains(place), "'{value}' was acknowledged at {place:?} but is at {found:?}");
+            // kafka-python is not idempotent and may write duplicates.
             let once = found.len() == 1 || value.starts_with("old:");
-            ensure!(once, "'{value}' of an idempotent producer lies at {found:?}");
+            ensure!(once, "'{value}' of an idempotent producer is at {found:?}");
         }
         let everything: HashSet<(i32, i64)> = log.values().flatten().copied().collect();
         let all_given = |books: &[PathBuf]| {
@@ -197,7 +198,7 @@ impl Crowd {
         }
         lags(&bootstrap, &books.keys().cloned().collect::<Vec<_>>())?;
         println!(
-            "      {} acknowledged and read back; given twice: {twice}; longest silences:",
+            "      {} acknowledged and read back; delivered twice: {twice}; longest silences:",
             acknowledged.len()
         );
         for line in silences {
@@ -215,16 +216,16 @@ fn name_of(maker: &str) -> &'static str {
     MAKERS.iter().find(|(short, _)| *short == maker).map_or("?", |(_, name)| name)
 }
 
-/// The figure behind the last `silence`.
+/// Returns the number after the last `silence` in a client's output.
 fn silence(said: &str) -> Result<&str> {
     let (_, rest) = said.rsplit_once("silence ").with_context(|| format!("no silence in '{said}'"))?;
     Ok(rest.trim())
 }
 
-/// A member's book.
+/// A consumer's parsed journal.
 #[derive(Default)]
 struct Book {
-    /// How often a place was given.
+    /// The number of deliveries of each (partition, offset).
     given: HashMap<(i32, i64), usize>,
     /// The highest offset that was committed in each partition.
     committed: HashMap<i32, i64>,
@@ -236,7 +237,7 @@ impl Book {
         Book::of(&text)
     }
 
-    /// The last line may be under way.
+    /// Parses a journal. An incomplete last line is skipped.
     fn of(text: &str) -> Book {
         let mut book = Book::default();
         for line in text[..text.rfind('\n').map_or(0, |at| at + 1)].lines() {
@@ -254,7 +255,8 @@ impl Book {
     }
 }
 
-/// Everything below a committed offset was given to some member; how many places were given more than once.
+/// Checks that every record below a committed offset was delivered. Returns how many were delivered more than
+/// once.
 fn at_least_once(group: &str, books: &[PathBuf], everything: &HashSet<(i32, i64)>) -> Result<usize> {
     let mut all = Book::default();
     for book in books.iter().map(|book| Book::read(book)) {
@@ -282,7 +284,8 @@ fn missed(group: &str, book: &Book, everything: &HashSet<(i32, i64)>) -> Result<
     Ok(())
 }
 
-/// The tool's table is complete with dead servers in the list, and its figures agree with each other.
+/// Checks that `kafka-consumer-groups` prints a complete and consistent table, even with dead bootstrap
+/// servers.
 fn lags(bootstrap: &str, groups: &[String]) -> Result<()> {
     for group in groups {
         let arguments = ["--bootstrap-server", bootstrap, "--describe", "--group", group];
@@ -311,7 +314,7 @@ fn kills(system: System) -> Result<()> {
     ensure!(code == 0, "CreateTopics: error {code}");
     nodes.whole(TOPIC)?;
     let mut crowd = Crowd::start(&nodes, &makers)?;
-    crowd.goes_on().context("before anything happened")?;
+    crowd.goes_on().context("before any fault")?;
     nodes.whole(OFFSETS)?;
     let mut hit = Vec::new();
     for group in crowd.groups() {
@@ -321,7 +324,7 @@ fn kills(system: System) -> Result<()> {
         crowd
             .goes_on()
             .with_context(|| format!("after node {id}, the coordinator of {group}, was killed"))?;
-        // Who is there is in sync, who was a replica is one.
+        // The dead node must leave the ISR but remain a replica.
         programs::until("an ISR without the dead", GOES_ON, || {
             let view = nodes.view()?;
             let mine: Vec<_> = view.partitions.iter().filter(|((topic, _), _)| topic == TOPIC).collect();
@@ -336,7 +339,7 @@ fn kills(system: System) -> Result<()> {
         nodes.whole(TOPIC)?;
         nodes.whole(OFFSETS)?;
     }
-    // The leaders of before, at once.
+    // Restore the preferred leaders immediately.
     let bootstrap = nodes.bootstrap();
     let elect = ["--bootstrap-server", &bootstrap, "--election-type", "preferred", "--all-topic-partitions"];
     programs::tool("kafka-leader-election", &elect)?;
@@ -365,7 +368,7 @@ fn without_controller(system: System) -> Result<()> {
     let code = wire::create_topic(nodes.ports()[0], TOPIC, 3, 2)?;
     ensure!(code == 0, "CreateTopics: error {code}");
     let mut crowd = Crowd::start(&nodes, &makers)?;
-    crowd.goes_on().context("before anything happened")?;
+    crowd.goes_on().context("before any fault")?;
     let controller = nodes.controller()?;
     nodes.kill(controller)?;
     crowd.goes_on().context("without a controller")?;

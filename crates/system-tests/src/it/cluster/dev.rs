@@ -1,4 +1,4 @@
-//! `ottla dev` with three nodes: the exercise of the README, and the lines that tell what happens.
+//! `ottla dev` with three nodes: the README's failover exercise and the messages it prints.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -26,10 +26,10 @@ pub fn run(tally: &mut Tally) {
         exercise,
     );
     tally.check("kill -9 of dev itself leaves no node behind", orphans);
-    tally.check("a directory of three nodes cannot become one of one, nor the other way round", held);
+    tally.check("the number of nodes in an existing directory cannot be changed", held);
 }
 
-/// `ottla dev` with a hand on its standard input.
+/// An `ottla dev` process with a pipe to its standard input.
 struct Dev {
     child: Child,
     out: std::path::PathBuf,
@@ -55,14 +55,14 @@ impl Dev {
         let start = Instant::now();
         while !self.text().contains(word) {
             let ended = self.child.try_wait()?;
-            ensure!(ended.is_none(), "it ended without `{word}`:\n{}", self.text());
+            ensure!(ended.is_none(), "the process exited without printing `{word}`:\n{}", self.text());
             ensure!(start.elapsed() < LIMIT, "no `{word}` within {} s:\n{}", LIMIT.as_secs(), self.text());
             thread::sleep(Duration::from_millis(5));
         }
         Ok(())
     }
 
-    /// The process ids that the screen names, by node.
+    /// Returns the node ids and pids in its output.
     fn pids(&self) -> Vec<(i32, u32)> {
         let text = self.text();
         let line = |line: &str| {
@@ -75,7 +75,7 @@ impl Dev {
     fn end(mut self) -> Result<()> {
         process::signal(self.child.id(), "INT");
         let status = process::wait(&mut self.child, LIMIT)?.context("still there after Ctrl-C")?;
-        ensure!(status.success(), "it ended with {status}:\n{}", self.text());
+        ensure!(status.success(), "the process exited with {status}:\n{}", self.text());
         no_panic(&self.text())
     }
 }
@@ -87,7 +87,7 @@ impl Drop for Dev {
     }
 }
 
-/// Six ports in a row that are free: dev takes them from the first on.
+/// Returns the first of six consecutive free ports.
 fn port() -> Result<u16> {
     let mut ports = free_ports::<32>()?;
     ports.sort_unstable();
@@ -122,7 +122,8 @@ fn exercise() -> Result<()> {
     let leader =
         wire::view_blocking(port)?.partitions.get(&(TOPIC.to_owned(), 0)).context("the topic")?.leader;
     let (_, pid) = *pids.iter().find(|(id, _)| *id == leader).context("the leader's pid")?;
-    // Dev looks at the cluster five times a second: what it never saw with a leader it cannot see losing it.
+    // dev polls the cluster five times a second, and can only report a leader change if it saw the old
+    // leader.
     thread::sleep(Duration::from_secs(5));
     process::signal(pid, "KILL");
     dev.until(&format!("node {leader} (pid {pid}) was killed (SIGKILL). Enter starts it again"))?;
@@ -175,6 +176,6 @@ fn held() -> Result<()> {
     refused(&mut dev(&["--nodes", "3"]), &["holds a cluster of 2 nodes", "--data-dir"])?;
     refused(&mut dev(&["--nodes", "1"]), &["holds a cluster of 2 nodes", "--data-dir"])?;
     refused(&mut dev(&["--nodes", "3", "--data-dir", "one"]), &["holds a cluster of 1 node", "--data-dir"])?;
-    ensure!(contents(&dir) == before, "nothing changed");
+    ensure!(contents(&dir) == before, "the directory was modified");
     Ok(())
 }

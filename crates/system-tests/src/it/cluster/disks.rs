@@ -1,7 +1,7 @@
-//! `cluster-disks`: nodes with several disks. What an operator asks of them holds: no new replicas in a cordoned directory, a
-//! replica in the directory that was named, on another broker too; a directory that vanishes takes what lies there and nothing
-//! else, in the middle of a move as well, and another in its place fills itself; `ottla rebalance` evens disks out, and goes on
-//! where it was interrupted.
+//! `cluster-disks`: nodes with several log directories. A cordoned directory gets no new replicas. A replica
+//! moves to the requested directory, also on another broker. A directory that vanishes, even during a move,
+//! takes only its own replicas offline, and its replacement is refilled. `ottla rebalance` evens out disk
+//! usage and resumes after an interruption.
 
 use std::fs;
 use std::path::PathBuf;
@@ -32,13 +32,13 @@ const TWO_DIRS: &[(&str, &str)] = &[
 ];
 
 pub fn run(tally: &mut Tally, system: System) {
-    tally.check("a directory is cordoned and opened again while its broker runs", || cordoned(system));
-    tally.check("a replica goes to the directory of another broker that was named", || named(system));
-    tally.check("the directory that a partition moves to vanishes: it stays as it was", || {
+    tally.check("a directory is cordoned and uncordoned while its broker runs", || cordoned(system));
+    tally.check("a replica moves to the requested directory of another broker", || named(system));
+    tally.check("the target directory of a move vanishes: the partition stays where it was", || {
         vanished(system, true)
     });
     tally.check(
-        "the directory that a partition moves from vanishes: the others go on; replaced, it fills",
+        "the source directory of a move vanishes: the others keep serving, and its replacement is refilled",
         || vanished(system, false),
     );
     if system == System::Ottla {
@@ -56,7 +56,7 @@ fn cluster(system: System, name: &str, count: usize) -> Result<Nodes> {
     Ok(nodes)
 }
 
-/// A tool of the system itself.
+/// Runs a tool of the implementation under test.
 fn tool(nodes: &Nodes, name: &str, words: &[&str]) -> Result<String> {
     let mut command = nodes.all[0].system.program(name)?;
     command.args(["--bootstrap-server", &nodes.bootstrap()]).args(words);
@@ -76,7 +76,7 @@ fn second(nodes: &Nodes, id: i32) -> PathBuf {
     nodes.node(id).data().with_file_name("data-2")
 }
 
-/// Partitions of a topic in a directory.
+/// Counts the partitions of a topic in a directory.
 fn count(dir: &std::path::Path, topic: &str) -> usize {
     let names = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.file_name());
     names.filter(|name| name.to_string_lossy().strip_prefix(topic).is_some_and(is_partition)).count()
@@ -112,7 +112,7 @@ fn cordoned(system: System) -> Result<()> {
         tool(&nodes, "kafka-reassign-partitions", &["--reassignment-json-file", &plan, "--execute"]);
     ensure!(refused.is_err(), "nothing moves into a cordoned directory");
     configure(&["--add-config", "cordoned.log.dirs=*"])?;
-    // The controller hears of it with a heartbeat.
+    // The controller learns of it from the next heartbeat.
     let mut made = 0;
     until("no new replicas on a broker whose directories are all cordoned", SOON, || {
         made += 1;
@@ -130,7 +130,7 @@ fn cordoned(system: System) -> Result<()> {
     nodes.no_panic()
 }
 
-/// A file for `kafka-reassign-partitions`: partition 0 on these brokers, on the first in this directory.
+/// Writes a reassignment file that puts partition 0 on these brokers, with the first replica in `dir`.
 fn plan(nodes: &Nodes, topic: &str, replicas: &[i32], dir: &str) -> Result<String> {
     let dirs: Vec<String> = replicas
         .iter()
@@ -152,7 +152,7 @@ fn named(system: System) -> Result<()> {
     for _ in 0..20 {
         batch::produce(port, TOPIC, &batch::Batch::plain(1).bytes())?;
     }
-    // Both in turn: one of them is where the broker would not have put it by itself.
+    // Try both directories: one of them is not the broker's default choice.
     for (to, dir) in [(2, second(&nodes, 2)), (1, second(&nodes, 1)), (2, first(&nodes, 2))] {
         let plan = plan(&nodes, TOPIC, &[to], &dir.display().to_string())?;
         let reassign =
@@ -169,8 +169,8 @@ fn named(system: System) -> Result<()> {
     nodes.no_panic()
 }
 
-/// One of the two directories of node 1 is taken away while partition 0 moves from one to the other. It comes back; the one
-/// that the partition came from is then replaced by an empty one.
+/// Removes one of node 1's two directories while partition 0 moves between them, and then restores it. If it
+/// was the source directory, it is then replaced by an empty one.
 fn vanished(system: System, is_target: bool) -> Result<()> {
     let name = if is_target { "cluster-disks-target" } else { "cluster-disks-source" };
     let mut nodes = cluster(system, name, 2)?;
@@ -179,9 +179,9 @@ fn vanished(system: System, is_target: bool) -> Result<()> {
     let port = nodes.node(1).port.context("a port")?;
     let big = batch::Batch::of(batch::record(0, &[b'x'; 500_000]), 1).bytes();
     for _ in 0..20 {
-        ensure!(batch::produce(port, TOPIC, &big)?.0 == 0, "a record is taken");
+        ensure!(batch::produce(port, TOPIC, &big)?.0 == 0, "a record was rejected");
     }
-    // The metadata are in the first one: the node would end with it.
+    // Remove the second directory. The first holds the metadata log, whose loss would stop the node.
     let (away, other) = (second(&nodes, 1), first(&nodes, 1));
     let lies_away = |partition: i32| away.join(format!("{TOPIC}-{partition}")).is_dir();
     let to = |nodes: &Nodes, dir: &std::path::Path, how: &[&str]| {
@@ -210,7 +210,7 @@ fn vanished(system: System, is_target: bool) -> Result<()> {
         ensure!(answer == (0, next), "partition {partition} goes on, with all its records: {answer:?}");
     }
     ensure!(nodes.is_there(1), "the node has another directory{}", nodes.node(1).tail());
-    // With the disk back the node has everything again.
+    // With the disk restored, the node recovers all replicas.
     nodes.kill(1)?;
     fs::rename(away.with_extension("away"), &away)?;
     nodes.start(1)?;
@@ -222,7 +222,7 @@ fn vanished(system: System, is_target: bool) -> Result<()> {
     nodes.no_panic()
 }
 
-/// The second directory of node 1 is replaced as the operations guide says: the node fetches what was there.
+/// Replaces node 1's second directory as the operations guide describes. The node must refetch its replicas.
 fn replaced(nodes: &mut Nodes, records: &[u8]) -> Result<()> {
     nodes.stop(1)?;
     let (kept, new) = (first(nodes, 1), second(nodes, 1));
@@ -250,7 +250,8 @@ fn replaced(nodes: &mut Nodes, records: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// Two nodes with two small disks each; everything lies on the first node, and the large partitions on one disk of it.
+/// Rebalances two nodes with two small disks each. All data starts on node 1, with the large partitions on
+/// one disk.
 fn rebalanced() -> Result<()> {
     let name = "cluster-disks-rebalance";
     let kinds = [System::Ottla];
@@ -272,7 +273,7 @@ fn rebalanced() -> Result<()> {
     for partition in 0..8 {
         let dir = if second(&nodes, 1).join(format!("{TOPIC}-{partition}")).is_dir() { 30 } else { 3 };
         for _ in 0..dir {
-            ensure!(batch::produce_to(port, TOPIC, partition, &big)?.0 == 0, "a record is taken");
+            ensure!(batch::produce_to(port, TOPIC, partition, &big)?.0 == 0, "a record was rejected");
         }
     }
     let rebalance = |words: &[&str]| -> Result<Command> {
@@ -283,7 +284,7 @@ fn rebalanced() -> Result<()> {
     let plan = process::checked(&mut rebalance(&["--plan"])?, SOON)?;
     ensure!(plan.contains("replicas move") && plan.contains("next: ottla rebalance --execute"), "{plan}");
     println!("{}", plan.lines().map(|line| format!("      {line}\n")).collect::<String>().trim_end());
-    // Killed on the way: what it has begun goes on, with its limit.
+    // Kill it midway. The moves it started continue, still throttled.
     let mut interrupted = rebalance(&["--execute", "--throttle", "5M"])?;
     let mut child = interrupted.stdout(Stdio::piped()).spawn()?;
     until("on their way to the other node", SOON, || {
@@ -309,7 +310,8 @@ fn rebalanced() -> Result<()> {
     let all = [first(&nodes, 1), second(&nodes, 1), first(&nodes, 2), second(&nodes, 2)];
     let all = all.into_iter().map(used).collect::<Result<Vec<u64>>>()?;
     println!("      kB on the four disks: {all:?}");
-    // Of 132 MB; a tenth of a disk's 200 MB is not worth a move, or one large partition.
+    // Of 132 MB in total. An imbalance of one large partition, or a tenth of a 200 MB disk, is not worth a
+    // move.
     ensure!(all.iter().max() < Some(&62_000), "no disk has much more than the others: {all:?}");
     let limits = ["--describe", "--entity-type", "brokers", "--entity-name", "1"];
     let limits = tool(&nodes, "kafka-configs", &limits)?;

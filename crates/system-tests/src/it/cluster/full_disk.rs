@@ -1,5 +1,6 @@
-//! `cluster-full-disk`: the disks of one, two and all of three nodes fill up, nodes are killed while they are full, and a
-//! topic is deleted to make room. Nobody ends, nothing acknowledged is lost, nobody starts anything again by hand but what was killed.
+//! `cluster-full-disk`: the disks of one, two and all three nodes fill up, nodes are killed while full, and a
+//! topic is deleted to free space. No node may exit, no acknowledged record may be lost, and only killed
+//! nodes are restarted.
 
 use std::fs;
 use std::path::PathBuf;
@@ -22,24 +23,23 @@ pub const NEEDS: &[Need] = &[Need::Mount, Need::Kcat];
 
 const TOPIC: &str = "ledger";
 const BALLAST: &str = "ballast";
-/// Where others' producers write.
+/// The topic that third-party producers write to.
 const CLIENTS: &str = "clients";
 const SOME: usize = 300;
 const LIMIT: Duration = Duration::from_secs(60);
-/// KAFKA_STORAGE_ERROR: every client sends the same records again.
+/// KAFKA_STORAGE_ERROR, which every client retries.
 const STORAGE_ERROR: i16 = 56;
-/// What a node says when clients' records have to wait, and when they need not any more.
+/// The log messages for a disk that is full, and for one that has free space again.
 const FULL: &str = " is full: ";
 const ROOM: &str = " has room again: ";
 
 pub fn run(tally: &mut Tally, system: System) {
-    tally.check("one full disk of three: the others lead and go on", || some(system, &[2]));
+    tally.check("one full disk of three: the other nodes take over leadership", || some(system, &[2]));
     tally.check("two full disks of three, one of the two nodes killed", || some(system, &[2, 3]));
     tally.check("all disks full, all nodes killed", || all(system));
 }
 
-/// Producers of others that nobody tells anything: Apache Kafka's, where the machine has a JDK, and librdkafka's, with the
-/// settings that they come with.
+/// Third-party producers with default settings: librdkafka and, if a JDK is installed, Kafka's Java client.
 struct Clients {
     java: Option<(Program, PathBuf)>,
     librdkafka: Librdkafka,
@@ -69,7 +69,7 @@ impl Clients {
         Ok(clients)
     }
 
-    /// Until each has more acknowledgements.
+    /// Waits until each producer has more acknowledgements.
     fn go_on(&mut self, nodes: &Nodes) -> Result<()> {
         let written = |java: &Option<(Program, PathBuf)>| {
             java.as_ref().map_or(u64::MAX, |(_, book)| fs::metadata(book).map_or(0, |book| book.len()))
@@ -83,7 +83,7 @@ impl Clients {
         self.librdkafka.works()
     }
 
-    /// They end well, and everything that was acknowledged is there.
+    /// Stops the producers and checks that every acknowledged record is in the log once.
     fn judge(self, nodes: &Nodes) -> Result<()> {
         let mut acknowledged = Vec::new();
         if let Some((program, book)) = self.java {
@@ -93,13 +93,13 @@ impl Clients {
         }
         let sent = self.librdkafka.end()?;
         acknowledged.extend((0..sent).map(|number| format!("librdkafka:{number}")));
-        // Who leads since a moment ago shows the last ones when its followers have confirmed them.
+        // A new leader exposes the last records only after its followers have fetched them.
         programs::until("read back", LIMIT, || {
             let log = programs::read_all(&nodes.bootstrap(), CLIENTS)?;
             for value in &acknowledged {
                 let found = log.get(value);
                 let found = found.with_context(|| format!("'{value}' was acknowledged and is lost"))?;
-                ensure!(found.len() == 1, "'{value}' lies at {found:?}");
+                ensure!(found.len() == 1, "'{value}' is at {found:?}");
             }
             Ok(true)
         })?;
@@ -114,7 +114,7 @@ fn end_offset(nodes: &Nodes, partition: i32) -> Result<i64> {
     batch::end_offset_of(port, CLIENTS, partition)
 }
 
-/// Three nodes, of which these have small disks, with a ledger and a topic that will fill them.
+/// Starts three nodes, with small disks on those in `small`, a ledger, and a topic for filling the disks.
 fn cluster(system: System, name: &str, small: &[i32]) -> Result<(Nodes, Ledger, Vec<Mounted>)> {
     let mut nodes = Nodes::make(system, name, Shape::Combined(3), Voters::Static)?;
     let mut disks = Vec::new();
@@ -147,7 +147,7 @@ fn some(system: System, small: &[i32]) -> Result<()> {
     ledger.until_more(SOME)?;
     clients.go_on(&nodes)?;
     if let [killed, _, ..] = small {
-        // It comes up on its full disk, and is of use: a voter, and a replica to read from.
+        // It must start on its full disk and still serve as a voter and as a readable replica.
         nodes.kill(*killed)?;
         nodes.start(*killed)?;
         nodes.ready()?;
@@ -158,7 +158,7 @@ fn some(system: System, small: &[i32]) -> Result<()> {
     ledger.until_more(SOME)?;
     clients.go_on(&nodes)?;
     if let [one] = small {
-        // What it has it has whole: it does without each of the others in turn.
+        // Its replicas must be complete: the cluster survives the loss of each other node in turn.
         for other in [1, 2, 3].into_iter().filter(|id| id != one) {
             nodes.kill(other)?;
             ledger.until_more(SOME)?;
@@ -169,12 +169,12 @@ fn some(system: System, small: &[i32]) -> Result<()> {
     }
     let verdict = ledger.close(&nodes)?;
     println!(
-        "      {} records acknowledged and read back; the longest silence was {} ms",
+        "      {} records acknowledged and read back; the longest gap between acknowledgements was {} ms",
         verdict.records,
         verdict.silence.as_millis()
     );
     clients.judge(&nodes)?;
-    // Full disks are left to others, and not waited for until they are late (30 s).
+    // A replica on a full disk must leave the ISR without waiting for replica.lag.time.max.ms (30 s).
     let longest = Duration::from_secs(20);
     ensure!(verdict.silence < longest, "a silence of {} ms", verdict.silence.as_millis());
     drop(disks);
@@ -186,7 +186,7 @@ fn all(system: System) -> Result<()> {
     let (mut nodes, ledger, disks) = cluster(system, "cluster-full-disk-3", &everybody)?;
     let mut clients = Clients::start(&nodes)?;
     fill(&nodes, &everybody, &disks)?;
-    // A leader whose disk is full is left, if there is another one.
+    // With no other replica to take over, the full leader rejects the records.
     let (code, _) = produce(&nodes, BALLAST, 0, &batch::Batch::plain(1).bytes())?;
     ensure!(code == STORAGE_ERROR, "Produce to a full disk: error {code}, not {STORAGE_ERROR}");
     for id in everybody {
@@ -206,13 +206,14 @@ fn all(system: System) -> Result<()> {
     nodes.no_panic()
 }
 
-/// Writes until each of these disks is full; what the nodes leave free somebody else takes, to the last byte. Of two only on the
-/// first: else a single node had room for other replicas' records, which is one too few for acks=all. The nodes stay.
+/// Produces until each small disk is full, then uses up the reserved space with an unrelated file. With two
+/// small disks, only the first is used up; otherwise only one node could replicate, which is too few for
+/// acks=all.
 fn fill(nodes: &Nodes, small: &[i32], disks: &[Mounted]) -> Result<()> {
     let big = batch::Batch::of(batch::record(0, &[b'x'; 500_000]), 1).bytes();
     until("the disks are full", nodes, || {
         if let Ok(port) = leader_port(nodes) {
-            // A leader that is full refuses at the end, until another one leads.
+            // A full leader rejects the records until leadership moves.
             let _ = batch::produce(port, BALLAST, &big);
         }
         Ok(small.iter().all(|id| nodes.node(*id).log().contains(FULL)))
@@ -227,7 +228,7 @@ fn leader_port(nodes: &Nodes) -> Result<u16> {
     view.brokers.get(&partition.leader).copied().context("the ballast has no leader")
 }
 
-/// Deletes the ballast while the disks are full: with nothing else they take records again.
+/// Deletes the ballast topic while the disks are full. That alone must make them accept records again.
 fn make_room(nodes: &mut Nodes, small: &[i32]) -> Result<()> {
     let told = |nodes: &Nodes, id: i32| nodes.node(id).log().matches(ROOM).count();
     let before: Vec<usize> = small.iter().map(|id| told(nodes, *id)).collect();

@@ -1,7 +1,7 @@
-//! Several nodes on this machine, and what happens to their records when nodes are killed, paused, wiped, restarted.
+//! Multi-node clusters on this machine, whose nodes are killed, paused, wiped and restarted.
 //!
-//! In every check, idempotent writers (acks=all) keep a book of what was acknowledged and kcat reads all of it back:
-//! nothing lost, nothing doubled, everything in order.
+//! In every check, idempotent producers (acks=all) record what was acknowledged, and kcat reads it all back.
+//! No record may be lost, duplicated or reordered.
 
 pub mod coordinator;
 mod dev;
@@ -32,16 +32,16 @@ use nodes::{Nodes, Shape, Voters};
 const THREE: Shape = Shape::Combined(3);
 const TOPIC: &str = "ledger";
 const PARTITIONS: i32 = 3;
-/// A group's topic is made, and led, within this time.
+/// The time limit for creating `__consumer_offsets` and electing its leaders.
 const FIRST_GROUP: Duration = Duration::from_secs(60);
 /// Records between two events.
 const SOME: usize = 300;
 /// How long a leader is looked for.
 const LED: Duration = Duration::from_secs(60);
-/// NOT_LEADER_OR_FOLLOWER: every client asks again who leads.
+/// NOT_LEADER_OR_FOLLOWER, after which a client refreshes its metadata.
 const NOT_LEADER: i16 = 6;
 
-/// `cluster-topologies`: every shape of the tutorials, in any order of starts, takes records.
+/// Runs `cluster-topologies`: every topology of the tutorials accepts records, in either start order.
 pub fn topologies(tally: &mut Tally, system: System) {
     let rows: &[(&str, Shape, Voters)] = &[
         ("three combined nodes, static voters", THREE, Voters::Static),
@@ -53,7 +53,8 @@ pub fn topologies(tally: &mut Tally, system: System) {
     for (at, (name, shape, voters)) in rows.iter().enumerate() {
         tally.check(name, || {
             let mut nodes = Nodes::make(system, &format!("cluster-shape-{at}"), *shape, *voters)?;
-            // The last first: brokers wait for controllers in one row, controllers for each other in the next.
+            // Alternate the start order, so that brokers wait for controllers in one case and the reverse in
+            // the next.
             let mut order: Vec<i32> = nodes.all.iter().map(|n| n.id).collect();
             if at % 2 == 0 {
                 order.reverse();
@@ -71,7 +72,7 @@ pub fn topologies(tally: &mut Tally, system: System) {
     }
 }
 
-/// `cluster-kills`: kill -9, of whatever it hurts most.
+/// Runs `cluster-kills`: kill -9 of the nodes that matter most.
 pub fn kills(tally: &mut Tally, system: System) {
     tally.check("kill -9 of a partition's leader", || {
         killed(system, "leader", |nodes| nodes.leader(TOPIC, 0))
@@ -80,7 +81,7 @@ pub fn kills(tally: &mut Tally, system: System) {
         killed(system, "follower", |nodes| nodes.leader(TOPIC, 0).map(|leader| leader % 3 + 1))
     });
     tally.check("kill -9 of the active controller", || killed(system, "controller", Nodes::controller));
-    tally.check("kill -9 before there was a group: the first one finds its coordinator", || {
+    tally.check("kill -9 before the first group exists: the group still finds a coordinator", || {
         let (mut nodes, ledger) = three(system, "first-group")?;
         nodes.kill(3)?;
         let port = nodes.ports()[0];
@@ -131,7 +132,7 @@ pub fn outages(tally: &mut Tally, system: System) {
     });
 }
 
-/// `cluster-pause`: a leader that stands still is left, and acknowledges nothing when it goes on.
+/// Runs `cluster-pause`: a paused leader is replaced, and acknowledges nothing when it resumes.
 pub fn pause(tally: &mut Tally, system: System) {
     tally.check("SIGSTOP of a leader for 20 s", || {
         let (mut nodes, ledger) = three(system, "pause")?;
@@ -139,7 +140,7 @@ pub fn pause(tally: &mut Tally, system: System) {
         nodes.pause(id, true)?;
         thread::sleep(Duration::from_secs(20));
         ledger.until_more(SOME)?;
-        ensure!(nodes.leader(TOPIC, 0)? != id, "it stands still and leads");
+        ensure!(nodes.leader(TOPIC, 0)? != id, "the paused node is still the leader");
         nodes.pause(id, false)?;
         ledger.until_more(SOME)?;
         nodes.ready()?;
@@ -165,7 +166,7 @@ pub fn rolling(tally: &mut Tally, system: System) {
 
 /// `cluster-wipe`: a new disk.
 pub fn wipe(tally: &mut Tally, system: System) {
-    tally.check("a node whose disk was wiped and formatted anew", || {
+    tally.check("a node whose disk was wiped and reformatted", || {
         let (mut nodes, ledger) = three(system, "wipe")?;
         let id = nodes.leader(TOPIC, 0)?;
         nodes.stop(id)?;
@@ -174,7 +175,7 @@ pub fn wipe(tally: &mut Tally, system: System) {
         nodes.start(id)?;
         nodes.ready()?;
         nodes.whole(TOPIC)?;
-        // What it has now it has from the others: it must do without them.
+        // It has refetched everything, so the cluster must survive the loss of each other node.
         for other in (1..=3).filter(|other| *other != id) {
             nodes.kill(other)?;
             ledger.until_more(SOME)?;
@@ -186,7 +187,7 @@ pub fn wipe(tally: &mut Tally, system: System) {
     });
 }
 
-/// Three combined nodes that take records.
+/// Starts three combined nodes and a ledger.
 fn three(system: System, name: &str) -> Result<(Nodes, Ledger)> {
     let mut nodes = Nodes::make(system, &format!("cluster-{name}"), THREE, Voters::Static)?;
     nodes.start_all()?;
@@ -210,8 +211,8 @@ fn killed(system: System, name: &str, choose: impl Fn(&Nodes) -> Result<i32>) ->
     finish(nodes, ledger)
 }
 
-/// Sends records to whoever leads the partition; the error code and the offset. Between the question who leads and the records
-/// another one may come to lead: then it is asked again, and after nothing else.
+/// Produces to the partition's leader and returns the error code and offset. Retries only if the leader
+/// changed in between.
 fn produce(nodes: &Nodes, topic: &str, partition: i32, records: &[u8]) -> Result<(i16, i64)> {
     let start = Instant::now();
     loop {
@@ -231,7 +232,7 @@ fn produce(nodes: &Nodes, topic: &str, partition: i32, records: &[u8]) -> Result
 fn finish(nodes: Nodes, ledger: Ledger) -> Result<()> {
     let verdict = ledger.close(&nodes)?;
     println!(
-        "      {} records acknowledged and read back; the longest silence was {} ms",
+        "      {} records acknowledged and read back; the longest gap between acknowledgements was {} ms",
         verdict.records,
         verdict.silence.as_millis()
     );

@@ -1,4 +1,4 @@
-//! Small file systems for judges of disks: real ones where the machine lets a file be mounted, else in memory.
+//! Small file systems for disk tests: ext4 on a loop device if possible, and tmpfs otherwise.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -12,21 +12,21 @@ use crate::process;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A file system of its own at a directory, for as long as this lives.
+/// A mounted file system. It is unmounted on drop.
 pub struct Mounted {
     at: PathBuf,
-    /// The file that holds it.
+    /// The image file, for a loop mount.
     image: Option<PathBuf>,
 }
 
 impl Mounted {
-    /// Of so many megabytes. The directory may be there; what was in it is out of sight.
+    /// Mounts a file system of this size on `dir`, hiding any existing contents.
     pub fn at(dir: &Path, megabytes: u64) -> Result<Mounted> {
         fs::create_dir_all(dir)?;
         if let Ok(mounted) = Mounted::real(dir, megabytes) {
             return Ok(mounted);
         }
-        println!("      {} lies in memory: no file can be mounted here as an ext4", dir.display());
+        println!("      {} is a tmpfs: cannot mount an ext4 image here", dir.display());
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &format!("size={megabytes}m"), "tmpfs"]).arg(dir);
         process::checked(&mut mount, LIMIT)?;
@@ -37,7 +37,7 @@ impl Mounted {
         let mut mounted = Mounted { at: dir.to_owned(), image: None };
         let image = dir.with_extension("ext4");
         File::create(&image)?.set_len(megabytes << 20)?;
-        // Removed whatever comes of it.
+        // Set this first, so that the image is removed even if a later step fails.
         mounted.image = Some(image.clone());
         let mut format = Command::new("mkfs.ext4");
         process::checked(format.args(["-q", "-F", "-m", "0"]).arg(&image), LIMIT)?;
@@ -45,7 +45,7 @@ impl Mounted {
         Ok(mounted)
     }
 
-    /// Somebody else takes every byte that is left; returns the file.
+    /// Fills all remaining space with an unrelated file, and returns its path.
     pub fn take_the_rest(&self) -> Result<PathBuf> {
         let path = self.at.join("of-somebody-else");
         let mut file = File::create(&path).context("a file beside the log directory's own")?;

@@ -1,6 +1,6 @@
-//! `cluster-networks`: three hosts with the names of the tutorials, each a network namespace of its own, started from the
-//! stock file with the tutorial's changes; one host is then cut off from the others, in one direction or both,
-//! while clients still reach all of them. Histories are judged as in `cluster-history`.
+//! `cluster-networks`: three hosts in separate network namespaces, named and configured as in the tutorials.
+//! Each host in turn is partitioned from the others, in one or both directions, while clients still reach all
+//! of them. Histories are checked as in `cluster-history`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -26,17 +26,17 @@ pub const NEEDS: &[Need] = &[Need::Namespaces];
 
 const SOON: Duration = Duration::from_secs(60);
 const START: Duration = Duration::from_secs(180);
-/// Nobody's: what is sent there arrives nowhere.
+/// An unused MAC address. Packets sent to it are lost.
 const NOWHERE: &str = "02:00:00:00:00:99";
 
 pub fn run(tally: &mut Tally, system: System) {
     tally.check(
-        "three hosts from the stock file; each is cut off: both ways, then only what it sends",
+        "three hosts from the default configuration survive two-way and one-way network partitions",
         || cuts(system),
     );
 }
 
-/// Hosts 1 to 3 on one bridge; gone when this is dropped.
+/// Hosts 1 to 3 on one bridge. They are removed on drop.
 struct Hosts {
     system: System,
     bridge: Bridge,
@@ -52,7 +52,7 @@ impl Hosts {
             .map(|id| format!("{} kafka{id}.mydomain.com kafka{id}\n", hosts.bridge.address(id)))
             .collect();
         for id in 1..=3 {
-            // `ip netns exec` puts what lies here over /etc.
+            // `ip netns exec` mounts these files over those in /etc.
             let etc = Path::new("/etc/netns").join(hosts.bridge.namespace(id));
             fs::create_dir_all(&etc)?;
             fs::write(etc.join("hosts"), format!("127.0.0.1 localhost\n{names}"))?;
@@ -81,7 +81,7 @@ impl Hosts {
         self.dir.join(format!("kafka{id}"))
     }
 
-    /// What the tutorial types over the stock file.
+    /// Applies the tutorial's changes to the default configuration, and formats the node.
     fn configure(&self, id: i32) -> Result<()> {
         let home = self.home(id);
         fs::create_dir_all(&home)?;
@@ -133,7 +133,7 @@ impl Hosts {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// What `from` sends to `to` arrives nowhere, or arrives again.
+    /// Drops or restores the traffic from `from` to `to`.
     fn cut(&self, from: i32, to: i32, cut: bool) -> Result<()> {
         let (space, address) = (self.bridge.namespace(from), self.bridge.address(to));
         let neighbour = ["dev", "eth0"];
@@ -148,7 +148,7 @@ impl Hosts {
         ip(&words).map(drop)
     }
 
-    /// Until the others do without `id`: it is fenced, and in no ISR.
+    /// Waits until `id` is fenced and in no ISR.
     fn missed(&self, id: i32) -> Result<()> {
         let (places, start) = (self.places()?, Instant::now());
         let without = |at: &SocketAddr| {
@@ -163,7 +163,7 @@ impl Hosts {
         Ok(())
     }
 
-    /// Every broker lists three, and the topic, if any, is whole.
+    /// Waits until every broker lists three brokers and the topic, if any, has full ISRs.
     fn whole(&self, topic: Option<&str>) -> Result<()> {
         let (places, start) = (self.places()?, Instant::now());
         loop {
@@ -187,7 +187,7 @@ impl Hosts {
 
 impl Drop for Hosts {
     fn drop(&mut self) {
-        // They are killed.
+        // Dropping the processes kills them.
         self.nodes.clear();
         for id in 1..=3 {
             let _ = fs::remove_dir_all(Path::new("/etc/netns").join(self.bridge.namespace(id)));
@@ -219,7 +219,7 @@ fn cuts(system: System) -> Result<()> {
                 }
             }
             hosts.missed(id)?;
-            // The other two go on.
+            // The other two must keep serving.
             workload.until_more(50, SOON).with_context(|| format!("while kafka{id} was cut off"))?;
             for other in &others {
                 hosts.cut(id, *other, false)?;

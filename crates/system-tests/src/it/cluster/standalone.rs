@@ -1,4 +1,5 @@
-//! `cluster-standalone`: dynamic voters in each way that `kafka-storage format` begins with, and added one by one.
+//! `cluster-standalone`: dynamic quorums, bootstrapped with each mode of `kafka-storage format` and extended
+//! one voter at a time.
 
 use std::fs;
 use std::time::Duration;
@@ -24,7 +25,7 @@ pub fn run(tally: &mut Tally, system: System) {
     tally.check("--initial-controllers of two, a third with --no-initial-controllers", || given(system));
 }
 
-/// Node 1 alone in its quorum; 2 and 3 formatted to come to one.
+/// Starts node 1 as the only voter, and formats nodes 2 and 3 to join later.
 fn one_and_two(system: System, name: &str, settings: &[(&str, &str)]) -> Result<Nodes> {
     let heap: &[&str] = &["-Xmx384m", "-XX:TieredStopAtLevel=1"];
     let name = format!("cluster-standalone-{name}");
@@ -64,7 +65,7 @@ fn add(nodes: &Nodes, id: i32) -> Result<()> {
     programs::until("added", SOON, || tool("kafka-metadata-quorum", &add).map(|_| true))
 }
 
-/// With three voters any one may go.
+/// Checks that a quorum of three survives the loss of any one voter.
 fn any_may_go(mut nodes: Nodes) -> Result<()> {
     let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
     nodes.whole(TOPIC)?;
@@ -105,7 +106,7 @@ fn given(system: System) -> Result<()> {
     let heap: &[&str] = &["-Xmx384m", "-XX:TieredStopAtLevel=1"];
     let (shape, first) = (Shape::Combined(3), Voters::First(2));
     let mut nodes = Nodes::of_kinds(&[system], heap, "cluster-standalone-given", shape, first, &[])?;
-    // The one without voters first: it waits for those that have them.
+    // Start the node without initial voters first. It must wait for the others.
     for id in [3, 1, 2] {
         nodes.start(id)?;
     }

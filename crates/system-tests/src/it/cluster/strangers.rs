@@ -1,5 +1,5 @@
-//! What brokers and controllers say to each other, said by somebody who is neither: from an ordinary client, with stale
-//! epochs and invented ids. Each is refused by its error, and the cluster goes on with all it has.
+//! Inter-node requests sent by an ordinary client, with stale epochs and invented ids. Each must be rejected
+//! with the right error, and the cluster must keep running without data loss.
 
 use std::io::{Read as _, Write as _};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::tally::Tally;
 const TOPIC: &str = "ledger";
 const SOME: usize = 200;
 const LIMIT: Duration = Duration::from_secs(60);
-/// So many leaders are asked at most.
+/// The most leader changes to tolerate.
 const ELECTIONS: usize = 5;
 
 const VOTE: i16 = 52;
@@ -24,7 +24,7 @@ const FETCH_SNAPSHOT: i16 = 59;
 const BROKER_REGISTRATION: i16 = 62;
 const BROKER_HEARTBEAT: i16 = 63;
 
-/// APIs that no client listener has, with their lowest versions.
+/// The APIs that client listeners do not serve, with their lowest versions.
 const AMONG_NODES: &[(&str, i16, i16)] = &[
     ("Vote", VOTE, 0),
     ("BeginQuorumEpoch", 53, 0),
@@ -42,9 +42,7 @@ const AMONG_NODES: &[(&str, i16, i16)] = &[
 
 /// `cluster-strangers`.
 pub fn run(tally: &mut Tally, system: System) {
-    tally.check("what nodes say to each other, said by strangers: refused, and nothing is lost", || {
-        all(system)
-    });
+    tally.check("inter-node requests from an outsider are rejected, and nothing is lost", || all(system));
 }
 
 fn all(system: System) -> Result<()> {
@@ -57,14 +55,14 @@ fn all(system: System) -> Result<()> {
         closes(nodes.ports()[0], *key, *version).with_context(|| format!("{name} on a client listener"))?;
     }
     ledger.until_more(SOME)?;
-    // A voter with an epoch that nobody has: an election at most, in which the stranger does not win.
+    // A candidate with a much higher epoch may cause an election, but must not win it.
     let id = nodes.controller()?;
     let port = nodes.node(id).controller_port.context("a controller")?;
     let (_, epoch) = vote(port, CLUSTER, 5000, 99)?;
     ensure!(epoch == 5000, "the epoch of the candidate, not {epoch}");
     ledger.until_more(SOME)?;
     ensure!((1..=3).contains(&nodes.controller()?), "a stranger leads");
-    // The epochs below this one are past now.
+    // The epoch is now high enough to have earlier epochs to test with.
     controller(&nodes)?;
     ledger.until_more(SOME)?;
     let code = super::wire::create_topic(nodes.ports()[0], "afterwards", 1, 3)?;
@@ -76,7 +74,7 @@ fn all(system: System) -> Result<()> {
     super::finish(nodes, ledger)
 }
 
-/// The connection closes without an answer.
+/// Checks that the connection is closed without a response.
 fn closes(port: u16, key: i16, version: i16) -> Result<()> {
     let mut stream = frame::connect(port, LIMIT)?;
     stream.write_all(&frame::request(key, version, 1, true, Bytes::new().raw(&[0; 64])))?;
@@ -89,7 +87,7 @@ fn closes(port: u16, key: i16, version: i16) -> Result<()> {
     }
 }
 
-/// Vote version 0; (the error, the epoch that the answer has).
+/// Sends Vote v0 and returns the error code and epoch of the response.
 fn vote(port: u16, cluster: &str, epoch: i32, candidate: i32) -> Result<(i16, i32)> {
     let partition = Bytes::new().i32(0).i32(epoch).i32(candidate).i32(0).i64(0).varint(0);
     let body = Bytes::new().compact_string(cluster).varint(2).compact_string("__cluster_metadata");
@@ -105,7 +103,7 @@ fn vote(port: u16, cluster: &str, epoch: i32, candidate: i32) -> Result<(i16, i3
     Ok((i16_at(&answer, at)?, i32_at(&answer, at + 6)?))
 }
 
-/// One request on a connection of its own; what follows the header's tags.
+/// Sends one request on a new connection and returns the response body.
 fn ask(port: u16, key: i16, version: i16, body: Bytes) -> Result<Vec<u8>> {
     let mut stream = frame::connect(port, LIMIT)?;
     let mut answer = frame::ask(&mut stream, &frame::request(key, version, 5, true, body), 5)?;
@@ -114,14 +112,14 @@ fn ask(port: u16, key: i16, version: i16, body: Bytes) -> Result<Vec<u8>> {
 }
 
 fn i16_at(bytes: &[u8], at: usize) -> Result<i16> {
-    Ok(i16::from_be_bytes(bytes.get(at..at + 2).context("an answer that breaks off")?.try_into()?))
+    Ok(i16::from_be_bytes(bytes.get(at..at + 2).context("the response is truncated")?.try_into()?))
 }
 
 fn i32_at(bytes: &[u8], at: usize) -> Result<i32> {
-    Ok(i32::from_be_bytes(bytes.get(at..at + 4).context("an answer that breaks off")?.try_into()?))
+    Ok(i32::from_be_bytes(bytes.get(at..at + 4).context("the response is truncated")?.try_into()?))
 }
 
-/// FetchSnapshot version 0 of an id at a position; the partition's error.
+/// Sends FetchSnapshot v0 and returns the partition's error code.
 fn snapshot(port: u16, epoch: i32, end: i64, position: i64) -> Result<i16> {
     let id = Bytes::new().i64(end).i32(3).varint(0);
     let partition = Bytes::new().i32(0).i32(epoch).raw(&id.0).i64(position).varint(0);
@@ -133,7 +131,7 @@ fn snapshot(port: u16, epoch: i32, end: i64, position: i64) -> Result<i16> {
     }
 }
 
-/// Whoever leads refuses what a stranger says. Where another one has come to lead meanwhile, that one is asked.
+/// Checks that the active controller rejects an outsider's requests. Retries if the leader changes meanwhile.
 fn controller(nodes: &Nodes) -> Result<()> {
     for _ in 0..ELECTIONS {
         let id = nodes.controller()?;
@@ -148,10 +146,10 @@ fn controller(nodes: &Nodes) -> Result<()> {
         }
         ensure!(leads()? != Some(epoch), "{}", faults.join("; "));
     }
-    bail!("nobody leads for long enough to be asked")
+    bail!("no leader lasted long enough for the check")
 }
 
-/// What the controller `id`, which leads in this epoch, does not refuse as it should.
+/// Returns the requests that controller `id`, the leader of `epoch`, did not reject as expected.
 fn faults(port: u16, id: i32, epoch: i32) -> Vec<String> {
     let mut faults = Vec::new();
     let mut expect = |what: &str, found: Result<i16>, codes: &[i16]| match found {

@@ -1,5 +1,5 @@
-//! `compaction-clients`: one compacted log as client libraries of seven makers read it: with gaps, an empty batch, deleted keys
-//! and transactions in it. Each must see every record that is left once, in order, and end where the log ends.
+//! `compaction-clients`: seven client libraries read a compacted log with gaps, an empty batch, tombstones
+//! and transactions. Each must see every remaining record once, in order, and reach the log end offset.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs;
@@ -21,12 +21,12 @@ use crate::tally::Tally;
 pub const NEEDS: &[Need] =
     &[Need::Jdk, Need::Maven, Need::OlderPython, Need::Python, Need::Node, Need::Go, Need::Kcat];
 
-/// The batch that keeps a producer's last sequence is empty when all its records are gone.
+/// A topic with an empty batch, which compaction keeps for a producer's last sequence number.
 const TOPIC: &str = "compacted";
-/// Without such batches: kafka-go panics at them, whoever serves it (segmentio/kafka-go#874).
+/// A topic without empty batches, on which kafka-go panics with any broker (segmentio/kafka-go#874).
 const WITHOUT_EMPTY: &str = "compacted-without-empty-batches";
 
-/// A library, and its program as it is called before its arguments.
+/// A library's name and the command of its reader.
 type Reader = (&'static str, fn() -> Result<Command>);
 
 const READERS: &[Reader] = &[
@@ -41,7 +41,7 @@ const READERS_WITHOUT_EMPTY: &[Reader] = &[("kafka-go", || in_go("kafka-go"))];
 
 pub fn run(tally: &mut Tally, system: System) {
     let ended = all(tally, system);
-    tally.note("compaction-clients: the log is compacted, the node is there to the end", ended);
+    tally.note("compaction-clients: the log is compacted, and the node keeps running", ended);
 }
 
 fn all(tally: &mut Tally, system: System) -> Result<()> {
@@ -49,7 +49,7 @@ fn all(tally: &mut Tally, system: System) -> Result<()> {
     let mut server = Server::start(system, &site)?;
     read(tally, system, &site, TOPIC, &[], READERS)?;
     read(tally, system, &site, WITHOUT_EMPTY, &["farewell"], READERS_WITHOUT_EMPTY)?;
-    ensure!(server.alive(), "it ended");
+    ensure!(server.alive(), "the node exited");
     no_panic(&server.log())
 }
 
@@ -70,19 +70,16 @@ fn read(
     let expected: String = left.iter().map(|(_, line)| format!("{line}\n")).collect();
     let expected = format!("{expected}position {end}\n");
     for (name, program) in readers {
-        tally.check(
-            &format!("{name} reads a compacted log: what is left, once, in order, to its end"),
-            || {
-                let read = process::checked(program()?.args([&site.bootstrap(), topic, &end]), PATIENCE)?;
-                same(&read, &expected)
-            },
-        );
+        tally.check(&format!("{name} reads a compacted log completely, once and in order"), || {
+            let read = process::checked(program()?.args([&site.bootstrap(), topic, &end]), PATIENCE)?;
+            same(&read, &expected)
+        });
     }
     Ok(())
 }
 
-/// Waits until the newest record of each key is left below the segment that is written to, and from there on everything.
-/// Returns that, as offsets and lines.
+/// Waits until only the newest record of each key is left below the active segment. Returns the offsets and
+/// lines of all remaining records.
 fn compacted<'a>(site: &Site, topic: &str, written: &'a str) -> Result<Vec<(i64, &'a str)>> {
     let mut book = Vec::new();
     for line in written.lines() {
@@ -118,7 +115,7 @@ fn compacted<'a>(site: &Site, topic: &str, written: &'a str) -> Result<Vec<(i64,
     }
 }
 
-/// The first offset of the segment that is written to.
+/// Returns the base offset of the active segment.
 fn active_segment(site: &Site, topic: &str) -> Result<i64> {
     let dir = site.data().join(format!("{topic}-0"));
     let files = fs::read_dir(&dir).with_context(|| dir.display().to_string())?.flatten();

@@ -1,5 +1,5 @@
-//! Kafka Connect, distributed, with the file connectors of its release: lines of one file come out in another, whatever is
-//! restarted and changed meanwhile. What it knows is in three compacted topics.
+//! Distributed Kafka Connect with the file connectors. Every line of one file must reach the other across
+//! restarts and reconfigurations. Connect keeps its state in three compacted topics.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -14,9 +14,9 @@ use crate::server::{Site, System, free_ports};
 
 const LINES: &str = "lines";
 const TOPICS: [&str; 3] = ["connect-configs", "connect-offsets", "connect-status"];
-/// So small that what connectors say in a minute fills many.
+/// Small enough that a minute of connector activity fills many segments.
 const SEGMENT_BYTES: u64 = 4_096;
-/// How often the connector is paused and resumed in each life of the worker: some eight records each time.
+/// How often the connector is paused and resumed per worker run. Each cycle writes about eight records.
 const PAUSES: usize = 25;
 
 /// The worker's port, and the files.
@@ -48,13 +48,13 @@ pub fn run(system: System, site: &Site) -> Result<()> {
             connect.put("connectors/source/resume", "")?;
         }
         connect.all_lines_come_out().with_context(|| format!("life {life} of the worker"))?;
-        // It commits what it has read before it goes: nothing comes twice.
+        // A clean shutdown commits the offsets, so no line is duplicated.
         worker.end_of_java()?;
         for topic in TOPICS {
             stays_below(site, topic, 3 * SEGMENT_BYTES)?;
         }
     }
-    // Enough was said for the topics to be small only because they are compacted.
+    // Check that the topic is small only because it was compacted.
     let status = compaction::records(site, TOPICS[2])?;
     let (last, _, _) = status.last().context("no status")?;
     ensure!(*last > 5 * status.len() as i64, "{} records are left of {last}", status.len());
@@ -98,7 +98,7 @@ impl Connect<'_> {
         Ok(worker)
     }
 
-    /// It refuses changes while it rebalances, and its clients ask again.
+    /// Sends a PUT request with retries, because Connect rejects changes during a rebalance.
     fn put(&self, path: &str, body: &str) -> Result<()> {
         eventually(PATIENCE, || self.ask("PUT", path, body))
     }
@@ -124,7 +124,7 @@ impl Connect<'_> {
 }
 
 impl Background {
-    /// SIGTERM; a JVM that ends in order says 143.
+    /// Sends SIGTERM. A JVM that shuts down cleanly exits with status 143.
     fn end_of_java(mut self) -> Result<()> {
         crate::process::signal(self.child.id(), "TERM");
         let status = crate::process::wait(&mut self.child, PATIENCE)?;

@@ -1,4 +1,4 @@
-//! Who reads and lives on compacted topics: clients of all languages, Kafka Streams, Kafka Connect, a schema registry.
+//! Users of compacted topics: client libraries, Kafka Streams, Kafka Connect and a schema registry.
 
 mod clients;
 mod connect;
@@ -21,27 +21,26 @@ pub use registry::{NEEDS as REGISTRY_NEEDS, run as registry};
 
 pub const PROGRAMS_NEED: &[Need] = &[Need::Jdk, Need::Maven, Need::Kcat];
 
-/// A program's start, and its work: a JVM beside others on a busy machine.
+/// Hang guard for a JVM program on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(240);
 
-/// `compaction-programs`: a day's work in a minute, and topics that stay small.
+/// Runs `compaction-programs`: heavy use of compacted topics, which must stay small.
 pub fn programs(tally: &mut Tally, system: System) {
     let ended = all(tally, system);
-    tally.note("compaction-programs: the node is there to the end, without a panic", ended);
+    tally.note("compaction-programs: the node keeps running, without a panic", ended);
 }
 
 fn all(tally: &mut Tally, system: System) -> Result<()> {
     let site = quick(Site::fresh(&format!("it-compaction-programs-{system:?}"))?);
     let mut server = Server::start(system, &site)?;
-    tally.check(
-        "Kafka Streams counts, and fills a store that was deleted from its compacted changelog",
-        || streams::run(system, &site),
-    );
+    tally.check("Kafka Streams restores a deleted store from its compacted changelog", || {
+        streams::run(system, &site)
+    });
     tally
         .check("Kafka Connect goes on after restarts; its three topics are compacted and stay small", || {
             connect::run(system, &site)
         });
-    ensure!(server.alive(), "it ended");
+    ensure!(server.alive(), "the node exited");
     no_panic(&server.log())?;
     server.stop()?;
     tally.check("Kafka's LogCompactionTester finds the last value of each key", || tester::run(system));
@@ -56,12 +55,12 @@ fn quick(site: Site) -> Site {
         .with("transaction.state.log.num.partitions", "1")
 }
 
-/// Bytes of records that the only partition of a topic has on the disk.
+/// Returns the size of the log segments of a single-partition topic.
 fn bytes_on_disk(site: &Site, topic: &str) -> Result<u64> {
     let dir = site.data().join(format!("{topic}-0"));
     let files = fs::read_dir(&dir).with_context(|| dir.display().to_string())?.flatten();
     let logs = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "log"));
-    // One that is gone meanwhile was compacted.
+    // A segment that has disappeared was replaced by compaction.
     Ok(logs.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum())
 }
 
@@ -74,7 +73,7 @@ fn stays_below(site: &Site, topic: &str, most: u64) -> Result<()> {
     })
 }
 
-/// Asks a program over HTTP for what is to succeed. Returns what it says.
+/// Sends an HTTP request that must succeed, and returns the response body.
 fn ask(port: u16, method: &str, path: &str, body: &str) -> Result<String> {
     let request = format!(
         "{method} /{path} HTTP/1.1\r\nHost: localhost:{port}\r\nConnection: close\r\nContent-Type: application/json\r\n\
@@ -86,7 +85,7 @@ fn ask(port: u16, method: &str, path: &str, body: &str) -> Result<String> {
     Ok(answer.body)
 }
 
-/// Tries until it succeeds; after `limit` its last error counts.
+/// Retries until `attempt` succeeds. After `limit`, returns its last error.
 fn eventually(limit: Duration, mut attempt: impl FnMut() -> Result<()>) -> Result<()> {
     let started = Instant::now();
     loop {

@@ -1,8 +1,10 @@
-//! `compaction-registry`: a schema registry whose only store is a topic. Schemas are registered, evolved and deleted while the
-//! registry and the node are killed: each life of the registry reads what the ones before have told.
+//! `compaction-registry`: a schema registry that stores everything in a topic. Schemas are registered,
+//! evolved and deleted while the registry and the node are killed. Each run of the registry must see what
+//! earlier runs wrote.
 //!
-//! Apicurio Registry gives each record of its journal a key of its own, and starts only where the journal is not compacted. So
-//! that is compacted while the registry runs, and must lose nothing by it.
+//! Apicurio Registry gives each journal record a unique key, and refuses to start if the journal is
+//! compacted. The test therefore enables compaction only while the registry runs, and checks that it loses
+//! nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -23,12 +25,12 @@ pub const NEEDS: &[Need] = &[Need::NewerJdk, Need::Maven, Need::Kcat];
 const JOURNAL: &str = "kafkasql-journal";
 const SEGMENT_BYTES: u64 = 4_096;
 const LIVES: usize = 3;
-/// Subjects that are new in each life; those of the lives before evolve.
+/// The number of subjects added in each run. Existing subjects get new versions.
 const SUBJECTS: usize = 20;
-/// What the registry's own clients commit, and the segment that is written to.
+/// Room for the offset commits of the registry's clients, plus the active segment.
 const MOST_BYTES_OF_OFFSETS: u64 = 2_200_000;
 
-/// The registry, and what it was told: of each subject the versions with their schemas.
+/// The registry and its expected contents: the versions and schemas of each subject.
 struct Registry<'a> {
     site: &'a Site,
     port: u16,
@@ -38,13 +40,13 @@ struct Registry<'a> {
 pub fn run(tally: &mut Tally, system: System) {
     let ended = site(system).and_then(|site| {
         let mut server = Server::start(system, &site)?;
-        tally.check("a schema registry has every schema again, whatever is killed", || {
+        tally.check("a schema registry keeps every schema when it or the node is killed", || {
             live(system, &site, &mut server)
         });
-        ensure!(server.alive(), "it ended");
+        ensure!(server.alive(), "the node exited");
         no_panic(&server.log())
     });
-    tally.note("compaction-registry: the node is there to the end, without a panic", ended);
+    tally.note("compaction-registry: the node keeps running, without a panic", ended);
 }
 
 fn site(system: System) -> Result<Site> {
@@ -60,13 +62,13 @@ fn live(system: System, site: &Site, server: &mut Server) -> Result<()> {
     let mut compacted = 0;
     for life in 0..LIVES {
         let process = registry.start(life)?;
-        // It answers before it has read all of its topic.
+        // It responds before it has read its whole topic.
         eventually(PATIENCE, || registry.has_all())
             .with_context(|| format!("at the beginning of life {life}"))?;
         clean_up_by(system, site, "compact")?;
         registry.work(life)?;
         if life % 2 == 1 {
-            // Under a registry that lives, which goes on with the next one.
+            // Kill the node under the running registry, which must reconnect.
             process::signal(server.pid(), "KILL");
             while server.alive() {
                 std::thread::sleep(std::time::Duration::from_millis(1));
@@ -97,7 +99,7 @@ fn clean_up_by(system: System, site: &Site, policy: &str) -> Result<()> {
     process::checked(&mut alter, LIMIT).map(drop)
 }
 
-/// Waits until more of the journal is compacted than before. Returns up to where.
+/// Waits until the cleaner checkpoint of the journal passes `before`, and returns it.
 fn compacted_beyond(site: &Site, before: i64) -> Result<i64> {
     let mut found = 0;
     eventually(PATIENCE, || {
@@ -151,7 +153,7 @@ impl Registry<'_> {
             let next = self.told[name].keys().next_back().copied().unwrap_or(0) + 1;
             let schema = schema(name, next as usize);
             let body = json!({"schema": schema}).to_string();
-            // A node that was just killed is found again by the registry's clients; the same schema is registered once.
+            // Retry while the registry's clients reconnect. Registering the same schema twice is idempotent.
             eventually(PATIENCE, || self.ask("POST", &format!("subjects/{name}/versions"), &body).map(drop))?;
             self.told.get_mut(name).context("it is there")?.insert(next, schema);
             if at % 5 == 4 && self.told[name].len() > 1 {

@@ -1,4 +1,4 @@
-//! A Kafka Streams program that counts exactly once, and whose store is in a changelog.
+//! An exactly-once Kafka Streams counter whose store is backed by a changelog.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,9 +15,10 @@ use crate::server::{Site, System};
 const INPUT: &str = "orders";
 const CHANGELOG: &str = "counts-store-changelog";
 const CUSTOMERS: u64 = 500;
-/// Records before and after the store is deleted; each is a change of some 50 bytes.
+/// Records written before, and again after, the store is deleted. Each causes a changelog record of about 50
+/// bytes.
 const HALF: u64 = 100_000;
-/// The segment that is written to has at most 1 MiB, and as much waits to be compacted.
+/// Up to 1 MiB in the active segment, and as much waiting for compaction.
 const MOST_BYTES: u64 = 2_200_000;
 
 pub fn run(system: System, site: &Site) -> Result<()> {
@@ -33,7 +34,7 @@ pub fn run(system: System, site: &Site) -> Result<()> {
         ensure!(counts == expected.collect(), "round {round}: another result: {counts:?}");
         match round {
             1 => ensure!(restored == 0, "{restored} records restored before there were any"),
-            // All changes would be 100,000.
+            // Without compaction it would restore 100,000 records.
             _ => ensure!((CUSTOMERS..HALF / 2).contains(&restored), "restored from {restored} records"),
         }
         stays_below(site, CHANGELOG, MOST_BYTES)?;
@@ -46,7 +47,8 @@ fn customer(number: u64) -> String {
     format!("customer-{number:06}-of-the-shop-in-the-high-street")
 }
 
-/// Runs the program until it has counted so many: the count of each key, and how many records its store was filled from.
+/// Runs the program until it has counted `records`. Returns the count of each key and the number of restored
+/// records.
 fn counted(site: &Site, records: u64) -> Result<(BTreeMap<String, u64>, u64)> {
     let jars = peers::program_jars()?;
     let mut java = Command::new(jars.java());

@@ -1,4 +1,4 @@
-//! LogCompactionTester, Apache Kafka's own test: it writes and deletes keys, and of each the last value must come out.
+//! Apache Kafka's `LogCompactionTester`, which writes and deletes keys and verifies the last value of each.
 
 use std::process::Command;
 
@@ -14,7 +14,7 @@ const MESSAGES: u32 = 400_000;
 const DUPLICATES: u32 = 10;
 
 pub fn run(system: System) -> Result<()> {
-    // It makes its topic itself, and says only that it is compacted.
+    // The tester creates its own topic and sets only the cleanup policy.
     let site = quick(Site::fresh(&format!("it-compaction-tester-{system:?}"))?)
         .with("log.segment.bytes", "1048576")
         .with("log.cleaner.min.cleanable.ratio", "0.01");

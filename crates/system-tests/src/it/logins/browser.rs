@@ -1,4 +1,4 @@
-//! The console's login in a real browser, which alone says what cookies and headers mean.
+//! The console's login in a real browser, which is the only way to test its cookies and security headers.
 
 use std::fs;
 use std::process::Command;
@@ -15,7 +15,7 @@ pub const NEEDS: &[Need] = &[Need::Node, Need::Chromium];
 
 pub fn run(tally: &mut Tally, _: System) {
     let ended = visits(tally);
-    tally.note("dev --secure: the cluster is there to the end", ended);
+    tally.note("dev --secure: the cluster keeps running", ended);
 }
 
 fn visits(tally: &mut Tally) -> Result<()> {
@@ -28,7 +28,7 @@ fn visits(tally: &mut Tally) -> Result<()> {
     let packages = crate::install::npm_packages("browser", &sources.join("package.json"))?;
     for scheme in ["http", "https"] {
         tally.check(
-            &format!("{scheme}: alice logs in and out, and a page from elsewhere gets nothing"),
+            &format!("{scheme}: alice logs in and out, and a cross-origin page gets nothing"),
             || {
                 let mut judge = Command::new(Need::Node.find().context("a Node.js")?);
                 judge.arg(sources.join("console.js")).env("NODE_PATH", packages.join("node_modules"));

@@ -1,4 +1,4 @@
-//! The console's login, over HTTP as a browser and a script send it, and by gRPC.
+//! Console authentication over HTTP, as browsers and scripts use it, and over gRPC.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ fn ask(port: u16, what: &str, headers: &[&str]) -> Result<HttpResponse> {
     send(port, &head)
 }
 
-/// A group is moved by who may do that, and by nobody else.
+/// Checks that only an authorized user can reset a group's offsets.
 fn moved(console: u16, port: u16, admin: &str, [boss, alice, session]: [&str; 3]) -> Result<()> {
     let mut make = System::Ottla.program("group")?;
     make.args(["reset", "payers", "--to", "latest", "-t", "payroll", "-t", "greetings"]);
@@ -29,7 +29,7 @@ fn moved(console: u16, port: u16, admin: &str, [boss, alice, session]: [&str; 3]
         ("", &[own][..], 401),
         ("", &[boss], 403),
         ("", &[boss, own, "Origin: http://evil.example"], 403),
-        // Alice does not learn that there is such a topic.
+        // Alice must not learn that the topic exists.
         ("&topic=payroll", &[session, own], 404),
         ("&topic=payroll", &[alice, own], 404),
     ] {
@@ -50,7 +50,7 @@ fn moved(console: u16, port: u16, admin: &str, [boss, alice, session]: [&str; 3]
     Ok(())
 }
 
-/// Makes a topic that is not for alice; returns the port of the console.
+/// Creates a topic that alice cannot access, and returns the console's port.
 pub(super) fn prepare(screen: &str, data: &Path, port: u16) -> Result<u16> {
     let line = screen.lines().find(|line| line.trim_start().starts_with("console")).context("no console")?;
     let console: u16 = line.trim().trim_end_matches('/').rsplit_once(':').context("its port")?.1.parse()?;
@@ -74,7 +74,7 @@ pub(super) fn run(screen: &str, data: &Path, port: u16) -> Result<()> {
     };
     let wrong = format!("Authorization: Basic {}", base64(b"alice:guess", false));
 
-    // Strangers get the page, which has a form, and nothing of the cluster.
+    // An unauthenticated client gets the login page and no cluster data.
     ensure!(ask(console, "GET /", &[])?.status == 200);
     for path in ["/api/topics", "/api/overview", "/api/watch", "/metrics", "/api/topics/greetings/messages"] {
         let answer = ask(console, &format!("GET {path}"), &[])?;
@@ -98,7 +98,7 @@ pub(super) fn run(screen: &str, data: &Path, port: u16) -> Result<()> {
     ensure!(cookie.contains("; httponly") && cookie.contains("; samesite=strict"), "{cookie}");
     let session = format!("Cookie: {}", cookie.split(';').next().unwrap_or_default());
 
-    // Alice sees her own topics; that there are others she does not learn.
+    // Alice sees her own topics and no sign of the others.
     for who in [&session, &alice] {
         let topics = ask(console, "GET /api/topics", &[who])?;
         ensure!(topics.body.contains("greetings") && !topics.body.contains("payroll"), "{}", topics.body);
@@ -123,13 +123,16 @@ pub(super) fn run(screen: &str, data: &Path, port: u16) -> Result<()> {
     ensure!(all.body.contains("payroll"), "{}", all.body);
     moved(console, port, &admin, [&basic("admin")?, &alice, &session])?;
     ensure!(ask(console, "POST /logout", &[&session])?.status == 204);
-    ensure!(ask(console, "GET /api/topics", &[&session])?.status == 401, "the visit is not over");
+    ensure!(
+        ask(console, "GET /api/topics", &[&session])?.status == 401,
+        "the session is still valid after logout"
+    );
 
     let ca = data.join("secrets/ca.pem");
     let topics = ("greetings", "payroll");
     grpc::secured(console, &ca, [&login("alice")?, &login("admin")?], topics).context("gRPC")?;
 
-    // Whoever guesses has to wait.
+    // Repeated failed logins are rate limited.
     let mut guesses = (0..10).map(|_| ask(console, "POST /login", &[&wrong]).map(|answer| answer.status));
     ensure!(guesses.any(|status| matches!(status, Ok(429))), "ten guesses in a row");
     Ok(())

@@ -1,5 +1,5 @@
-//! Who comes in without a password of the cluster's own, and who looks at it: tokens of an issuer, the console's login, and
-//! `ottla dev --secure`, whose printed settings are run as they stand.
+//! Authentication: OAUTHBEARER tokens from an issuer, the console's login, and `ottla dev --secure`, whose
+//! printed client settings are run verbatim.
 
 pub mod browser;
 mod console;
@@ -22,14 +22,14 @@ use crate::tally::Tally;
 
 pub const NEEDS: &[Need] = &[Need::Jdk, Need::Maven, Need::Python, Need::OlderPython, Need::Node, Need::Go];
 
-/// A JVM takes its time on a busy machine.
+/// Generous, because a JVM is slow on a busy machine.
 const LIMIT: Duration = Duration::from_secs(90);
 
 pub fn run(tally: &mut Tally, _: System) {
     let ended = secured(tally);
-    tally.note("dev --secure: the cluster is there to the end, and without a password in a log", ended);
+    tally.note("dev --secure: the cluster keeps running, with no password in its log", ended);
     let ended = tokens::run(tally);
-    tally.note("OAUTHBEARER: the node is there to the end, and without a token in its log", ended);
+    tally.note("OAUTHBEARER: the node keeps running, with no token in its log", ended);
 }
 
 fn secured(tally: &mut Tally) -> Result<()> {
@@ -39,10 +39,10 @@ fn secured(tally: &mut Tally) -> Result<()> {
     let cluster = dev(&dir, port, &["--secure", "--nodes", "1"])?;
     let screen = cluster.text();
     let file = |user: &str| data.join("secrets").join(format!("{user}.properties")).display().to_string();
-    tally.check("dev --secure: what it prints for Java, Python, Node and Go runs as it stands", || {
+    tally.check("dev --secure: the printed Java, Python, Node and Go settings work verbatim", || {
         pasted::run(&screen, &dir, (port, &file("bob")))
     });
-    tally.check("the console and gRPC ask who looks, and show what that person may see", || {
+    tally.check("the console and gRPC require authentication and apply the user's ACLs", || {
         console::run(&screen, &data, port)
     });
     tally.check("kafkajs, kafka-python, Sarama, kafka-go and franz-go: SCRAM over TLS", || {
@@ -50,7 +50,7 @@ fn secured(tally: &mut Tally) -> Result<()> {
     });
     let log = fs::read_to_string(data.join("node-1/server.log"))?;
     cluster.end("INT")?;
-    tally.check("a later plain dev goes on with certificates, users and rights", || {
+    tally.check("a later dev without --secure keeps the certificates, users and ACLs", || {
         let cluster = dev(&dir, port, &[])?;
         let mut read = System::Ottla.program("kafka-console-consumer")?;
         read.args(["--bootstrap-server", &format!("localhost:{port}"), "--command-config", &file("bob")]);

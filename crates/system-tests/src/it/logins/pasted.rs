@@ -12,7 +12,7 @@ use crate::machine::Need;
 use crate::process;
 use crate::server::System;
 
-/// What stands on the screen below `--- TITLE...`.
+/// Returns the output section under `--- TITLE...`.
 fn section<'a>(screen: &'a str, title: &str) -> Result<&'a str> {
     let (_, rest) =
         screen.split_once(&format!("--- {title}")).with_context(|| format!("no {title}:\n{screen}"))?;
@@ -54,7 +54,7 @@ pub(super) fn run(screen: &str, dir: &Path, (port, bob): (u16, &str)) -> Result<
     fs::write(sources.join("main.go"), section(screen, "Go")?)?;
     process::checked(&mut Command::new(go::program(&sources, "pasted")?), LIMIT).context("Go")?;
 
-    // Who may only read sees them all, and cannot write.
+    // A read-only user sees all records and cannot write.
     let mut read = System::Apache.program("kafka-console-consumer")?;
     read.args(["--bootstrap-server", &address, "--topic", "greetings", "--command-config", bob]);
     read.args([
@@ -71,7 +71,7 @@ pub(super) fn run(screen: &str, dir: &Path, (port, bob): (u16, &str)) -> Result<
         ensure!(got.contains(&format!("hello from {language}")), "none from {language}: {got:?}");
     }
     let refused = writes(bob)?;
-    // A producer that may write nowhere is told so before it comes to the topic.
+    // An idempotent producer with no write access is denied at InitProducerId, before it reaches the topic.
     ensure!(refused.stderr.contains("uthoriz"), "bob writes:{}", refused.tail());
     Ok(())
 }

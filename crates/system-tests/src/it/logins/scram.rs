@@ -1,4 +1,4 @@
-//! Client libraries that bring a SCRAM of their own, over TLS: each writes a record and reads it back.
+//! Client libraries with their own SCRAM implementation, over TLS. Each writes a record and reads it back.
 
 use std::path::Path;
 use std::process::Command;
@@ -14,7 +14,7 @@ use crate::server::System;
 const TOPIC: &str = "scram";
 const PASSWORD: &str = "scram-secret";
 
-/// At a cluster of `ottla dev --secure`, whose `admin` gets a password of SCRAM.
+/// Runs against an `ottla dev --secure` cluster, after giving `admin` a SCRAM credential.
 pub(super) fn run(data: &Path, port: u16) -> Result<()> {
     let address = format!("localhost:{port}");
     let secrets = data.join("secrets");

@@ -1,5 +1,5 @@
-//! OAUTHBEARER: Java's client and librdkafka fetch tokens from an issuer and come in with them; tokens that are not right do
-//! not.
+//! OAUTHBEARER: Kafka's Java client and librdkafka authenticate with tokens from an issuer, and invalid
+//! tokens are rejected.
 
 use std::fs;
 use std::path::Path;
@@ -44,15 +44,15 @@ pub(super) fn run(tally: &mut Tally) -> Result<()> {
     let mut server = Server::start(System::Ottla, &site)?;
     let address = format!("localhost:{login}");
     for whose in [System::Apache, System::Ottla] {
-        tally.check(&format!("{}'s client fetches a token and comes in", whose.name()), || {
+        tally.check(&format!("{}'s client fetches a token and authenticates", whose.name()), || {
             java(whose, &dir, &address, &issuer)
         });
     }
-    tally.check("librdkafka fetches a token and comes in", || librdkafka(&dir, &address, &issuer));
-    tally.check("tokens with another key, algorithm, audience, issuer or time do not come in", || {
+    tally.check("librdkafka fetches a token and authenticates", || librdkafka(&dir, &address, &issuer));
+    tally.check("tokens with a wrong key, algorithm, audience, issuer or time are rejected", || {
         refused(&dir, &address, &key)
     });
-    ensure!(server.alive(), "it ended");
+    ensure!(server.alive(), "the node exited");
     let log = server.log();
     ensure!(!log.contains("eyJ") && !log.contains("issuer-secret"), "a token or a secret is in the log");
     crate::it::no_panic(&log)
@@ -73,7 +73,7 @@ fn java(whose: System, dir: &Path, address: &str, issuer: &str) -> Result<()> {
     let endpoint = format!("{issuer}/token");
     let file = login(dir, "issuer", &endpoint)?;
     let topic = format!("{whose:?}");
-    // Java's client asks no address that it was not told of.
+    // Kafka's Java client only contacts URLs on its allow list.
     let allowed = format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={endpoint}");
     let tool = |name: &str| -> Result<Command> {
         let mut tool = whose.program(name)?;

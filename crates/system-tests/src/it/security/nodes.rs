@@ -1,4 +1,4 @@
-//! Three nodes that reach each other by TLS and logins, with rights, and lose one.
+//! Three nodes with TLS, SASL and ACLs between them, one of which is killed.
 
 use std::fs;
 use std::process::Command;
@@ -13,7 +13,7 @@ use crate::process::{self, fed};
 use crate::programs::until;
 use crate::server::{CLUSTER, Server, Site, System, free_ports};
 
-/// Controllers log in by PLAIN, brokers by SCRAM, whose user is there from the first record on.
+/// Controllers authenticate with PLAIN and brokers with SCRAM. The SCRAM user is in the bootstrap metadata.
 pub(super) fn lose_one(systems: [System; 3]) -> Result<()> {
     let name = format!("it-secured-{:?}", systems[0]);
     let ports = free_ports::<9>()?;
@@ -27,7 +27,7 @@ pub(super) fn lose_one(systems: [System; 3]) -> Result<()> {
         [site.port, site.controller_port] = [ports[at * 3], ports[at * 3 + 1]];
         match sites.first() {
             None => certificates(&site.dir)?,
-            // One authority for all, and one name.
+            // All nodes share one CA and one certificate.
             Some(Site { dir, .. }) => {
                 for file in ["server.p12", "trust.jks"] {
                     fs::copy(dir.join(file), site.dir.join(file))?;
@@ -72,7 +72,7 @@ pub(super) fn lose_one(systems: [System; 3]) -> Result<()> {
         process::checked(format.arg(site.properties()), LIMIT)?;
         sites.push(site);
     }
-    // None serves before there are two.
+    // Start them concurrently: no node is ready before two are running.
     let started: Vec<Result<Server>> = std::thread::scope(|scope| {
         let starts: Vec<_> = systems
             .iter()
@@ -85,7 +85,7 @@ pub(super) fn lose_one(systems: [System; 3]) -> Result<()> {
             .collect()
     });
     let mut servers = started.into_iter().collect::<Result<Vec<Server>>>()?;
-    // Apache Kafka's node answers before the controller lets it in.
+    // An Apache Kafka node responds before the controller unfences it.
     for site in &sites {
         until("known to all", LIMIT, || Ok(frame::brokers(site.port, LIMIT)? == 3))?;
     }

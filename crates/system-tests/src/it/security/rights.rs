@@ -1,4 +1,4 @@
-//! A node with an authorizer, as tools meet it: what no ACL allows is denied.
+//! Tests the authorizer through the tools: whatever no ACL allows is denied.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::process::{self, Output, fed};
 use crate::server::{Server, Site, System, free_ports};
 use crate::tally::Tally;
 
-/// A node that asks for rights: whoever comes without a login is a super user, for its own sake.
+/// Starts a node with an authorizer. ANONYMOUS is a super user so that the node can connect to itself.
 pub(super) fn run(tally: &mut Tally, system: System) -> Result<()> {
     let site = Site::fresh(&format!("it-rights-{system:?}"))?;
     let [_, _, port] = free_ports::<3>()?;
@@ -34,19 +34,18 @@ pub(super) fn run(tally: &mut Tally, system: System) -> Result<()> {
     let mut server = Server::start(system, &site)?;
     let node = Secured { system, dir: site.dir.clone(), internal: site.bootstrap(), ports: [port; 3] };
     for whose in [System::Apache, System::Ottla] {
-        tally.check(
-            &format!("{}'s tools: what no ACL allows is denied, and what one does is not", whose.name()),
-            || denied_and_allowed(&node, whose),
-        );
+        tally.check(&format!("{}'s tools: access is denied until an ACL allows it", whose.name()), || {
+            denied_and_allowed(&node, whose)
+        });
     }
-    ensure!(server.alive(), "it ended");
+    ensure!(server.alive(), "the node exited");
     no_panic(&server.log())
 }
 
 fn denied_and_allowed(node: &Secured, whose: System) -> Result<()> {
     let logins = ["alice", "admin"].map(|user| {
         let config = node.login(user, "SASL_PLAINTEXT", "PLAIN", [user, &format!("{user}-secret")])?;
-        // Without the trust store, which nobody needs here.
+        // Remove the trust store, which is not needed here.
         let text = fs::read_to_string(&config)?;
         let lines: Vec<&str> = text.lines().filter(|line| !line.starts_with("ssl.")).collect();
         fs::write(&config, lines.join("\n"))?;
@@ -70,7 +69,7 @@ fn denied_and_allowed(node: &Secured, whose: System) -> Result<()> {
     };
     let refused = |output: &Output, said: &str| {
         let all = format!("{}{}", output.stdout, output.stderr);
-        ensure!(all.contains(said), "it does not say `{said}`:{}", output.tail());
+        ensure!(all.contains(said), "the output lacks `{said}`:{}", output.tail());
         Ok(())
     };
     refused(&write(&open)?, "Not authorized to access topics: [open")?;
@@ -115,6 +114,6 @@ fn denied_and_allowed(node: &Secured, whose: System) -> Result<()> {
     let mut deny = tool("kafka-acls", &admin)?;
     deny.args(["--add", "--deny-principal", "User:alice", "--operation", "Write", "--topic", &open]);
     process::checked(&mut deny, LIMIT)?;
-    // A producer that may write nowhere is told so before it comes to the topic, if it asks for an id.
+    // An idempotent producer with no write access is denied at InitProducerId, before it reaches the topic.
     refused(&write(&open)?, "uthoriz")
 }

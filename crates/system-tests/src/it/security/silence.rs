@@ -1,4 +1,5 @@
-//! Ten thousand strangers who begin a handshake or a login and then say nothing: what they cost, and that others still come in.
+//! 10,000 clients that start a TLS handshake or SASL exchange and then stall: their memory cost, and that
+//! other clients can still connect.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -13,17 +14,17 @@ use crate::process;
 use crate::server::{Server, System, resident_mib};
 
 const STRANGERS: usize = 10_000;
-/// What each may cost before it has said who it is.
+/// The memory limit per unauthenticated connection.
 const MOST_KIB: f64 = 64.0;
 
-/// This process and the node that it starts may have so many connections.
+/// Raises the open file limit of this process, which the node inherits.
 pub(super) fn prepare() -> Result<()> {
     let most = format!("--nofile={}:", STRANGERS + 2_000);
     let own = std::process::id().to_string();
     process::checked(Command::new("prlimit").args(["--pid", &own, &most]), LIMIT).map(drop)
 }
 
-/// The first message of OpenSSL's client.
+/// Captures a ClientHello from OpenSSL.
 fn hello() -> Result<Vec<u8>> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let mut client = Command::new("openssl");
@@ -44,7 +45,7 @@ fn hello() -> Result<Vec<u8>> {
 pub(super) fn costs_little(node: &Secured, server: &Server) -> Result<()> {
     let hello = hello().context("OpenSSL's client")?;
     let [both, login, certificate] = node.ports;
-    // A login that announces the most there may be, and a request that never ends.
+    // A SASL request that declares the maximum size and is never completed.
     let announced = [&524_288i32.to_be_bytes()[..], &[0, 17, 0, 1]].concat();
     let ways: [(u16, &[u8]); 5] = [
         (both, &[]),
@@ -62,24 +63,24 @@ pub(super) fn costs_little(node: &Secured, server: &Server) -> Result<()> {
     }
     let began = Instant::now();
     let config = node.login("patient", "SASL_SSL", "PLAIN", ["ann", "ann-secret"])?;
-    // The strangers' handshakes come first, and each costs a signature.
+    // The stalled clients' handshakes are served first, and each costs a signature.
     let patience = "request.timeout.ms=60000\ndefault.api.timeout.ms=60000\n\
                     socket.connection.setup.timeout.ms=60000\nsocket.connection.setup.timeout.max.ms=60000\n";
     fs::write(&config, fs::read_to_string(&config)? + patience)?;
     let mut list = System::Ottla.program("kafka-topics")?;
     list.args(["--bootstrap-server", &node.address(0), "--list", "--command-config"]).arg(config);
-    process::checked(&mut list, LIMIT).context("somebody else")?;
+    process::checked(&mut list, LIMIT).context("another client")?;
     let waited = began.elapsed();
     let each_kib = (resident_mib(server.pid())? - before) * 1024.0 / STRANGERS as f64;
-    println!("      {each_kib:.1} KiB each; somebody else was in after {:.1} s", waited.as_secs_f64());
-    // They are still there: nobody was sent away to make room.
+    println!("      {each_kib:.1} KiB each; another client connected after {:.1} s", waited.as_secs_f64());
+    // The stalled connections must still be open, not evicted.
     held[0].set_nonblocking(true)?;
     ensure!(
         held[0].read(&mut [0]).is_err_and(|e| e.kind() == std::io::ErrorKind::WouldBlock),
         "it is closed"
     );
-    ensure!(waited < Duration::from_secs(60), "somebody else waited for {waited:?}");
-    // A JVM takes its memory when it starts.
+    ensure!(waited < Duration::from_secs(60), "another client waited for {waited:?}");
+    // A JVM allocates its heap at startup, so the growth means nothing there.
     ensure!(server.system == System::Apache || each_kib < MOST_KIB, "{each_kib:.0} KiB for each");
     Ok(())
 }

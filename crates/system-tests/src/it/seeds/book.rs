@@ -1,4 +1,4 @@
-//! What was seen of each row, and the table made of it.
+//! Collects the observations of each row and builds the result table.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,7 +17,7 @@ enum Seen {
     NotRun(String),
 }
 
-/// What becomes of a row when all was seen.
+/// The overall result of a row.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
     Holds,
@@ -39,12 +39,13 @@ impl Outcome {
 #[derive(Default)]
 pub struct Book {
     seen: BTreeMap<&'static str, Vec<Seen>>,
-    /// Why a tutorial was not gone through, by the beginning of its rows' numbers.
+    /// The tutorials that were skipped or aborted, by row id prefix, with the reason.
     gaps: Vec<(&'static str, Outcome, String)>,
 }
 
 impl Book {
-    /// Runs an observation of the rows `ids` (separated by spaces): what was seen, or how it differs from `expected`.
+    /// Runs a check of the space-separated rows `ids`, and records what it observed or how that differs from
+    /// `expected`.
     pub fn row(&mut self, ids: &str, expected: &str, look: impl FnOnce() -> Result<String>) {
         let seen = look();
         match &seen {
@@ -67,7 +68,7 @@ impl Book {
         }
     }
 
-    /// Why nothing (or nothing more) can be seen of the rows.
+    /// Records why the rows cannot be checked.
     pub fn not_run(&mut self, ids: &str, reason: &str) {
         println!("-     {ids} {reason}");
         for id in ids.split(' ') {
@@ -75,7 +76,7 @@ impl Book {
         }
     }
 
-    /// A tutorial that was left out, or broke off.
+    /// Records a tutorial that was skipped or aborted.
     pub fn gap(&mut self, tutorial: &'static str, broken: bool, reason: String) {
         println!("{} {tutorial}: {reason}", if broken { "FAIL " } else { "-    " });
         let outcome = if broken { Outcome::Differs } else { Outcome::NotRun };
@@ -92,7 +93,8 @@ impl Book {
         let Some(seen) = self.seen.get(id) else {
             let tutorial = id.split('-').next().unwrap_or_default();
             let gap = self.gaps.iter().find(|(gap, ..)| *gap == tutorial);
-            // Troubles, and rows of one tutorial that are seen in another: what was left out or broke off is why.
+            // A row without its own tutorial's gap may be checked by another tutorial, so any gap explains
+            // it.
             let gap = gap.or_else(|| self.gaps.first());
             return match gap {
                 Some((_, outcome, reason)) => (*outcome, format!("not reached: {reason}")),
@@ -133,8 +135,8 @@ impl Book {
         }
     }
 
-    /// Prints the table, writes it to `target/system-tests/seeds/table.md`, and gives every row to the tally: a row of P0 or
-    /// P1 that differs is a failure.
+    /// Prints the table, writes it to `target/system-tests/seeds/table.md` and adds every row to the tally. A
+    /// P0 or P1 row that differs is a failure.
     pub fn close(&self, tally: &mut Tally) -> Result<PathBuf> {
         let mut lines = vec![
             "| Row | Weight | Outcome | What must happen | Seen |".to_owned(),
@@ -183,7 +185,7 @@ impl Book {
         let with =
             |outcome| counts.iter().filter(|((_, of), _)| *of == outcome).map(|(_, n)| n).sum::<usize>();
         let (holds, differs, all) = (with(Outcome::Holds), with(Outcome::Differs), rows::all().count());
-        // A run of one tutorial leaves most of them out.
+        // A run of a single tutorial skips most rows and must not update the docs.
         if holds + differs > all * 9 / 10 {
             let found = format!(
                 "{holds} of {all} rows and troubles of five tutorials hold, {differs} differ; the others cannot be tried"
@@ -198,13 +200,13 @@ impl Book {
     }
 }
 
-/// The first line that says something.
+/// Returns the first non-empty line.
 fn first_line(text: &str) -> String {
     let line = text.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or("(nothing)");
     line.chars().take(200).collect()
 }
 
-/// On one line.
+/// Collapses all whitespace to single spaces.
 fn squeezed(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
@@ -230,7 +232,7 @@ mod tests {
         is(&book, "T-07", Outcome::Differs);
         is(&book, "S0-02", Outcome::NotRun);
         is(&book, "S3-01", Outcome::Differs);
-        // Another tutorial looks at it, perhaps, which was not asked for.
+        // The row may belong to a tutorial that was not selected.
         book.gap("S1", false, "left out".to_owned());
         is(&book, "S1-01", Outcome::NotRun);
         is(&book, "S3-01", Outcome::NotRun);

@@ -1,4 +1,4 @@
-//! Rows that are answered by documentation: the pages say it, in both languages.
+//! Rows that are satisfied by the documentation, which must exist in English and Korean.
 
 use std::fs;
 use std::path::Path;
@@ -27,10 +27,10 @@ fn pages(korean: bool) -> Result<String> {
     Ok(text)
 }
 
-/// A line in which every one of `words` stands.
+/// Returns an excerpt of the first paragraph that contains all of `words`.
 fn line(words: &[&str]) -> Result<String> {
     let text = pages(false)?;
-    // Sentences go over lines: a paragraph is the unit.
+    // Search paragraphs, because sentences wrap across lines.
     let found =
         text.split("\n\n").find(|p| words.iter().all(|w| p.to_lowercase().contains(&w.to_lowercase())));
     let found = found.with_context(|| format!("no paragraph of the docs has {words:?}"))?;
@@ -58,7 +58,7 @@ const SAYS: &[(&str, &str, &[&str])] = &[
     ("T-19 S3-23", "the docs: Python that runs, kafka-python by version", &["kafka-python", "3.11"]),
 ];
 
-/// Looks into the pages; `part` when only one tutorial was asked for.
+/// Checks the documentation rows, unless `part` says that only one tutorial was selected.
 pub fn look(book: &mut Book, part: bool) {
     if part {
         return;

@@ -1,6 +1,6 @@
-//! The machines of a tutorial: each with its own addresses, ports, processes, host name, `/etc/hosts`, `/tmp` and
-//! `/usr/local`, so that what the tutorial prints can be typed letter by letter. A machine is a set of Linux namespaces
-//! around one idle process; when that ends, everything that was started in it ends.
+//! Simulated machines for the tutorials. Each has its own addresses, ports, processes, host name,
+//! `/etc/hosts`, `/tmp` and `/usr/local`, so that a tutorial's commands run verbatim. A machine is a set of
+//! Linux namespaces around one idle init process; when that exits, everything in the machine is killed.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -15,8 +15,8 @@ use crate::process;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// What a machine's first process does: its own view of the file system, then nothing; bash reaps what is orphaned.
-/// $1 the machine's directory, $2 what the judges installed and built, $3 the host's name.
+/// The init script of a machine: it sets up the mounts and then idles, while bash reaps orphans. `$1` is the
+/// machine's directory, `$2` the target directory and `$3` the host name.
 const FIRST: &str = r#"
 set -e
 mount --make-rprivate /
@@ -37,7 +37,7 @@ fn ip(words: &[&str]) -> Result<String> {
     process::checked(Command::new("ip").args(words), Duration::from_secs(10))
 }
 
-/// A cable that machines are plugged into; nothing else of this computer is.
+/// An isolated network bridge that connects the machines.
 pub struct Lan {
     bridge: String,
     dir: PathBuf,
@@ -45,7 +45,7 @@ pub struct Lan {
 }
 
 impl Lan {
-    /// `letter` tells the cables of this process apart.
+    /// Creates the bridge. `letter` distinguishes the networks of this process.
     pub fn new(letter: char) -> Result<Lan> {
         let bridge = format!("os{}{letter}", std::process::id() % 100_000);
         let dir = crate::it::scratch(&format!("seeds-{letter}"))?;
@@ -61,7 +61,7 @@ impl Lan {
         for part in ["tmp", "local", "work"] {
             fs::create_dir_all(home.join(part))?;
         }
-        // A machine knows its own name; other names are asked of a server that answers at once, with nothing.
+        // A machine resolves its own name. Other lookups go to a name server that fails immediately.
         let own = if hosts.contains(name) { String::new() } else { format!("127.0.1.1 {name}\n") };
         fs::write(home.join("hosts"), format!("127.0.0.1 localhost\n{own}{hosts}"))?;
         fs::write(home.join("resolv.conf"), "nameserver 127.0.0.1\noptions timeout:1 attempts:1\n")?;
@@ -101,7 +101,7 @@ impl Drop for Lan {
 
 /// A machine.
 pub struct Host {
-    /// Its first process, as this process sees it.
+    /// The pid of its init process, outside of the namespace.
     first: u32,
     child: Child,
     home: PathBuf,
@@ -109,7 +109,7 @@ pub struct Host {
 
 impl Drop for Host {
     fn drop(&mut self) {
-        // The first process goes with it (`--kill-child`), and with the first process all others.
+        // Killing the init process kills every other process in the namespace.
         process::signal(self.first, "KILL");
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -117,12 +117,12 @@ impl Drop for Host {
 }
 
 impl Host {
-    /// Where its user works: outside of it and inside under the same name.
+    /// Returns the user's working directory, which has the same path inside and outside.
     pub fn work(&self) -> PathBuf {
         self.home.join("work")
     }
 
-    /// What lies at an absolute path inside, `/tmp/x` or `/usr/local/x`, seen from outside.
+    /// Maps a path under `/tmp` or `/usr/local` in the machine to its path outside.
     pub fn outside(&self, path: &str) -> PathBuf {
         if let Some(rest) = path.strip_prefix("/tmp/") {
             return self.home.join("tmp").join(rest);
@@ -138,13 +138,13 @@ impl Host {
         Shell { host: self, cwd: cwd.as_ref().to_path_buf(), user: None, path: String::new() }
     }
 
-    /// Typed in the user's own directory.
+    /// Runs a command in the user's working directory.
     pub fn types(&self, line: &str) -> Result<Said> {
         self.shell(self.work()).types(line)
     }
 }
 
-/// Where and as whom one types.
+/// A shell context: the machine, working directory, user and PATH.
 #[derive(Clone)]
 pub struct Shell<'h> {
     pub host: &'h Host,
@@ -161,7 +161,7 @@ impl<'h> Shell<'h> {
         shell
     }
 
-    /// The same as a user who owns nothing.
+    /// Returns the same shell as the unprivileged user `nobody`.
     pub fn nobody(&self) -> Self {
         let mut shell = self.clone();
         shell.user = Some("65534");
@@ -181,7 +181,7 @@ impl<'h> Shell<'h> {
         if let Some(user) = self.user {
             command.args(["setpriv", "--reuid", user, "--regid", user, "--clear-groups"]);
         }
-        // Not as an argument: what looks for words among the processes must not find this shell.
+        // Pass the command in a variable, so that `pgrep -f` does not match this shell.
         command.args(["bash", "-c", "cd \"$AT\"; LINE=$TYPED; unset AT TYPED; eval \"$LINE\""]);
         command.env("AT", &self.cwd).env("TYPED", line);
         for gone in
@@ -195,22 +195,22 @@ impl<'h> Shell<'h> {
         command
     }
 
-    /// Types a line (or some) and waits for its end.
+    /// Runs a command and waits for it to exit.
     pub fn types(&self, line: &str) -> Result<Said> {
         let start = Instant::now();
         let output = process::capture(&mut self.command(line), LIMIT).with_context(|| format!("$ {line}"))?;
         Ok(Said::new(line, output, start.elapsed()))
     }
 
-    /// Types a line that does not end, in a terminal of its own; what it says goes to a file. (With `set -m`: other
-    /// shells' background programs ignore Ctrl-C.)
+    /// Starts a long-running command with its output in a file. Uses `set -m`, because background jobs
+    /// otherwise ignore SIGINT.
     pub fn leaves(&self, line: &str, name: &str) -> Result<Left<'h>> {
         let log = self.host.work().join(format!("{name}.out"));
         let typed = format!("set -m; {line} > '{}' 2>&1 < /dev/null & echo $!", log.display());
         self.started(&typed, log, None)
     }
 
-    /// The same with a keyboard: what [`Left::types`] gets is typed into it.
+    /// Like the method above, with a FIFO as standard input that [`Left::types`] writes to.
     pub fn talks(&self, line: &str, name: &str) -> Result<Left<'h>> {
         let log = self.host.work().join(format!("{name}.out"));
         let keys = self.host.work().join(format!("{name}.keys"));
@@ -230,10 +230,10 @@ impl<'h> Shell<'h> {
     }
 }
 
-/// A program that was left running; its process is the machine's business, not this value's.
+/// A background process. It belongs to the machine and keeps running when this value is dropped.
 pub struct Left<'h> {
     shell: Shell<'h>,
-    /// As the machine counts its processes.
+    /// The pid inside the machine.
     pub pid: u32,
     pub log: PathBuf,
     keys: Option<PathBuf>,
@@ -249,20 +249,20 @@ impl Left<'_> {
         self.shell.types(&state).is_ok_and(|said| said.code == 0)
     }
 
-    /// Types into its keyboard.
+    /// Writes a line to its standard input.
     pub fn types(&self, text: &str) -> Result<()> {
         let keys = self.keys.as_ref().context("it has a keyboard")?;
         let typed = format!("printf '%s\\n' '{text}' > '{}'", keys.display());
         self.shell.types(&typed)?.code(0).map(drop)
     }
 
-    /// Until it said `word`, `times` times.
+    /// Waits until its output contains `word` at least `times` times.
     pub fn until(&self, word: &str, times: usize, limit: Duration) -> Result<()> {
         let start = Instant::now();
         while self.text().matches(word).count() < times {
             let alive = self.alive();
             let enough = self.text().matches(word).count() >= times;
-            ensure!(alive || enough, "it ended without `{word}`: {}", tail(&self.text()));
+            ensure!(alive || enough, "the process exited without printing `{word}`: {}", tail(&self.text()));
             ensure!(
                 start.elapsed() < limit,
                 "no `{word}` ({times} times) within {limit:?}: {}",
@@ -273,13 +273,13 @@ impl Left<'_> {
         Ok(())
     }
 
-    /// Sends a signal and waits for its end.
+    /// Sends a signal and waits for the process to exit.
     pub fn end(&self, signal: &str) -> Result<String> {
         self.shell.types(&format!("kill -{signal} {}", self.pid))?.code(0)?;
         self.ended()
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit and returns its output.
     pub fn ended(&self) -> Result<String> {
         until("it ends", Duration::from_secs(30), || Ok(!self.alive()))
             .with_context(|| format!("it says: {}", tail(&self.text())))?;
@@ -293,7 +293,7 @@ pub fn tail(text: &str) -> String {
     lines[lines.len().saturating_sub(12)..].join("\n")
 }
 
-/// Tries again until it is so; how long that took.
+/// Polls until the condition holds, and returns how long that took.
 pub fn until(what: &str, limit: Duration, mut look: impl FnMut() -> Result<bool>) -> Result<Duration> {
     let start = Instant::now();
     loop {
@@ -302,7 +302,7 @@ pub fn until(what: &str, limit: Duration, mut look: impl FnMut() -> Result<bool>
             return Ok(start.elapsed());
         }
         if start.elapsed() > limit {
-            return Err(last.err().unwrap_or_else(|| anyhow::anyhow!("it is not so")))
+            return Err(last.err().unwrap_or_else(|| anyhow::anyhow!("the condition is false")))
                 .with_context(|| format!("not within {limit:?}: {what}"));
         }
         std::thread::sleep(Duration::from_millis(50));

@@ -1,6 +1,6 @@
-//! `cargo xtask it seeds [S0..S4]`: the five tutorials of the acceptance list, replayed as a person types them, from the
-//! archive that `dist` packs, on machines with the tutorials' own names, addresses, ports and paths. Every row of the
-//! list and every trouble ends with an outcome: what was seen in this run, never what was thought of it.
+//! `cargo xtask it seeds [S0..S4]`: replays five Kafka tutorials as a user would type them. They run from the
+//! release archive, on machines with the tutorials' own host names, addresses, ports and paths. Every step
+//! and every known problem is a row, whose result comes only from what this run observed.
 
 mod book;
 mod docs;
@@ -38,7 +38,7 @@ type Replay = fn(&mut Book, &Release) -> Result<()>;
 const TUTORIALS: &[(&str, Replay)] =
     &[("S0", s0::replay), ("S1", s1::replay), ("S2", s2::replay), ("S3", s3::replay), ("S4", s4::replay)];
 
-/// Goes through the tutorials, or the one that `it seeds WORD` names, and prints the table.
+/// Replays all tutorials, or the one that `it seeds WORD` names, and prints the table.
 pub fn run(tally: &mut Tally, system: System) {
     if system != System::Ottla {
         tally.note("seeds", Err(anyhow!("the tutorials are typed into our release tree")));
@@ -51,13 +51,13 @@ pub fn run(tally: &mut Tally, system: System) {
         let chosen = |name: &str| only.as_deref().is_none_or(|only| only == name);
         for (name, replay) in TUTORIALS {
             if !chosen(name) {
-                book.gap(name, false, format!("only {} was asked for", only.as_deref().unwrap_or_default()));
+                book.gap(name, false, format!("only {} was selected", only.as_deref().unwrap_or_default()));
                 continue;
             }
             let start = Instant::now();
             println!("== {name}");
             if let Err(error) = replay(&mut book, &release) {
-                book.gap(name, true, format!("{name} broke off: {error:#}"));
+                book.gap(name, true, format!("{name} was aborted: {error:#}"));
             }
             println!("== {name}: {:.0} s", start.elapsed().as_secs_f64());
         }
@@ -69,7 +69,7 @@ pub fn run(tally: &mut Tally, system: System) {
     }
 }
 
-/// The archive that a person downloads.
+/// The release archive.
 pub struct Release {
     pub archive: PathBuf,
     /// The directory that it unpacks to.
@@ -96,14 +96,14 @@ impl Release {
         Ok(Release { name: name.to_owned(), archive: archive.canonicalize()?, keys: keys.canonicalize()? })
     }
 
-    /// What `wget` leaves in the user's directory.
+    /// Copies the archive to the user's directory, as `wget` would, and returns its name.
     pub fn download(&self, host: &Host) -> Result<String> {
         let file = self.archive.file_name().context("a name")?.to_string_lossy().into_owned();
         fs::copy(&self.archive, host.work().join(&file))?;
         Ok(file)
     }
 
-    /// Downloaded, unpacked and renamed to `kafka` in the user's directory; a shell inside.
+    /// Unpacks the archive to `kafka` in the user's directory, and returns a shell there.
     pub fn unpack<'h>(&self, host: &'h Host) -> Result<Shell<'h>> {
         let file = self.download(host)?;
         host.types(&format!("tar xzf {file} && mv {} kafka", self.name))?.code(0)?;
@@ -111,14 +111,14 @@ impl Release {
     }
 }
 
-/// Whose key signs the archive: made for the occasion, it vouches for nothing, and shows that signing works.
+/// The id of a throwaway key that only shows that signing works.
 const KEY: &str = "judge@localhost";
 
-/// Makes [`KEY`], in `home` and nothing else there.
+/// Generates [`KEY`] in a fresh GnuPG home directory.
 fn make_key(home: &Path) -> Result<()> {
     let limit = Duration::from_secs(120);
     if home.exists() {
-        // The agent of the key before would still listen there for a while, and then go away in the middle of this one's.
+        // Stop the previous run's agent, which would otherwise exit in the middle of this run.
         let mut agent = Command::new("gpgconf");
         agent.env("GNUPGHOME", home).args(["--kill", "gpg-agent"]);
         process::checked(&mut agent, limit).context("gpgconf, of gnupg")?;
@@ -132,7 +132,7 @@ fn make_key(home: &Path) -> Result<()> {
     process::checked(&mut gpg, limit).context("a key (gpg, of gnupg)").map(drop)
 }
 
-/// What one does with vi: the lines `KEY=...` become these; what was not there comes at the end.
+/// Edits a properties file: each `KEY=VALUE` replaces the line with the same key, or is appended.
 pub fn vi(file: &Path, lines: &[&str]) -> Result<()> {
     let text = fs::read_to_string(file).with_context(|| file.display().to_string())?;
     let key = |line: &str| line.split('=').next().unwrap_or_default().trim().to_owned();
@@ -150,7 +150,7 @@ pub fn vi(file: &Path, lines: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// The file without the lines of these keys.
+/// Removes these keys from a properties file.
 pub fn without(file: &Path, keys: &[&str]) -> Result<()> {
     let text = fs::read_to_string(file)?;
     let kept = text.lines().filter(|line| !keys.iter().any(|key| line.starts_with(&format!("{key}="))));
@@ -158,7 +158,7 @@ pub fn without(file: &Path, keys: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Where a node's console listens unless its file says otherwise, for its own machine only.
+/// Returns the default console address of a node, which is on loopback.
 pub fn console(node_id: u16) -> String {
     format!("127.0.0.1:{}", 8780 + node_id % 100)
 }
@@ -186,7 +186,7 @@ pub fn ids(list: &str) -> Vec<i32> {
     ids
 }
 
-/// Until no server of the machine is left, with all that it held: a process that is killed lets go of its locks last.
+/// Waits until no server process is left on the machine. A killed process releases its locks last.
 pub fn gone(sh: &Shell<'_>) -> Result<()> {
     let left = "ps -o stat= -C ottla | grep -qv '^Z'";
     host::until("the servers end", SOON, || Ok(sh.types(left)?.code != 0)).map(drop)

@@ -1,5 +1,6 @@
-//! The router of a cloud: hands connections to an external address on to a machine's own, so that a machine which calls
-//! itself by its external address meets itself as a stranger (S1-18). Runs as a program of a machine.
+//! A TCP relay that simulates cloud NAT: it forwards connections from a machine's external address to its
+//! internal one, so that a node that dials itself appears as a remote peer (S1-18). It runs on the router
+//! machine.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -15,7 +16,7 @@ pub fn serve(outside: &str, inside: &str, ports: &[&str]) -> Result<()> {
         let to = format!("{inside}:{port}");
         served.push(thread::spawn(move || {
             for near in listener.incoming().flatten() {
-                // Nobody there: the caller's connection ends at once, as a refused one.
+                // If nothing listens, drop the connection immediately, like a refused one.
                 let Ok(far) = TcpStream::connect(&to) else { continue };
                 let _ = join(near, far);
             }

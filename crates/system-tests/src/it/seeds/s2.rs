@@ -1,4 +1,4 @@
-//! S2: three brokers in one machine, and what the text claims about them.
+//! S2: three brokers on one machine, and the tutorial's claims about them.
 
 use std::fs;
 use std::time::Duration;
@@ -16,7 +16,7 @@ pub fn replay(book: &mut Book, release: &Release) -> Result<()> {
     let lan = Lan::new('c')?;
     let vm = lan.machine("vm", &["10.5.0.1/24"], "")?;
     let tree = release.unpack(&vm)?;
-    // As packages of Kafka have it: the tools are on the path, and have no suffix.
+    // As in Kafka's distribution packages, the tools are on PATH and have no suffix.
     let sh = tree.with_path(&tree.cwd.join("bin").display().to_string());
     three(book, &sh)?;
     topics(book, &sh);
@@ -123,7 +123,7 @@ fn topics(book: &mut Book, sh: &Shell<'_>) {
             .seen()
         },
     );
-    book.row("S2-03", "249 letters are a name, 250 are none", || {
+    book.row("S2-03", "a topic name may have 249 characters, but not 250", || {
         sh.types(&format!("{create} --topic $(printf 'a%.0s' $(seq 249))"))?.code(0)?;
         sh.types(&format!("{create} --topic $(printf 'b%.0s' $(seq 250))"))?.code(1)?.says("249")?.seen()
     });
@@ -143,7 +143,7 @@ fn topics(book: &mut Book, sh: &Shell<'_>) {
 }
 
 fn leaders(book: &mut Book, sh: &Shell<'_>) {
-    book.row("S2-09", "every broker tells the same leaders", || {
+    book.row("S2-09", "every broker reports the same leaders", || {
         let mut told = Vec::new();
         for id in 1..=3 {
             let typed =
@@ -175,7 +175,7 @@ fn leaders(book: &mut Book, sh: &Shell<'_>) {
     );
     book.row("S2-06", "a leader moves: a running producer follows at once", || {
         sh.types(&format!("kafka-topics {AT} --create --topic moves --replica-assignment 1:2"))?.code(0)?;
-        // Kafka's verifiable producer tries nothing again: the console's does.
+        // Use the console producer, because Kafka's verifiable producer does not retry.
         let typed = format!("(for i in $(seq 400); do echo $i; sleep 0.01; done) | kafka-console-producer --topic moves {AT}");
         let producer = sh.leaves(&format!("({typed})"), "moves")?;
         std::thread::sleep(Duration::from_secs(2));
@@ -188,7 +188,7 @@ fn leaders(book: &mut Book, sh: &Shell<'_>) {
             Ok(partitions(&said.stdout).iter().all(|p| p.1 == "2"))
         })?;
         let text = producer.ended()?;
-        // Without a group: its first rebalance would wait for three seconds.
+        // Consume without a group, whose first rebalance would take three seconds.
         let read = format!("kafka-console-consumer --topic moves --partition 0 --offset earliest --timeout-ms 4000 {AT}");
         let said = sh.types(&read)?;
         let numbers: Vec<u32> = said.stdout.lines().filter_map(|l| l.parse().ok()).collect();
@@ -199,17 +199,21 @@ fn leaders(book: &mut Book, sh: &Shell<'_>) {
 
 fn down(book: &mut Book, sh: &Shell<'_>) -> Result<()> {
     sh.types("kill -9 $(pgrep -f server3.properties)")?.code(0)?;
-    book.row("S2-08", "the one listed server is down: its address and why, in 5 s; list several", || {
-        let typed = "kafka-topics --bootstrap-server localhost:9096 --list";
-        let said = sh.types(typed)?.code(1)?.within(Duration::from_secs(6))?;
-        said.says("localhost:9096")?.says("refused")?.seen()
-    });
+    book.row(
+        "S2-08",
+        "the only bootstrap server is down: its address and the cause are reported within 5 s",
+        || {
+            let typed = "kafka-topics --bootstrap-server localhost:9096 --list";
+            let said = sh.types(typed)?.code(1)?.within(Duration::from_secs(6))?;
+            said.says("localhost:9096")?.says("refused")?.seen()
+        },
+    );
     book.row("S2-08", "with the others listed it works", || {
         let said =
             sh.types("kafka-topics --bootstrap-server localhost:9096,localhost:9092 --list")?.code(0)?;
         said.out("names")?.seen_at("names")
     });
-    book.row("S2-04", "with one of three down the message tells which is not alive", || {
+    book.row("S2-04", "with one of three brokers down, the error names it", || {
         until("fenced", SOON, || {
             let said = sh.types(&format!("kafka-topics {AT} --describe --topic names"))?;
             Ok(partitions(&said.stdout).iter().all(|p| p.1 != "3" && !ids(&p.3).contains(&3)))
@@ -250,7 +254,7 @@ fn grows(book: &mut Book, sh: &Shell<'_>) -> Result<()> {
             said.code(0)?.seen()
         },
     );
-    book.row("S2-10", "it joined empty: its log says so, and how partitions come to it", || {
+    book.row("S2-10", "an empty new broker logs how to move partitions to it", || {
         let said = sh.types("cat logs/server-4.log")?.code(0)?;
         let said = said.out("broker 4 has no partitions")?.out("ottla rebalance --plan")?;
         Ok(said.line("no partitions"))

@@ -12,7 +12,7 @@ use super::{Release, SOON, ids, partitions, vi};
 const THREE: &str = "192.168.1.93:9091,192.168.1.93:9092,192.168.1.93:9093";
 const ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 
-/// A file as Kafka 3's tree had it, with the tutorial's changes.
+/// Returns a Kafka 3 configuration file with the tutorial's changes.
 fn old_file(id: u32) -> String {
     format!(
         "broker.id={id}\nlisteners=PLAINTEXT://192.168.1.93:909{id}\nnum.network.threads=3\nnum.io.threads=8\n\
@@ -41,7 +41,7 @@ pub fn replay(book: &mut Book, release: &Release) -> Result<()> {
     Ok(())
 }
 
-/// ZooKeeper's step, and its file.
+/// Tests the tutorial's ZooKeeper step and its ZooKeeper-mode configuration.
 fn era(book: &mut Book, sh: &Shell<'_>) -> Result<()> {
     book.row("S4-02 T-15", "zookeeper-server-start.sh: not needed, exit 0; the stop script too", || {
         let said = sh.types("bin/zookeeper-server-start.sh config/zookeeper.properties")?.code(0)?;
@@ -51,7 +51,7 @@ fn era(book: &mut Book, sh: &Shell<'_>) -> Result<()> {
     fs::write(sh.cwd.join("config/server1.properties"), old_file(1))?;
     book.row(
         "S4-01 S1-02",
-        "an old file: named as one, the command that converts it, exit 1; never in place",
+        "a ZooKeeper-mode file is rejected with the migration command, which leaves it unchanged",
         || {
             let said = sh.types("bin/kafka-server-start.sh config/server1.properties")?.code(1)?;
             let said = said.says("ZooKeeper-era file")?.says("config migrate")?;
@@ -79,7 +79,7 @@ fn era(book: &mut Book, sh: &Shell<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The three files, brought up to date as the tutorial names them.
+/// Converts the tutorial's three files to KRaft.
 fn files(book: &mut Book, sh: &Shell<'_>) -> Result<()> {
     let names = ["server.properties", "server2.properties", "server3.properties"];
     for (at, name) in names.iter().enumerate() {
@@ -162,14 +162,14 @@ fn start<'h>(book: &mut Book, sh: &Shell<'h>) -> Result<Vec<Left<'h>>> {
         }
         Ok(nodes[1].text().lines().nth(1).unwrap_or_default().to_owned())
     });
-    book.row("S4-09", "as many in sync as replicas, for transactions: warned of", || {
+    book.row("S4-09", "a transaction min ISR equal to the replication factor causes a warning", || {
         let text = nodes[0].text();
         let line = text.lines().find(|l| l.contains("WARN") && l.contains("transaction.state.log.min.isr"));
         let line = line.with_context(|| tail(&text))?;
         ensure!(line.contains("any broker") && line.contains("down stops transactions"), "{line}");
         Ok(line.to_owned())
     });
-    book.row("S4-10", "the price of a flush after every 2 messages is warned of", || {
+    book.row("S4-10", "flushing every 2 messages causes a performance warning", || {
         let text = nodes[0].text();
         let line = text.lines().find(|l| l.contains("WARN") && l.contains("log.flush.interval.messages"));
         Ok(line.with_context(|| tail(&text))?.to_owned())
@@ -198,7 +198,7 @@ fn topic(book: &mut Book, sh: &Shell<'_>) {
         ensure!(all.iter().all(|p| ids(&p.3) == [1, 2, 3]), "{}", said.stdout);
         Ok(format!("leaders per broker {leads:?}"))
     });
-    book.row("S4-14", "--broker-list: as --bootstrap-server, one line on stderr that it is old", || {
+    book.row("S4-14", "--broker-list works like --bootstrap-server, with one deprecation line on stderr", || {
         let typed = format!(
             "printf 'one\\ntwo\\nthree\\n' | ./kafka-console-producer.sh --broker-list {THREE} --topic test"
         );
@@ -270,7 +270,7 @@ fn flushes(book: &mut Book, sh: &Shell<'_>) {
 }
 
 fn console(book: &mut Book, sh: &Shell<'_>) {
-    book.row("S4-16 T-12", "a page of its own shows topic test, its partitions and messages", || {
+    book.row("S4-16 T-12", "the console shows topic test, its partitions and its records", || {
         let ports = sh.types("ss -Hltn | awk '{print $4}' | sed 's/.*://' | sort -u")?.stdout;
         let others = ports.split_whitespace().filter(|p| !p.starts_with("909") && !p.starts_with("1909"));
         let mut consoles = Vec::new();
@@ -296,7 +296,7 @@ fn console(book: &mut Book, sh: &Shell<'_>) {
     });
 }
 
-/// No ZooKeeper to clean: what is stale is found out by its ids.
+/// There is no ZooKeeper state to clean up. Stale directories are detected by their ids.
 fn stale(book: &mut Book, sh: &Shell<'_>) {
     book.row("S4-03 T-15", "a directory of another node id: both ids, both places, what to do", || {
         let odd = sh.cwd.join("config/odd.properties");

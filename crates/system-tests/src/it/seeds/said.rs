@@ -1,4 +1,4 @@
-//! What a typed command said and how it ended, and what one may expect of that.
+//! The output and exit status of a shell command, with chainable assertions.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::process::Output;
 #[derive(Clone, Debug)]
 pub struct Said {
     pub typed: String,
-    /// As a shell gives it: 128 and the signal when one ended it.
+    /// The exit status as a shell reports it: 128 plus the signal number if the command was killed.
     pub code: i32,
     pub stdout: String,
     pub stderr: String,
@@ -36,7 +36,7 @@ impl Said {
         )
     }
 
-    /// It ended with this code.
+    /// Asserts the exit status.
     pub fn code(self, code: i32) -> Result<Said> {
         ensure!(self.code == code, "exit {code} expected: {}", self.shown());
         Ok(self)
@@ -52,16 +52,16 @@ impl Said {
         Ok(self)
     }
 
-    /// On either stream.
+    /// Asserts that standard output or standard error contains `word`.
     pub fn says(self, word: &str) -> Result<Said> {
         let both = self.stdout.contains(word) || self.stderr.contains(word);
-        ensure!(both, "it does not say `{word}`: {}", self.shown());
+        ensure!(both, "the output lacks `{word}`: {}", self.shown());
         Ok(self)
     }
 
     pub fn lacks(self, word: &str) -> Result<Said> {
         let neither = !self.stdout.contains(word) && !self.stderr.contains(word);
-        ensure!(neither, "it says `{word}`: {}", self.shown());
+        ensure!(neither, "the output contains `{word}`: {}", self.shown());
         Ok(self)
     }
 
@@ -80,25 +80,25 @@ impl Said {
         Ok(self)
     }
 
-    /// Any expectation over the whole of it.
+    /// Asserts a custom condition.
     pub fn that(self, what: &str, so: impl FnOnce(&Said) -> bool) -> Result<Said> {
         ensure!(so(&self), "{what}: {}", self.shown());
         Ok(self)
     }
 
-    /// The line with `word`, else the first: what the table shows.
+    /// Returns the first line that contains `word`, or an empty string.
     pub fn line(&self, word: &str) -> String {
         let mut lines = self.stdout.lines().chain(self.stderr.lines());
         lines.find(|line| line.contains(word)).unwrap_or_default().trim().to_owned()
     }
 
-    /// What was seen, for the table.
+    /// Returns the first non-empty line and the exit status, for the result table.
     pub fn seen(self) -> Result<String> {
         let first = self.stdout.lines().chain(self.stderr.lines()).find(|line| !line.trim().is_empty());
         Ok(format!("{} (exit {})", first.unwrap_or("silence").trim(), self.code))
     }
 
-    /// What was seen, with one line picked out.
+    /// Returns the line that contains `word` and the exit status, for the result table.
     pub fn seen_at(self, word: &str) -> Result<String> {
         Ok(format!("{} (exit {})", self.line(word), self.code))
     }

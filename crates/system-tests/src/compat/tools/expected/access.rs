@@ -1,10 +1,9 @@
-//! Access control and tokens, and other tools in the hands of a user who is denied: what differs, and why.
+//! Expected differences for ACLs, delegation tokens, and other tools run by an unauthorized user.
 
 use super::{Expected, What, any, server, tool};
 
-const REFUSED: &str = "each address that refuses the login is named, with the broker's words";
-const NAMED: &str =
-    "a request that is denied is named by its API; Apache Kafka prints its connection and its session";
+const REFUSED: &str = "Ottla names each address that failed authentication, with the broker's message";
+const NAMED: &str = "Ottla names the API of a denied request; Apache Kafka prints its connection and session";
 
 pub const ENTRIES: &[Expected] = &[
     // kafka-acls
@@ -12,13 +11,13 @@ pub const ENTRIES: &[Expected] = &[
         "kafka-acls",
         "*",
         What::Lines(&["-out| java.*", "-out| joptsimple.*", "-out| ", "+err| Value [*"]),
-        "an error is said in one sentence; Apache's tool prints the exception with its trace behind it",
+        "Ottla prints a one-line error; Apache's tool adds the exception and its stack trace",
     ),
     tool(
         "kafka-acls",
         "*{dir}/missing.properties*",
         What::Lines(&["-out| Error while executing ACL command: {dir}/missing.properties"]),
-        "a file that is not there is told as such, on standard error",
+        "Ottla reports a missing file as missing, on standard error",
     ),
     tool(
         "kafka-acls",
@@ -28,7 +27,7 @@ pub const ENTRIES: &[Expected] = &[
             "+exit 0",
             "-out| Error while executing ACL command: Cannot invoke \"java.io.Console*",
         ]),
-        "the question may be answered through a pipe, too; Apache's tool needs a terminal and fails without",
+        "Ottla also reads the confirmation from a pipe; Apache's tool fails without a terminal",
     ),
     any(
         "kafka-acls",
@@ -41,7 +40,7 @@ pub const ENTRIES: &[Expected] = &[
             "-err| ResourceType * only supports operations [*",
             "+err| ResourceType * only supports operations [*",
         ]),
-        "Apache's tool lists operations in the order of a Java set, which it draws anew each time it is started",
+        "Apache's tool lists operations in the order of a Java set, which varies between runs",
     ),
     server(
         "kafka-acls",
@@ -72,7 +71,7 @@ pub const ENTRIES: &[Expected] = &[
             "-err| Cannot invoke \"java.lang.Long.longValue()\" *",
             "+err| Option max-life-time-period requires an argument",
         ]),
-        "a missing value is named, where Apache's tool tells of a NullPointerException",
+        "Ottla names the missing value; Apache's tool reports a NullPointerException",
     ),
     tool(
         "kafka-delegation-tokens",
@@ -83,7 +82,7 @@ pub const ENTRIES: &[Expected] = &[
             "+out| ",
             "+out| {uuid} {hmac} User:alice *",
         ]),
-        "without --owner-principal all tokens are shown that the user may see, as the help says; Apache's tool asks for those of nobody",
+        "without --owner-principal all tokens are shown that the user may see, as the help says; Apache's tool requests an empty list of owners",
     ),
     any(
         "kafka-delegation-tokens",
@@ -135,6 +134,6 @@ pub const ENTRIES: &[Expected] = &[
             "+err| org.apache.kafka.common.errors.TopicAuthorizationException: Not authorized to access topics: [d-seen]",
             "+err| org.apache.kafka.common.errors.GroupAuthorizationException: Not authorized to access group: d-seen",
         ]),
-        "what went wrong is a plain line; Apache's is one of log4j's, left out here",
+        "Ottla prints the error as a plain line; Apache's is a log4j line, which is masked",
     ),
 ];

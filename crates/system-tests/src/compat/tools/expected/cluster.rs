@@ -1,4 +1,4 @@
-//! Topics, configurations, brokers and quorums: what differs, and why.
+//! Expected differences for topics, configurations, brokers and quorums.
 
 use super::{DRAWN, Expected, SORTED, What, any, server, tool};
 
@@ -11,7 +11,7 @@ pub const ENTRIES: &[Expected] = &[
         "kafka-topics",
         "--bootstrap-server no* --list",
         What::Lines(&["+err| org.apache.kafka.common.config.ConfigException: *"]),
-        "what is wrong with the address is told beside Apache's \"Failed to create new KafkaAdminClient\"",
+        "Ottla explains the invalid address in addition to Apache's \"Failed to create new KafkaAdminClient\"",
     ),
     any(
         "kafka-topics",
@@ -35,7 +35,7 @@ pub const ENTRIES: &[Expected] = &[
         "kafka-configs",
         "*--broker 7*",
         What::Lines(&["+err| the cluster has no live node 7"]),
-        "the cause of a time-out is told",
+        "Ottla reports the cause of a timeout",
     ),
     server(
         "kafka-configs",
@@ -69,7 +69,7 @@ pub const ENTRIES: &[Expected] = &[
             "-err| *UnknownTopicOrPartitionException: ",
             "+err| *UnknownTopicOrPartitionException: This server does not host this topic-partition.",
         ]),
-        "the answer has a message where Apache Kafka's has none",
+        "Ottla's response has an error message; Apache Kafka's has none",
     ),
     // kafka-get-offsets
     tool(
@@ -81,7 +81,7 @@ pub const ENTRIES: &[Expected] = &[
             "+out| go-b:0:2",
             "-err| Error occurred: broker-list is not a recognized option",
         ]),
-        "old scripts go on working",
+        "Ottla still accepts the removed option, so that old scripts work",
     ),
     // kafka-delete-records
     any("kafka-delete-records", "*", What::DrawnOrder, DRAWN),
@@ -89,7 +89,7 @@ pub const ENTRIES: &[Expected] = &[
         "kafka-delete-records",
         "*/*.json",
         What::Lines(&["+err|     EOF while parsing *", "+err|     No such file or directory (os error 2)"]),
-        "the cause is told",
+        "Ottla reports the cause",
     ),
     tool(
         "kafka-delete-records",
@@ -98,7 +98,7 @@ pub const ENTRIES: &[Expected] = &[
             "-out| partition: none-0*TimeoutException*",
             "+out| partition: none-0*UnknownTopicOrPartitionException*",
         ]),
-        "an unknown topic is told at once; Apache's client asks again until its time is over",
+        "Ottla reports an unknown topic immediately; Apache's client retries until it times out",
     ),
     server(
         "kafka-delete-records",
@@ -107,13 +107,13 @@ pub const ENTRIES: &[Expected] = &[
             "-out| partition: none-0*TimeoutException*",
             "+out| partition: none-0*TimeoutException*",
         ]),
-        "the message counts how often Apache's client asked",
+        "the message contains the retry count of Apache's client",
     ),
     tool(
         "kafka-delete-records",
         "*{dead}*",
         What::Lines(&["-exit 0", "+exit 1", "-out| *", "+err| *TimeoutException: *"]),
-        "an unreachable cluster is told once and ends the tool with 1; Apache's tells it of each partition and ends with 0",
+        "Ottla reports an unreachable cluster once and exits with 1; Apache's tool reports it per partition and exits with 0",
     ),
     // kafka-log-dirs
     tool("kafka-log-dirs", "*", What::Order, SORTED),
@@ -140,7 +140,7 @@ pub const ENTRIES: &[Expected] = &[
         "kafka-cluster",
         "*--config *--command-config *",
         What::Lines(&["-err| net.sourceforge.argparse4j.*"]),
-        "an error is said in one sentence; Apache's tools print the exception with its trace behind it",
+        "Ottla prints a one-line error; Apache's tools add the exception and its stack trace",
     ),
     tool(
         "kafka-cluster",
@@ -149,21 +149,21 @@ pub const ENTRIES: &[Expected] = &[
             "-err| Failed to create new KafkaAdminClient",
             "+err| *ConfigException: Invalid url *",
         ]),
-        "what is wrong with the address is told, not that no client was made",
+        "Ottla explains the invalid address instead of reporting a failure to create the client",
     ),
     // kafka-features
     tool(
         "kafka-features",
         "*--node-id 7",
         What::Lines(&["+err| the cluster has no live node 7"]),
-        "the cause of a time-out is told",
+        "Ottla reports the cause of a timeout",
     ),
     // kafka-metadata-quorum
     tool(
         "kafka-metadata-quorum",
         "*{dead}*",
         What::Lines(&["+err| localhost:{number}: connection refused *", "+err| next: *"]),
-        "each address that does not answer is named with its own cause",
+        "Ottla names each unreachable address with its cause",
     ),
     tool(
         "kafka-metadata-quorum",
@@ -207,7 +207,7 @@ pub const ENTRIES: &[Expected] = &[
         "kafka-leader-election",
         "*broken.json",
         What::Lines(&["+err| {dir}/broken.json: EOF while parsing *", "+err|     "]),
-        "the place of a fault in a file is told",
+        "Ottla reports the position of the error in the file",
     ),
     tool(
         "kafka-leader-election",
@@ -215,7 +215,7 @@ pub const ENTRIES: &[Expected] = &[
         What::Lines(&[
             "+err| *TimeoutException: Timed out waiting for a node assignment. Call: electLeaders",
         ]),
-        "the cause of a time-out is told",
+        "Ottla reports the cause of a timeout",
     ),
     // kafka-reassign-partitions
     tool(
@@ -228,7 +228,7 @@ pub const ENTRIES: &[Expected] = &[
             "-out|  at [Source: *",
             "-out| ",
         ]),
-        "an error is said in one sentence; Apache's tool prints the exception with its trace behind it",
+        "Ottla prints a one-line error; Apache's tool adds the exception and its stack trace",
     ),
     tool(
         "kafka-reassign-partitions",
@@ -239,18 +239,18 @@ pub const ENTRIES: &[Expected] = &[
             "+err| {dir}/broken.json: EOF while parsing *",
             "+err|     ",
         ]),
-        "the place of a fault in a file is told, by another reader of JSON",
+        "Ottla reports the position of the error, using a different JSON parser",
     ),
     tool(
         "kafka-reassign-partitions",
         "*{dir}/missing.properties",
         What::Lines(&["-out| Error: {dir}/missing.properties"]),
-        "a file that is not there is told as such, on standard error",
+        "Ottla reports a missing file as missing, on standard error",
     ),
     tool(
         "kafka-reassign-partitions",
         "*/seven.json --command-config *",
         What::Lines(&["+err| the cluster has no live node 7"]),
-        "the cause of a time-out is told",
+        "Ottla reports the cause of a timeout",
     ),
 ];

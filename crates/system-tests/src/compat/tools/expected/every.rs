@@ -1,4 +1,4 @@
-//! Every tool: what differs, and why.
+//! Expected differences that apply to every tool.
 
 use super::{Expected, What, tool};
 
@@ -7,7 +7,7 @@ pub const ENTRIES: &[Expected] = &[
         "*",
         "*--help",
         What::HelpOnStdout,
-        "help that was asked for is an answer: standard output, exit code 0",
+        "Ottla prints requested help on standard output and exits with 0",
     ),
     tool(
         "*",
@@ -19,13 +19,13 @@ pub const ENTRIES: &[Expected] = &[
             "-err| com.fasterxml.*",
             "-err| ",
         ]),
-        "an error is said in one sentence; Apache's tools print the exception with its trace behind it",
+        "Ottla prints a one-line error; Apache's tools add the exception and its stack trace",
     ),
     tool(
         "*",
         "*",
         What::Lines(&["+err|     did you mean *", "+err|     next: *", "+err|     cause: *"]),
-        "an error is followed by its cause and by what to type next",
+        "Ottla follows an error with its cause and a suggested next step",
     ),
     tool(
         "*",
@@ -35,7 +35,7 @@ pub const ENTRIES: &[Expected] = &[
             "+err|   localhost:1: connection refused (127.0.0.1:1): no server is listening there",
             "+err|   no.such.host.invalid:9092: the host name does not resolve: *",
         ]),
-        "each address that does not answer is named with its own cause",
+        "Ottla names each unreachable address with its cause",
     ),
     tool(
         "*",
@@ -45,13 +45,13 @@ pub const ENTRIES: &[Expected] = &[
             "+err| *{dir}/missing.*: No such file or directory (os error 2)",
             "+err| No such file or directory (os error 2)",
         ]),
-        "a file that is not there is told as such, not by its bare name",
+        "Ottla reports a missing file as missing, not just its name",
     ),
     tool(
         "*",
         "*",
         What::Lines(&["-out| *deprecated*", "+err| *deprecated*"]),
-        "notices of old flags go to standard error, so that pipes stay clean",
+        "Ottla prints deprecation warnings on standard error, so that pipes stay clean",
     ),
     tool(
         "*",
@@ -59,24 +59,24 @@ pub const ENTRIES: &[Expected] = &[
         What::Lines(&[
             "+err| Option --broker-list is no longer an option of Apache Kafka and is taken as --bootstrap-server.*",
         ]),
-        "old scripts go on working",
+        "Ottla still accepts the removed option, so that old scripts work",
     ),
     tool(
         "*",
         "*{dead}*",
         What::Lines(&["+err| *TimeoutException: Timed out waiting for a node assignment.*"]),
-        "the exception is told once; Apache's tools tell it in their traces, with the call that waited",
+        "Ottla prints the exception once; Apache's tools print it in a stack trace, with the pending call",
     ),
     tool(
         "*",
         "*--zookeeper *",
         What::Lines(&["+err| --zookeeper is gone: *"]),
-        "what took the place of ZooKeeper's address is explained",
+        "Ottla explains what replaces --zookeeper",
     ),
     tool(
         "*",
         "*",
         What::Lines(&["+err| WARN *"]),
-        "a warning is a plain line; Apache's are log4j's, left out here, or are not given",
+        "Ottla prints warnings as plain lines; Apache's are masked log4j lines, or absent",
     ),
 ];

@@ -1,4 +1,4 @@
-//! Files of nodes, and their starts: what differs, and why.
+//! Expected differences for the tools that format, inspect and start nodes.
 
 use super::{Expected, Side, What, any, tool};
 
@@ -12,7 +12,7 @@ pub const ENTRIES: &[Expected] = &[
             "+err|     found: *",
             "+err| {dir}/* (log.dirs in {dir}/*.properties)",
         ]),
-        "what is there, which line of which file says so, and what to type next",
+        "Ottla adds the directory's contents, the source of the setting and the next step",
     ),
     any(
         "kafka-storage",
@@ -36,7 +36,7 @@ pub const ENTRIES: &[Expected] = &[
             "+err|     allowed: *",
             "+err| node.id is missing: *",
         ]),
-        "an error is said in one sentence, of a file everything that is wrong with it; Apache's tool dies of an exception",
+        "Ottla prints one line per error, for every error in a file; Apache's tool throws an uncaught exception",
     ),
     // kafka-dump-log
     tool(
@@ -81,7 +81,7 @@ pub const ENTRIES: &[Expected] = &[
         "kafka-server-start",
         "--version",
         What::Lines(&["-out| 4.3.1", "+out| ottla * (serves Apache Kafka 4.3.1)"]),
-        "whose server it is, is said, too",
+        "Ottla prints its own name and version too",
     ),
     tool(
         "kafka-server-start",
@@ -99,7 +99,7 @@ pub const ENTRIES: &[Expected] = &[
             "+err| --override 'node.id': expected property=value",
             "+err| no-such-flag is not a recognized option",
         ]),
-        "why the node does not start is told on standard error; Apache's says it in its log, left out here",
+        "Ottla prints startup errors on standard error; Apache Kafka logs them, and the log is masked",
     ),
     // kafka-metadata-shell
     tool(
@@ -110,7 +110,7 @@ pub const ENTRIES: &[Expected] = &[
             "+exit 1",
             "+err| Unexpected error: {dir}/shell/broken.checkpoint: byte 0: *",
         ]),
-        "a file without metadata is told; Apache's shell waits for ever for what never comes",
+        "Ottla reports a file without metadata; Apache's shell hangs",
     ),
     any(
         "kafka-metadata-shell",
@@ -147,4 +147,4 @@ pub const ENTRIES: &[Expected] = &[
 ];
 
 const LUCK: &str =
-    "Apache's shell begins as soon as it has read one batch of a log: what it lacks is a matter of luck";
+    "Apache's shell starts after the first batch of a log, so what it has loaded depends on timing";

@@ -1,11 +1,11 @@
-//! Groups and transactions: what differs, and why.
+//! Expected differences for groups and transactions.
 
 use super::{DRAWN, Expected, SORTED, Side, What, any, server, tool};
 
 const MEMBERS: &str = "Apache Kafka has the members of a group in the order of a hash map of their ids";
 const LAST_LEFT: &str = "when its last member leaves a consumer or share group, its assignment keeps its epoch, as in Apache Kafka 4.3; \
                          4.4 writes one more record and raises it";
-const VERSION: &str = "all tools of ours tell one version, also those that have the flags of 4.4";
+const VERSION: &str = "all of Ottla's tools report one version, even those that have the flags of 4.4";
 
 pub const ENTRIES: &[Expected] = &[
     // kafka-consumer-groups
@@ -13,13 +13,13 @@ pub const ENTRIES: &[Expected] = &[
         "kafka-consumer-groups",
         "*",
         What::Lines(&["-exit 0", "+exit 1"]),
-        "an error ends the tool with 1; Apache's ends with 0 after most errors",
+        "Ottla exits with 1 after an error; Apache's tool exits with 0 after most errors",
     ),
     tool(
         "kafka-consumer-groups",
         "--bootstrap-server nonsense --list",
         What::Lines(&["+err| org.apache.kafka.common.config.ConfigException: *"]),
-        "what is wrong with the address is told beside Apache's \"Failed to create new KafkaAdminClient\"",
+        "Ottla explains the invalid address in addition to Apache's \"Failed to create new KafkaAdminClient\"",
     ),
     tool(
         "kafka-consumer-groups",
@@ -34,13 +34,13 @@ pub const ENTRIES: &[Expected] = &[
             "-out| The regular expression `[` is invalid: *",
             "+out| The regular expression `[` is invalid: *",
         ]),
-        "what is wrong with a regular expression is said in our words",
+        "Ottla uses a different regular expression parser, with different messages",
     ),
     tool(
         "kafka-consumer-groups",
         "*.csv --dry-run",
         What::Lines(&["-err|  at [Source: *"]),
-        "an error is said in one sentence; Apache's tools print the exception with its trace behind it",
+        "Ottla prints a one-line error; Apache's tools add the exception and its stack trace",
     ),
     tool(
         "kafka-consumer-groups",
@@ -51,13 +51,13 @@ pub const ENTRIES: &[Expected] = &[
             "-out| GROUP *",
             "+out| Error: * due to line 1: the partition is not a number: *",
         ]),
-        "the line of a file that cannot be read is told, and nothing else",
+        "Ottla reports only the invalid line of the file",
     ),
     tool(
         "kafka-consumer-groups",
         "*{dir}/missing.properties",
         What::Lines(&["-out| ", "-out| Error: *NoSuchFileException: {dir}/missing.properties"]),
-        "a file that is not there is told as such, on standard error",
+        "Ottla reports a missing file as missing, on standard error",
     ),
     any("kafka-consumer-groups", "*--describe --group cm-* --members*", What::DrawnOrder, MEMBERS),
     server(
@@ -91,14 +91,14 @@ pub const ENTRIES: &[Expected] = &[
         "kafka-share-groups",
         "*",
         What::Lines(&["-exit 0", "+exit 1"]),
-        "an error ends the tool with 1; Apache's ends with 0 after most errors",
+        "Ottla exits with 1 after an error; Apache's tool exits with 0 after most errors",
     ),
     // kafka-streams-groups
     tool(
         "kafka-streams-groups",
         "*",
         What::Lines(&["-exit 0", "+exit 1"]),
-        "an error ends the tool with 1; Apache's ends with 0 after most errors",
+        "Ottla exits with 1 after an error; Apache's tool exits with 0 after most errors",
     ),
     // kafka-share-groups
     any("kafka-share-groups", "*", What::DrawnOrder, DRAWN),
@@ -117,7 +117,7 @@ pub const ENTRIES: &[Expected] = &[
             "-out| Error: Executing share group command failed due to Cannot parse argument 'x' of option to-offset",
             "+err| Cannot parse argument 'x' of option to-offset",
         ]),
-        "arguments are looked at before anything is done",
+        "Ottla validates the arguments first",
     ),
     tool(
         "kafka-share-groups",
@@ -127,7 +127,7 @@ pub const ENTRIES: &[Expected] = &[
             "+out| GROUP * NEW-OFFSET",
             "+out| sg-live * sg-b * 0 * 0",
         ]),
-        "a partition that nobody has read yet goes to its end; Apache's tool tells of a NullPointerException",
+        "Ottla resets an unread partition to its end; Apache's tool reports a NullPointerException",
     ),
     // kafka-streams-groups
     tool("kafka-streams-groups", "--version", What::Lines(&["-out| 4.4.0", "+out| 4.3.1"]), VERSION),
@@ -172,7 +172,7 @@ pub const ENTRIES: &[Expected] = &[
             "+err| --*",
             "+err|  *",
         ]),
-        "arguments are looked at before anything is done, and the help is shown with what is wrong",
+        "Ottla validates the arguments first, and prints the help with the error",
     ),
     // kafka-transactions
     server(
@@ -190,12 +190,12 @@ pub const ENTRIES: &[Expected] = &[
             "-err| Failed to describe producers for partition *: Timed out waiting for a node assignment. Call: describeProducers(api=METADATA).*",
             "+err| Failed to describe producers for partition *: Timed out waiting for a node assignment. Call: describeProducers(api=METADATA).*",
         ]),
-        "no partition, no leader: Apache's tool asks again until its time is over, and says by chance what it waited for or how often it asked",
+        "without a leader, Apache's tool retries until it times out, and reports either the pending call or its retry count",
     ),
     tool(
         "kafka-transactions",
         "*-v*",
         What::Lines(&["-out| 4.3.1 (Commit:*", "+out| 4.3.1"]),
-        "a version of ours is no commit of Apache Kafka",
+        "Ottla has no Apache Kafka commit id",
     ),
 ];

@@ -1,5 +1,5 @@
-//! Every difference between Apache Kafka's tools and nodes and ours that the judge of the tools meets, with its reason.
-//! An entry (or one of its patterns) that no longer matches anything is an error.
+//! Every known difference between Apache Kafka's tools and nodes and Ottla's, with its reason. An entry or
+//! pattern that no longer matches anything is an error.
 
 mod access;
 mod cluster;
@@ -8,43 +8,45 @@ mod files;
 mod groups;
 mod records;
 
-/// A difference that is meant, or known.
+/// An intended or known difference.
 pub struct Expected {
-    /// The tool, `*` for any letters.
+    /// The tool's name. `*` is a wildcard.
     pub tool: &'static str,
-    /// The invocation as its script writes it, `*` for any letters.
+    /// The invocation as written in its script. `*` is a wildcard.
     pub run: &'static str,
     pub side: Side,
     pub what: What,
     pub why: &'static str,
 }
 
-/// Whose difference it is.
+/// The tool and node combinations that an entry applies to.
 #[derive(Clone, Copy)]
 pub enum Side {
-    /// Our tools', on either node.
+    /// Ottla's tool, on either node.
     Tool,
-    /// Our node's, under either tool.
+    /// Ottla's node, with either tool.
     Server,
-    /// Only Apache's tool on our node.
+    /// Only Apache Kafka's tool on Ottla's node.
     Theirs,
-    /// Nobody's: every way but the reference.
+    /// Every combination except the reference.
     Any,
 }
 
-/// What differs.
+/// The kind of difference.
 #[derive(Clone, Copy)]
 pub enum What {
-    /// Lines of a difference: `-` the reference's, `+` the other's; then `exit N`, `out| text` or `err| text`. `*` stands for
-    /// any letters. Every pattern must match something.
+    /// Diff lines: `-` for the reference or `+` for the other, then `exit N`, `out| text` or `err| text`. `*`
+    /// is a wildcard. Every pattern must match something.
     Lines(&'static [&'static str]),
-    /// The same text on standard output with code 0 that Apache's tool prints with code 1, mostly on standard error.
+    /// Ottla prints the help on standard output with status 0. Apache's tool prints the same text with status
+    /// 1, mostly on standard error.
     HelpOnStdout,
     /// The same lines of standard output in another order, or the same objects of JSON.
     Order,
-    /// As [`What::Lines`], where Apache's tool draws an order anew each time: a run may be without the difference.
+    /// Like [`What::Lines`], for output that is nondeterministic in Apache's tool, so a run may show no
+    /// difference.
     Drawn(&'static [&'static str]),
-    /// As [`What::Order`], drawn anew each time.
+    /// Like [`What::Order`], for a nondeterministic order.
     DrawnOrder,
 }
 
@@ -67,6 +69,5 @@ pub fn all() -> impl Iterator<Item = &'static Expected> {
         .flatten()
 }
 
-const DRAWN: &str =
-    "Apache's tool draws the order anew each time it is started: that of an immutable set or map of Java";
-const SORTED: &str = "what Apache's tool has in the order of a Java hash map is sorted";
+const DRAWN: &str = "Apache's tool uses the order of an immutable Java set or map, which varies between runs";
+const SORTED: &str = "Ottla sorts what Apache's tool prints in hash map order";

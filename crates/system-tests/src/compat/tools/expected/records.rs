@@ -1,4 +1,4 @@
-//! Records written, read and measured: what differs, and why.
+//! Expected differences for the producer, consumer and performance tools.
 
 use super::{Expected, What, server, tool};
 
@@ -8,14 +8,14 @@ pub const ENTRIES: &[Expected] = &[
         "kafka-verifiable-*",
         "* missing.properties",
         What::Lines(&["+err| missing.properties: No such file or directory (os error 2)"]),
-        "a file that is not there is told as such, beside its bare name",
+        "Ottla reports a missing file as missing, in addition to its name",
     ),
     // kafka-console-producer
     tool(
         "kafka-console-producer",
         "--broker-list *",
         What::Lines(&["-exit 1", "+exit 0", "-err| *"]),
-        "old scripts go on working",
+        "Ottla still accepts the removed option, so that old scripts work",
     ),
     server(
         "kafka-console-producer",
@@ -27,7 +27,7 @@ pub const ENTRIES: &[Expected] = &[
         "kafka-console-producer",
         "*'bad topic'",
         What::Lines(&["+err| *InvalidTopicException: Invalid topics: [bad topic]"]),
-        "what was not sent, and why, is a plain line; Apache's is one of log4j's, left out here",
+        "Ottla prints the failed send as a plain line; Apache's is a log4j line, which is masked",
     ),
     tool(
         "kafka-console-producer",
@@ -37,7 +37,7 @@ pub const ENTRIES: &[Expected] = &[
             "+exit 1",
             "+err| *TimeoutException: Timed out waiting for a node assignment.",
         ]),
-        "what was typed was not sent: the exit code says so",
+        "Ottla's exit status shows that the input was not sent",
     ),
     // kafka-producer-perf-test
     tool(
@@ -47,7 +47,7 @@ pub const ENTRIES: &[Expected] = &[
             "-err| Exception in thread \"main\" java.lang.IllegalArgumentException: *",
             "+err| java.lang.IllegalArgumentException: *",
         ]),
-        "an error is said in one sentence; Apache's tool dies of an exception that nobody catches",
+        "Ottla prints a one-line error; Apache's tool throws an uncaught exception",
     ),
     tool(
         "kafka-producer-perf-test",
@@ -89,20 +89,20 @@ pub const ENTRIES: &[Expected] = &[
             "+err| org.apache.kafka.common.config.ConfigException: *",
             "+err| Unknown error when running consumer: *",
         ]),
-        "what went wrong is a plain line; Apache's is one of log4j's, left out here",
+        "Ottla prints the error as a plain line; Apache's is a log4j line, which is masked",
     ),
     tool(
         "kafka-console-consumer",
         "*--max-messages x",
         What::Lines(&["-err| Processed a total of 0 messages", "+err| *"]),
-        "an argument that is no number is named, with the flags; Apache's tool says it in a line of log4j's, left out here",
+        "Ottla names the non-numeric argument and prints the flags; Apache's error is a masked log4j line",
     ),
     // kafka-consumer-perf-test
     tool(
         "kafka-consumer-perf-test",
         "*",
         What::Lines(&["-out| start.time, end.time, *", "-out| time, threadId, *"]),
-        "arguments are looked at before the header is printed",
+        "Ottla validates the arguments before it prints the header",
     ),
     tool(
         "kafka-consumer-perf-test",
@@ -123,7 +123,7 @@ pub const ENTRIES: &[Expected] = &[
             "-err| Exception in thread \"main\" org.apache.kafka.common.*",
             "+err| org.apache.kafka.common.config.ConfigException: *",
         ]),
-        "an error is said in one sentence; Apache's tool dies of an exception that nobody catches",
+        "Ottla prints a one-line error; Apache's tool throws an uncaught exception",
     ),
     // kafka-console-consumer
     tool(
@@ -134,7 +134,7 @@ pub const ENTRIES: &[Expected] = &[
             "+err| java.util.regex.PatternSyntaxException: *",
             "+err| Processed a total of 0 messages",
         ]),
-        "what is wrong with a regular expression is said in our words",
+        "Ottla uses a different regular expression parser, with different messages",
     ),
     tool(
         "kafka-console-consumer",
@@ -145,6 +145,6 @@ pub const ENTRIES: &[Expected] = &[
             "-err| Processed a total of 0 messages",
             "+err| *TimeoutException: *",
         ]),
-        "an unreachable cluster is told and ends the tool with 1; Apache's ends with 0",
+        "Ottla reports an unreachable cluster and exits with 1; Apache's tool exits with 0",
     ),
 ];

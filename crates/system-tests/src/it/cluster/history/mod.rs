@@ -1,5 +1,5 @@
-//! `cluster-history`: Jepsen's list for Kafka (without transactions) over real processes that are killed, paused, stopped
-//! and started again.
+//! `cluster-history`: Jepsen's Kafka checks (without transactions) on real processes that are killed, paused,
+//! stopped and restarted.
 
 mod workload;
 
@@ -19,7 +19,7 @@ pub use workload::{Places, Workload};
 pub const TOPIC: &str = "history";
 pub const PARTITIONS: i32 = 2;
 pub const PROCESSES: usize = 6;
-/// How long faults last.
+/// How long faults are injected.
 const TROUBLE: Duration = Duration::from_secs(90);
 const SOON: Duration = Duration::from_secs(60);
 
@@ -89,7 +89,7 @@ fn trouble(system: System, seed: u64) -> Result<()> {
     nodes.no_panic()
 }
 
-/// Ends the workload and judges its history.
+/// Stops the workload and checks its history.
 pub fn judge(workload: Workload, faults: &[&str]) -> Result<()> {
     let history = workload.finish()?;
     let found = anomalies(&history);
@@ -107,7 +107,7 @@ pub fn judge(workload: Workload, faults: &[&str]) -> Result<()> {
         faults.len(),
         found.len()
     );
-    ensure!(taken > 500 && polls > 200, "too little was done to judge anything");
+    ensure!(taken > 500 && polls > 200, "too few operations for a meaningful check");
     ensure!(found.is_empty(), "{}", found[..found.len().min(10)].join("\n"));
     Ok(())
 }

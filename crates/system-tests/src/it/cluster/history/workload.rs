@@ -1,4 +1,5 @@
-//! Processes that send and poll at any broker that leads, and write down what they did.
+//! Client threads that produce to and fetch from the partition leaders, and record a history of their
+//! operations.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{SocketAddr, TcpStream};
@@ -15,21 +16,21 @@ use crate::cluster::checker::{Operation, Outcome, What};
 use crate::frame::{self, Bytes};
 
 const ANSWER: Duration = Duration::from_secs(3);
-/// How long an idempotent send is tried again.
+/// How long an idempotent send is retried.
 const PATIENCE: Duration = Duration::from_secs(20);
 const PACE: Duration = Duration::from_millis(4);
-/// How long the last polls may take, with everything healed.
+/// The time limit for the final reads, after all faults are healed.
 const LAST: Duration = Duration::from_secs(60);
-/// NOT_ENOUGH_REPLICAS: found out before anything is appended.
+/// NOT_ENOUGH_REPLICAS, which is returned before anything is appended.
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 const DUPLICATE_SEQUENCE: i16 = 46;
-/// Leaders that moved, brokers that are busy, replicas that are short.
+/// Retriable errors: leader changes, busy brokers and too few replicas.
 const AGAIN: &[i16] = &[3, 5, 6, 7, 8, 9, 13, 15, 16, 19, 20, 56, 74, 75, 76];
 
-/// Where the brokers are, by their ids.
+/// The brokers' addresses by id.
 pub type Places = BTreeMap<i32, SocketAddr>;
 
-/// Processes at work.
+/// The running client threads.
 pub struct Workload {
     stop: Arc<AtomicBool>,
     taken: Arc<AtomicUsize>,
@@ -37,7 +38,7 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Two of three processes are idempotent and insist; the third sends each record once and takes what comes.
+    /// Starts the clients. Two of every three are idempotent and retry; the third sends each record once.
     pub fn start(places: &Places, topic: &str, partitions: i32, processes: usize) -> Workload {
         let stop = Arc::new(AtomicBool::new(false));
         let taken = Arc::new(AtomicUsize::new(0));
@@ -72,7 +73,7 @@ impl Workload {
         Ok(())
     }
 
-    /// Ends the sends, polls everything to its end, and hands the history over.
+    /// Stops sending, reads every partition to its end, and returns the history.
     pub fn finish(mut self) -> Result<Vec<Operation>> {
         self.stop.store(true, Ordering::Relaxed);
         let mut history = Vec::new();
@@ -114,7 +115,7 @@ impl Process {
             let what = if (state >> 40).is_multiple_of(3) {
                 match self.poll(partition) {
                     Ok(records) => What::Poll { records },
-                    // What was not given was not polled.
+                    // A failed fetch is not recorded as a poll.
                     Err(_) => continue,
                 }
             } else {
@@ -171,7 +172,7 @@ impl Process {
             }
             self.leaders.remove(&partition);
             if begin.elapsed() > PATIENCE {
-                // Its sequence number is in doubt: another producer goes on.
+                // The sequence number is now uncertain, so continue with a new producer id.
                 self.producer = None;
                 return Ok(Outcome::Unknown);
             }
@@ -189,11 +190,11 @@ impl Process {
     fn produce(&mut self, partition: i32, request: &[u8]) -> Result<(i16, i64)> {
         let at = 4 + 2 + self.topic.len() + 4 + 4;
         let body = self.ask(partition, request)?;
-        let fields = body.get(at..at + 10).context("a Produce response that breaks off")?;
+        let fields = body.get(at..at + 10).context("the Produce response is truncated")?;
         Ok((i16::from_be_bytes([fields[0], fields[1]]), i64::from_be_bytes(fields[2..].try_into()?)))
     }
 
-    /// Asks the partition's leader; on any error the connection and what was known of the leader go.
+    /// Sends a request to the partition's leader. Any error drops the connection and the cached leader.
     fn ask(&mut self, partition: i32, request: &[u8]) -> Result<Vec<u8>> {
         let leader = match self.leaders.get(&partition) {
             Some(leader) => *leader,
@@ -217,7 +218,7 @@ impl Process {
         }
     }
 
-    /// As any broker says; which one is asked first changes from time to time.
+    /// Looks up the leader, rotating which broker is queried first.
     fn find_leader(&mut self, partition: i32) -> Result<i32> {
         let all: Vec<SocketAddr> = self.places.values().copied().collect();
         let first = self.history.len() % all.len();
@@ -232,7 +233,7 @@ impl Process {
         bail!("no broker knows a leader")
     }
 
-    /// What the leader has from this process's position on; the position moves behind it.
+    /// Fetches from this client's position and advances it.
     fn poll(&mut self, partition: i32) -> Result<Vec<(i64, u64)>> {
         let position = *self.positions.get(&partition).unwrap_or(&0);
         let body = Bytes::new().i32(-1).i32(100).i32(1).i32(1 << 20).i8(0).i32(1).string(&self.topic);
@@ -240,7 +241,7 @@ impl Process {
         let request = frame::request(frame::FETCH, 4, 21, false, body);
         let answer = self.ask(partition, &request)?;
         let at = 4 + 4 + 2 + self.topic.len() + 4 + 4;
-        let code = answer.get(at..at + 2).context("a Fetch response that breaks off")?;
+        let code = answer.get(at..at + 2).context("the Fetch response is truncated")?;
         let code = i16::from_be_bytes(code.try_into()?);
         if code != 0 {
             self.leaders.remove(&partition);
@@ -256,7 +257,7 @@ impl Process {
         Ok(records)
     }
 
-    /// Until there is nothing more, twice.
+    /// Polls until two consecutive fetches are empty.
     fn poll_to_the_end(&mut self, partition: i32) -> Result<()> {
         let (start, mut nothing) = (Instant::now(), 0);
         while nothing < 2 {
@@ -274,7 +275,7 @@ impl Process {
     }
 }
 
-/// The records from `position` on of batches with one record each; the last batch may be cut off.
+/// Parses single-record batches from `position` on. The last batch may be truncated.
 fn records(mut bytes: &[u8], position: i64) -> Result<Vec<(i64, u64)>> {
     let mut found = Vec::new();
     while bytes.len() >= 61 {
@@ -282,7 +283,7 @@ fn records(mut bytes: &[u8], position: i64) -> Result<Vec<(i64, u64)>> {
         let length = 12 + usize::try_from(i32::from_be_bytes(bytes[8..12].try_into()?))?;
         let Some(batch) = bytes.get(..length) else { break };
         ensure!(i32::from_be_bytes(batch[57..61].try_into()?) == 1, "a batch of one record at {offset}");
-        // Length, attributes, time, offset delta, key of length -1, then the value behind its length.
+        // Length, attributes, timestamp delta, offset delta, a null key, then the length-prefixed value.
         let mut rest = &batch[61..];
         read_signed(&mut rest)?;
         take(&mut rest, 1)?;

@@ -1,4 +1,4 @@
-//! Apache Kafka's own tools against a cluster: what they print, what they change, and that producers notice nothing.
+//! Apache Kafka's tools against a cluster: their output, their effects, and that producers are not disturbed.
 
 mod moves;
 mod quorum;
@@ -44,7 +44,7 @@ pub fn run(tally: &mut Tally, system: System) {
     tally.check("KIP-392: a consumer with a rack reads from the follower there", || racks::run(system));
 }
 
-/// A cluster that runs.
+/// Starts a cluster and waits until it is ready.
 fn cluster_of(system: System, name: &str, shape: Shape, settings: &[(&str, &str)]) -> Result<Nodes> {
     let name = format!("cluster-tools-{name}");
     let heap: &[&str] = &["-Xmx384m", "-XX:TieredStopAtLevel=1"];
@@ -54,7 +54,7 @@ fn cluster_of(system: System, name: &str, shape: Shape, settings: &[(&str, &str)
     Ok(nodes)
 }
 
-/// The column behind `label` of a line `Topic: T<TAB>Partition: 0<TAB>Leader: 1 ...`.
+/// Returns the value of `label` in a line such as `Topic: T<TAB>Partition: 0<TAB>Leader: 1 ...`.
 fn field<'l>(line: &'l str, label: &str) -> Result<&'l str> {
     let cell = line.split('\t').find_map(|cell| cell.trim().strip_prefix(label)?.strip_prefix(": "));
     Ok(cell.with_context(|| format!("no {label} in '{line}'"))?.trim())
@@ -136,7 +136,7 @@ fn cluster(system: System) -> Result<()> {
     let fenced = ["list-endpoints", "--bootstrap-server", &bootstrap, "--include-fenced-brokers"];
     let said = tool("kafka-cluster", &fenced)?;
     ensure!(!said.lines().skip(1).any(|l| l.split_whitespace().next() == Some("3")), "3 is gone: {said}");
-    // It registers anew when it starts.
+    // It registers again when it starts.
     nodes.start(3)?;
     nodes.ready()?;
     nodes.no_panic()
@@ -163,7 +163,7 @@ fn verifiable(system: System) -> Result<()> {
     nodes.kill(id)?;
     programs::until("all acknowledged", SOON * 2, || Ok(producer.said().contains("shutdown_complete")))?;
     let said = producer.end(false)?;
-    // It never sends again: what was under way to the leader that was killed is an error, and may be there or not.
+    // It never retries, so records in flight to the killed leader fail and may or may not be in the log.
     let sent = acknowledged(&said);
     let errors: Vec<String> = said
         .lines()
@@ -189,7 +189,7 @@ fn verifiable(system: System) -> Result<()> {
     let distinct = read.len();
     read.dedup();
     ensure!(read.len() == distinct, "{} records were read twice", distinct - read.len());
-    // It ends with the batch in which it has read enough.
+    // The consumer stops after the batch that reaches its limit.
     let lost = sent.iter().filter(|value| read.binary_search(value).is_err()).count();
     let unacknowledged = read.iter().filter(|value| errors.contains(value)).count();
     ensure!(lost <= unacknowledged, "{lost} acknowledged records were not read");
@@ -204,7 +204,7 @@ fn json(line: &str) -> Option<serde_json::Value> {
 fn finish(nodes: &Nodes, ledger: Ledger) -> Result<()> {
     let verdict = ledger.close(nodes)?;
     println!(
-        "      {} records acknowledged and read back; the longest silence was {} ms",
+        "      {} records acknowledged and read back; the longest gap between acknowledgements was {} ms",
         verdict.records,
         verdict.silence.as_millis()
     );

@@ -1,4 +1,4 @@
-//! Replicas and leaderships that an operator moves, while records are written.
+//! Partition reassignments and leader elections under load.
 
 use std::path::Path;
 use std::process::Command;
@@ -14,7 +14,7 @@ use crate::process;
 use crate::programs::{self, tool};
 use crate::server::System;
 
-/// (topic, partition) and its replicas: what a reassignment file holds.
+/// Writes a reassignment file with these (topic, partition, replicas) rows.
 fn written(file: &Path, rows: &[(&str, i32, &[i32])]) -> Result<String> {
     let row = |(topic, partition, replicas): &(&str, i32, &[i32])| {
         format!("{{\"topic\":\"{topic}\",\"partition\":{partition},\"replicas\":{replicas:?}}}")
@@ -64,7 +64,7 @@ pub fn reassign(system: System) -> Result<()> {
         ensure!(said.contains("No partition reassignments found."), "{said}");
         ledger.until_more(SOME)?;
     }
-    // A new replica that does not come: dead, and for a minute nobody notices. What is cancelled is as it was before.
+    // Reassign to a dead broker that stays unfenced for a minute. Cancelling must restore the old replicas.
     let file = written(&plan, &[(TOPIC, 0, &[3, 1, 2]), (TOPIC, 1, &[3, 4, 1]), (TOPIC, 2, &[3, 2, 4])])?;
     let before: Vec<Vec<i32>> = (0..3).map(|p| replicas(&nodes, TOPIC, p)).collect::<Result<_>>()?;
     nodes.kill(3)?;
@@ -114,14 +114,14 @@ pub fn elections(system: System) -> Result<()> {
     nodes.start(id)?;
     nodes.ready()?;
     nodes.whole(TOPIC)?;
-    ensure!(nodes.leader(TOPIC, 0)? != id, "the leadership came back by itself: the check shows nothing");
+    ensure!(nodes.leader(TOPIC, 0)? != id, "the leadership came back by itself, so the check proves nothing");
     elect(&["--election-type", "preferred", "--all-topic-partitions"])?;
     programs::until("led by the preferred", SOON, || {
         Ok(nodes.view()?.partitions.values().all(|p| p.leader == p.replicas[0]))
     })?;
     ledger.until_more(SOME)?;
 
-    // Two replicas: 1 is alone in sync and dies; 2 lacks a record.
+    // Of two replicas, 1 is the only one in sync when it dies, and 2 lacks a record.
     let topics =
         ["--create", "--topic", "pair", "--replica-assignment", "1:2", "--bootstrap-server", &bootstrap];
     tool("kafka-topics", &topics)?;
@@ -144,7 +144,7 @@ pub fn elections(system: System) -> Result<()> {
     let leader = nodes.view()?.partitions[&("pair".to_owned(), 0)].leader;
     ensure!(leader == -1, "no clean leader, not {leader}");
     let one = ["--topic", "pair", "--partition", "0", "--election-type"];
-    // A preferred election has nobody to elect, and says so.
+    // A preferred election must fail, because the preferred replica is offline.
     ensure!(elect(&[&one[..], &["preferred"]].concat()).is_err(), "a leader that is not there was elected");
     elect(&[&one[..], &["unclean"]].concat())?;
     programs::until("led by 2", SOON, || Ok(nodes.view()?.partitions[&("pair".to_owned(), 0)].leader == 2))?;
@@ -155,7 +155,7 @@ pub fn elections(system: System) -> Result<()> {
     nodes.start(1)?;
     nodes.ready()?;
     nodes.whole("pair")?;
-    // 1 has cut off what only it had.
+    // Node 1 must have truncated the record that only it had.
     nodes.kill(2)?;
     programs::until("led by 1", SOON, || Ok(nodes.view()?.partitions[&("pair".to_owned(), 0)].leader == 1))?;
     let read = kcat(&nodes, &["-C", "-e", "-q", "-o", "beginning", "-t", "pair"])?;

@@ -1,4 +1,4 @@
-//! `kafka-metadata-quorum`: who leads and who follows, and voters that come and go.
+//! `kafka-metadata-quorum`: describing the quorum, and adding and removing voters.
 
 use anyhow::{Context, Result, ensure};
 
@@ -46,7 +46,7 @@ pub fn describe(system: System) -> Result<()> {
         ensure!(value("HighWatermark:")?.parse::<i64>()? > 0, "{status}");
     }
     roles(&nodes, 1, 2, 0)?;
-    // A follower that is gone lags behind and is still a voter.
+    // A dead follower lags but is still a voter.
     let leader = nodes.controller()?;
     let gone = leader % 3 + 1;
     nodes.kill(gone)?;
@@ -70,7 +70,7 @@ fn replication(nodes: &Nodes) -> Result<String> {
     tool("kafka-metadata-quorum", &["--bootstrap-server", &nodes.bootstrap(), "describe", "--replication"])
 }
 
-/// So many of each, soon.
+/// Waits until the quorum has this many members in each role.
 fn roles(nodes: &Nodes, leaders: usize, followers: usize, observers: usize) -> Result<()> {
     let mut last = String::new();
     let outcome = programs::until("these roles", SOON, || {
@@ -82,7 +82,7 @@ fn roles(nodes: &Nodes, leaders: usize, followers: usize, observers: usize) -> R
         .with_context(|| format!("{leaders} leader, {followers} followers, {observers} observers:\n{last}"))
 }
 
-/// Node 1 is the broker, nodes 2 and 3 are voters from the beginning, node 4 comes and goes.
+/// Node 1 is the broker, nodes 2 and 3 are the initial voters, and node 4 is added and removed.
 pub fn change(system: System) -> Result<()> {
     let heap: &[&str] = &["-Xmx384m", "-XX:TieredStopAtLevel=1"];
     let (shape, voters) = (Shape::Split(1, 3), Voters::First(2));
@@ -98,7 +98,7 @@ pub fn change(system: System) -> Result<()> {
     roles(&nodes, 1, 2, 1)?;
     ensure!(tool("kafka-metadata-quorum", &add).is_err(), "a voter was added twice");
     ledger.until_more(SOME)?;
-    // It counts: without one of the old ones the quorum needs it.
+    // The new voter must count: with an old one down, the majority needs it.
     nodes.kill(2)?;
     let code = super::wire::create_topic(nodes.ports()[0], "needs-the-new-voter", 1, 1)?;
     ensure!(code == 0, "CreateTopics: error {code}");

@@ -1,4 +1,5 @@
-//! KIP-392: consumers with a rack read from the replica there, and from the leader when it goes.
+//! Follower fetching (KIP-392): a consumer reads from the replica in its rack, and from the leader if that
+//! replica is down.
 
 use std::process::Command;
 use std::time::Duration;
@@ -61,7 +62,7 @@ pub fn run(system: System) -> Result<()> {
     ensure!(found == leader, "the leader's own rack: read from node {found}, and {leader} leads");
     let found = most("a rack without brokers")?;
     ensure!(found == leader, "an unknown rack: read from node {found}, and {leader} leads");
-    // The near one goes: the leader serves the same consumers.
+    // When the replica in its rack dies, the consumer falls back to the leader.
     nodes.kill(near)?;
     programs::until("an ISR without it", SOON, || {
         Ok(!nodes.view()?.partitions[&(TOPIC.to_owned(), 0)].isr.contains(&near))

@@ -1,4 +1,4 @@
-//! Workers of one library, that read, write, send their offsets and commit, and how long each of them stood still.
+//! Transactional consume-transform-produce workers of one client library, and their longest stalls.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,20 +12,20 @@ use crate::process;
 use crate::programs::{Java, Program};
 
 const WORKERS: usize = 3;
-/// No worker may commit nothing for so long.
+/// The longest that one worker may go without a commit.
 const WORKER_STANDS: Duration = Duration::from_secs(75);
-/// Nor a whole group.
+/// The longest that a whole group may go without a commit.
 const GROUP_STANDS: Duration = Duration::from_secs(60);
-/// A program that starts beside eight others on a busy machine has committed nothing yet.
+/// The time allowed for the first commit, when nine programs start together on a busy machine.
 const STARTS: Duration = Duration::from_secs(90);
 
-/// Makes the command of a worker, from the cluster's addresses and further words.
+/// Builds a worker's command from the bootstrap servers and further arguments.
 pub type Maker = Box<dyn Fn(&str, &[&str]) -> Command>;
 
 /// A library that has workers.
 pub struct Library {
     pub name: &'static str,
-    /// The topic that its workers write, and their group.
+    /// The output topic of its workers, which is also their group id.
     pub output: &'static str,
     build: fn() -> Result<Maker>,
 }
@@ -71,7 +71,7 @@ fn franz() -> Result<Maker> {
     }))
 }
 
-/// Something that commits, and when it did last.
+/// The commit progress of a worker or group.
 struct Pace {
     committed: usize,
     since: Instant,
@@ -83,18 +83,18 @@ impl Pace {
         Pace { committed: 0, since: now, longest: Duration::ZERO }
     }
 
-    /// It has committed so many records by now; an error when it stands still for longer than `limit`.
+    /// Records the current commit count. Fails if there was no progress for longer than `limit`.
     fn note(&mut self, committed: usize, now: Instant, limit: Duration) -> Result<()> {
         let still = now - self.since;
         let limit = if self.committed == 0 { limit.max(STARTS) } else { limit };
-        // The first records take as long as the program takes to start.
+        // The time to the first commit is startup time, not a stall.
         if self.committed > 0 {
             self.longest = self.longest.max(still);
         }
         if committed > self.committed {
             (self.committed, self.since) = (committed, now);
         }
-        ensure!(still <= limit, "stands still for {} s, after {} records", still.as_secs(), self.committed);
+        ensure!(still <= limit, "stalled for {} s, after {} records", still.as_secs(), self.committed);
         Ok(())
     }
 }
@@ -123,7 +123,7 @@ impl Crew {
         Ok(Crew { library, group: Pace::new(now), workers })
     }
 
-    /// Looks at what the workers say; an error when one has ended, or stands still for too long.
+    /// Reads the workers' output. Fails if one has exited or stalled for too long.
     pub fn look(&mut self) -> Result<()> {
         let now = Instant::now();
         let mut all = 0;
@@ -141,13 +141,13 @@ impl Crew {
         self.workers.iter().map(|(_, pace)| pace.committed).collect()
     }
 
-    /// The longest time that a worker, and the whole group, committed nothing.
+    /// Returns the longest stall of any worker, and of the whole group.
     pub fn longest(&self) -> (Duration, Duration) {
         let workers = self.workers.iter().map(|(_, pace)| pace.longest);
         (workers.max().unwrap_or_default(), self.group.longest)
     }
 
-    /// They must end by themselves, and well.
+    /// Stops the workers, which must exit successfully.
     pub fn end(mut self) -> Result<()> {
         self.workers.iter_mut().for_each(|(program, _)| program.say_no_more());
         let mut ended = self.workers.into_iter().map(|(program, _)| program.end(false));
@@ -155,7 +155,7 @@ impl Crew {
     }
 }
 
-/// The records that a worker says it has committed.
+/// Returns the number of committed records in a worker's output.
 fn committed(said: &str) -> usize {
     let counts = said.lines().filter_map(|line| line.strip_prefix("committed ")?.parse::<usize>().ok());
     counts.sum()

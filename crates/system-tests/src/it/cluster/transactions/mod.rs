@@ -1,5 +1,6 @@
-//! Exactly once while nodes die: workers of three libraries read, write, send their offsets and commit, nodes are killed with
-//! -9 every few seconds and come back within two. In the end every record that went in came out once, and no worker hangs.
+//! Exactly-once semantics under node failures. Workers of three client libraries run transactions while nodes
+//! are killed every few seconds and restarted within two. Every input record must come out exactly once, and
+//! no worker may hang.
 
 mod crew;
 
@@ -21,22 +22,22 @@ use crew::{Crew, LIBRARIES, Library};
 pub const NEEDS: &[Need] = &[Need::Jdk, Need::Maven, Need::Python, Need::Go, Need::Kcat];
 
 const INPUT: &str = "orders";
-/// Nodes that go, one after the other; the environment variable `KILLS` asks for more.
+/// The number of node failures. The environment variable `KILLS` overrides it.
 const KILLS: usize = 8;
-/// One in so many is stopped in order.
+/// Every nth failure is a controlled shutdown.
 const STOPS: usize = 5;
-/// A node is away for so long at most.
+/// How long a node stays down, in turn.
 const AWAY_MS: [u64; 4] = [300, 1_800, 900, 50];
-/// Between a node's return and the next one's death.
+/// The time between a restart and the next failure.
 const PAUSE: Duration = Duration::from_secs(3);
 const LOOK: Duration = Duration::from_millis(100);
-/// Open transactions of the dead have 15 s, Apache Kafka misses a broker after nine, a group its member after ten.
+/// Covers the transaction timeout (15 s), Apache Kafka's broker session (9 s) and the group session (10 s).
 const GOES_ON: Duration = Duration::from_secs(90);
 
-/// No node lives long enough for the usual ten seconds.
+/// No node lives long enough for the default cleanup interval of ten seconds.
 const SETTINGS: &[(&str, &str)] = &[("transaction.abort.timed.out.transaction.cleanup.interval.ms", "1000")];
 
-/// `cluster-transactions`. A word chooses among the libraries.
+/// Runs `cluster-transactions`. The filter word selects libraries.
 pub fn run(tally: &mut Tally, system: System) {
     let word = tally.word().unwrap_or_default().to_owned();
     let chosen: Vec<&Library> = LIBRARIES.iter().filter(|library| library.name.contains(&word)).collect();
@@ -64,7 +65,7 @@ fn kills(system: System, libraries: &[&'static Library]) -> Result<()> {
     let mut feeder = Librdkafka::produce(&dir, &bootstrap, INPUT, "order")?;
     let begin = |(library, make)| Crew::begin(&dir, &bootstrap, library, make, INPUT);
     let mut crews: Vec<Crew> = libraries.iter().copied().zip(&makers).map(begin).collect::<Result<_>>()?;
-    all_go_on(&mut crews, "before anything happened")?;
+    all_go_on(&mut crews, "before any fault")?;
     for at in 0..count {
         let id = at as i32 % 3 + 1;
         if at % STOPS == STOPS - 1 {
@@ -75,7 +76,7 @@ fn kills(system: System, libraries: &[&'static Library]) -> Result<()> {
         watch(&mut crews, Duration::from_millis(AWAY_MS[at % AWAY_MS.len()]))?;
         nodes.start(id)?;
         if system == System::Apache {
-            // It takes longer to start than the next one has to live.
+            // Apache Kafka takes longer to start than the pause before the next kill.
             nodes.whole(INPUT)?;
         }
         watch(&mut crews, PAUSE)?;
@@ -97,7 +98,7 @@ fn kills(system: System, libraries: &[&'static Library]) -> Result<()> {
         crew.end().context(library.name)?;
         exactly_once(&input, &programs::read_all(&bootstrap, library.output)?).context(library.name)?;
         println!(
-            "      {}: {written} records came out once; a worker stood still for {:.1} s, the group for {:.1} s at most",
+            "      {}: {written} records came out once; longest stall of a worker {:.1} s, of the group {:.1} s",
             library.name,
             worker.as_secs_f64(),
             group.as_secs_f64()
@@ -106,7 +107,7 @@ fn kills(system: System, libraries: &[&'static Library]) -> Result<()> {
     nodes.no_panic()
 }
 
-/// Lets time pass in which nobody may stand still for too long.
+/// Waits for `time`, and fails if a worker stalls for too long.
 fn watch(crews: &mut [Crew], time: Duration) -> Result<()> {
     let start = Instant::now();
     while start.elapsed() < time {
@@ -116,7 +117,7 @@ fn watch(crews: &mut [Crew], time: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Every worker commits more than before.
+/// Waits until every worker has committed more records.
 fn all_go_on(crews: &mut [Crew], when: &str) -> Result<()> {
     let committed = |crews: &[Crew]| crews.iter().flat_map(Crew::committed).collect::<Vec<usize>>();
     let (start, before) = (Instant::now(), committed(crews));

@@ -1,5 +1,5 @@
-//! The acceptance list: what the five tutorials type, and the troubles their authors met. A row's number is the list's;
-//! its text says in short what a person who types it must meet.
+//! The acceptance list: the steps of the five tutorials and the problems their authors met. Each row has an
+//! id and a short description of the expected behavior.
 
 mod s0;
 mod s1;
@@ -8,7 +8,7 @@ mod s3;
 mod s4;
 mod troubles;
 
-/// How much depends on a row.
+/// The priority of a row.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Weight {
     /// The tutorial breaks without it.

@@ -41,5 +41,5 @@ pub const ROWS: &[Row] = &[
     ("S0-31", P0, "any one of three nodes stopped or killed: the others go on, it comes back"),
     ("S0-32", P0, "the stock file with the listed changes works on three hosts"),
     ("S0-33", P1, "an advertised name that does not resolve here is named"),
-    ("S0-34", Note, "pictures of commands that other rows judge"),
+    ("S0-34", Note, "screenshots of commands that other rows test"),
 ];

@@ -1,4 +1,4 @@
-//! S1: two nodes on one host, by external address, with every trouble of its author.
+//! S1: two nodes on one host, reached by an external address, with every problem that the author met.
 
 use super::Row;
 use super::Weight::{P0, P1, P2};

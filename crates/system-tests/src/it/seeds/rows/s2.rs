@@ -1,4 +1,4 @@
-//! S2: what several brokers are good for; three of them in one machine.
+//! S2: the benefits of several brokers, with three on one machine.
 
 use super::Row;
 use super::Weight::{P0, P1, P2};

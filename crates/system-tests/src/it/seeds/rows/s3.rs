@@ -20,7 +20,7 @@ pub const ROWS: &[Row] = &[
     ("S3-14", P2, "num.recovery.threads.per.data.dir is accepted"),
     ("S3-15", P1, "offsets kept on one replica: told, with one line that raises it"),
     ("S3-16", P0, "meta.properties is text that grep finds the cluster id in"),
-    ("S3-17", P0, "removed, formatted anew and started: it is the same broker with a new disk"),
+    ("S3-17", P0, "removed, reformatted and started: it is the same broker with a new disk"),
     ("S3-18", P0, "another cluster id is refused"),
     ("S3-19", P1, "ps finds kafka.Kafka; the stop script stops, or says there is nothing"),
     ("S3-20", P0, "the sockets of the lecture and no others"),

@@ -1,4 +1,4 @@
-//! The troubles that the authors met, and what answers them.
+//! The problems that the tutorials' authors ran into.
 
 use super::Row;
 use super::Weight::P1;

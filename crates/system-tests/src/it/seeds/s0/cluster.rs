@@ -1,4 +1,5 @@
-//! The quorum: asked while nothing runs, started in any order, asked again, and without one of its nodes.
+//! The controller quorum: queried while it is down, started in any order, queried again, and with one node
+//! lost.
 
 use std::time::Duration;
 
@@ -19,20 +20,24 @@ const START: &str = "./bin/kafka-server-start.sh -daemon config/kraft/server.pro
 pub fn not_running(book: &mut Book, site: &Site<'_>) {
     let sh = site.on(1);
     let five = Duration::from_secs(6);
-    book.row("S0-23 T-08", "nothing runs: refused, is the server started, within 5 s, exit 1", || {
-        let said = sh.types(STATUS)?.code(1)?.within(five)?;
-        said.says("kafka1.mydomain.com:9093")?
-            .says("refused")?
-            .says("kafka-server-start.sh")?
-            .seen_at("refused")
-    });
-    book.row("S0-23", "a name that does not resolve is told apart from that", || {
+    book.row(
+        "S0-23 T-08",
+        "nothing is running: connection refused and a hint to start the server, within 5 s, exit 1",
+        || {
+            let said = sh.types(STATUS)?.code(1)?.within(five)?;
+            said.says("kafka1.mydomain.com:9093")?
+                .says("refused")?
+                .says("kafka-server-start.sh")?
+                .seen_at("refused")
+        },
+    );
+    book.row("S0-23", "an unresolvable name gets its own error", || {
         let typed = STATUS.replace("kafka1.mydomain.com", "kafka1.yourdomain.invalid");
         let said = sh.types(&typed)?.code(1)?.within(five)?.says("kafka1.yourdomain.invalid")?;
         said.says("resolve")?.seen_at("resolve")
     });
-    book.row("S0-23", "a host that does not answer is told apart, too", || {
-        // An address of the cable that nobody has.
+    book.row("S0-23", "an unreachable host gets its own error", || {
+        // An unused address on the test network.
         let said = sh.types(&STATUS.replace("kafka1.mydomain.com", "10.20.0.77"))?.code(1)?;
         let said = said.within(Duration::from_secs(8))?.says("10.20.0.77")?;
         said.that("no route, or a timeout", |s| {
@@ -45,7 +50,7 @@ pub fn not_running(book: &mut Book, site: &Site<'_>) {
 
 pub fn starts(book: &mut Book, site: &Site<'_>) -> Result<()> {
     book.row("S0-10 S0-18 S0-32 S0-12", "started 3, 1, 2 with time between: one cluster", || {
-        // A space after each comma is as good.
+        // Spaces after the commas are allowed.
         let file = site.on(2).cwd.join(FILE);
         let spaced = super::VOTERS.replace(',', ", ");
         vi(&file, &[&spaced])?;
@@ -59,17 +64,11 @@ pub fn starts(book: &mut Book, site: &Site<'_>) -> Result<()> {
         })
         .map(|took| format!("three brokers, {} ms after the last start", took.as_millis()))
     });
-    book.row(
-        "S0-14",
-        "what is advertised is what clients are told; nothing of the controllers' listener",
-        || {
-            let said = site
-                .on(1)
-                .types("bin/kafka-broker-api-versions.sh --bootstrap-server kafka1:9092")?
-                .code(0)?;
-            said.out("kafka1.mydomain.com:9092 (id: 1")?.lacks(":9093")?.seen_at("(id: 1")
-        },
-    );
+    book.row("S0-14", "clients get the advertised listeners, without the controller listener", || {
+        let said =
+            site.on(1).types("bin/kafka-broker-api-versions.sh --bootstrap-server kafka1:9092")?.code(0)?;
+        said.out("kafka1.mydomain.com:9092 (id: 1")?.lacks(":9093")?.seen_at("(id: 1")
+    });
     Ok(())
 }
 
@@ -115,13 +114,17 @@ pub fn asked(book: &mut Book, site: &Site<'_>) {
             Ok(format!("{}; {}", said.line("LeaderId"), said.line("CurrentVoters")))
         },
     );
-    book.row("S0-24", "a broker's port as a controller's, and the reverse: which flag it should be", || {
-        let said = sh.types(&STATUS.replace(":9093", ":9092"))?.code(1)?;
-        let said = said.says("kafka1.mydomain.com:9092 is a broker")?.says("--bootstrap-server")?;
-        let back = sh.types("./bin/kafka-topics.sh --bootstrap-server kafka1:9093 --list")?.code(1)?;
-        back.says("kafka1:9093")?.says("controller")?;
-        said.seen_at("broker")
-    });
+    book.row(
+        "S0-24",
+        "a broker port given as a controller's, or the reverse: the error names the right option",
+        || {
+            let said = sh.types(&STATUS.replace(":9093", ":9092"))?.code(1)?;
+            let said = said.says("kafka1.mydomain.com:9092 is a broker")?.says("--bootstrap-server")?;
+            let back = sh.types("./bin/kafka-topics.sh --bootstrap-server kafka1:9093 --list")?.code(1)?;
+            back.says("kafka1:9093")?.says("controller")?;
+            said.seen_at("broker")
+        },
+    );
 }
 
 fn leader(site: &Site<'_>, at: usize) -> Result<i32> {
@@ -131,7 +134,7 @@ fn leader(site: &Site<'_>, at: usize) -> Result<i32> {
     said.line("LeaderId").split_whitespace().nth(1).and_then(|id| id.parse().ok()).context("a leader")
 }
 
-/// "Then we take one node down": stopped and killed, each of the three.
+/// Tests "then we take one node down" by stopping or killing each of the three in turn.
 pub fn one_goes(book: &mut Book, site: &Site<'_>) -> Result<()> {
     let mut slowest = Duration::ZERO;
     for id in 1..=3usize {

@@ -1,4 +1,4 @@
-//! The download, the scripts, the id.
+//! The download, the scripts and the cluster id.
 
 use anyhow::{Context, Result, ensure};
 use std::fs;
@@ -28,7 +28,7 @@ pub fn first(book: &mut Book, host: &Host, release: &Release) -> Result<()> {
                 .filter(|l| l.contains('/'))
                 .all(|l| l.starts_with(&release.name) || l.starts_with("config"));
             ensure!(inside, "everything lies in one directory");
-            // No Java, no other package: only a shell's own tools are found.
+            // It must run without Java or any other package.
             let bare = host
                 .types("cd kafka && env -i PATH=/usr/bin:/bin bin/kafka-storage.sh random-uuid")?
                 .code(0)?;
@@ -36,13 +36,13 @@ pub fn first(book: &mut Book, host: &Host, release: &Release) -> Result<()> {
         },
     );
     ensure!(host.work().join("kafka").exists(), "the archive does not unpack");
-    book.row("S0-01", "a checksum beside the archive that fits", || {
+    book.row("S0-01", "the checksum beside the archive matches", || {
         let sum = release.archive.with_extension("tgz.sha512");
         fs::copy(&sum, host.work().join(format!("{file}.sha512")))
             .with_context(|| sum.display().to_string())?;
         host.types(&format!("sha512sum -c {file}.sha512"))?.code(0)?.out("OK")?.seen()
     });
-    book.row("S0-01", "a signature beside the archive that fits", || {
+    book.row("S0-01", "the signature beside the archive verifies", || {
         let signature = release.archive.with_extension("tgz.asc");
         fs::copy(&signature, host.work().join(format!("{file}.asc")))
             .with_context(|| signature.display().to_string())?;
@@ -92,7 +92,7 @@ pub fn scripts(book: &mut Book, sh: &Shell<'_>) {
             };
             ensure!(ids.len() == 200 && ids.iter().all(fits), "{ids:?}");
             let timed = "for i in $(seq 50); do s=$(date +%s%N); bin/kafka-storage.sh random-uuid > /dev/null; e=$(date +%s%N); echo $(( (e - s) / 1000 )); done | sort -n | head -1";
-            // The best of fifty: the rest is this machine's other work.
+            // Take the best of fifty runs, to exclude other load on the machine.
             let best: u64 = sh.types(timed)?.code(0)?.stdout.trim().parse()?;
             ensure!(best < 20_000, "{best} us at best");
             Ok(format!("{}, {best} us at best", ids[0]))

@@ -1,4 +1,4 @@
-//! S0: three hosts with names, from the download to the consumer; then one of them goes.
+//! S0: three named hosts, from the download to the consumer, followed by the loss of one host.
 
 mod cluster;
 mod install;
@@ -18,7 +18,7 @@ const FILE: &str = "config/kraft/server.properties";
 const DATA: &str = "/tmp/kraft-combined-logs";
 const VOTERS: &str = "controller.quorum.voters=1@kafka1.mydomain.com:9093,2@kafka2.mydomain.com:9093,3@kafka3.mydomain.com:9093";
 
-/// The three hosts, each with a shell in its tree.
+/// The three hosts, each with a shell in its installation.
 struct Site<'h> {
     sh: Vec<Shell<'h>>,
 }
@@ -29,7 +29,7 @@ impl<'h> Site<'h> {
         &self.sh[id - 1]
     }
 
-    /// The tutorial's changes of the file of node `id`.
+    /// Applies the tutorial's changes to the configuration of node `id`.
     fn edit(&self, id: usize) -> Result<()> {
         vi(
             &self.on(id).cwd.join(FILE),
@@ -75,6 +75,6 @@ pub fn replay(book: &mut Book, release: &Release) -> Result<()> {
     topics::internal(book, &site);
     cluster::one_goes(book, &site)?;
     nodes::refused(book, &site)?;
-    book.not_run("S0-34", "pictures; the commands in them are judged by S0-03, S0-05, S0-22, S0-29, S0-30");
+    book.not_run("S0-34", "screenshots; their commands are tested by S0-03, S0-05, S0-22, S0-29, S0-30");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The three files, with the slips of the text; formatting; and nodes that must not come in.
+//! The three configuration files with the tutorial's mistakes, formatting, and nodes that must be rejected.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use super::super::host::tail;
 use super::super::{SOON, gone, vi};
 use super::{DATA, FILE, ID, Site, VOTERS};
 
-/// What is wrong in the text, and what one may get wrong from it. On host 1, before it is formatted.
+/// Tests the tutorial's mistakes, and those it invites, on host 1 before it is formatted.
 pub fn slips(book: &mut Book, site: &Site<'_>) -> Result<()> {
     let sh = site.on(1);
     let file = sh.cwd.join(FILE);
@@ -18,7 +18,7 @@ pub fn slips(book: &mut Book, site: &Site<'_>) -> Result<()> {
     let format = format!("./bin/kafka-storage.sh format -t {ID} -c {FILE}");
     let start = format!("timeout 20 ./bin/kafka-server-start.sh {FILE}");
     let own = "controller.quorum.voters=1@localhost:9093";
-    book.row("S0-07", "a role that is none, or twice: file, line, what is allowed", || {
+    book.row("S0-07", "an unknown or duplicate role: names the file, line and allowed values", || {
         let mut seen = String::new();
         for roles in ["broker,kontroller", "broker,broker"] {
             vi(&file, &[&format!("process.roles={roles}")])?;
@@ -67,7 +67,7 @@ pub fn slips(book: &mut Book, site: &Site<'_>) -> Result<()> {
         said.says("10.20.0.1").or_else(|_| sh.types(&start)?.says("10.20.0.1"))?.seen_at("0.0.0.0")
     });
     fs::write(&file, &stock)?;
-    book.row("S0-12", "a listener's name of another machine: its address, ours, and what to write", || {
+    book.row("S0-12", "a listener on another machine's name: shows both addresses and the fix", || {
         vi(&file, &["listeners=PLAINTEXT://kafka3:9092,CONTROLLER://:9093", "log.dirs=/tmp/bind"])?;
         sh.types(&format)?.code(0)?;
         let said = sh.types(&start)?.code(1)?;
@@ -78,7 +78,7 @@ pub fn slips(book: &mut Book, site: &Site<'_>) -> Result<()> {
             .seen_at("cannot bind")
     });
     fs::write(&file, &stock)?;
-    book.row("S0-12", "a name that is 127.0.1.1 here: others cannot connect, it is warned", || {
+    book.row("S0-12", "a host name that resolves to 127.0.1.1 causes a warning", || {
         sh.types("cp /etc/hosts /tmp/hosts.kept; echo '127.0.1.1 debian' >> /etc/hosts")?.code(0)?;
         vi(
             &file,
@@ -147,7 +147,7 @@ pub fn formats(book: &mut Book, site: &Site<'_>) -> Result<()> {
         "one line for the directory on stdout: Formatting, its path, its metadata.version; exit 0",
         || {
             let said = said.clone().code(0)?.out("Formatting ")?.out(DATA)?.out("metadata.version 4.3")?;
-            // Kafka 4.3 tells the records that the cluster begins with before that.
+            // Kafka 4.3 first prints the bootstrap metadata records.
             let (dirs, rest): (Vec<&str>, Vec<&str>) =
                 said.stdout.lines().partition(|line| line.starts_with("Formatting "));
             ensure!(dirs.len() == 1 && rest.len() == 1, "{}", said.stdout);
@@ -168,7 +168,7 @@ pub fn formats(book: &mut Book, site: &Site<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Nodes that come with a wrong identity while the cluster runs; host 3 plays them.
+/// Tests nodes that try to join the running cluster with a wrong identity, on host 3.
 pub fn refused(book: &mut Book, site: &Site<'_>) -> Result<()> {
     let sh = site.on(3);
     sh.types("./bin/kafka-server-stop.sh")?.code(0)?;
@@ -190,31 +190,40 @@ pub fn refused(book: &mut Book, site: &Site<'_>) -> Result<()> {
         let said = sh.types(&format!("timeout 20 ./bin/kafka-server-start.sh {own}"))?.code(1)?;
         said.says("meta.properties")?.says("stranger.properties")?.says("3")?.says("2")?.seen_at("node")
     });
-    book.row("S0-08", "a broker with an id in use: whose it is, this node will not start, exit 1", || {
-        fs::copy(sh.cwd.join(FILE), &path)?;
-        vi(
-            &path,
-            &["process.roles=broker", "node.id=4", "listeners=PLAINTEXT://kafka3:9092", "log.dirs=/tmp/four"],
-        )?;
-        sh.types(&format!(
-            "./bin/kafka-storage.sh format -t {ID} -c {own} && ./bin/kafka-server-start.sh -daemon {own}"
-        ))?
-        .code(0)?;
-        vi(
-            &path,
-            &[
-                "listeners=PLAINTEXT://kafka3:9192",
-                "advertised.listeners=PLAINTEXT://kafka3:9192",
-                "log.dirs=/tmp/four-again",
-            ],
-        )?;
-        let said = sh.types(&format!(
+    book.row(
+        "S0-08",
+        "a broker with an id in use: names the registered owner and exits with status 1",
+        || {
+            fs::copy(sh.cwd.join(FILE), &path)?;
+            vi(
+                &path,
+                &[
+                    "process.roles=broker",
+                    "node.id=4",
+                    "listeners=PLAINTEXT://kafka3:9092",
+                    "log.dirs=/tmp/four",
+                ],
+            )?;
+            sh.types(&format!(
+                "./bin/kafka-storage.sh format -t {ID} -c {own} && ./bin/kafka-server-start.sh -daemon {own}"
+            ))?
+            .code(0)?;
+            vi(
+                &path,
+                &[
+                    "listeners=PLAINTEXT://kafka3:9192",
+                    "advertised.listeners=PLAINTEXT://kafka3:9192",
+                    "log.dirs=/tmp/four-again",
+                ],
+            )?;
+            let said = sh.types(&format!(
             "./bin/kafka-storage.sh format -t {ID} -c {own} && timeout 30 ./bin/kafka-server-start.sh {own}"
         ))?;
-        let said =
-            said.code(1)?.says("node id 4 is already registered by")?.says("this node will not start")?;
-        said.seen_at("already registered")
-    });
+            let said =
+                said.code(1)?.says("node id 4 is already registered by")?.says("this node will not start")?;
+            said.seen_at("already registered")
+        },
+    );
     let _ = sh.types("./bin/kafka-server-stop.sh; sleep 2");
     book.row("S0-20", "a node of another cluster ends within seconds: both ids, the controller, what to do", || {
         fs::copy(sh.cwd.join(FILE), &path)?;

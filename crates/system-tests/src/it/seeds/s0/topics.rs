@@ -1,4 +1,4 @@
-//! Topics, the two console programs, and the topics that the cluster makes for itself.
+//! Topics, the console producer and consumer, and internal topics.
 
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ pub fn created(book: &mut Book, site: &Site<'_>) {
                 "{head:?}"
             );
             ensure!(parts[2..4] == ["PartitionCount: 6", "ReplicationFactor: 2"], "{head:?}");
-            // Kafka 4.3 keeps min.insync.replicas in the metadata, where 3.8 had nothing: it stands there, too.
+            // Unlike 3.8, Kafka 4.3 stores min.insync.replicas in the metadata, so it is listed too.
             let configs = [
                 "Configs: segment.bytes=1073741824",
                 "Configs: min.insync.replicas=1,segment.bytes=1073741824",
@@ -77,7 +77,7 @@ pub fn created(book: &mut Book, site: &Site<'_>) {
         let mut pairs: Vec<&str> = all.iter().map(|p| p.2.as_str()).collect();
         pairs.sort_unstable();
         pairs.dedup();
-        // Which of the two orders of three brokers the second round takes is chance, as in Kafka.
+        // As in Kafka, the replica order of the second round is random.
         ensure!(pairs.len() == 3 || pairs.len() == 6, "{} different pairs: {pairs:?}", pairs.len());
         Ok(all.iter().map(|p| format!("{}:{}", p.0, p.2)).collect::<Vec<_>>().join(" "))
     });
@@ -95,7 +95,7 @@ pub fn created(book: &mut Book, site: &Site<'_>) {
         said.code(0)?.out("PartitionCount: 6")?.seen()
     });
     book.row("S0-33", "bootstrap by short name, the advertised full name not known here: both are named", || {
-        // This shell's machine loses the full names for a moment.
+        // Temporarily remove the fully qualified names from this machine's hosts file.
         sh.types("cp /etc/hosts /tmp/h; sed 's/kafka[123].mydomain.com//' /tmp/h > /tmp/short; cat /tmp/short > /etc/hosts")?.code(0)?;
         let typed = "echo x | timeout 25 ./bin/kafka-console-producer.sh --topic first-topic --bootstrap-server kafka2:9092 \
              --command-property max.block.ms=6000 --command-property delivery.timeout.ms=6000 \
@@ -144,7 +144,7 @@ pub fn console(book: &mut Book, site: &Site<'_>) -> Result<()> {
         "S0-30 S0-34",
         "every message from the beginning; Ctrl-C: Processed a total of N messages, exit 0",
         || {
-            // As a person does it: at a terminal.
+            // Press Ctrl-C in a terminal, as a user would.
             let typed = format!(
                 "(sleep 4; printf '\\003'; sleep 1) | timeout 20 script -qec '{CONSUME} > /tmp/out 2> /tmp/err; echo code $?' /dev/null"
             );
@@ -160,7 +160,7 @@ pub fn console(book: &mut Book, site: &Site<'_>) -> Result<()> {
         },
     );
     book.row("S0-30", "a script that sends the signal gets Kafka's exit code, which is the JVM's: 130", || {
-        // A background job of a shell ignores SIGINT unless it is told not to.
+        // Without job control (`set -m`), a shell's background job ignores SIGINT.
         let typed = format!(
             "set -m; {CONSUME} > /tmp/out 2> /tmp/err < /dev/null & p=$!; sleep 4; kill -INT $p; wait $p; echo code $?"
         );
@@ -192,12 +192,10 @@ pub fn internal(book: &mut Book, site: &Site<'_>) {
         let said = sh.types("./bin/kafka-topics.sh --describe --topic __transaction_state --bootstrap-server kafka1:9092")?;
         said.code(0)?.out("ReplicationFactor: 2")?.seen()
     });
-    book.row("S0-16", "fewer brokers alive than replicas: told once, the client waits and goes on", || {
-        short(site)
-    });
+    book.row("S0-16", "fewer brokers than replicas: logged once while the client waits", || short(site));
 }
 
-/// A cluster of its own on host 1: one broker, offsets on two replicas.
+/// Runs a separate cluster on host 1, with one broker and an offsets replication factor of 2.
 fn short(site: &Site<'_>) -> Result<String> {
     let sh = site.on(1);
     let file = "/tmp/alone.properties";

@@ -1,4 +1,4 @@
-//! The first server: formatting, the foreground, the background, what one looks at, and what goes wrong.
+//! The first server: formatting, foreground and daemon mode, inspection, and common failures.
 
 use std::fs;
 use std::time::Duration;
@@ -17,7 +17,7 @@ const DATA: &str = "/usr/local/kafka/kraft-combined-logs";
 
 pub fn go(book: &mut Book, site: &Site<'_>) -> Result<()> {
     let sh = &site.sh;
-    book.row("S1-05", "a program without an interpreter, no shared library asked for", || {
+    book.row("S1-05", "the executable is statically linked", || {
         let said = sh.types("ldd bin/ottla")?;
         said.that("it is static", |s| {
             let all = format!("{}{}", s.stdout, s.stderr);
@@ -34,7 +34,7 @@ pub fn go(book: &mut Book, site: &Site<'_>) -> Result<()> {
     unclean(book, site)
 }
 
-/// Before anything was formatted.
+/// Tests starting before the directory is formatted.
 fn not_yet(book: &mut Book, site: &Site<'_>) {
     let sh = &site.sh;
     book.row(
@@ -84,7 +84,7 @@ fn formats(book: &mut Book, site: &Site<'_>) -> Result<()> {
             "./bin/kafka-storage.sh format -t NTY5NzAwZGMtYjQ5ZC00ZA== -c config/kraft/padded.properties";
         sh.types(typed)?.code(0)?.out("Formatting")?.seen()
     });
-    book.row("S1-10", "a directory that may not be made: which, why, as which user", || {
+    book.row("S1-10", "a directory that cannot be created: names the path, the cause and the user", || {
         let typed = format!("./bin/kafka-storage.sh format -t xtzWWN4bTjitpL3kfd9s5g -c {CONFIG}");
         let said = nobody.types(&typed)?.code(1)?.says(DATA)?;
         said.that("permission denied", |s| {
@@ -156,13 +156,15 @@ fn foreground(book: &mut Book, site: &Site<'_>) {
         node.end("TERM")?;
         said.seen_at("USAGE")
     });
-    book.row("S1-04", "one voter: no fault tolerance is warned of at start", || {
+    book.row("S1-04", "one voter: startup warns that there is no fault tolerance", || {
         let logs = site.logs();
-        let line =
-            logs.lines().find(|l| l.contains("no fault tolerance for metadata")).context("no such line")?;
+        let line = logs
+            .lines()
+            .find(|l| l.contains("no fault tolerance for metadata"))
+            .context("the log lacks the expected line")?;
         Ok(line.to_owned())
     });
-    book.row("S1-19", "the start says what memory there is and what the limits are", || {
+    book.row("S1-19", "startup logs the available memory and the limits", || {
         let logs = site.logs();
         let line =
             logs.lines().find(|l| l.to_lowercase().contains("memory")).context("no line about memory")?;
@@ -191,7 +193,7 @@ fn background(book: &mut Book, site: &Site<'_>) -> Result<()> {
     });
     book.row("S1-15", "LOG_DIR is honoured", || {
         let typed = "LOG_DIR=/tmp/elsewhere ./bin/kafka-server-start.sh -daemon config/kraft/made.properties";
-        // The ports are taken: it says so, and what it said lies in that directory.
+        // The ports are in use, so startup fails and writes its output to that directory.
         sh.types(typed)?.code(1)?.err("9092")?;
         sh.types("ls /tmp/elsewhere")?.code(0)?.out("kafkaServer.out")?.seen()
     });
@@ -219,11 +221,11 @@ fn background(book: &mut Book, site: &Site<'_>) -> Result<()> {
         sh.types(&read)?.code(0)?.out("hello")?;
         Ok(format!("{}; produced and consumed through {}", own.line("eth0"), super::OUTSIDE))
     });
-    book.row("S1-04", "one voter: told beside quorum status, on stderr", || {
+    book.row("S1-04", "one voter: quorum status warns on stderr", || {
         let typed = "bin/kafka-metadata-quorum.sh --bootstrap-server localhost:9092 describe --status";
         sh.types(typed)?.code(0)?.out("LeaderId:")?.err("no fault tolerance")?.seen_at("tolerance")
     });
-    book.row("S1-19 T-01", "an idle node: under 50 MB and nearly no processor time", || {
+    book.row("S1-19 T-01", "an idle node uses under 50 MB and almost no CPU", || {
         let pid = outside_pid()?;
         let memory = resident_mib(pid)?;
         let before = cpu_seconds(pid)?;
@@ -236,7 +238,7 @@ fn background(book: &mut Book, site: &Site<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The number by which this process knows the machine's server.
+/// Returns the pid of the machine's server in this process's PID namespace.
 fn outside_pid() -> Result<u32> {
     let me = std::process::id().to_string();
     for entry in fs::read_dir("/proc")?.flatten() {
@@ -253,7 +255,7 @@ fn outside_pid() -> Result<u32> {
 
 fn again(book: &mut Book, site: &Site<'_>) {
     let sh = &site.sh;
-    book.row("S1-21 T-03", "formatted already: Kafka's sentence, what is inside, nothing gone; -g is content", || {
+    book.row("S1-21 T-03", "already formatted: Kafka's message and the directory's contents; nothing is deleted; -g succeeds", || {
         let meta = site.vm.outside(DATA).join("meta.properties");
         let before = fs::read(&meta)?;
         let typed = format!("./bin/kafka-storage.sh format -t xtzWWN4bTjitpL3kfd9s5g -c {CONFIG}");
@@ -286,16 +288,19 @@ fn unclean(book: &mut Book, site: &Site<'_>) -> Result<()> {
             site.forget_logs()?;
             sh.types("./bin/kafka-server-start.sh -daemon config/kraft/server.properties")?.code(0)?;
             let logs = site.logs();
-            let line = logs.lines().find(|l| l.contains("ended without shutdown")).context("no such line")?;
+            let line = logs
+                .lines()
+                .find(|l| l.contains("ended without shutdown"))
+                .context("the log lacks the expected line")?;
             ensure!(line.contains("dmesg"), "what to check: {line}");
             Ok(line.to_owned())
         },
     );
-    // However that went, the tutorial goes on with a running server.
+    // The rest of the tutorial needs a running server, even if the check above failed.
     if sh.types("pgrep -f kafka.Kafka")?.code != 0 {
         sh.types("./bin/kafka-server-start.sh -daemon config/kraft/server.properties")?.code(0)?;
     }
-    book.row("S1-01", "one process is everything", || {
+    book.row("S1-01", "one process is both broker and controller", || {
         let said = sh.types("pgrep -fc kafka.Kafka")?;
         ensure!(said.stdout.trim() == "1", "{} processes", said.stdout.trim());
         Ok("1 process: broker, controller".to_owned())

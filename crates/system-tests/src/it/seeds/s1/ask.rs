@@ -1,4 +1,4 @@
-//! What the author's other programs ask of the two brokers: Spring's Kafka client, and a web interface.
+//! The requests that the author's other programs send to the two brokers: Spring's Kafka client and a web UI.
 
 use anyhow::{Result, ensure};
 
@@ -9,7 +9,7 @@ use crate::clients::java;
 use crate::machine::{self, Need};
 use crate::peers;
 
-/// What Spring Kafka brought in June of 2023.
+/// The kafka-clients version of Spring Kafka in June 2023.
 const SPRING: &str = "3.4.1";
 
 pub fn go(book: &mut Book, site: &Site<'_>, lan: &Lan) -> Result<()> {
@@ -33,7 +33,7 @@ fn spring(book: &mut Book, lan: &Lan) -> Result<()> {
             let both = format!("{OUTSIDE}:9092,{OUTSIDE}:9094");
             let line = java::typed(SPRING, &both, "spring", "first")?;
             let said = office.types(&line)?.code(0)?;
-            // The rest of that program looks at a node of its own making.
+            // The program's other checks assume a node that was set up for it.
             let asked = ["group", "idempotent", "cooperative", "commit", "static", "none", "lz4"];
             let of_row = |l: &&str| asked.iter().any(|name| l.starts_with(&format!("fail {name}:")));
             let failed: Vec<&str> = said.stdout.lines().filter(of_row).collect();
@@ -64,7 +64,7 @@ fn interfaces(book: &mut Book, site: &Site<'_>) {
         || {
             for (typed, word) in asks {
                 let (tool, rest) = typed.split_once(' ').unwrap_or((typed, ""));
-                // Some take the server first.
+                // Some tools need the server option first.
                 sh.types(&format!("bin/{tool} {at} {rest}"))
                     .and_then(|said| said.code(0))
                     .or_else(|_| sh.types(&format!("bin/{tool} {rest} {at}"))?.code(0))?

@@ -1,4 +1,5 @@
-//! S1: one node, then a second one on the same machine, by its external address; every trouble is provoked.
+//! S1: one node, then a second one on the same machine, reached by an external address. Every problem that
+//! the author met is reproduced.
 
 mod alone;
 mod ask;
@@ -15,11 +16,11 @@ use super::book::Book;
 use super::host::{Host, Lan, Shell};
 use super::{Release, vi};
 
-/// The address by which the cloud's network knows the machine.
+/// The machine's external (NAT) address.
 const OUTSIDE: &str = "34.22.95.181";
 const INSIDE: &str = "10.178.0.2";
 
-/// The machine of the tutorial and what stands around it.
+/// The tutorial's machine and a shell on it.
 struct Site<'h> {
     vm: &'h Host,
     /// In `/usr/local/kafka`.
@@ -31,7 +32,7 @@ impl Site<'_> {
         self.vm.outside("/usr/local/kafka/config/kraft").join(name)
     }
 
-    /// Everything that nodes of this tree logged.
+    /// Returns the logs of all nodes of this installation.
     fn logs(&self) -> String {
         let dir = self.vm.outside("/usr/local/kafka/logs");
         let mut text = String::new();
@@ -41,7 +42,7 @@ impl Site<'_> {
         text
     }
 
-    /// The logs from here on are those of the next start.
+    /// Deletes the logs, so that they contain only the next start.
     fn forget_logs(&self) -> Result<()> {
         self.sh.types("rm -rf logs")?.code(0).map(drop)
     }
@@ -58,7 +59,7 @@ impl Site<'_> {
 
 pub fn replay(book: &mut Book, release: &Release) -> Result<()> {
     let lan = Lan::new('b')?;
-    // A cloud's machine is reached under an address that it does not have itself.
+    // A cloud VM is reached through an address that none of its interfaces has.
     let cloud = lan.machine("cloud", &[&format!("{OUTSIDE}/32"), "10.178.0.1/24"], "")?;
     let vm = lan.machine("instance-1", &[&format!("{INSIDE}/24")], "")?;
     vm.types("ip route add default via 10.178.0.1")?.code(0)?;
@@ -84,7 +85,7 @@ pub fn replay(book: &mut Book, release: &Release) -> Result<()> {
     others::go(book, &site, release, &lan)
 }
 
-/// The first server's part of the file, as the tutorial prints it, with its own address.
+/// Writes the first server's settings as the tutorial prints them, with this machine's address.
 fn first_file(site: &Site<'_>) -> Result<()> {
     vi(
         &site.file("server.properties"),

@@ -1,5 +1,5 @@
-//! The other blocks of the text: what is left of ZooKeeper, three servers by address, controllers alone; and the tree
-//! installed for everybody.
+//! The tutorial's other examples: leftover ZooKeeper keys, three servers by IP address, dedicated
+//! controllers, and a system-wide installation.
 
 use std::fs;
 
@@ -16,7 +16,7 @@ pub fn go(book: &mut Book, site: &Site<'_>, release: &Release, lan: &Lan) -> Res
     site.stop()?;
     leftovers(book, site);
     read_only(book, site)?;
-    book.not_run("S1-06 T-07", "nothing is published under an address yet: no link to follow");
+    book.not_run("S1-06 T-07", "nothing is published yet, so there is no link to follow");
     by_address(book, release, lan)?;
     controllers(book, release, lan)
 }
@@ -61,7 +61,7 @@ fn leftovers(book: &mut Book, site: &Site<'_>) {
     );
 }
 
-/// As root installs and another user runs it.
+/// Tests an installation that root owns and another user runs.
 fn read_only(book: &mut Book, site: &Site<'_>) -> Result<()> {
     let (sh, nobody) = (&site.sh, site.sh.nobody());
     sh.types(
@@ -80,7 +80,7 @@ fn read_only(book: &mut Book, site: &Site<'_>) -> Result<()> {
     )?;
     book.row(
         "S1-07 S1-15",
-        "through the link, read-only, as another user: it runs, and says where its logs went",
+        "a read-only installation runs through a symlink as another user, and reports where it logs",
         || {
             let own = nobody.types("touch bin/mine")?;
             ensure!(own.code != 0, "the tree may not be written to");
@@ -101,7 +101,7 @@ fn read_only(book: &mut Book, site: &Site<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The block with three addresses; two of the three machines are switched on.
+/// Tests the example with three addresses, with two of the three machines running.
 fn by_address(book: &mut Book, release: &Release, lan: &Lan) -> Result<()> {
     let one = lan.machine("s57", &["172.17.20.57/24"], "")?;
     let two = lan.machine("s58", &["172.17.20.58/24"], "")?;
@@ -137,7 +137,7 @@ fn by_address(book: &mut Book, release: &Release, lan: &Lan) -> Result<()> {
     Ok(())
 }
 
-/// "10 brokers and 3 controllers": the README's snippet, on one machine with four addresses.
+/// Tests the README's "10 brokers and 3 controllers" snippet on one machine with four addresses.
 fn controllers(book: &mut Book, release: &Release, lan: &Lan) -> Result<()> {
     let names: String = (1..=3)
         .map(|n| format!("10.9.0.{n} controller{n}.example.com\n"))
@@ -185,7 +185,7 @@ fn controllers(book: &mut Book, release: &Release, lan: &Lan) -> Result<()> {
         })?;
         let said = sh.types("netstat -antp | grep LISTEN")?.code(0)?;
         let all = said.stdout.lines().filter_map(|l| l.split_whitespace().nth(3));
-        // Beside them each has its console, for this machine only.
+        // Each node also has its console, on loopback only.
         let (consoles, ports): (Vec<&str>, Vec<&str>) =
             all.partition(|at| (1..=4).any(|node| *at == console(node)));
         ensure!(consoles.len() == 4, "{consoles:?} {ports:?}");

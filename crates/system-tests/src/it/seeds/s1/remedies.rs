@@ -1,5 +1,5 @@
-//! The ways out that are printed when voters changed in the file alone, typed as they are printed. On a node of its own,
-//! in the tutorial's tree.
+//! Runs the remedies that are printed when the voters were changed only in the configuration file, exactly as
+//! printed. Uses a separate node in the tutorial's installation.
 
 use std::fs;
 
@@ -11,13 +11,13 @@ use super::super::host::until;
 use super::super::vi;
 use super::Site;
 
-/// Lines that are to be typed or written stand this far to the right.
+/// The indentation of commands and configuration lines in the message.
 const TYPED: &str = "           ";
 const FILE: &str = "/tmp/remedy/zero.properties";
 const NEW: &str = "/tmp/remedy/one.properties";
 const AT: &str = "--bootstrap-server localhost:9592";
 
-/// The lines of the way out with this number.
+/// Returns the commands and configuration lines of the remedy with this number.
 pub fn lines(message: &str, number: u32) -> Vec<String> {
     let head = format!("    {number}. ");
     message
@@ -41,7 +41,7 @@ fn file(id: u32, ports: (u32, u32), quorum: &str) -> String {
     )
 }
 
-/// A lone node with a topic whose file then names another voter beside it: what its start says.
+/// Sets up a single node with a topic, adds a voter to its file, and returns the startup error.
 fn refused(site: &Site<'_>) -> Result<String> {
     let sh = &site.sh;
     sh.types("rm -rf /tmp/remedy && mkdir -p /tmp/remedy")?.code(0)?;
@@ -57,15 +57,13 @@ fn refused(site: &Site<'_>) -> Result<String> {
 }
 
 pub fn go(book: &mut Book, site: &Site<'_>) {
-    book.row(
-        "S1-20 T-02",
-        "the first way out, as printed: the new controller joins while the cluster runs",
-        || online(site),
-    );
+    book.row("S1-20 T-02", "remedy 1, as printed: the new controller joins the running cluster", || {
+        online(site)
+    });
     end(site);
     book.row(
         "S1-20 T-02",
-        "two new voters at once would be a majority without the data: not even on purpose",
+        "adding two voters at once is rejected even with the override: they would be a majority without data",
         || {
             let sh = &site.sh;
             refused(site)?;
@@ -77,20 +75,16 @@ pub fn go(book: &mut Book, site: &Site<'_>) {
             sh.types(&typed)?.code(1)?.says("does not help here")?.seen_at("does not help")
         },
     );
-    book.row(
-        "S1-20 T-02",
-        "the third way out, as printed: formatted anew, it waits for the other voter",
-        || {
-            let sh = &site.sh;
-            let commands = lines(&refused(site)?, 3);
-            ensure!(commands.len() == 3, "{commands:?}");
-            sh.types(&commands.join("\n"))?.code(0)?.out("Formatting")?;
-            let node = sh.leaves(&format!("bin/kafka-server-start.sh {FILE}"), "anew")?;
-            node.until("Waiting for controller quorum: 1 of 2 reachable", 1, SOON)?;
-            node.end("TERM")?;
-            Ok(commands.join("; "))
-        },
-    );
+    book.row("S1-20 T-02", "remedy 3, as printed: the reformatted node waits for the other voter", || {
+        let sh = &site.sh;
+        let commands = lines(&refused(site)?, 3);
+        ensure!(commands.len() == 3, "{commands:?}");
+        sh.types(&commands.join("\n"))?.code(0)?.out("Formatting")?;
+        let node = sh.leaves(&format!("bin/kafka-server-start.sh {FILE}"), "anew")?;
+        node.until("Waiting for controller quorum: 1 of 2 reachable", 1, SOON)?;
+        node.end("TERM")?;
+        Ok(commands.join("; "))
+    });
     end(site);
 }
 
@@ -119,7 +113,7 @@ fn online(site: &Site<'_>) -> Result<String> {
     Ok(voters)
 }
 
-/// Nothing of it runs on.
+/// Stops all nodes on the machine.
 fn end(site: &Site<'_>) {
     let _ = site.sh.types("pkill -TERM -f '[k]afka.Kafka'");
     if let Err(error) = site.gone() {

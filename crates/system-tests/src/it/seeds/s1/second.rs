@@ -1,4 +1,4 @@
-//! The second server on the same machine, and the troubles on the way to two that run.
+//! The second server on the same machine, and the mistakes made while adding it.
 
 use std::fs;
 use std::time::Duration;
@@ -37,7 +37,7 @@ pub fn go(book: &mut Book, site: &Site<'_>) -> Result<()> {
     site.stop()?;
     remedies::go(book, site);
     voters(book, site);
-    // The author throws both away and formats again.
+    // The tutorial's author deletes both directories and formats again.
     sh.types("rm -rf /usr/local/kafka/kraft-combined-logs /usr/local/kakfa/kraft-combined-logs2")?.code(0)?;
     let typed = format!(
         "KAFKA_CLUSTER_ID=$(./bin/kafka-storage.sh random-uuid); \
@@ -45,14 +45,14 @@ pub fn go(book: &mut Book, site: &Site<'_>) -> Result<()> {
          ./bin/kafka-storage.sh format -t $KAFKA_CLUSTER_ID -c {TWO}"
     );
     let said = sh.types(&typed)?.code(0)?;
-    book.row("S1-03 T-10", "a misspelt path is made as it is written, and printed", || {
+    book.row("S1-03 T-10", "a misspelled path is created as written, and printed", || {
         said.out("/usr/local/kakfa/kraft-combined-logs2")?.seen_at("kakfa")
     });
     alone_of_two(book, site)?;
     together(book, site)
 }
 
-/// One tree, one directory, one port, wanted twice.
+/// Tests two nodes of one installation that use the same directory or port.
 fn clashes(book: &mut Book, site: &Site<'_>) {
     let sh = &site.sh;
     book.row("S1-17 T-18", "the same log.dirs twice: which process holds it", || {
@@ -68,7 +68,7 @@ fn clashes(book: &mut Book, site: &Site<'_>) {
         let said = sh.types(&format!("./bin/kafka-server-start.sh {TWO}"))?.code(1)?;
         said.says("/usr/local/kafka/kraft-combined-logs")?.says(&pid)?.seen_at(&pid)
     });
-    book.row("S1-17 T-18", "a port in use: its number, its listener, and whose it is", || {
+    book.row("S1-17 T-18", "port in use: names the port, the listener and the owning process", || {
         let pid = sh.types("pgrep -f kafka.Kafka")?.code(0)?.stdout.trim().to_owned();
         let typed = "./bin/kafka-server-start.sh config/kraft/made.properties";
         let said = sh.types(typed)?.code(1)?.says("9092")?.says("PLAINTEXT")?.says(&pid)?;
@@ -88,7 +88,7 @@ fn voters(book: &mut Book, site: &Site<'_>) {
              Check if the quorum configuration is up to date, or wipe out the local state file if necessary",
         )?;
         ensure!(fs::read(&state)? == before, "quorum-state changed");
-        // Online, on purpose, thrown away.
+        // The three remedies: add the voter online, override the check, or reformat.
         said.says("add-controller")?
             .says("ottla.voter.change.enable")?
             .says("rm -r")?
@@ -102,7 +102,7 @@ fn voters(book: &mut Book, site: &Site<'_>) {
         sh.types(&printed[0])?.code(0)?;
         let said = sh.types("bin/ottla status -b localhost:9092; bin/kafka-topics.sh --list --bootstrap-server localhost:9092");
         let seen = said.as_ref().map(|s| format!("exit {}, {}", s.code, s.stdout.trim().replace('\n', " "))).unwrap_or_default();
-        // Alone it is no majority of two: with the second node the topic is there again.
+        // One node is no majority of two. The topic is available again once the second node runs.
         let id = sh.types("grep cluster.id kraft-combined-logs/meta.properties | cut -d= -f2")?.stdout.trim().to_owned();
         sh.types(&format!("./bin/kafka-storage.sh format -t {id} -c {TWO}"))?.code(0)?;
         sh.types(&format!("./bin/kafka-server-start.sh -daemon {TWO}"))?.code(0)?;
@@ -121,26 +121,30 @@ fn voters(book: &mut Book, site: &Site<'_>) {
     }
 }
 
-/// Both are voters, one is there.
+/// Tests two voters of which only one is running.
 fn alone_of_two(book: &mut Book, site: &Site<'_>) -> Result<()> {
     let sh = &site.sh;
     site.forget_logs()?;
     sh.types(&format!("./bin/kafka-server-start.sh -daemon {ONE}"))?.code(0)?;
     std::thread::sleep(Duration::from_secs(9));
-    book.row("S1-22 T-04", "who is missing, why, how many are needed; once, not over and over", || {
-        let logs = site.logs();
-        let line =
-            logs.lines().find(|l| l.contains("Waiting for controller quorum: 1 of 2 reachable, need 2."));
-        let line = line.with_context(|| tail(&logs))?;
-        ensure!(line.contains(&format!("Missing: 1@{OUTSIDE}:9095")), "{line}");
-        let lines = logs.lines().filter(|l| l.contains("Waiting for controller quorum")).count();
-        ensure!(lines <= 4, "{lines} lines in 10 s");
-        ensure!(!logs.contains("still catching up"), "Kafka's line");
-        Ok(line.to_owned())
-    });
+    book.row(
+        "S1-22 T-04",
+        "the log names the missing voter, the cause and the majority needed, without repeating itself",
+        || {
+            let logs = site.logs();
+            let line =
+                logs.lines().find(|l| l.contains("Waiting for controller quorum: 1 of 2 reachable, need 2."));
+            let line = line.with_context(|| tail(&logs))?;
+            ensure!(line.contains(&format!("Missing: 1@{OUTSIDE}:9095")), "{line}");
+            let lines = logs.lines().filter(|l| l.contains("Waiting for controller quorum")).count();
+            ensure!(lines <= 4, "{lines} lines in 10 s");
+            ensure!(!logs.contains("still catching up"), "Kafka's line");
+            Ok(line.to_owned())
+        },
+    );
     book.row(
         "S1-23 T-05",
-        "the peer: who it is, where its address is from, why not reached; seldom, no trace",
+        "the log names the unreachable peer, the source of its address and the cause, with no stack trace",
         || {
             let logs = site.logs();
             let about: Vec<&str> =
@@ -160,7 +164,7 @@ fn alone_of_two(book: &mut Book, site: &Site<'_>) -> Result<()> {
             .seen_at("Waiting")
     });
     book.row("S1-22", "/readyz says the same", || {
-        // The operations' port, whichever it is: something beside the two listeners must answer.
+        // The operations port is whichever port is not one of the two listeners.
         let ports = sh.types("ss -Hltn | awk '{print $4}' | sed 's/.*://' | sort -u")?.stdout;
         for port in ports.split_whitespace().filter(|p| !["9092", "9093"].contains(p)) {
             let said = sh.types(&format!("curl -s -m 3 http://localhost:{port}/readyz"))?;
@@ -210,12 +214,12 @@ fn together(book: &mut Book, site: &Site<'_>) -> Result<()> {
         ensure!(logs == 2, "{}", said.stdout);
         Ok(said.stdout.split_whitespace().collect::<Vec<_>>().join(" "))
     });
-    book.row("S1-04", "two voters: told beside quorum status", || {
+    book.row("S1-04", "two voters: quorum status prints a warning", || {
         let typed =
             format!("bin/kafka-metadata-quorum.sh --bootstrap-controller {OUTSIDE}:9095 describe --status");
         sh.types(&typed)?.code(0)?.err("tolerate no failure")?.seen_at("tolerate")
     });
-    book.row("T-01 S1-19", "two nodes on one small machine: what both take", || {
+    book.row("T-01 S1-19", "two nodes use less than 50 MiB each", || {
         let said = sh.types("ps -o rss= -p $(pgrep -d, -f kafka.Kafka)")?.code(0)?;
         let each: Vec<f64> = said
             .stdout

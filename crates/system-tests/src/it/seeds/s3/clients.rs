@@ -9,11 +9,12 @@ use super::{BOTH, Site};
 use crate::clients::java;
 use crate::machine::{self, Need};
 
-/// (row, what NiFi's processor of that name carries)
+/// (row, NiFi processor suffix, its kafka-clients version)
 const PROCESSORS: &[(&str, &str, &str)] =
     &[("S3-01", "1_0", "1.0.2"), ("S3-02", "2_0", "2.0.1"), ("S3-03", "2_6", "2.6.3")];
 
-/// Publish and consume with each, as the processors do: records, groups, commits, and a second start that goes on.
+/// Produces and consumes with each client version as NiFi does: records, groups, commits, and resuming after
+/// a restart.
 pub fn nifi(book: &mut Book, site: &Site<'_>) -> Result<()> {
     let needs = machine::lacking(&[Need::Jdk, Need::Maven]);
     if let Some(need) = needs.first() {

@@ -16,7 +16,7 @@ const STEADY: u32 = 3000;
 const START: &str = "./bin/kafka-server-start.sh -daemon config/kraft/server.properties";
 
 pub fn killed(book: &mut Book, site: &Site<'_>, python: Option<&str>) -> Result<()> {
-    // Each broker leads one partition, whatever happened before.
+    // Make each broker lead one partition, whatever happened before.
     let _ = site.tool("kafka-leader-election.sh --election-type preferred --all-topic-partitions")?;
     let kcat = Need::Kcat.find();
     let steady = match &kcat {
@@ -75,7 +75,7 @@ pub fn killed(book: &mut Book, site: &Site<'_>, python: Option<&str>) -> Result<
             let text = to.text();
             ensure!(from.alive() && to.alive(), "one of them ended");
             let after = text.matches("Received: after ").count();
-            // It sends with acks=1 and tries nothing again: what was on its way to broker 2 is lost to it.
+            // It uses acks=1 without retries, so records in flight to broker 2 are lost.
             ensure!(after >= 20, "{after} of 30 sent after the kill arrived");
             Ok(format!("{after} of 30 sent after the kill arrived; both programs run on"))
         });
@@ -102,17 +102,21 @@ pub fn killed(book: &mut Book, site: &Site<'_>, python: Option<&str>) -> Result<
         Ok(said.stdout.lines().nth(2).unwrap_or_default().trim().to_owned())
     });
     if lecture.is_some() {
-        book.row("S3-30", "commits go on: committed reaches the end, lag is the difference", || {
-            let mut seen = String::new();
-            until("lag 0", SOON, || {
-                let said = site.tool("kafka-consumer-groups.sh --group mygroup --describe")?.code(0)?;
-                let rows = table(&said.stdout)?;
-                seen = rows.iter().map(|r| r[2..6].join(" ")).collect::<Vec<_>>().join("; ");
-                Ok(rows.len() == 2 && rows.iter().all(|r| r[5] == "0"))
-            })
-            .with_context(|| seen.clone())?;
-            Ok(format!("partition, committed, end, lag: {seen}"))
-        });
+        book.row(
+            "S3-30",
+            "commits continue: the committed offset reaches the log end, and the lag is the difference",
+            || {
+                let mut seen = String::new();
+                until("lag 0", SOON, || {
+                    let said = site.tool("kafka-consumer-groups.sh --group mygroup --describe")?.code(0)?;
+                    let rows = table(&said.stdout)?;
+                    seen = rows.iter().map(|r| r[2..6].join(" ")).collect::<Vec<_>>().join("; ");
+                    Ok(rows.len() == 2 && rows.iter().all(|r| r[5] == "0"))
+                })
+                .with_context(|| seen.clone())?;
+                Ok(format!("partition, committed, end, lag: {seen}"))
+            },
+        );
     }
     returns(book, site)?;
     if let (Some(steady), Some(kcat)) = (steady, &kcat) {
@@ -177,9 +181,13 @@ fn returns(book: &mut Book, site: &Site<'_>) -> Result<()> {
         ensure!(ids(&leaders.join(",")) == [1, 2], "leaders {leaders:?}");
         Ok(format!("in sync after {} ms; {}", back.as_millis(), said.line("elect")))
     });
-    book.row("S1-19 T-01", "the log says that the run before was killed", || {
+    book.row("S1-19 T-01", "the log reports that the previous run was killed", || {
         let logs = Site::logs(&site.sh2)?;
-        Ok(logs.lines().find(|l| l.contains("ended without shutdown")).context("no such line")?.to_owned())
+        Ok(logs
+            .lines()
+            .find(|l| l.contains("ended without shutdown"))
+            .context("the log lacks the expected line")?
+            .to_owned())
     });
     Ok(())
 }
@@ -195,12 +203,16 @@ pub fn controller_gone(book: &mut Book, site: &Site<'_>) -> Result<()> {
         let read = format!("./bin/kafka-console-consumer.sh --topic served --partition 0 --offset earliest --max-messages 1 {at}");
         site.sh2.types(&read)?.code(0)?.out("still")?.seen()
     });
-    book.row("S3-32", "a change says that there is no controller, which one, and since when", || {
-        let typed = format!("./bin/kafka-topics.sh --create --topic new --bootstrap-server {TWO}:9092");
-        let said = site.sh2.types(&format!("timeout 50 {typed}"))?;
-        ensure!(said.code == 1, "exit {}: {}{}", said.code, said.stdout, said.stderr);
-        said.says("no controller")?.says(&format!("1@{ONE}:9093"))?.seen()
-    });
+    book.row(
+        "S3-32",
+        "an admin request reports that there is no controller, and which one is missing",
+        || {
+            let typed = format!("./bin/kafka-topics.sh --create --topic new --bootstrap-server {TWO}:9092");
+            let said = site.sh2.types(&format!("timeout 50 {typed}"))?;
+            ensure!(said.code == 1, "exit {}: {}{}", said.code, said.stdout, said.stderr);
+            said.says("no controller")?.says(&format!("1@{ONE}:9093"))?.seen()
+        },
+    );
     site.sh1.types(START)?.code(0)?;
     until("node 1 serves again", SOON, || {
         Ok(site.sh1.types(&format!("bin/kafka-topics.sh --list --bootstrap-server {ONE}:9092"))?.code == 0)

@@ -10,7 +10,7 @@ use super::super::host::{Left, until};
 use super::super::{SOON, ids, partitions};
 use super::{BOTH, Site};
 
-/// The lecture's producer, letter by letter.
+/// The lecture's producer, verbatim.
 const PRODUCER: &str = "\
 from kafka import KafkaProducer
 
@@ -24,7 +24,7 @@ finally:
     producer.close()
 ";
 
-/// The lecture's consumer, letter by letter: its quotes end each other.
+/// The lecture's consumer, verbatim. Its nested quotes are a syntax error.
 pub const CONSUMER: &str = "\
 from kafka import KafkaConsumer
 
@@ -41,7 +41,7 @@ for message in consumer:
 consumer.close()
 ";
 
-/// The same with quotes that a Python of 3.8 to 3.11 reads.
+/// Returns the consumer with quotes that Python 3.8 to 3.11 accepts.
 fn fixed() -> String {
     CONSUMER.replace("decode('utf-8')}'", "decode(\"utf-8\")}'")
 }
@@ -152,7 +152,7 @@ fn printed(book: &mut Book, site: &Site<'_>, python: &str) {
     });
 }
 
-/// The rows of a described group, after its blank line and its header in Kafka's widths.
+/// Checks the blank line, header and column widths of a group description, and returns its rows.
 pub fn table(text: &str) -> Result<Vec<Vec<String>>> {
     let mut lines = text.lines();
     ensure!(lines.next() == Some(""), "a blank line first: {text}");
@@ -199,7 +199,7 @@ fn others(book: &mut Book, site: &Site<'_>, python: &str) {
 fn watched(book: &mut Book, site: &Site<'_>) {
     book.row("S3-26 T-13", "watch -n 1 shows it; one run in less than 50 ms; no colour codes", || {
         let typed = format!("./bin/kafka-consumer-groups.sh --bootstrap-server {BOTH} --group mygroup --describe");
-        // In a terminal, as watch wants one.
+        // `watch` needs a terminal.
         let said = site.sh1.types(&format!(
             "timeout 4 script -qfc 'watch -n 1 \"{typed}\"' /dev/null < /dev/null"
         ))?;
@@ -211,7 +211,7 @@ fn watched(book: &mut Book, site: &Site<'_>) {
         ))?;
         let figures: Vec<u64> = said.stdout.lines().filter_map(|l| l.trim().parse().ok()).collect();
         let [best, median] = figures[..] else { anyhow::bail!("two figures: {}", said.stdout) };
-        // The best of them is the program's own time; the middle has this machine's other work in it.
+        // The best run shows the program's own time. The median includes other load on the machine.
         ensure!(best < 50_000, "{best} us at best, {median} us in the middle of 21 runs");
         Ok(format!("{best} us at best, {median} us in the middle of 21 runs"))
     });
@@ -259,13 +259,13 @@ fn spare(book: &mut Book, site: &Site<'_>, python: &str) {
     });
 }
 
-/// A client that is killed: its group learns it from its silence.
+/// Tests that a killed consumer leaves its group by session timeout.
 fn vanish(book: &mut Book, site: &Site<'_>, last: Left<'_>) {
     book.row(
         "S3-39",
         "a consumer killed: gone from the group after its timeout, nothing above INFO in the logs",
         || {
-            // What the others' leaving left to be balanced.
+            // Let the rebalance caused by the other members' departure finish.
             std::thread::sleep(Duration::from_secs(4));
             let loud =
                 |text: &str| text.lines().filter(|l| l.contains("] WARN ") || l.contains("] ERROR ")).count();

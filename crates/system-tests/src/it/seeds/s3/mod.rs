@@ -1,5 +1,5 @@
-//! S3: the lecture. A node of last week becomes broker and controller, a second broker joins it; the lecturer's computer
-//! runs kafka-python 2.0.2 and NiFi's Java clients; then broker 2 is killed.
+//! S3: a lecture. An existing node becomes broker and controller, and a second broker joins it. The
+//! lecturer's computer runs kafka-python 2.0.2 and NiFi's Java clients. Then broker 2 is killed.
 
 mod clients;
 mod failover;
@@ -23,20 +23,20 @@ const FILE: &str = "config/kraft/server.properties";
 /// The two virtual machines and the computer that they run on.
 struct Site<'h> {
     pc: &'h Host,
-    /// In the tree on the first machine, on the second, and on the computer.
+    /// Shells in the installations on the first VM, the second VM and the host computer.
     sh1: Shell<'h>,
     sh2: Shell<'h>,
     own: Shell<'h>,
 }
 
 impl Site<'_> {
-    /// A tool of the first machine with both servers.
+    /// Runs a tool on the first VM with both bootstrap servers.
     fn tool(&self, line: &str) -> Result<super::said::Said> {
         let (tool, rest) = line.split_once(' ').unwrap_or((line, ""));
         self.sh1.types(&format!("./bin/{tool} --bootstrap-server {BOTH} {rest}"))
     }
 
-    /// All that a node logged.
+    /// Returns all logs of a node.
     fn logs(shell: &Shell<'_>) -> Result<String> {
         Ok(shell.types("cat logs/*")?.stdout)
     }

@@ -1,4 +1,4 @@
-//! The lecture's two nodes: files, ids, joins, sockets.
+//! The lecture's two nodes: configuration files, ids, joining and sockets.
 
 use std::fs;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::{BOTH, DATA, FILE, ONE, Site, TWO};
 
 const START: &str = "./bin/kafka-server-start.sh -daemon config/kraft/server.properties";
 
-/// The broker of the week before: everything on one replica, clients on the same machine.
+/// Sets up the previous lecture's broker: one replica of everything, and clients on the same machine.
 pub fn last_week(book: &mut Book, site: &Site<'_>) -> Result<()> {
     let sh = &site.sh1;
     let typed = format!("./bin/kafka-storage.sh format -t ILA_jE0YTqCofpAro5ksiQ -c {FILE} && {START}");
@@ -23,14 +23,14 @@ pub fn last_week(book: &mut Book, site: &Site<'_>) -> Result<()> {
     sh.types(&format!("./bin/kafka-console-consumer.sh {read} {at}"))?.code(0)?.out("last-week")?;
     book.row(
         "S3-37 T-11 S0-33",
-        "from another computer: the server answers, but is advertised as localhost",
+        "from another host, doctor reports that the server advertises localhost",
         || {
             let said = site.own.types(&format!("bin/ottla doctor -b {ONE}:9092"))?;
             ensure!(said.code != 0, "doctor finds something: {}", said.stdout);
             said.says("localhost:9092")?.says("advertised.listeners")?.seen_at("advertise")
         },
     );
-    book.row("S0-33 T-11", "a tool that cannot reach what is advertised says so, and what to change", || {
+    book.row("S0-33 T-11", "a tool that cannot reach the advertised address explains what to change", || {
         let said = site.own.types(&format!(
             "echo x | timeout 20 bin/kafka-console-producer.sh --topic week6 --bootstrap-server {ONE}:9092 \
              --command-property max.block.ms=6000 --command-property delivery.timeout.ms=6000 \
@@ -42,7 +42,7 @@ pub fn last_week(book: &mut Book, site: &Site<'_>) -> Result<()> {
     gone(sh)
 }
 
-/// The existing broker becomes a voter; its storage stays.
+/// Makes the existing broker a voter, keeping its storage.
 pub fn first(book: &mut Book, site: &Site<'_>) -> Result<()> {
     let sh = &site.sh1;
     let file = sh.cwd.join(FILE);
@@ -60,25 +60,29 @@ pub fn first(book: &mut Book, site: &Site<'_>) -> Result<()> {
     vi(&file, &printed)?;
     without(&file, &["advertised.listeners"])?;
     vi(&file, &["advertised.listener=PLAINTEXT://192.168.56.101:9092"])?;
-    book.row("S3-10 T-10", "the misspelt key: its line, the key that was meant, what follows", || {
-        sh.types("rm -rf logs")?;
-        let node = sh.leaves(&format!("./bin/kafka-server-start.sh {FILE}"), "typo")?;
-        node.until("Kafka Server started", 1, SOON)?;
-        let text = node.end("TERM")?;
-        let line =
-            text.lines().find(|l| l.contains("unknown key advertised.listener")).context("no warning")?;
-        let number = fs::read_to_string(&file)?
-            .lines()
-            .position(|l| l.starts_with("advertised.listener="))
-            .unwrap_or(0)
-            + 1;
-        ensure!(line.contains("did you mean advertised.listeners?"), "{line}");
-        ensure!(line.contains(&number.to_string()), "line {number}: {line}");
-        ensure!(line.contains("WARN") && line.contains("listeners"), "{line}");
-        let strict = sh.types(&format!("bin/ottla config check --strict {FILE}"))?;
-        ensure!(strict.code != 0, "--strict makes it an error: {}", strict.stdout);
-        Ok(line.to_owned())
-    });
+    book.row(
+        "S3-10 T-10",
+        "a misspelled key is reported with its line, a suggestion and the consequence",
+        || {
+            sh.types("rm -rf logs")?;
+            let node = sh.leaves(&format!("./bin/kafka-server-start.sh {FILE}"), "typo")?;
+            node.until("Kafka Server started", 1, SOON)?;
+            let text = node.end("TERM")?;
+            let line =
+                text.lines().find(|l| l.contains("unknown key advertised.listener")).context("no warning")?;
+            let number = fs::read_to_string(&file)?
+                .lines()
+                .position(|l| l.starts_with("advertised.listener="))
+                .unwrap_or(0)
+                + 1;
+            ensure!(line.contains("did you mean advertised.listeners?"), "{line}");
+            ensure!(line.contains(&number.to_string()), "line {number}: {line}");
+            ensure!(line.contains("WARN") && line.contains("listeners"), "{line}");
+            let strict = sh.types(&format!("bin/ottla config check --strict {FILE}"))?;
+            ensure!(strict.code != 0, "--strict makes it an error: {}", strict.stdout);
+            Ok(line.to_owned())
+        },
+    );
     without(&file, &["advertised.listener"])?;
     vi(&file, &["advertised.listeners=PLAINTEXT://192.168.56.101:9092"])?;
     book.row(
@@ -103,7 +107,7 @@ pub fn first(book: &mut Book, site: &Site<'_>) -> Result<()> {
     );
     book.row(
         "S3-15 T-17",
-        "at start: offsets are kept on one replica though 2 are configured, and how to raise it",
+        "startup warns that the offsets topic has 1 replica instead of 2, and gives the fix",
         || {
             let logs = Site::logs(sh)?;
             let line = logs
@@ -114,7 +118,7 @@ pub fn first(book: &mut Book, site: &Site<'_>) -> Result<()> {
             Ok(line.to_owned())
         },
     );
-    book.row("S3-32 T-14", "a single controller is warned of", || {
+    book.row("S3-32 T-14", "a single controller causes a warning", || {
         let logs = Site::logs(sh)?;
         Ok(logs
             .lines()
@@ -125,7 +129,7 @@ pub fn first(book: &mut Book, site: &Site<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The new broker, with everything that can go wrong on the way.
+/// Adds the second broker, trying each common mistake first.
 pub fn second(book: &mut Book, site: &Site<'_>) -> Result<()> {
     let sh = &site.sh2;
     let file = sh.cwd.join(FILE);
@@ -150,7 +154,7 @@ pub fn second(book: &mut Book, site: &Site<'_>) -> Result<()> {
             "rm -rf {DATA}; KAFKA_CLUSTER_ID={id}; ./bin/kafka-storage.sh format -t $KAFKA_CLUSTER_ID -c {FILE}"
         )
     };
-    book.row("S3-12", "controller.listener.names left out on a broker: the key to write", || {
+    book.row("S3-12", "a broker without controller.listener.names: the error names the key", || {
         without(&file, &["controller.listener.names"])?;
         let said = sh.types(&format("ILA_jE0YTqCofpAro5ksiQ"))?.code(1)?;
         said.says("controller.listener.names")?.seen_at("controller.listener.names")
@@ -162,28 +166,36 @@ pub fn second(book: &mut Book, site: &Site<'_>) -> Result<()> {
         said.says("controller.quorum.voters")?.says("process.roles")?.seen()
     });
     fs::write(&file, &good)?;
-    book.row("S3-18 S0-20", "formatted with another id: it ends within seconds and names both ids", || {
-        sh.types(&format("L5PYZLFDQZGPtCwp-Yj2lg"))?.code(0)?;
-        let node = sh.leaves(&format!("timeout 40 ./bin/kafka-server-start.sh {FILE}"), "other-id")?;
-        let start = std::time::Instant::now();
-        let text = node.ended()?;
-        let line = text.lines().find(|l| l.contains("formatted for cluster L5PYZLFDQZGPtCwp-Yj2lg"));
-        let line = line.with_context(|| tail(&text))?;
-        ensure!(start.elapsed() < Duration::from_secs(20), "after {:?}", start.elapsed());
-        ensure!(text.contains("ILA_jE0YTqCofpAro5ksiQ"), "the cluster's id: {}", tail(&text));
-        Ok(line.to_owned())
-    });
-    book.row("S3-11 T-10", "voters at the heading's wrong address: who is missing, and why", || {
-        sh.types(&format("ILA_jE0YTqCofpAro5ksiQ"))?.code(0)?;
-        // Its own network's .57 in place of .56: nobody listens on 9093 there.
-        vi(&file, &["controller.quorum.voters=1@192.168.57.101:9093"])?;
-        let node = sh.leaves(&format!("./bin/kafka-server-start.sh {FILE}"), "wrong-voter")?;
-        node.until("192.168.57.101:9093", 1, SOON)?;
-        std::thread::sleep(Duration::from_secs(3));
-        let text = node.end("TERM").or_else(|_| node.end("KILL"))?;
-        let line = text.lines().find(|l| l.contains("192.168.57.101:9093") && l.contains("refused"));
-        Ok(line.with_context(|| tail(&text))?.to_owned())
-    });
+    book.row(
+        "S3-18 S0-20",
+        "a node formatted with another cluster id exits within seconds and names both ids",
+        || {
+            sh.types(&format("L5PYZLFDQZGPtCwp-Yj2lg"))?.code(0)?;
+            let node = sh.leaves(&format!("timeout 40 ./bin/kafka-server-start.sh {FILE}"), "other-id")?;
+            let start = std::time::Instant::now();
+            let text = node.ended()?;
+            let line = text.lines().find(|l| l.contains("formatted for cluster L5PYZLFDQZGPtCwp-Yj2lg"));
+            let line = line.with_context(|| tail(&text))?;
+            ensure!(start.elapsed() < Duration::from_secs(20), "after {:?}", start.elapsed());
+            ensure!(text.contains("ILA_jE0YTqCofpAro5ksiQ"), "the cluster's id: {}", tail(&text));
+            Ok(line.to_owned())
+        },
+    );
+    book.row(
+        "S3-11 T-10",
+        "a wrong voter address: the log names the unreachable voter and the cause",
+        || {
+            sh.types(&format("ILA_jE0YTqCofpAro5ksiQ"))?.code(0)?;
+            // The node's own address (.57 instead of .56), where nothing listens on 9093.
+            vi(&file, &["controller.quorum.voters=1@192.168.57.101:9093"])?;
+            let node = sh.leaves(&format!("./bin/kafka-server-start.sh {FILE}"), "wrong-voter")?;
+            node.until("192.168.57.101:9093", 1, SOON)?;
+            std::thread::sleep(Duration::from_secs(3));
+            let text = node.end("TERM").or_else(|_| node.end("KILL"))?;
+            let line = text.lines().find(|l| l.contains("192.168.57.101:9093") && l.contains("refused"));
+            Ok(line.with_context(|| tail(&text))?.to_owned())
+        },
+    );
     fs::write(&file, &good)?;
     book.row("S3-17 S3-12", "removed, formatted with the cluster's id, started: it joins", || {
         sh.types("rm -rf logs")?;
@@ -208,10 +220,10 @@ pub fn second(book: &mut Book, site: &Site<'_>) -> Result<()> {
         })?;
         said.seen()
     });
-    // The disk is replaced: the same id with a new directory id comes back, and its replicas are filled.
+    // Simulate a disk replacement: the broker returns with a new directory id and refetches its replicas.
     book.row(
         "S3-17",
-        "formatted anew as a registered broker: accepted as a new disk, replicas fetched",
+        "a reformatted broker is accepted as having a new disk, and refetches its replicas",
         || {
             site.tool("kafka-topics.sh --create --topic disk --partitions 1 --replication-factor 2")?
                 .code(0)?;
@@ -242,7 +254,7 @@ fn site_file(sh: &Shell<'_>, name: &str) -> std::path::PathBuf {
     sh.host.outside(DATA).join(name)
 }
 
-/// Where the only node of this host listens.
+/// Returns the addresses that this host's only node listens on.
 fn listens(sh: &Shell<'_>) -> Result<Vec<String>> {
     let pid = sh.types("pgrep -f kafka.Kafka")?.code(0)?.stdout.trim().to_owned();
     let said = sh.types(&format!("netstat -nap | grep {pid}/"))?.code(0)?;
