@@ -1,4 +1,4 @@
-// What the judges of groups share: a connection over which the same is said to every broker, and programs that work until their
+// Shared by the group tests: a connection for sending the same requests to each broker, and programs that run until their
 // standard input ends.
 
 import java.io.DataInputStream;

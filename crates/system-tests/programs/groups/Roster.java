@@ -1,5 +1,5 @@
-// Members of groups of every kind for the judge of the tools: they have names that are the same everywhere, and speak only when they
-// are told to, so that a group stays as it is while tools look at it. Their connections live as long as the judge's JVM.
+// Members of every group type, for the tool tests. They have fixed names and send requests only on command,
+// so that a group does not change while tools describe it. Their connections last as long as the shared JVM.
 //
 //   Roster BOOTSTRAP GROUP join KIND MEMBER TOPIC,... [INSTANCE]   KIND is classic, consumer, share or streams
 //   Roster BOOTSTRAP GROUP settle COUNT                            heartbeats until so many partitions or tasks are held, some by each

@@ -193,7 +193,7 @@ public class Tools {
         DataOutputStream answers = new DataOutputStream(new FileOutputStream(FileDescriptor.out));
         PrintStream log = System.err;
         URL[] jars = toolJars();
-        // The log binds itself to the standard error that it finds first: the judge's, not a tool's.
+        // The logger binds to the first standard error that it sees, which must be the driver's and not a tool's.
         LoggerFactory.getLogger(Tools.class).isWarnEnabled();
         System.setOut(routed(false, log));
         System.setErr(routed(true, log));

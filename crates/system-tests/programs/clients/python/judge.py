@@ -1,4 +1,4 @@
-"""What the Python judges share: the records that they write, and one printed line for every check."""
+"""Shared by the Python test programs: the test records, and the result line of each check."""
 
 import os
 import time
