@@ -25,7 +25,7 @@ const TOOL: Duration = Duration::from_secs(240);
 
 /// Client connection settings: the bootstrap servers and, for a secured cluster, the properties files.
 #[derive(Clone, Default)]
-pub struct Way {
+pub struct ClientConfig {
     pub bootstrap: String,
     /// The properties file for Java clients.
     pub java: Option<PathBuf>,
@@ -33,9 +33,9 @@ pub struct Way {
     pub librdkafka: Option<PathBuf>,
 }
 
-impl<T: AsRef<str> + ?Sized> From<&T> for Way {
-    fn from(bootstrap: &T) -> Way {
-        Way { bootstrap: bootstrap.as_ref().to_owned(), ..Way::default() }
+impl<T: AsRef<str> + ?Sized> From<&T> for ClientConfig {
+    fn from(bootstrap: &T) -> ClientConfig {
+        ClientConfig { bootstrap: bootstrap.as_ref().to_owned(), ..ClientConfig::default() }
     }
 }
 
@@ -89,15 +89,15 @@ impl Java {
         format!("{}:{}", self.classes.display(), self.jars.class_path())
     }
 
-    pub fn command(&self, way: impl Into<Way>, words: &[&str]) -> Command {
-        let way = way.into();
+    pub fn command(&self, client_config: impl Into<ClientConfig>, words: &[&str]) -> Command {
+        let client_config = client_config.into();
         let logging = process::root().join("crates/system-tests/programs/peers/log4j2.properties");
         let mut java = Command::new(self.jars.java());
         java.args(["-Xmx96M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dpeer.log.level=WARN"]);
         java.arg(format!("-Dlog4j2.configurationFile={}", logging.display())).arg("-cp");
         java.arg(self.class_path());
-        java.arg(self.class).arg(way.bootstrap).args(words);
-        way.java.map(|file| java.env("CLIENT_CONFIG", file));
+        java.arg(self.class).arg(client_config.bootstrap).args(words);
+        client_config.java.map(|file| java.env("CLIENT_CONFIG", file));
         java
     }
 }
@@ -119,26 +119,26 @@ pub struct Program {
     name: String,
     child: Child,
     input: Option<ChildStdin>,
-    said: PathBuf,
+    stdout_path: PathBuf,
 }
 
 impl Program {
     /// Starts the program, with its output in `DIR/NAME.out` and `DIR/NAME.err`.
     pub fn start(dir: &Path, name: &str, mut command: Command) -> Result<Program> {
-        let said = dir.join(format!("{name}.out"));
-        command.stdin(Stdio::piped()).stdout(File::create(&said)?);
+        let stdout_path = dir.join(format!("{name}.out"));
+        command.stdin(Stdio::piped()).stdout(File::create(&stdout_path)?);
         command.stderr(File::create(dir.join(format!("{name}.err")))?);
         let mut child = command.spawn().with_context(|| process::shown(&command))?;
         let input = child.stdin.take();
-        Ok(Program { name: name.to_owned(), child, input, said })
+        Ok(Program { name: name.to_owned(), child, input, stdout_path })
     }
 
     pub fn said(&self) -> String {
-        fs::read(&self.said).map(|b| String::from_utf8_lossy(&b).into_owned()).unwrap_or_default()
+        fs::read(&self.stdout_path).map(|b| String::from_utf8_lossy(&b).into_owned()).unwrap_or_default()
     }
 
     fn complaints(&self) -> String {
-        let file = self.said.with_extension("err");
+        let file = self.stdout_path.with_extension("err");
         let text = fs::read(file).map(|b| String::from_utf8_lossy(&b).into_owned()).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
         lines[lines.len().saturating_sub(10)..].join("\n")
@@ -153,7 +153,7 @@ impl Program {
     }
 
     /// Closes standard input, which asks the program to exit.
-    pub fn say_no_more(&mut self) {
+    pub fn close_stdin(&mut self) {
         drop(self.input.take());
     }
 
@@ -167,7 +167,7 @@ impl Program {
     /// Closes standard input, sends SIGTERM if `by_signal` is set, and returns the output. Fails unless the
     /// program exits successfully.
     pub fn end(mut self, by_signal: bool) -> Result<String> {
-        self.say_no_more();
+        self.close_stdin();
         if by_signal {
             process::signal(self.child.id(), "TERM");
         }
@@ -194,18 +194,23 @@ pub struct Librdkafka {
     feeder: JoinHandle<Result<()>>,
 }
 
-fn kcat(way: impl Into<Way>) -> Result<Command> {
-    let way = way.into();
+fn kcat(client_config: impl Into<ClientConfig>) -> Result<Command> {
+    let client_config = client_config.into();
     let kcat = Need::Kcat.find().with_context(|| format!("lacking: {}", Need::Kcat.how()))?;
     let mut kcat = Command::new(kcat);
-    kcat.args(["-b", &way.bootstrap]);
-    way.librdkafka.map(|file| kcat.arg("-F").arg(file));
+    kcat.args(["-b", &client_config.bootstrap]);
+    client_config.librdkafka.map(|file| kcat.arg("-F").arg(file));
     Ok(kcat)
 }
 
 impl Librdkafka {
-    pub fn produce(dir: &Path, way: impl Into<Way>, topic: &str, tag: &str) -> Result<Librdkafka> {
-        let mut command = kcat(way)?;
+    pub fn produce(
+        dir: &Path,
+        client_config: impl Into<ClientConfig>,
+        topic: &str,
+        tag: &str,
+    ) -> Result<Librdkafka> {
+        let mut command = kcat(client_config)?;
         command.args(["-P", "-E", "-t", topic, "-X", "enable.idempotence=true"]);
         command.args(["-X", "acks=all", "-X", "linger.ms=5"]);
         // Disable sticky partitioning, which would keep writing to one partition for seconds.
@@ -244,16 +249,24 @@ impl Librdkafka {
 }
 
 /// Starts kcat as a group member. It prints `PARTITION OFFSET VALUE` for each record.
-pub fn librdkafka_member(dir: &Path, way: impl Into<Way>, topic: &str, group: &str) -> Result<Program> {
-    let mut command = kcat(way)?;
+pub fn librdkafka_member(
+    dir: &Path,
+    client_config: impl Into<ClientConfig>,
+    topic: &str,
+    group: &str,
+) -> Result<Program> {
+    let mut command = kcat(client_config)?;
     command.args(["-G", group, "-E", "-u", "-q", "-X", "auto.offset.reset=earliest"]);
     command.args(["-X", "auto.commit.interval.ms=500", "-f", "%p %o %s\\n", topic]);
     Program::start(dir, "librdkafka-member", command)
 }
 
 /// Reads a whole topic and returns the (partition, offset) pairs of each value.
-pub fn read_all(way: impl Into<Way>, topic: &str) -> Result<HashMap<String, Vec<(i32, i64)>>> {
-    let mut command = kcat(way)?;
+pub fn read_all(
+    client_config: impl Into<ClientConfig>,
+    topic: &str,
+) -> Result<HashMap<String, Vec<(i32, i64)>>> {
+    let mut command = kcat(client_config)?;
     command.args(["-C", "-e", "-q", "-o", "beginning", "-t", topic]);
     command.args(["-X", "check.crcs=true", "-f", "%p %o %s\\n"]);
     let text = process::checked(&mut command, Duration::from_secs(60))?;

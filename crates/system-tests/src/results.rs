@@ -26,7 +26,7 @@ pub fn update(marks: &str, cells: &[&str]) -> Result<()> {
 }
 
 /// Records the result of a full run of `cargo xtask COMMAND`, if `UPDATE_DOCS` is set.
-pub fn judged(command: &str, found: &str) -> Result<()> {
+pub fn record_summary(command: &str, found: &str) -> Result<()> {
     update("compatibility", &[&format!("`cargo xtask {command}`"), found])
 }
 

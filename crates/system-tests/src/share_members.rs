@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_was_lost_is_told_from_who_was_given_up() {
+    fn lost_records_are_distinguished_from_archived_ones() {
         let line = |start: i64, batches: &str| {
             let key = r#"{"type":"1","data":{"groupId":"g","topicId":"t","partition":2}}"#;
             let payload =

@@ -35,20 +35,20 @@ type Counted = ((i32, i64), usize);
 pub struct WordCount {
     dir: PathBuf,
     bootstrap: String,
-    patience: Duration,
+    transaction_timeout: Duration,
     producer: Librdkafka,
     members: Vec<Program>,
 }
 
 impl WordCount {
-    /// Starts two members, of the reference release and of 4.4. [`TOPICS`] must exist. `patience` is the
+    /// Starts two members, of the reference release and of 4.4. [`TOPICS`] must exist. `transaction_timeout` is the
     /// transaction timeout; a member whose transaction exceeds it exits.
-    pub fn start(dir: &Path, bootstrap: &str, patience: Duration) -> Result<WordCount> {
+    pub fn start(dir: &Path, bootstrap: &str, transaction_timeout: Duration) -> Result<WordCount> {
         let releases = [peers::streams_jars()?, peers::streams_jars_of("4.4.0")?];
         let releases = releases.map(|jars| Java::with(jars, "groups", "Streams"));
         let producer = Librdkafka::produce(dir, bootstrap, TOPICS[0], "p")?;
         let (dir, bootstrap) = (dir.to_owned(), bootstrap.to_owned());
-        let mut words = WordCount { dir, bootstrap, patience, producer, members: Vec::new() };
+        let mut words = WordCount { dir, bootstrap, transaction_timeout, producer, members: Vec::new() };
         for (java, name) in releases.into_iter().zip(["member-1", "member-2"]) {
             words.members.push(words.member(&java?, name)?);
         }
@@ -56,9 +56,13 @@ impl WordCount {
     }
 
     fn member(&self, java: &Java, name: &str) -> Result<Program> {
-        let (state, patience) =
-            (self.dir.join(name).display().to_string(), self.patience.as_millis().to_string());
-        Program::start(&self.dir, name, java.command(&self.bootstrap, &["count", &state, &patience]))
+        let (state, transaction_timeout) =
+            (self.dir.join(name).display().to_string(), self.transaction_timeout.as_millis().to_string());
+        Program::start(
+            &self.dir,
+            name,
+            java.command(&self.bootstrap, &["count", &state, &transaction_timeout]),
+        )
     }
 
     /// Adds a 4.4 member without local state, and waits until one of its warm-up tasks becomes active. The

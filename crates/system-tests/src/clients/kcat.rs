@@ -104,7 +104,7 @@ impl Kcat {
         command
     }
 
-    fn say(&self, arguments: &[&str]) -> Result<String> {
+    fn run_kcat(&self, arguments: &[&str]) -> Result<String> {
         process::checked(self.command().args(arguments), LIMIT)
     }
 
@@ -117,7 +117,7 @@ impl Kcat {
         let mut all = vec!["-P", "-t", &topic, "-X", "linger.ms=20"];
         all.extend(arguments);
         all.extend(["-l", &file]);
-        self.say(&all).map(drop)
+        self.run_kcat(&all).map(drop)
     }
 
     /// Reads to the end; one JSON value for every record.
@@ -125,13 +125,13 @@ impl Kcat {
         let topic = self.topic(topic);
         let mut all = vec!["-C", "-t", &topic, "-e", "-q", "-J"];
         all.extend(arguments);
-        self.say(&all)?.lines().map(|line| serde_json::from_str(line).context("kcat's JSON")).collect()
+        self.run_kcat(&all)?.lines().map(|line| serde_json::from_str(line).context("kcat's JSON")).collect()
     }
 
     /// Checks that the first record auto-creates a topic with the broker's default partition count.
     fn create(&self) -> Result<()> {
         self.produce("auto", &["first".to_owned()], &[])?;
-        let listed: Value = serde_json::from_str(&self.say(&["-L", "-J"])?)?;
+        let listed: Value = serde_json::from_str(&self.run_kcat(&["-L", "-J"])?)?;
         let topics = listed["topics"].as_array().context("kcat lists topics")?;
         let ours =
             topics.iter().find(|t| t["topic"] == self.topic("auto").as_str()).context("it is not listed")?;
@@ -180,7 +180,7 @@ impl Kcat {
         self.produce("times", &["late".to_owned()], &["-p", "0"])?;
         let topic = self.topic("times");
         let ask = |time: &str| -> Result<String> {
-            let answer = self.say(&["-Q", "-t", &format!("{topic}:0:{time}")])?;
+            let answer = self.run_kcat(&["-Q", "-t", &format!("{topic}:0:{time}")])?;
             Ok(answer.rsplit(' ').next().unwrap_or_default().trim().to_owned())
         };
         for (time, offset) in [(between.to_string().as_str(), "1"), ("-2", "0"), ("-1", "2")] {
@@ -247,7 +247,7 @@ impl Kcat {
         let mut all = vec!["-G", &group];
         all.extend(settings);
         all.push(&group);
-        let read = self.say(&all)?;
+        let read = self.run_kcat(&all)?;
         ensure!(read.lines().next() == Some(first), "{first} first, not {:?}", read.lines().next());
         ensure!(read.lines().count().to_string() == count, "{count} records");
         Ok(())

@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_as_it_should_be_has_none() {
+    fn a_valid_history_has_no_anomalies() {
         let history = [
             send(0, 1, 10, taken(0)),
             send(1, 2, 20, Outcome::Unknown),

@@ -12,7 +12,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_lie_where_java_puts_them() {
+    fn group_partitions_match_java() {
         // "both".hashCode() is 3029889, and "polygenelubricants".hashCode() is `i32::MIN`.
         assert_eq!(partition_of("both", 5), 4);
         assert_eq!(partition_of("polygenelubricants", 5), 0);

@@ -23,9 +23,9 @@ use crate::process;
 
 /// How long a producer retries one record. It is generous because a JVM can take half a minute to start on a
 /// busy machine.
-const PATIENCE: Duration = Duration::from_secs(180);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(180);
 /// The request timeout. It is short so that a paused leader is abandoned soon.
-const ANSWER: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a stopping producer keeps retrying its current record.
 const STOPPING: Duration = Duration::from_secs(10);
 /// How long acknowledged records may take to become readable. A new leader exposes the last ones only after
@@ -34,7 +34,7 @@ const SHOWN: Duration = Duration::from_secs(60);
 /// The pause between two records of one producer. Full speed would only fill the disk.
 const PACE: Duration = Duration::from_millis(2);
 /// Retriable errors, such as leader changes and NOT_ENOUGH_REPLICAS_AFTER_APPEND.
-const AGAIN: &[i16] = &[3, 5, 6, 7, 8, 9, 13, 15, 16, 19, 20, 56, 74, 75, 76];
+const RETRIABLE_ERRORS: &[i16] = &[3, 5, 6, 7, 8, 9, 13, 15, 16, 19, 20, 56, 74, 75, 76];
 const DUPLICATE_SEQUENCE: i16 = 46;
 
 /// One producer's acknowledgements.
@@ -104,7 +104,11 @@ impl Ledger {
         while self.count.load(Ordering::Relaxed) < before + more {
             let ended = self.writers.iter().any(JoinHandle::is_finished);
             ensure!(!ended, "a producer gave up; its error is reported at the end");
-            ensure!(start.elapsed() < PATIENCE, "no {more} acknowledgements in {} s", PATIENCE.as_secs());
+            ensure!(
+                start.elapsed() < RETRY_TIMEOUT,
+                "no {more} acknowledgements in {} s",
+                RETRY_TIMEOUT.as_secs()
+            );
             thread::sleep(Duration::from_millis(5));
         }
         Ok(())
@@ -146,7 +150,7 @@ impl Ledger {
         }
         let mut verdict = Verdict { records: 0, silence: Duration::ZERO };
         for (partition, book) in books {
-            judge(*partition, book, read.get(partition).map_or(&[][..], Vec::as_slice))?;
+            verify(*partition, book, read.get(partition).map_or(&[][..], Vec::as_slice))?;
             verdict.records += book.offsets.len();
             verdict.silence = verdict.silence.max(book.silence);
         }
@@ -165,7 +169,7 @@ impl Drop for Ledger {
 }
 
 /// Checks that no record is lost, duplicated, reordered or at another offset than acknowledged.
-fn judge(partition: i32, book: &Book, read: &[(i64, String)]) -> Result<()> {
+fn verify(partition: i32, book: &Book, read: &[(i64, String)]) -> Result<()> {
     let mut next = 0;
     for (offset, found) in read {
         let expected = value(partition, next);
@@ -174,8 +178,11 @@ fn judge(partition: i32, book: &Book, read: &[(i64, String)]) -> Result<()> {
             "offset {offset} of partition {partition} is '{found}', not '{expected}'"
         );
         // The record in flight when the producer stopped may be present without an acknowledgement.
-        if let Some(said) = book.offsets.get(next) {
-            ensure!(*said == -1 || said == offset, "'{found}' was acknowledged at {said} but is at {offset}");
+        if let Some(acknowledged) = book.offsets.get(next) {
+            ensure!(
+                *acknowledged == -1 || acknowledged == offset,
+                "'{found}' was acknowledged at {acknowledged} but is at {offset}"
+            );
         }
         next += 1;
     }
@@ -212,7 +219,7 @@ fn write(ports: &[u16], topic: &str, partition: i32, stop: &AtomicBool, count: &
             match attempt(ports, topic, partition, &request, &mut connection) {
                 Ok((0, offset)) => break offset,
                 Ok((DUPLICATE_SEQUENCE, _)) => break -1,
-                Ok((code, _)) if !AGAIN.contains(&code) => {
+                Ok((code, _)) if !RETRIABLE_ERRORS.contains(&code) => {
                     bail!("record {number} of {topic}-{partition}: error {code}")
                 }
                 answer => {
@@ -220,14 +227,14 @@ fn write(ports: &[u16], topic: &str, partition: i32, stop: &AtomicBool, count: &
                     if stop.load(Ordering::Relaxed) && start.elapsed() > STOPPING {
                         return Ok(book);
                     }
-                    if start.elapsed() > PATIENCE {
-                        let said = match answer {
+                    if start.elapsed() > RETRY_TIMEOUT {
+                        let cause = match answer {
                             Ok((code, _)) => format!("error {code}"),
                             Err(error) => format!("{error:#}"),
                         };
                         bail!(
-                            "record {number} of {topic}-{partition} after {} s: {said}",
-                            PATIENCE.as_secs()
+                            "record {number} of {topic}-{partition} after {} s: {cause}",
+                            RETRY_TIMEOUT.as_secs()
                         );
                     }
                     thread::sleep(Duration::from_millis(20));
@@ -269,7 +276,7 @@ fn connect(ports: &[u16], topic: &str, partition: i32) -> Result<TcpStream> {
         let Ok(view) = wire::view(*port) else { continue };
         let leader = view.partitions.get(&(topic.to_owned(), partition)).map(|p| p.leader);
         let Some(leader) = leader.and_then(|leader| view.brokers.get(&leader)) else { continue };
-        if let Ok(stream) = frame::connect(*leader, ANSWER) {
+        if let Ok(stream) = frame::connect(*leader, REQUEST_TIMEOUT) {
             return Ok(stream);
         }
     }
@@ -288,7 +295,7 @@ fn until<T>(what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     loop {
         match attempt() {
             Ok(value) => return Ok(value),
-            Err(error) if start.elapsed() > PATIENCE => return Err(error.context(what.to_owned())),
+            Err(error) if start.elapsed() > RETRY_TIMEOUT => return Err(error.context(what.to_owned())),
             Err(_) => thread::sleep(Duration::from_millis(20)),
         }
     }
@@ -303,17 +310,20 @@ mod tests {
     }
 
     #[test]
-    fn the_checker_finds_what_it_is_there_for() {
+    fn detects_lost_duplicated_and_reordered_records() {
         let book = Book { offsets: vec![0, 1, 2], silence: Duration::ZERO };
-        let judged = |values: &[&str]| judge(4, &book, &read(values)).is_ok();
-        assert!(judged(&["4:0", "4:1", "4:2"]));
-        assert!(judged(&["4:0", "4:1", "4:2", "4:3"]), "one more may be under way");
-        assert!(!judged(&["4:0", "4:1"]), "the last one is lost");
-        assert!(!judged(&["4:0", "4:2"]), "one in the middle is lost");
-        assert!(!judged(&["4:0", "4:1", "4:1", "4:2"]), "one is doubled");
-        assert!(!judged(&["4:1", "4:0", "4:2"]), "out of order");
-        assert!(!judged(&["4:0", "4:1", "4:2", "4:3", "4:4"]), "more than one was never acknowledged");
+        let record_summary = |values: &[&str]| verify(4, &book, &read(values)).is_ok();
+        assert!(record_summary(&["4:0", "4:1", "4:2"]));
+        assert!(record_summary(&["4:0", "4:1", "4:2", "4:3"]), "one more may be under way");
+        assert!(!record_summary(&["4:0", "4:1"]), "the last one is lost");
+        assert!(!record_summary(&["4:0", "4:2"]), "one in the middle is lost");
+        assert!(!record_summary(&["4:0", "4:1", "4:1", "4:2"]), "one is doubled");
+        assert!(!record_summary(&["4:1", "4:0", "4:2"]), "out of order");
+        assert!(
+            !record_summary(&["4:0", "4:1", "4:2", "4:3", "4:4"]),
+            "more than one was never acknowledged"
+        );
         let moved = vec![(0, "4:0".to_owned()), (1, "4:1".to_owned()), (7, "4:2".to_owned())];
-        assert!(judge(4, &book, &moved).is_err(), "not where it was acknowledged");
+        assert!(verify(4, &book, &moved).is_err(), "not where it was acknowledged");
     }
 }

@@ -13,7 +13,7 @@ const DELETE_TOPICS: i16 = 20;
 const INIT_PRODUCER_ID: i16 = 22;
 const DESCRIBE_QUORUM: i16 = 55;
 /// The timeout for polling. It is short so that a paused node does not block the caller.
-const PATIENCE: Duration = Duration::from_millis(1500);
+const POLL_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Hang guard for a request that must succeed on the first attempt.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 /// The timeout that admin requests pass to the broker.
@@ -73,7 +73,7 @@ pub fn view(port: u16) -> Result<View> {
 
 /// Like [`view`], for any address.
 pub fn view_at(at: SocketAddr) -> Result<View> {
-    view_within(at, PATIENCE)
+    view_within(at, POLL_TIMEOUT)
 }
 
 /// Like [`view`], but waits for a slow broker. Use it outside of retry loops.
@@ -109,7 +109,7 @@ fn view_within(at: SocketAddr, timeout: Duration) -> Result<View> {
 
 /// (epoch, id) of the quorum's leader, if the controller at `port` is it.
 pub fn quorum_leader(port: u16) -> Result<Option<(i32, i32)>> {
-    quorum_leader_within(port, PATIENCE)
+    quorum_leader_within(port, POLL_TIMEOUT)
 }
 
 /// Like [`quorum_leader`], with an explicit timeout.

@@ -148,7 +148,7 @@ pub fn run(choice: &Choice) -> Result<()> {
             tally.summary(),
             clients.len()
         );
-        crate::results::judged(&format!("compat clients --nodes {}", choice.nodes), &found)?;
+        crate::results::record_summary(&format!("compat clients --nodes {}", choice.nodes), &found)?;
     }
     tally.close()?;
     servers.stop()?;

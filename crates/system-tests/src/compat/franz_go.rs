@@ -90,7 +90,7 @@ pub fn run(choice: &Choice) -> Result<()> {
     ensure!(alive, "a node ended during the tests: see {}", nodes.dir().display());
     nodes.no_panic()?;
     if choice.only.is_none() && choice.against == System::Ottla {
-        crate::results::judged(&format!("compat franz-go --nodes {copies}"), &tally.summary())?;
+        crate::results::record_summary(&format!("compat franz-go --nodes {copies}"), &tally.summary())?;
     }
     tally.close()
 }

@@ -20,7 +20,7 @@ use crate::machine::Need;
 use crate::peers::HEAP_OF_SERVER;
 use crate::server::{self, Server, Site, System};
 pub use mode::Mode;
-use suite::{Door, Suite, Unit, Verdict};
+use suite::{Endpoint, Suite, Unit, Verdict};
 
 /// The command-line options.
 pub struct Choice {
@@ -106,7 +106,8 @@ const TIMING_DEPENDENT: [&str; 5] = [
 
 fn on_both_scenarios(suite: &Suite, system: System, choice: &Choice, units: &[Unit]) -> Result<Verdicts> {
     let nodes = choice.nodes;
-    let door = |bootstrap| Door { bootstrap, environment: choice.mode.environment(), ..Door::default() };
+    let endpoint =
+        |bootstrap| Endpoint { bootstrap, environment: choice.mode.environment(), ..Endpoint::default() };
     let mut verdicts = Verdicts::new();
     for (scenario, auto_create) in [("default", "true"), ("noautocreate", "false")] {
         let units: Vec<&Unit> = units.iter().filter(|unit| unit.scenario == scenario).collect();
@@ -136,7 +137,7 @@ fn on_both_scenarios(suite: &Suite, system: System, choice: &Choice, units: &[Un
             let site = Site::fresh(&name)?;
             let site = settings.iter().fold(site, |site, (key, value)| site.with(key, *value));
             let mut server = Server::start(system, &site)?;
-            verdicts.extend(suite.run(&door(server.bootstrap()), &site.dir, &units)?);
+            verdicts.extend(suite.run(&endpoint(server.bootstrap()), &site.dir, &units)?);
             ensure!(server.alive(), "{} ended during the tests: see {}", system.name(), site.dir.display());
             server.stop()?;
             continue;
@@ -149,7 +150,7 @@ fn on_both_scenarios(suite: &Suite, system: System, choice: &Choice, units: &[Un
             Nodes::of_kinds(&[system], HEAP_OF_SERVER, &name, shape, Voters::Static, &settings)?;
         several.start_all()?;
         several.ready()?;
-        verdicts.extend(suite.run(&door(several.bootstrap()), several.dir(), &units)?);
+        verdicts.extend(suite.run(&endpoint(several.bootstrap()), several.dir(), &units)?);
         let ids: Vec<i32> = several.all.iter().map(|node| node.id).collect();
         let alive = ids.into_iter().all(|id| several.is_there(id));
         ensure!(alive, "a node of {} ended during the tests: see {}", system.name(), several.dir().display());
@@ -201,7 +202,7 @@ fn compare(suite: &Suite, apache: Option<&[String]>, ottla: &Verdicts, choice: &
         fs::write(directory().join(format!("result-{}.json", choice.name())), format!("{result:#}\n"))?;
         let others = if failed.is_empty() { String::new() } else { format!("; not {}", names(&failed)) };
         let found = format!("{passed} of the {} tests that Apache Kafka passes{others}", bar.len());
-        crate::results::judged(&format!("compat librdkafka {}", choice.options()), &found)?;
+        crate::results::record_summary(&format!("compat librdkafka {}", choice.options()), &found)?;
     }
     let (known, unexpected): (Vec<&String>, Vec<&String>) =
         failed.iter().partition(|name| TIMING_DEPENDENT.iter().any(|known| name.starts_with(known)));

@@ -294,7 +294,7 @@ sleep 1
     }
 
     #[test]
-    fn what_is_no_mark_is_an_error() {
+    fn an_unknown_directive_is_an_error() {
         assert!(steps("<!-- docs: fail -->\n").is_err());
         assert!(steps("<!-- docs: fails -->\n").is_err());
         assert!(steps("```sh\nls\n").is_err());

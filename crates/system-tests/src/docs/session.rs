@@ -111,7 +111,7 @@ impl Session {
             .chain(kept)
             .map(|path| format!("'{}'", path.display()))
             .collect();
-        session.say(&format!("set -- {}\n{PRELUDE}", quoted.join(" ")))?;
+        session.send(&format!("set -- {}\n{PRELUDE}", quoted.join(" ")))?;
         let ready = session.dir.join("docs/ready");
         session.until(Duration::from_secs(20), || ready.exists()).with_context(|| session.log())?;
         Ok(session)
@@ -122,7 +122,7 @@ impl Session {
         self.child.id()
     }
 
-    fn say(&mut self, text: &str) -> Result<()> {
+    fn send(&mut self, text: &str) -> Result<()> {
         self.input.write_all(text.as_bytes()).context("the shell is gone")?;
         Ok(self.input.write_all(b"\n")?)
     }
@@ -154,15 +154,15 @@ impl Session {
         let (out, code) = (docs.join(format!("{number}.out")), docs.join(format!("{number}.code")));
         let printed = || String::from_utf8_lossy(&fs::read(&out).unwrap_or_default()).into_owned();
         match how {
-            How::Good => self.say(&format!(
+            How::Good => self.send(&format!(
                 ". {inside}.sh >{inside}.out 2>&1 </dev/null; echo 0 >{inside}.part; mv {inside}.part {inside}.code"
             ))?,
-            How::Any => self.say(&format!(
+            How::Any => self.send(&format!(
                 "if ( set +e; . {inside}.sh ) >{inside}.out 2>&1 </dev/null; then echo 0; else echo 1; fi \
                  >{inside}.part; mv {inside}.part {inside}.code"
             ))?,
             How::Background(word) => {
-                self.say(&format!(
+                self.send(&format!(
                     "mkfifo {inside}.keys; SCREEN={inside}.out KEYS={inside}.keys; export SCREEN KEYS\n\
                      ( . {inside}.sh ) >{inside}.out 2>&1 <>{inside}.keys & BACKGROUND=$!"
                 ))?;

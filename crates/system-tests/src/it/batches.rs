@@ -23,12 +23,17 @@ const ZSTD: i16 = 4;
 pub fn run(tally: &mut Tally, server: &mut Server) -> Result<()> {
     let port = server.site.port;
     batch::create_topic(port, TOPIC, 1)?;
-    tally.check("batch: a valid batch is accepted", || taken(port));
+    tally.check("batch: a valid batch is accepted", || expect_accepted(port));
     for (name, version, bytes, codes) in wrong() {
-        tally.check(&format!("batch: {name}"), || refused(port, version, &bytes, codes));
+        tally.check(&format!("batch: {name}"), || expect_rejected(port, version, &bytes, codes));
     }
     tally.check("batch: more than message.max.bytes", || {
-        refused(port, 7, &Batch::of(record(0, &vec![b'x'; 8_100_000]), 1).bytes(), &[MESSAGE_TOO_LARGE])
+        expect_rejected(
+            port,
+            7,
+            &Batch::of(record(0, &vec![b'x'; 8_100_000]), 1).bytes(),
+            &[MESSAGE_TOO_LARGE],
+        )
     });
     tally.check("batch: acks of 2", || {
         let mut stream = crate::frame::connect(port, std::time::Duration::from_secs(60))?;
@@ -41,11 +46,11 @@ pub fn run(tally: &mut Tally, server: &mut Server) -> Result<()> {
     });
     tally.check("batch: sequence and epoch checks of an idempotent producer", || sequences(port));
     tally.check("batch: a compressed bomb costs no memory", || bomb(server));
-    tally.check("batch: valid batches are still accepted afterwards", || taken(port));
+    tally.check("batch: valid batches are still accepted afterwards", || expect_accepted(port));
     Ok(())
 }
 
-fn taken(port: u16) -> Result<()> {
+fn expect_accepted(port: u16) -> Result<()> {
     let before = batch::end_offset(port, TOPIC)?;
     let (code, base) = batch::produce(port, TOPIC, &Batch::plain(3).bytes())?;
     ensure!(code == NONE && base == before, "taken at {before}, not error {code} at {base}");
@@ -53,7 +58,7 @@ fn taken(port: u16) -> Result<()> {
     Ok(())
 }
 
-fn refused(port: u16, version: i16, bytes: &[u8], codes: &[i16]) -> Result<()> {
+fn expect_rejected(port: u16, version: i16, bytes: &[u8], codes: &[i16]) -> Result<()> {
     let before = batch::end_offset(port, TOPIC)?;
     let (code, _) = batch::produce_as(port, version, TOPIC, bytes)?;
     ensure!(codes.contains(&code), "one of the errors {codes:?}, not {code}");

@@ -36,16 +36,16 @@ pub fn run(tally: &mut Tally, system: System) {
 }
 
 /// The outcome of each case by its name.
-type Told = Vec<(String, String)>;
+type Outcomes = Vec<(String, String)>;
 
 /// Returns the outcomes on Apache Kafka and on the node under test.
-fn both(system: System) -> Result<(Told, Told)> {
+fn both(system: System) -> Result<(Outcomes, Outcomes)> {
     let java = Java::of("security", "Cases")?;
     let apache = Node::start(System::Apache, "apache")?;
-    let judged = Node::start(system, "judged")?;
+    let tested = Node::start(system, "judged")?;
     thread::scope(|scope| {
-        let theirs = scope.spawn(|| apache.tell(&java));
-        let ours = judged.tell(&java);
+        let theirs = scope.spawn(|| apache.run_cases(&java));
+        let ours = tested.run_cases(&java);
         let theirs = theirs.join().map_err(|_| anyhow!("Apache Kafka's cases panicked"))?;
         Ok((theirs?, ours?))
     })
@@ -90,18 +90,18 @@ impl Node {
         Ok(Node { server, logins: format!("localhost:{login},localhost:{other}") })
     }
 
-    fn tell(mut self, java: &Java) -> Result<Told> {
+    fn run_cases(mut self, java: &Java) -> Result<Outcomes> {
         let site = &self.server.site;
-        let said = process::checked(&mut java.command(&site.bootstrap(), &[&self.logins, "cases"]), LIMIT)
+        let output = process::checked(&mut java.command(&site.bootstrap(), &[&self.logins, "cases"]), LIMIT)
             .with_context(|| self.server.system.name())?;
-        fs::write(site.dir.join("cases"), &said)?;
+        fs::write(site.dir.join("cases"), &output)?;
         ensure!(self.server.alive(), "{} ended", self.server.system.name());
         no_panic(&self.server.log())?;
         let line = |line: &str| {
             let (name, outcome) = line.strip_prefix("case ")?.split_once(" | ")?;
             Some((name.to_owned(), outcome.to_owned()))
         };
-        let cases: Told = said.lines().filter_map(line).collect();
+        let cases: Outcomes = output.lines().filter_map(line).collect();
         ensure!(cases.len() > 200, "only {} cases", cases.len());
         Ok(cases)
     }

@@ -180,11 +180,11 @@ fn corrupt(site: &Site, server: &mut Server) -> Result<()> {
     let started = Instant::now();
     loop {
         let mut doctor = System::Ottla.program("doctor")?;
-        let said = process::checked(doctor.args(["-b", &site.bootstrap()]), LIMIT)?;
-        if said.contains("broker 1: damaged-0 is not compacted") {
+        let output = process::checked(doctor.args(["-b", &site.bootstrap()]), LIMIT)?;
+        if output.contains("broker 1: damaged-0 is not compacted") {
             break;
         }
-        ensure!(started.elapsed() < LIMIT, "doctor says:\n{said}");
+        ensure!(started.elapsed() < LIMIT, "doctor says:\n{output}");
         std::thread::sleep(Duration::from_millis(100));
     }
     let started = Instant::now();

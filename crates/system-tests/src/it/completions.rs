@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use super::{good, scratch};
+use super::{run_ok, scratch};
 use crate::{dist, machine};
 
 /// A command line whose last word is completed, the candidates it must offer, and those it must not.
@@ -37,7 +37,7 @@ pub(super) fn offered() -> Result<()> {
         }
         let script = dist::tree().join(file);
         for (words, wanted, others) in LINES {
-            let told = good(ask(&dir, &script, words).current_dir(&dir))?;
+            let told = run_ok(ask(&dir, &script, words).current_dir(&dir))?;
             // fish prints a description after a tab.
             let found: Vec<&str> =
                 told.lines().map(|line| line.split('\t').next().unwrap_or_default().trim()).collect();

@@ -114,8 +114,8 @@ fn own_console(system: System) -> Result<()> {
             "--from-beginning",
         ]);
         consumer.args(["--command-property", "group.protocol=consumer", "--max-messages", "150"]);
-        let said = process::checked(&mut consumer, LIMIT)?;
-        read.extend(said.lines().filter_map(|line| line.parse::<u32>().ok()));
+        let output = process::checked(&mut consumer, LIMIT)?;
+        read.extend(output.lines().filter_map(|line| line.parse::<u32>().ok()));
     }
     ensure!(read.len() == 300, "two in turn have read {} different records", read.len());
     let mut groups = System::Ottla.program("kafka-consumer-groups")?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{Background, batch, contents, refused, scratch};
+use super::{Background, batch, contents, expect_failure, scratch};
 use crate::frame;
 use crate::process;
 use crate::server::{binary, free_ports};
@@ -71,7 +71,7 @@ fn foreign() -> Result<()> {
     let before = contents(&dir);
     let [port, _] = free_ports()?;
     let path = dir.display().to_string();
-    refused(&mut dev(&["--port", &port.to_string(), "--data-dir", &path]), &[&path])?;
+    expect_failure(&mut dev(&["--port", &port.to_string(), "--data-dir", &path]), &[&path])?;
     ensure!(contents(&dir) == before, "the directory was modified");
     Ok(())
 }
@@ -87,8 +87,8 @@ fn ephemeral() -> Result<()> {
     node.until("Ctrl-C")?;
     ensure!(frame::brokers(port, Duration::from_secs(60))? == 1, "the node does not list one broker");
     node.end("INT")?;
-    let said = fs::read_to_string(dir.join("out"))?;
-    ensure!(said.contains("the data is deleted") && !said.contains("the same data"), "{said}");
+    let output = fs::read_to_string(dir.join("out"))?;
+    ensure!(output.contains("the data is deleted") && !output.contains("the same data"), "{output}");
     ensure!(!dir.join("ottla-data").exists(), "no ./ottla-data");
     let left: Vec<_> = fs::read_dir(&temporary)?.flatten().map(|e| e.path()).collect();
     ensure!(left.iter().all(|p| p.ends_with("ottla-logs")), "nothing is left, not {left:?}");
@@ -118,5 +118,5 @@ fn taken() -> Result<()> {
     let dir = scratch("dev-taken")?;
     let [port, _] = free_ports()?;
     let _holder = std::net::TcpListener::bind(("127.0.0.1", port))?;
-    refused(dev(&["--port", &port.to_string()]).current_dir(&dir), &[&port.to_string()])
+    expect_failure(dev(&["--port", &port.to_string()]).current_dir(&dir), &[&port.to_string()])
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use super::cluster::wire;
-use super::{Background, LIMIT, batch, config, good, no_panic, refused, scratch, script};
+use super::{Background, LIMIT, batch, config, expect_failure, no_panic, run_ok, scratch, script};
 use crate::machine;
 use crate::process;
 use crate::programs::until;
@@ -69,7 +69,7 @@ impl JbodNode {
         ];
         changes.extend(more);
         let file = config(&dir, &changes)?;
-        good(script("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
+        run_ok(script("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
         Ok(JbodNode { dir, file, port: ports[0] })
     }
 
@@ -171,8 +171,8 @@ fn lost() -> Result<()> {
     let metadata = place.dir.join("metadata");
     fs::rename(&metadata, &away)?;
     fs::write(&metadata, "a file where a directory was\n")?;
-    let said = format!("Encountered I/O error in metadata log directory {}", metadata.display());
-    refused(script("kafka-server-start.sh").arg(&place.file), &[&said])
+    let expected = format!("Encountered I/O error in metadata log directory {}", metadata.display());
+    expect_failure(script("kafka-server-start.sh").arg(&place.file), &[&expected])
 }
 
 /// Returns whether `dir` has a non-empty future log of `topic`, which means that a move is in progress.
@@ -207,7 +207,7 @@ fn moved() -> Result<()> {
     let reassign = |arguments: &[&str]| {
         let mut command = script("kafka-reassign-partitions.sh");
         command.args(["--bootstrap-server", &server, "--reassignment-json-file"]).arg(&plan).args(arguments);
-        good(&mut command)
+        run_ok(&mut command)
     };
     reassign(&["--execute", "--replica-alter-log-dirs-throttle", "1000000"])?;
     until("on its way", LIMIT, || Ok(is_growing(&place.dir.join(to), TOPIC)))?;
@@ -229,7 +229,7 @@ fn moved() -> Result<()> {
         "--entity-name",
         "1",
     ]);
-    good(unthrottled.args(["--delete-config", "replica.alter.log.dirs.io.max.bytes.per.second"]))?;
+    run_ok(unthrottled.args(["--delete-config", "replica.alter.log.dirs.io.max.bytes.per.second"]))?;
     until("in its new directory, and nowhere else", LIMIT, || {
         let lies = |name: &str| place.dir.join(name).join(format!("{TOPIC}-0")).is_dir();
         Ok(lies(to) && !lies(from))
@@ -268,7 +268,7 @@ fn unreadable(cc: &Path) -> Result<()> {
     fs::copy(&place.file, &file)?;
     let mut command = script("kafka-server-start.sh");
     command.arg(&file).env("LD_PRELOAD", &*shim).env("FAIL_OPEN_BELOW", &*below);
-    refused(&mut command, &["No readable meta.properties files found.", "Input/output error"])
+    expect_failure(&mut command, &["No readable meta.properties files found.", "Input/output error"])
 }
 
 /// An `LD_PRELOAD` shim. `fsync` and `fdatasync` of files under `FAIL_FLUSH_BELOW` fail with EIO once the

@@ -43,7 +43,7 @@ pub fn run(tally: &mut Tally, _: System) {
 }
 
 /// Runs a suite's command without the `OTTLA` variable, so that the package must find the binary itself.
-fn good(command: &mut Command) -> Result<()> {
+fn run_ok(command: &mut Command) -> Result<()> {
     process::checked(command.env_remove("OTTLA"), LIMIT).map(drop)
 }
 
@@ -54,21 +54,21 @@ fn python(program: &Path) -> Result<()> {
         command.args(["-B", "-m"]).args(words).current_dir(&sources);
         command
     };
-    good(&mut module(&["pytest", "-q", "-p", "no:cacheprovider", "tests"]))?;
+    run_ok(&mut module(&["pytest", "-q", "-p", "no:cacheprovider", "tests"]))?;
     let written = ["src", "tests", "wheels.py"];
-    good(module(&["ruff", "check", "--no-cache"]).args(written))?;
-    good(module(&["ruff", "format", "--no-cache", "--check"]).args(written))?;
-    good(module(&["mypy", "--cache-dir"]).arg(process::target().join("peers/python-fixtures/mypy")))
+    run_ok(module(&["ruff", "check", "--no-cache"]).args(written))?;
+    run_ok(module(&["ruff", "format", "--no-cache", "--check"]).args(written))?;
+    run_ok(module(&["mypy", "--cache-dir"]).arg(process::target().join("peers/python-fixtures/mypy")))
 }
 
 fn node(program: &Path) -> Result<()> {
     let dir = fixtures::npm_directory(program)?;
     let run = |words: &[&str]| {
         let mut command = Command::new(dir.join("node_modules/.bin").join(words[0]));
-        good(command.args(&words[1..]).current_dir(&dir))
+        run_ok(command.args(&words[1..]).current_dir(&dir))
     };
     let node = Need::Node.find().ok_or_else(|| anyhow!("lacking: {}", Need::Node.how()))?;
-    good(Command::new(node).args(["--test", "test/cluster.test.js"]).current_dir(&dir))?;
+    run_ok(Command::new(node).args(["--test", "test/cluster.test.js"]).current_dir(&dir))?;
     run(&["jest"])?;
     run(&["vitest", "run"])
 }
@@ -79,7 +79,7 @@ fn golang(program: &Path) -> Result<()> {
         process::checked(go::go(&sources)?.args(words).env("OTTLA", program), LIMIT)?;
         let dirs = std::env::var_os("PATH").unwrap_or_default();
         let with_ours = program.parent().map(Path::to_owned).into_iter().chain(std::env::split_paths(&dirs));
-        good(go::go(&sources.join("client"))?.args(words).env("PATH", std::env::join_paths(with_ours)?))?;
+        run_ok(go::go(&sources.join("client"))?.args(words).env("PATH", std::env::join_paths(with_ours)?))?;
     }
     Ok(())
 }

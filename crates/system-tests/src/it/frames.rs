@@ -12,14 +12,14 @@ use crate::frame::{self, API_VERSIONS, Bytes, METADATA, PRODUCE, framed, request
 use crate::server::{Server, System, peak_mib, resident_mib};
 use crate::tally::Tally;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const UNSUPPORTED_VERSION: i16 = 35;
 
 pub fn run(tally: &mut Tally, server: &mut Server) -> Result<()> {
     let port = server.site.port;
     batch::create_topic(port, "frames", 1)?;
     // This connection stays open throughout and must still work at the end.
-    let mut bystander = frame::connect(port, PATIENCE)?;
+    let mut bystander = frame::connect(port, TIMEOUT)?;
     ping(&mut bystander)?;
 
     for (name, bytes) in closing() {
@@ -92,15 +92,15 @@ fn until_closed(stream: &mut TcpStream) -> Result<Vec<u8>> {
 }
 
 fn closes(port: u16, bytes: &[u8]) -> Result<()> {
-    let mut stream = frame::connect(port, PATIENCE)?;
+    let mut stream = frame::connect(port, TIMEOUT)?;
     stream.write_all(bytes)?;
     let came = until_closed(&mut stream)?;
     ensure!(came.is_empty(), "closed without an answer, but {} bytes came", came.len());
-    ping(&mut frame::connect(port, PATIENCE)?)
+    ping(&mut frame::connect(port, TIMEOUT)?)
 }
 
 fn future(port: u16) -> Result<()> {
-    let mut stream = frame::connect(port, PATIENCE)?;
+    let mut stream = frame::connect(port, TIMEOUT)?;
     let body = Bytes::new().compact_string("a client of times to come").compact_string("99").varint(0);
     let answer = frame::ask(&mut stream, &request(API_VERSIONS, 99, 5, true, body), 5)?;
     let code = i16::from_be_bytes([answer[0], answer[1]]);
@@ -115,7 +115,7 @@ fn future(port: u16) -> Result<()> {
 }
 
 fn in_order(port: u16) -> Result<()> {
-    let mut stream = frame::connect(port, PATIENCE)?;
+    let mut stream = frame::connect(port, TIMEOUT)?;
     let mut all = Vec::new();
     for i in 0..50 {
         all.extend(match i % 3 {
@@ -135,7 +135,7 @@ fn in_order(port: u16) -> Result<()> {
 }
 
 fn byte_by_byte(port: u16) -> Result<()> {
-    let mut stream = frame::connect(port, PATIENCE)?;
+    let mut stream = frame::connect(port, TIMEOUT)?;
     for byte in request(METADATA, 1, 8, false, Bytes::new().i32(0)) {
         stream.write_all(&[byte])?;
         std::thread::sleep(Duration::from_millis(1));
@@ -148,18 +148,18 @@ fn byte_by_byte(port: u16) -> Result<()> {
 fn half(port: u16) -> Result<()> {
     let whole = batch::produce_request(7, "frames", -1, &batch::Batch::plain(20).bytes());
     for cut in [1, 4, 9, 40, whole.len() - 1] {
-        let mut stream = frame::connect(port, PATIENCE)?;
+        let mut stream = frame::connect(port, TIMEOUT)?;
         stream.write_all(&whole[..cut])?;
         stream.shutdown(Shutdown::Both)?;
     }
-    ping(&mut frame::connect(port, PATIENCE)?)
+    ping(&mut frame::connect(port, TIMEOUT)?)
 }
 
 /// Sends malformed bodies for every advertised API version. Each must get a response or a disconnect in time.
 fn every_api(server: &Server) -> Result<()> {
     let port = server.site.port;
     // Apache Kafka's transaction coordinator never responds to some invalid requests.
-    let patience = if server.system == System::Apache { Duration::from_millis(500) } else { PATIENCE };
+    let patience = if server.system == System::Apache { Duration::from_millis(500) } else { TIMEOUT };
     let mut asked = 0;
     for (key, low, high) in frame::api_versions(port)? {
         for version in low..=high {
@@ -180,7 +180,7 @@ fn every_api(server: &Server) -> Result<()> {
         }
     }
     ensure!(asked > 500, "only {asked} requests");
-    ping(&mut frame::connect(port, PATIENCE)?)
+    ping(&mut frame::connect(port, TIMEOUT)?)
 }
 
 fn bodies(key: i16, version: i16) -> Vec<Vec<u8>> {
@@ -207,7 +207,7 @@ fn floods(server: &Server) -> Result<()> {
     let most = Bytes::new().i32(i32::MAX);
     let mut sent = 0;
     let mut send = |bytes: Vec<u8>| -> Result<()> {
-        let mut stream = frame::connect(port, PATIENCE)?;
+        let mut stream = frame::connect(port, TIMEOUT)?;
         // The node may close the connection before it has read everything.
         let _ = stream.write_all(&bytes);
         let _ = stream.shutdown(Shutdown::Write);
@@ -234,7 +234,7 @@ fn floods(server: &Server) -> Result<()> {
     send(request(API_VERSIONS, 3, 1, true, body))?;
     let header = Bytes::new().i16(API_VERSIONS).i16(3).i32(1).string("judge").varint(u64::from(u32::MAX));
     send(framed(&header.0))?;
-    ping(&mut frame::connect(port, PATIENCE)?)?;
+    ping(&mut frame::connect(port, TIMEOUT)?)?;
     let grown = peak_mib(server.pid())? - before;
     let bound = sent as f64 * 4.0 / 1_048_576.0 + 8.0;
     ensure!(server.system == System::Apache || grown < bound, "{sent} bytes made it grow by {grown:.0} MiB");
@@ -245,15 +245,15 @@ fn announced(server: &Server) -> Result<()> {
     let before = resident_mib(server.pid())?;
     let mut streams = Vec::new();
     for _ in 0..200 {
-        let mut stream = frame::connect(server.site.port, PATIENCE)?;
+        let mut stream = frame::connect(server.site.port, TIMEOUT)?;
         stream.write_all(&Bytes::new().i32(100_000_000).i16(PRODUCE).i16(7).i32(1).raw(&[0; 2000]).0)?;
         streams.push(stream);
     }
     // Another client must be served while all of them stay open.
-    ping(&mut frame::connect(server.site.port, PATIENCE)?)?;
+    ping(&mut frame::connect(server.site.port, TIMEOUT)?)?;
     std::thread::sleep(Duration::from_millis(300));
     let grown = resident_mib(server.pid())? - before;
     ensure!(grown < 40.0, "400 kB made it grow by {grown:.0} MiB");
     drop(streams);
-    ping(&mut frame::connect(server.site.port, PATIENCE)?)
+    ping(&mut frame::connect(server.site.port, TIMEOUT)?)
 }

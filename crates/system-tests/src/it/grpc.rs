@@ -12,11 +12,12 @@ use crate::{batch, process};
 
 /// Starts `watch.py` with these options. `name` distinguishes concurrent watchers.
 fn watch(port: u16, name: &str, options: &[&str]) -> Result<Background> {
-    let judge = process::root().join("crates/system-tests/programs/grpc");
+    let sources = process::root().join("crates/system-tests/programs/grpc");
     let python = Need::Python.find().context("a Python")?;
-    let python = crate::install::python_environment("python-grpc", &python, &judge.join("requirements.txt"))?;
+    let python =
+        crate::install::python_environment("python-grpc", &python, &sources.join("requirements.txt"))?;
     let mut command = Command::new(python);
-    command.arg("-B").arg(judge.join("watch.py")).arg(format!("localhost:{port}")).args(options);
+    command.arg("-B").arg(sources.join("watch.py")).arg(format!("localhost:{port}")).args(options);
     Background::spawn(&mut command, process::scratch(&format!("grpc-{name}"))?.join("out"))
 }
 

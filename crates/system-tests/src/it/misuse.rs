@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::cluster::nodes::{Nodes, Shape, Voters};
 use super::cluster::wire;
-use super::{Background, config, contents, good, own_config, refused, scratch, script};
+use super::{Background, config, contents, expect_failure, own_config, run_ok, scratch, script};
 use crate::programs::until;
 use crate::server::{CLUSTER, System, free_ports};
 use crate::tally::Tally;
@@ -33,7 +33,7 @@ pub fn run(tally: &mut Tally) -> Result<()> {
     Ok(())
 }
 
-fn says(log: &str, words: &[&str]) -> Result<()> {
+fn expect_contains(log: &str, words: &[&str]) -> Result<()> {
     for word in words {
         ensure!(log.contains(word), "the output lacks `{word}`:\n{log}");
     }
@@ -54,8 +54,11 @@ fn other_cluster() -> Result<()> {
     nodes.start(2)?;
     nodes.ready()?;
     let before = contents(&nodes.node(3).data());
-    let said = nodes.refuses(3, SOON)?;
-    says(&said, &[&format!("formatted for cluster {OTHER}"), "controller 1@", "controller.quorum.voters"])?;
+    let output = nodes.refuses(3, SOON)?;
+    expect_contains(
+        &output,
+        &[&format!("formatted for cluster {OTHER}"), "controller 1@", "controller.quorum.voters"],
+    )?;
     let meta = |files: &std::collections::BTreeMap<_, Vec<u8>>| {
         files.get(&nodes.node(3).data().join("meta.properties")).cloned()
     };
@@ -76,8 +79,8 @@ fn broker_of_another() -> Result<()> {
     nodes.start(1)?;
     nodes.start(3)?;
     nodes.ready()?;
-    let said = nodes.refuses(2, SOON)?;
-    says(&said, &[&format!("formatted for cluster {OTHER}"), "INCONSISTENT_CLUSTER_ID"])?;
+    let output = nodes.refuses(2, SOON)?;
+    expect_contains(&output, &[&format!("formatted for cluster {OTHER}"), "INCONSISTENT_CLUSTER_ID"])?;
     created(&nodes, "goes-on", 1)
 }
 
@@ -90,8 +93,11 @@ fn same_id() -> Result<()> {
     nodes.start(1)?;
     let port = nodes.node(1).port.context("a broker")?;
     nodes.ready()?;
-    let said = nodes.refuses(2, SOON)?;
-    says(&said, &["node id 1 is already registered by", &port.to_string(), "this node will not start"])?;
+    let output = nodes.refuses(2, SOON)?;
+    expect_contains(
+        &output,
+        &["node id 1 is already registered by", &port.to_string(), "this node will not start"],
+    )?;
     created(&nodes, "goes-on", 1)
 }
 
@@ -111,10 +117,10 @@ fn other_voters() -> Result<()> {
     };
     let before = data(&nodes);
     nodes.configure(1, &[("controller.quorum.voters", &format!("1@localhost:{own},2@localhost:{new}"))])?;
-    let said = nodes.refuses(1, SOON)?;
+    let output = nodes.refuses(1, SOON)?;
     let sentence = "Configured voter set: [1, 2] is different from the voter set read from the state file: [1]. Check if \
                     the quorum configuration is up to date, or wipe out the local state file if necessary";
-    says(&said, &[sentence, "quorum-state", "add-controller"])?;
+    expect_contains(&output, &[sentence, "quorum-state", "add-controller"])?;
     ensure!(data(&nodes) == before, "something changed");
     nodes.configure(1, &[("controller.quorum.voters", &format!("1@localhost:{own}"))])?;
     nodes.start(1)?;
@@ -146,15 +152,15 @@ fn own_entry() -> Result<()> {
     let dir = scratch("misuse-entry")?;
     let [client, controller] = free_ports()?;
     let file = own_config(&dir, 1, [client, controller])?;
-    good(script("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
+    run_ok(script("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
     let text = fs::read_to_string(&file)?
         .replace(&format!("1@localhost:{controller}"), &format!("1@localhost:{client}"));
     fs::write(&file, text)?;
-    let said = format!(
+    let expected = format!(
         "controller.quorum.voters says node 1 is at localhost:{client}, but {client} is the PLAINTEXT (client) listener; \
          the controller listener is {controller}. Use 1@localhost:{controller}"
     );
-    refused(script("kafka-server-start.sh").arg(&file), &[&said])
+    expect_failure(script("kafka-server-start.sh").arg(&file), &[&expected])
 }
 
 /// Starts a node whose only other voter is `peer`, waits for `word` and then for `then`, and returns the log.
@@ -165,7 +171,7 @@ fn with_peer(name: &str, peer: &str, word: &str, then: Duration) -> Result<Strin
     let text = fs::read_to_string(&file)?;
     let own = format!("1@localhost:{}", ports[1]);
     fs::write(&file, text.replace(&own, &format!("{own},2@{peer}")))?;
-    good(script("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
+    run_ok(script("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
     let mut node = Background::spawn(script("kafka-server-start.sh").arg(&file), dir.join("out"))?;
     node.until(word)?;
     std::thread::sleep(then);
@@ -176,10 +182,10 @@ fn with_peer(name: &str, peer: &str, word: &str, then: Duration) -> Result<Strin
 
 fn unresolved() -> Result<()> {
     let word = "cannot resolve kafka2.mydomain.invalid";
-    let said = with_peer("misuse-name", "kafka2.mydomain.invalid:9093", word, Duration::from_secs(6))?;
-    says(&said, &["check DNS or /etc/hosts; from controller.quorum.voters", "controller 2"])?;
-    let lines = said.lines().filter(|line| line.contains(word)).count();
-    ensure!(lines == 1, "{lines} times:\n{said}");
+    let output = with_peer("misuse-name", "kafka2.mydomain.invalid:9093", word, Duration::from_secs(6))?;
+    expect_contains(&output, &["check DNS or /etc/hosts; from controller.quorum.voters", "controller 2"])?;
+    let lines = output.lines().filter(|line| line.contains(word)).count();
+    ensure!(lines == 1, "{lines} times:\n{output}");
     Ok(())
 }
 
@@ -202,8 +208,8 @@ fn unbound() -> Result<()> {
         ];
         let file = config(&dir, &changes)?;
         let mut format = script("kafka-storage.sh");
-        good(format.args(["format", "--ignore-formatted", "-t", CLUSTER, "-c"]).arg(&file))?;
-        refused(script("kafka-server-start.sh").arg(&file), &words)?;
+        run_ok(format.args(["format", "--ignore-formatted", "-t", CLUSTER, "-c"]).arg(&file))?;
+        expect_failure(script("kafka-server-start.sh").arg(&file), &words)?;
     }
     Ok(())
 }
@@ -216,7 +222,7 @@ fn missing() -> Result<()> {
     until("logged", SOON, || Ok(!nodes.node(1).log().is_empty()))?;
     // Long enough for many connection attempts, which must not each log a line.
     std::thread::sleep(Duration::from_secs(8));
-    until("logged", SOON, || says(&nodes.node(1).log(), &expected).map(|()| true))?;
+    until("logged", SOON, || expect_contains(&nodes.node(1).log(), &expected).map(|()| true))?;
     let log = nodes.node(1).log();
     let of_peers = |log: &str| {
         let words = ["cannot be reached", "Waiting for controller quorum", "was broken", "cannot resolve"];
@@ -225,7 +231,9 @@ fn missing() -> Result<()> {
     ensure!(of_peers(&log) <= 6, "{} lines in 8 s:\n{log}", of_peers(&log));
     nodes.start(2)?;
     nodes.ready()?;
-    until("logged", SOON, || says(&nodes.node(1).log(), &["Quorum formed: leader "]).map(|()| true))?;
+    until("logged", SOON, || {
+        expect_contains(&nodes.node(1).log(), &["Quorum formed: leader "]).map(|()| true)
+    })?;
     nodes.start(3)?;
     nodes.ready()?;
     created(&nodes, "all", 3)
@@ -234,10 +242,10 @@ fn missing() -> Result<()> {
 fn even() -> Result<()> {
     let [absent] = free_ports()?;
     let peer = format!("localhost:{absent}");
-    let said = with_peer("misuse-even", &peer, "tolerate no failure", Duration::ZERO)?;
-    says(&said, &["2 controllers tolerate no failure; use 1 or 3"])?;
+    let output = with_peer("misuse-even", &peer, "tolerate no failure", Duration::ZERO)?;
+    expect_contains(&output, &["2 controllers tolerate no failure; use 1 or 3"])?;
     let mut nodes = Nodes::make(O, "misuse-one", Shape::Combined(1), Voters::Static)?;
     nodes.start(1)?;
     nodes.ready()?;
-    says(&nodes.node(1).log(), &["1 controller: no fault tolerance for metadata"])
+    expect_contains(&nodes.node(1).log(), &["1 controller: no fault tolerance for metadata"])
 }

@@ -280,18 +280,18 @@ fn script(name: &str) -> Command {
 }
 
 /// Runs a command and returns its output, whatever the exit status.
-fn say(command: &mut Command) -> Result<Output> {
+fn run_command(command: &mut Command) -> Result<Output> {
     process::capture(command, LIMIT)
 }
 
 /// Runs a command that must succeed, and returns its standard output.
-fn good(command: &mut Command) -> Result<String> {
+fn run_ok(command: &mut Command) -> Result<String> {
     process::checked(command, LIMIT)
 }
 
 /// Runs a command that must exit with status 1 and print each of `words` on either stream.
-fn refused(command: &mut Command, words: &[&str]) -> Result<()> {
-    let output = say(command)?;
+fn expect_failure(command: &mut Command, words: &[&str]) -> Result<()> {
+    let output = run_command(command)?;
     ensure!(
         output.status.code() == Some(1),
         "expected exit status 1, got {}{}",

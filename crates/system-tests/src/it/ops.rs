@@ -22,7 +22,7 @@ const MARKUP: &str = "<script>alert(1)</script>";
 pub fn run(tally: &mut Tally) -> Result<()> {
     let site = Site::fresh("it-ops")?.with("ottla.ops.listener", "127.0.0.1:0");
     let server = Server::start(System::Ottla, &site)?;
-    let port = said(&server.log()).context("the log does not contain the operations port")?;
+    let port = logged_port(&server.log()).context("the log does not contain the operations port")?;
     let at = server.site.port;
     batch::create_topic(at, "letters", 1)?;
     batch::produce(at, "letters", &Batch::plain(3).bytes())?;
@@ -44,7 +44,7 @@ pub fn run(tally: &mut Tally) -> Result<()> {
 }
 
 /// Returns the last operations port that the node logged.
-pub(super) fn said(log: &str) -> Option<u16> {
+pub(super) fn logged_port(log: &str) -> Option<u16> {
     let line =
         log.lines().rev().find_map(|line| Some(line.split_once("metrics and health at http://")?.1))?;
     line.split_once('/')?.0.rsplit_once(':')?.1.parse().ok()
@@ -288,7 +288,7 @@ fn waiting() -> Result<()> {
     nodes.start(1)?;
     let start = Instant::now();
     let port = loop {
-        if let Some(port) = said(&nodes.node(1).log()) {
+        if let Some(port) = logged_port(&nodes.node(1).log()) {
             break port;
         }
         ensure!(start.elapsed() < LIMIT, "no port: {}", nodes.node(1).log());

@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{Background, LIMIT, completions, good, own_config, refused, say, scratch, script};
+use super::{
+    Background, LIMIT, completions, expect_failure, own_config, run_command, run_ok, scratch, script,
+};
 use crate::server::{CLUSTER, free_ports};
 use crate::tally::Tally;
 use crate::{dist, frame, machine, process};
@@ -38,12 +40,12 @@ fn dist_dir() -> PathBuf {
 
 fn sums() -> Result<()> {
     dist::run(&["--deb"])?;
-    let checked = good(Command::new("sha256sum").args(["-c", "SHA256SUMS"]).current_dir(dist_dir()))?;
+    let checked = run_ok(Command::new("sha256sum").args(["-c", "SHA256SUMS"]).current_dir(dist_dir()))?;
     ensure!(checked.lines().filter(|line| line.ends_with(": OK")).count() == 2, "two packages: {checked}");
     for entry in fs::read_dir(dist_dir())?.flatten() {
         let name = entry.file_name();
         if name.to_string_lossy().ends_with(".sha512") {
-            good(Command::new("sha512sum").arg("-c").arg(name).current_dir(dist_dir()))?;
+            run_ok(Command::new("sha512sum").arg("-c").arg(name).current_dir(dist_dir()))?;
         }
     }
     Ok(())
@@ -61,17 +63,17 @@ fn package() -> Result<PathBuf> {
 fn unpack(package: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     if machine::on_path("dpkg-deb").is_some() {
-        return good(Command::new("dpkg-deb").arg("-x").arg(package).arg(to)).map(drop);
+        return run_ok(Command::new("dpkg-deb").arg("-x").arg(package).arg(to)).map(drop);
     }
-    good(Command::new("ar").arg("x").arg(package).arg("data.tar.gz").current_dir(to))?;
-    good(Command::new("tar").args(["-xzf", "data.tar.gz"]).current_dir(to)).map(drop)
+    run_ok(Command::new("ar").arg("x").arg(package).arg("data.tar.gz").current_dir(to))?;
+    run_ok(Command::new("tar").args(["-xzf", "data.tar.gz"]).current_dir(to)).map(drop)
 }
 
 fn debian() -> Result<()> {
     let (dir, package) = (scratch("debian")?, package()?);
     let root = dir.join("unpacked");
     unpack(&package, &root)?;
-    let version = good(Command::new(root.join("opt/ottla/bin/ottla")).arg("version"))?;
+    let version = run_ok(Command::new(root.join("opt/ottla/bin/ottla")).arg("version"))?;
     ensure!(version.starts_with("ottla "), "{version}");
     let link = fs::read_link(root.join("usr/bin/ottla"))?;
     ensure!(root.join("usr/bin").join(&link).is_file(), "usr/bin/ottla leads to {}", link.display());
@@ -80,24 +82,24 @@ fn debian() -> Result<()> {
         ensure!(on_path.is_file(), "{} leads nowhere", on_path.display());
     }
     for name in ["kafka-topics", "kafka-topics.sh"] {
-        good(Command::new(root.join("usr/bin").join(name)).arg("--version"))?;
+        run_ok(Command::new(root.join("usr/bin").join(name)).arg("--version"))?;
     }
     for file in ["man/man1/ottla.1", "bash-completion/completions/ottla", "zsh/vendor-completions/_ottla"] {
         let length = fs::metadata(root.join("usr/share").join(file)).with_context(|| file.to_owned())?.len();
         ensure!(length > 100, "{file} has {length} bytes");
     }
-    good(script("ottla").args(["config", "check"]).arg(root.join("etc/ottla/server.properties")))?;
+    run_ok(script("ottla").args(["config", "check"]).arg(root.join("etc/ottla/server.properties")))?;
     if machine::on_path("dpkg").is_none() {
         println!("      (without dpkg, lacking: unpacked with ar and tar, not installed)");
         return Ok(());
     }
-    let fields = good(Command::new("dpkg-deb").arg("-f").arg(&package))?;
+    let fields = run_ok(Command::new("dpkg-deb").arg("-f").arg(&package))?;
     for field in
         ["Package: ottla\n", "Version: ", "Architecture: ", "Depends: libc6", "Description: Kafka-comp"]
     {
         ensure!(fields.contains(field), "no `{field}` in\n{fields}");
     }
-    let list = good(Command::new("dpkg-deb").arg("-c").arg(&package))?;
+    let list = run_ok(Command::new("dpkg-deb").arg("-c").arg(&package))?;
     ensure!(
         list.lines().all(|line| line.contains(" root/root ") || line.contains(" 0/0 ")),
         "root owns all:\n{list}"
@@ -143,7 +145,7 @@ fn units() -> Result<()> {
         let here = unit.replace("/opt/ottla", &dist::tree().canonicalize()?.display().to_string());
         let file = dir.join(name.replace('@', "@one"));
         fs::write(&file, here)?;
-        let output = say(Command::new("systemd-analyze").arg("verify").arg(&file))?;
+        let output = run_command(Command::new("systemd-analyze").arg("verify").arg(&file))?;
         let about = |line: &&str| line.contains("ottla");
         let said: Vec<&str> = output.stderr.lines().filter(about).collect();
         ensure!(output.status.success() && said.is_empty(), "{name}:{}", output.tail());
@@ -155,7 +157,7 @@ fn notifies() -> Result<()> {
     let dir = scratch("notify")?;
     let ports = free_ports()?;
     let file = own_config(&dir, 1, ports)?;
-    good(script("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
+    run_ok(script("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
     // Use a short path: a Unix socket's name is limited to 108 bytes.
     let socket = std::env::temp_dir().join(format!("ottla-notify-{}", std::process::id()));
     let _ = fs::remove_file(&socket);
@@ -258,7 +260,7 @@ fn variables() -> Result<()> {
     ensure!(lines.len() == given.len() - 2, "no line for CLUSTER_ID and what a JVM understands: {lines:?}");
     let meta = fs::read_to_string(image.dir.join("data/meta.properties"))?;
     ensure!(meta.contains("cluster.id=4L6g3nShT-eMCtK--X86sw") && meta.contains("node.id=7"), "{meta}");
-    refused(image.run(&given).env("CLUSTER_ID", CLUSTER), &["4L6g3nShT-eMCtK--X86sw"])
+    expect_failure(image.run(&given).env("CLUSTER_ID", CLUSTER), &["4L6g3nShT-eMCtK--X86sw"])
 }
 
 fn mounted() -> Result<()> {
@@ -382,7 +384,7 @@ fn credentials() -> Result<()> {
         !lines.contains_key("client.passwords") && !lines.contains_key("ssl.keystore.filename"),
         "{lines:?}"
     );
-    refused(image.run(&given).env("KAFKA_CLIENT_PASSWORDS", "one"), &["KAFKA_CLIENT_USERS"])
+    expect_failure(image.run(&given).env("KAFKA_CLIENT_PASSWORDS", "one"), &["KAFKA_CLIENT_USERS"])
 }
 
 /// Tests setting only the advertised listeners.
@@ -414,8 +416,11 @@ fn advertised_alone() -> Result<()> {
 fn refusals() -> Result<()> {
     let image = Image::make("container-refused")?;
     let given = [("KAFKA_PROCESS_ROLES", "controller"), ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://a:1")];
-    refused(&mut image.run(&given), &["KAFKA_ADVERTISED_LISTENERS is not supported on a KRaft controller."])?;
-    refused(image.run(&[]).arg("kafka-topics.sh"), &["'kafka-topics.sh' is not NAME=value"])?;
+    expect_failure(
+        &mut image.run(&given),
+        &["KAFKA_ADVERTISED_LISTENERS is not supported on a KRaft controller."],
+    )?;
+    expect_failure(image.run(&[]).arg("kafka-topics.sh"), &["'kafka-topics.sh' is not NAME=value"])?;
     // An incomplete configuration fails with the node's own error, before anything is formatted.
-    refused(&mut image.run(&[("KAFKA_NODE_ID", "1")]), &["process.roles"])
+    expect_failure(&mut image.run(&[("KAFKA_NODE_ID", "1")]), &["process.roles"])
 }

@@ -156,8 +156,8 @@ impl Limited {
         produce.args(["--bootstrap-server", &self.bootstrap, "--topic", "t", "--throughput", "-1"]);
         produce.args(["--num-records", &records, "--record-size", &bytes]);
         produce.args(["--command-property", &format!("client.id={id}")]);
-        let said = process::checked(&mut produce, LIMIT)?;
-        let last = said.lines().rfind(|line| line.contains("records/sec")).context("no rate")?;
+        let output = process::checked(&mut produce, LIMIT)?;
+        let last = output.lines().rfind(|line| line.contains("records/sec")).context("no rate")?;
         let rate = last.split(", ").nth(1).and_then(|part| part.split(' ').next()).context("no rate")?;
         Ok(RECORDS as f64 / rate.parse::<f64>()?)
     }
@@ -167,9 +167,9 @@ impl Limited {
         consume.args(["--bootstrap-server", &self.bootstrap, "--topic", "t", "--timeout", "60000"]);
         consume.args(["--num-records", &RECORDS.to_string(), "--fetch-size", "50000"]);
         consume.args(["--command-property", &format!("client.id={id}")]);
-        let said = process::checked(&mut consume, LIMIT)?;
-        let row: Vec<&str> = said.lines().last().unwrap_or_default().split(", ").collect();
-        let fetched_ms: f64 = row.get(7).with_context(|| said.clone())?.parse()?;
+        let output = process::checked(&mut consume, LIMIT)?;
+        let row: Vec<&str> = output.lines().last().unwrap_or_default().split(", ").collect();
+        let fetched_ms: f64 = row.get(7).with_context(|| output.clone())?.parse()?;
         Ok(fetched_ms / 1_000.0)
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{batch, good, own_config, refused, script};
+use super::{batch, expect_failure, own_config, run_ok, script};
 use crate::machine::Need;
 use crate::process;
 use crate::server::{CLUSTER, Server, Site, System};
@@ -112,7 +112,7 @@ fn metadata() -> Result<()> {
     fs::write(&log, &bytes)?;
     let name = log.file_name().context("a name")?.to_string_lossy().into_owned();
     let mut start = System::Ottla.program("kafka-server-start")?;
-    refused(
+    expect_failure(
         start.arg(site.properties()).current_dir(&site.dir),
         &["__cluster_metadata-0", &name, "at byte "],
     )?;
@@ -132,7 +132,7 @@ fn full() -> Result<()> {
     let _guard = Mounted(data.clone());
     let ports = crate::server::free_ports()?;
     let file = own_config(&dir, 1, ports)?;
-    good(script("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
+    run_ok(script("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
     let mut node = super::Background::spawn(script("kafka-server-start.sh").arg(&file), dir.join("out"))?;
     node.until("Kafka Server started")?;
     batch::create_topic(ports[0], "kept", 1)?;
@@ -145,11 +145,11 @@ fn full() -> Result<()> {
         }
     }
     ensure!((5..60).contains(&acknowledged), "{acknowledged} records fit");
-    let said = |text: &str| {
+    let is_reported = |text: &str| {
         text.to_lowercase().contains("no space left") && text.contains(&data.display().to_string())
     };
     let start = std::time::Instant::now();
-    while !said(&node.text()) {
+    while !is_reported(&node.text()) {
         ensure!(start.elapsed() < super::LIMIT, "no word of the full disk:\n{}", node.text());
         std::thread::sleep(Duration::from_millis(20));
     }

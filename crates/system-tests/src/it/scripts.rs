@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use super::{Background, LIMIT, good, own_config, refused, say, scratch, script};
+use super::{Background, LIMIT, expect_failure, own_config, run_command, run_ok, scratch, script};
 use crate::dist;
 use crate::frame;
 use crate::process;
@@ -25,7 +25,7 @@ pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("-daemon that cannot start: exit 1 with the reason", daemon_refused);
     tally.check("the stop script with nothing to stop", || {
         // Use an unused node id, so that the script cannot stop an unrelated server.
-        refused(script("kafka-server-stop.sh").arg("--node-id=64099"), &["No kafka server", "to stop"])
+        expect_failure(script("kafka-server-stop.sh").arg("--node-id=64099"), &["No kafka server", "to stop"])
     });
     tally.check("the .tgz unpacks to a tree that runs", archive);
     Ok(())
@@ -40,21 +40,21 @@ fn anywhere() -> Result<()> {
     let dir = scratch("anywhere")?;
     let tree = dist::tree();
     let storage = tree.join("bin/kafka-storage.sh");
-    is_id(&good(Command::new(&storage).arg("random-uuid").current_dir("/"))?)?;
-    is_id(&good(Command::new("./kafka-storage.sh").arg("random-uuid").current_dir(tree.join("bin")))?)?;
-    is_id(&good(Command::new("bin/kafka-storage.sh").arg("random-uuid").current_dir(&tree))?)?;
+    is_id(&run_ok(Command::new(&storage).arg("random-uuid").current_dir("/"))?)?;
+    is_id(&run_ok(Command::new("./kafka-storage.sh").arg("random-uuid").current_dir(tree.join("bin")))?)?;
+    is_id(&run_ok(Command::new("bin/kafka-storage.sh").arg("random-uuid").current_dir(&tree))?)?;
     // A link to a script, a link to a link, a link to the tree.
     symlink(&storage, dir.join("storage"))?;
     symlink("storage", dir.join("again"))?;
     symlink(&tree, dir.join("kafka"))?;
     for link in ["storage", "again", "kafka/bin/kafka-storage.sh"] {
-        is_id(&good(Command::new(dir.join(link)).arg("random-uuid").current_dir("/"))?)?;
+        is_id(&run_ok(Command::new(dir.join(link)).arg("random-uuid").current_dir("/"))?)?;
     }
     let spaced = dir.join("a path with spaces/kafka");
     copy_tree(&tree, &spaced)?;
-    is_id(&good(Command::new(spaced.join("bin/kafka-storage.sh")).arg("random-uuid"))?)?;
+    is_id(&run_ok(Command::new(spaced.join("bin/kafka-storage.sh")).arg("random-uuid"))?)?;
     for shell in ["sh", "bash"] {
-        is_id(&good(Command::new(shell).arg(spaced.join("bin/kafka-storage.sh")).arg("random-uuid"))?)?;
+        is_id(&run_ok(Command::new(shell).arg(spaced.join("bin/kafka-storage.sh")).arg("random-uuid"))?)?;
     }
     for entry in fs::read_dir(tree.join("bin"))?.flatten() {
         let mode = entry.metadata()?.permissions().mode();
@@ -86,7 +86,7 @@ fn as_any_user() -> Result<()> {
         command.uid(nobody).gid(nobody).current_dir(&home).env("HOME", &home).env_remove("LOG_DIR");
         command
     };
-    good(run("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
+    run_ok(run("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
     let mut node = Background::spawn(run("kafka-server-start.sh").arg(&file), base.join("out"))?;
     node.until("Kafka Server started")?;
     ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "the node does not list one broker");
@@ -109,9 +109,10 @@ fn daemon() -> Result<()> {
     let node = 64000 + (std::process::id() % 90) as u16;
     let ports = free_ports()?;
     let file = own_config(&dir, node, ports)?;
-    good(script("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
+    run_ok(script("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
     let logs = dir.join("logs");
-    let output = say(script("kafka-server-start.sh").arg("-daemon").arg(&file).env("LOG_DIR", &logs))?;
+    let output =
+        run_command(script("kafka-server-start.sh").arg("-daemon").arg(&file).env("LOG_DIR", &logs))?;
     ensure!(
         output.status.success() && output.stdout.is_empty(),
         "silence and exit 0, not {}{}",
@@ -122,7 +123,7 @@ fn daemon() -> Result<()> {
     ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "it serves when the launcher returns");
     let out = fs::read_to_string(logs.join("kafkaServer.out")).context("logs/kafkaServer.out")?;
     ensure!(out.contains("Kafka Server started"), "its line in kafkaServer.out: {out}");
-    good(script("kafka-server-stop.sh").arg(format!("--node-id={node}")))?;
+    run_ok(script("kafka-server-stop.sh").arg(format!("--node-id={node}")))?;
     let start = Instant::now();
     while frame::brokers(ports[0], Duration::from_secs(1)).is_ok()
         || !dir.join("data/.kafka_cleanshutdown").exists()
@@ -136,7 +137,7 @@ fn daemon() -> Result<()> {
 fn daemon_refused() -> Result<()> {
     let dir = scratch("daemon-refused")?;
     let file = own_config(&dir, 1, free_ports()?)?;
-    refused(
+    expect_failure(
         script("kafka-server-start.sh").arg("-daemon").arg(&file).env("LOG_DIR", dir.join("logs")),
         &["No `meta.properties` found in"],
     )
@@ -154,7 +155,7 @@ fn archive() -> Result<()> {
     process::checked(Command::new("tar").arg("-xzf").arg(&archives[0]).current_dir(&dir), LIMIT)?;
     let inside: Vec<PathBuf> = fs::read_dir(&dir)?.flatten().map(|e| e.path()).collect();
     ensure!(inside.len() == 1, "it unpacks to one directory, not {inside:?}");
-    is_id(&good(Command::new(inside[0].join("bin/kafka-storage.sh")).arg("random-uuid"))?)
+    is_id(&run_ok(Command::new(inside[0].join("bin/kafka-storage.sh")).arg("random-uuid"))?)
 }
 
 fn copy_tree(from: &Path, to: &Path) -> Result<()> {

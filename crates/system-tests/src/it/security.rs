@@ -156,9 +156,9 @@ impl Secured {
         }
         let mut describe = System::Ottla.program("kafka-configs")?;
         describe.args(["--bootstrap-server", &self.internal, "--describe", "--entity-type", "users"]);
-        let said = process::capture(describe.args(["--entity-name", "bob"]), LIMIT)?;
+        let output = process::capture(describe.args(["--entity-name", "bob"]), LIMIT)?;
         // Ignore the exit status: the tool also requests quotas, separately from the credentials.
-        let all = format!("{}{}", said.stdout, said.stderr);
+        let all = format!("{}{}", output.stdout, output.stderr);
         ensure!(!SECRETS.iter().any(|secret| all.contains(secret)), "a secret is shown:\n{all}");
         Ok(())
     }
@@ -196,7 +196,7 @@ impl Secured {
     }
 
     fn wrong_password(&self, whose: System) -> Result<()> {
-        for (mechanism, said) in [
+        for (mechanism, expected) in [
             ("PLAIN", "Authentication failed: Invalid username or password"),
             ("SCRAM-SHA-512", "due to invalid credentials with SASL mechanism SCRAM-SHA-512"),
         ] {
@@ -209,8 +209,8 @@ impl Secured {
             let output = process::capture(&mut list, LIMIT)?;
             let all = format!("{}{}", output.stdout, output.stderr);
             ensure!(
-                !output.status.success() && all.contains(said),
-                "the output lacks `{said}`:{}",
+                !output.status.success() && all.contains(expected),
+                "the output lacks `{expected}`:{}",
                 output.tail()
             );
             ensure!(!all.contains("wrong-secret"), "the password is shown:{}", output.tail());
@@ -292,10 +292,10 @@ impl Secured {
     }
 
     fn nobody(&self, server: &Server) -> Result<()> {
-        let said = self.lists("client")?;
-        ensure!(said.status.success(), "a mapped certificate is rejected:{}", said.tail());
-        let said = self.lists("nobody")?;
-        ensure!(!said.status.success(), "an unmapped certificate is accepted:{}", said.tail());
+        let output = self.lists("client")?;
+        ensure!(output.status.success(), "a mapped certificate is rejected:{}", output.tail());
+        let output = self.lists("nobody")?;
+        ensure!(!output.status.success(), "an unmapped certificate is accepted:{}", output.tail());
         // Apache Kafka logs this below the configured level.
         let named =
             || server.system == System::Apache || server.log().contains("No rules apply to CN=Nobody");
@@ -319,17 +319,21 @@ impl Secured {
             ));
             process::capture(&mut alter, LIMIT)
         };
-        let said = alter("wrong")?;
-        let all = format!("{}{}", said.stdout, said.stderr);
-        ensure!(!said.status.success() && !all.contains("wrong-secret"), "a wrong password:{}", said.tail());
-        let said = alter("store")?;
-        ensure!(said.status.success(), "the right one:{}", said.tail());
-        let said = self.lists("client")?;
-        ensure!(said.status.success(), "with the new store:{}", said.tail());
+        let output = alter("wrong")?;
+        let all = format!("{}{}", output.stdout, output.stderr);
+        ensure!(
+            !output.status.success() && !all.contains("wrong-secret"),
+            "a wrong password:{}",
+            output.tail()
+        );
+        let output = alter("store")?;
+        ensure!(output.status.success(), "the right one:{}", output.tail());
+        let output = self.lists("client")?;
+        ensure!(output.status.success(), "with the new store:{}", output.tail());
         let mut describe = System::Apache.program("kafka-configs")?;
         describe.args(["--bootstrap-server", &self.internal, "--describe", "--entity-type", "brokers"]);
-        let said = process::checked(describe.args(["--entity-name", "1"]), LIMIT)?;
-        ensure!(said.contains("renewed.p12") && !said.contains("store-secret"), "{said}");
+        let output = process::checked(describe.args(["--entity-name", "1"]), LIMIT)?;
+        ensure!(output.contains("renewed.p12") && !output.contains("store-secret"), "{output}");
         ensure!(!server.log().contains("store-secret"), "the password is in the log");
         if self.system == System::Ottla { self.written_anew(&store) } else { Ok(()) }
     }
@@ -357,9 +361,14 @@ impl Secured {
             let mut list = whose.program("kafka-topics")?;
             list.args(["--bootstrap-server", &self.address(1), "--list", "--command-config"]).arg(config);
             let output = process::capture(&mut list, LIMIT)?;
-            let said = "not enabled in the server, enabled mechanisms are [SCRAM-SHA-256]";
+            let expected = "not enabled in the server, enabled mechanisms are [SCRAM-SHA-256]";
             let all = format!("{}{}", output.stdout, output.stderr);
-            ensure!(all.contains(said), "{}: the output lacks `{said}`:{}", whose.name(), output.tail());
+            ensure!(
+                all.contains(expected),
+                "{}: the output lacks `{expected}`:{}",
+                whose.name(),
+                output.tail()
+            );
         }
         Ok(())
     }
@@ -368,11 +377,11 @@ impl Secured {
         // A plaintext ApiVersions request, and the start of a TLS handshake.
         let clear = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
         let tls = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];
-        for (at, bytes, said) in [
+        for (at, bytes, expected) in [
             (self.ports[0], &clear[..], "SSL handshake failed"),
             (self.ports[1], &tls[..], "invalid receive"),
         ] {
-            let before = server.log().matches(said).count();
+            let before = server.log().matches(expected).count();
             let mut stream = TcpStream::connect(("localhost", at))?;
             stream.set_read_timeout(Some(SOON))?;
             stream.write_all(bytes)?;
@@ -383,8 +392,8 @@ impl Secured {
                 "port {at} did not close the connection"
             );
             ensure!(answer.len() < 20, "port {at} answers {} bytes", answer.len());
-            until(&format!("`{said}` in the log of {:?}", self.system), SOON, || {
-                Ok(server.log().matches(said).count() > before)
+            until(&format!("`{expected}` in the log of {:?}", self.system), SOON, || {
+                Ok(server.log().matches(expected).count() > before)
             })?;
         }
         Ok(())

@@ -103,12 +103,12 @@ fn tools(system: System) -> Result<()> {
         earliest(&bootstrap, group)?;
         let mut measure = maker.program("kafka-share-consumer-perf-test")?;
         measure.args(["--bootstrap-server", &bootstrap, "--topic", TOPIC, "--group", group]);
-        let said = process::checked(measure.args(["--num-records", "1000", "--timeout", "60000"]), LIMIT)?;
-        ensure!(said.contains(", 1000, ") && !said.contains("WARNING"), "{said}");
+        let output = process::checked(measure.args(["--num-records", "1000", "--timeout", "60000"]), LIMIT)?;
+        ensure!(output.contains(", 1000, ") && !output.contains("WARNING"), "{output}");
     }
-    let said = process::checked(&mut Java::of("groups", "Shares")?.command(&bootstrap, &["cases"]), LIMIT)?;
+    let output = process::checked(&mut Java::of("groups", "Shares")?.command(&bootstrap, &["cases"]), LIMIT)?;
     let expected = "read_committed [a, c]\nthen [d]\nby_duration [new]\nbefore [first]\nmade anew [second]\n";
-    ensure!(said == expected, "{said}");
+    ensure!(output == expected, "{output}");
     no_panic(&server.log())?;
     server.stop().map(drop)
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{Background, contents, good, own_config, refused, say, scratch, script};
+use super::{Background, contents, expect_failure, own_config, run_command, run_ok, scratch, script};
 use crate::frame;
 use crate::server::{CLUSTER, free_ports};
 use crate::tally::Tally;
@@ -16,14 +16,14 @@ use crate::tally::Tally;
 pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("no argument: Kafka's usage line and exit 1", || {
         let usage = "USAGE: kafka-server-start.sh [-daemon] server.properties [--override property=value]*";
-        refused(&mut script("kafka-server-start.sh"), &[usage])
+        expect_failure(&mut script("kafka-server-start.sh"), &[usage])
     });
     tally.check("--version and --help", || {
         ensure!(
-            good(script("kafka-server-start.sh").arg("--version"))?.contains("4.3.1"),
+            run_ok(script("kafka-server-start.sh").arg("--version"))?.contains("4.3.1"),
             "the version served"
         );
-        ensure!(good(script("kafka-server-start.sh").arg("--help"))?.contains("USAGE"), "the usage");
+        ensure!(run_ok(script("kafka-server-start.sh").arg("--help"))?.contains("USAGE"), "the usage");
         Ok(())
     });
     tally.check(
@@ -51,7 +51,7 @@ fn formatted(name: &str, node: u16) -> Result<(std::path::PathBuf, std::path::Pa
     let dir = scratch(name)?;
     let ports = free_ports()?;
     let file = own_config(&dir, node, ports)?;
-    good(script("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
+    run_ok(script("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
     Ok((dir, file, ports))
 }
 
@@ -82,7 +82,7 @@ fn overrides() -> Result<()> {
     node.until("Kafka Server started")?;
     ensure!(frame::brokers(port, Duration::from_secs(60))? == 1, "it serves on the other port");
     node.end("TERM")?;
-    refused(
+    expect_failure(
         script("kafka-server-start.sh").arg(&file).args(["--override", "no-equals-sign"]),
         &["no-equals-sign"],
     )
@@ -99,10 +99,10 @@ fn not_formatted() -> Result<()> {
     let file = own_config(&dir, 1, free_ports()?)?;
     let before = contents(&dir);
     let data = dir.join("data").display().to_string();
-    let said = format!("No `meta.properties` found in {data}");
-    refused(
+    let expected = format!("No `meta.properties` found in {data}");
+    expect_failure(
         script("kafka-server-start.sh").arg(&file),
-        &[&said, "kafka-storage.sh", "format", &file.display().to_string()],
+        &[&expected, "kafka-storage.sh", "format", &file.display().to_string()],
     )?;
     ensure!(contents(&dir) == before, "files were created");
     Ok(())
@@ -150,7 +150,7 @@ fn port_taken() -> Result<()> {
     let before = contents(&dir.join("data"));
     let words = [ports[0].to_string(), "PLAINTEXT".to_owned(), std::process::id().to_string()];
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    refused(script("kafka-server-start.sh").arg(&file), &words)?;
+    expect_failure(script("kafka-server-start.sh").arg(&file), &words)?;
     let changed: Vec<_> =
         contents(&dir.join("data")).into_iter().filter(|(p, b)| before.get(p) != Some(b)).collect();
     let grown: Vec<_> =
@@ -168,7 +168,7 @@ fn same_directory() -> Result<()> {
     let listeners = format!("listeners=PLAINTEXT://:{client},CONTROLLER://:{controller}");
     let voters = format!("controller.quorum.voters=1@localhost:{controller}");
     let data = dir.join("data").display().to_string();
-    refused(
+    expect_failure(
         script("kafka-server-start.sh").arg(&file).args(["--override", &listeners, "--override", &voters]),
         &[&data, &pid],
     )?;
@@ -180,7 +180,7 @@ fn other_node() -> Result<()> {
     let (dir, file, _) = formatted("other-node", 4)?;
     let before = contents(&dir.join("data"));
     let voters = format!("controller.quorum.voters=5@localhost:{}", controller_port(&file)?);
-    refused(
+    expect_failure(
         script("kafka-server-start.sh").arg(&file).args(["--override", "node.id=5", "--override", &voters]),
         &["4", "5", "meta.properties"],
     )?;
@@ -224,20 +224,20 @@ fn bad_value() -> Result<()> {
     let text = fs::read_to_string(&file)? + "log.segment.bytes=many\n";
     fs::write(&file, &text)?;
     let place = format!("{}:{}", file.display(), text.lines().count());
-    refused(script("kafka-server-start.sh").arg(&file), &[&place, "log.segment.bytes", "many"])
+    expect_failure(script("kafka-server-start.sh").arg(&file), &[&place, "log.segment.bytes", "many"])
 }
 
 fn bad_meta() -> Result<()> {
     let (dir, file, _) = formatted("bad-meta", 1)?;
     fs::write(dir.join("data/meta.properties"), "version=9\nthis is no longer what it was\n")?;
     let before = contents(&dir.join("data"));
-    refused(
+    expect_failure(
         script("kafka-server-start.sh").arg(&file),
         &[&dir.join("data/meta.properties").display().to_string()],
     )?;
     unchanged(&dir, &before)?;
     fs::remove_file(dir.join("data/meta.properties"))?;
-    let output = say(script("kafka-storage.sh").args(["info", "-c"]).arg(&file))?;
+    let output = run_command(script("kafka-storage.sh").args(["info", "-c"]).arg(&file))?;
     ensure!(output.status.code() == Some(1), "info finds the problem: {}{}", output.status, output.tail());
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{config, contents, good, own_config, refused, say, scratch, script};
+use super::{config, contents, expect_failure, own_config, run_command, run_ok, scratch, script};
 use crate::dist;
 use crate::tally::Tally;
 
@@ -27,7 +27,7 @@ pub fn run(tally: &mut Tally) -> Result<()> {
 
 fn random_uuid() -> Result<()> {
     for _ in 0..30 {
-        let output = say(script("kafka-storage.sh").arg("random-uuid"))?;
+        let output = run_command(script("kafka-storage.sh").arg("random-uuid"))?;
         ensure!(output.status.success() && output.stderr.is_empty(), "{}{}", output.status, output.tail());
         let id = output.stdout.strip_suffix('\n').context("a line ends with a newline")?;
         ensure!(id.len() == 22 && !id.starts_with('-'), "22 characters and no dash in front, not '{id}'");
@@ -43,7 +43,7 @@ fn format() -> Result<()> {
     let dir = scratch("format")?;
     let data = dir.join("not/there/yet");
     let file = config(&dir, &[("log.dirs", &data.display().to_string())])?;
-    let output = good(script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&file))?;
+    let output = run_ok(script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&file))?;
     let line = output.lines().find(|l| l.contains("Formatting")).context("a line with Formatting")?;
     ensure!(line.contains(&data.display().to_string()), "the directory in '{line}'");
     ensure!(line.contains("with metadata.version 4.3-IV0"), "the version in '{line}'");
@@ -57,10 +57,10 @@ fn format_without() -> Result<()> {
     let data = dir.join("data");
     let file = config(&dir, &[("log.dirs", &data.display().to_string())])?;
     // An unset shell variable expands to an empty argument.
-    refused(script("kafka-storage.sh").args(["format", "-t", "", "-c"]).arg(&file), &["random-uuid"])?;
+    expect_failure(script("kafka-storage.sh").args(["format", "-t", "", "-c"]).arg(&file), &["random-uuid"])?;
     ensure!(!data.exists(), "files were created");
     let missing = dir.join("missing.properties");
-    refused(
+    expect_failure(
         script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&missing),
         &[&missing.display().to_string()],
     )
@@ -107,28 +107,28 @@ fn roles() -> Result<()> {
             config(&dir, &[("process.roles", roles), ("log.dirs", &dir.join("data").display().to_string())])?;
         let line = line_of(&file, "process.roles")?;
         let place = format!("{}:{line}", file.display());
-        refused(
+        expect_failure(
             script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&file),
             &[&place, "process.roles"],
         )?;
-        refused(script("kafka-server-start.sh").arg(&file), &[&place, "process.roles"])?;
+        expect_failure(script("kafka-server-start.sh").arg(&file), &[&place, "process.roles"])?;
     }
     // Users often put a space after the comma.
     let file = config(
         &dir,
         &[("process.roles", "broker, controller"), ("log.dirs", &dir.join("data").display().to_string())],
     )?;
-    good(script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&file)).map(drop)
+    run_ok(script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&file)).map(drop)
 }
 
 fn placeholder() -> Result<()> {
     let dir = scratch("placeholder")?;
     let file =
         config(&dir, &[("node.id", "node_number"), ("log.dirs", &dir.join("data").display().to_string())])?;
-    let said = format!("{}:{}: node.id", file.display(), line_of(&file, "node.id")?);
-    let words = [said.as_str(), "integer", "'node_number'"];
-    refused(script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&file), &words)?;
-    refused(script("kafka-server-start.sh").arg(&file), &words)?;
+    let expected = format!("{}:{}: node.id", file.display(), line_of(&file, "node.id")?);
+    let words = [expected.as_str(), "integer", "'node_number'"];
+    expect_failure(script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&file), &words)?;
+    expect_failure(script("kafka-server-start.sh").arg(&file), &words)?;
     ensure!(!dir.join("data").exists(), "files were created");
     Ok(())
 }
@@ -136,18 +136,18 @@ fn placeholder() -> Result<()> {
 fn twice() -> Result<()> {
     let dir = scratch("twice")?;
     let file = own_config(&dir, 1, [9092, 9093])?;
-    good(script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&file))?;
+    run_ok(script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&file))?;
     let before = contents(&dir);
-    let said = format!(
+    let expected = format!(
         "Log directory {} is already formatted. Use --ignore-formatted to ignore this directory and format the others.",
         dir.join("data").display()
     );
     let again = ["format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c"];
-    refused(script("kafka-storage.sh").args(again).arg(&file), &[&said, SEED])?;
+    expect_failure(script("kafka-storage.sh").args(again).arg(&file), &[&expected, SEED])?;
     ensure!(contents(&dir) == before, "the directory was modified");
     for flag in ["-g", "--ignore-formatted"] {
         let output =
-            good(script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&file).arg(flag))?;
+            run_ok(script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&file).arg(flag))?;
         ensure!(
             output.contains("All of the log directories are already formatted."),
             "{flag} says: {output}"
@@ -160,7 +160,7 @@ fn twice() -> Result<()> {
 fn meta() -> Result<()> {
     let dir = scratch("meta")?;
     let file = own_config(&dir, 3, [9092, 9093])?;
-    good(script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&file))?;
+    run_ok(script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&file))?;
     let text = fs::read_to_string(dir.join("data/meta.properties"))?;
     ensure!(text.starts_with('#'), "a comment first: {text}");
     for line in ["version=1", "node.id=3", &format!("cluster.id={SEED}")] {
@@ -180,10 +180,10 @@ fn standalone() -> Result<()> {
     let dynamic: Vec<&str> = text.lines().filter(|l| !l.starts_with("controller.quorum.voters")).collect();
     fs::write(&file, dynamic.join("\n") + "\n")?;
     let format = ["format", "-t", SEED, "-c"];
-    refused(script("kafka-storage.sh").args(format).arg(&file), &["--standalone"])?;
-    let output = good(script("kafka-storage.sh").args(format).arg(&file).arg("--standalone"))?;
+    expect_failure(script("kafka-storage.sh").args(format).arg(&file), &["--standalone"])?;
+    let output = run_ok(script("kafka-storage.sh").args(format).arg(&file).arg("--standalone"))?;
     ensure!(output.contains("Formatting dynamic metadata voter directory"), "Kafka's line, not: {output}");
-    let output = good(script("kafka-storage.sh").args(["info", "-c"]).arg(&file))?;
+    let output = run_ok(script("kafka-storage.sh").args(["info", "-c"]).arg(&file))?;
     ensure!(output.contains("Found log director") && output.contains(&data), "the directory: {output}");
     ensure!(output.contains("Found metadata:") && output.contains(SEED), "the id: {output}");
     Ok(())
@@ -194,7 +194,7 @@ fn not_a_directory() -> Result<()> {
     fs::write(dir.join("file"), "this is a file")?;
     let data = dir.join("file/data").display().to_string();
     let file = config(&dir, &[("log.dirs", &data)])?;
-    refused(script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&file), &[&data])
+    expect_failure(script("kafka-storage.sh").args(["format", "-t", SEED, "-c"]).arg(&file), &[&data])
 }
 
 /// The number of the line that sets `key`.

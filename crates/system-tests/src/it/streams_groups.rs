@@ -10,7 +10,7 @@ use super::transcript::Script;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::cluster::wire;
 use crate::machine::Need;
-use crate::peers::{self, HEAP_OF_SERVER, Judge};
+use crate::peers::{self, HEAP_OF_SERVER, ReleaseOverride};
 use crate::process;
 use crate::programs;
 use crate::server::System;
@@ -33,7 +33,7 @@ const SCRIPT: Script = Script {
 /// Runs `streams-groups`. Static members, task offsets and client tags need Apache Kafka 4.4.
 pub fn run(tally: &mut Tally, system: System) {
     tally.check("a scripted session gives the same responses and records as Apache Kafka 4.4", || {
-        let _judge = Judge::of("4.4.0");
+        let _release = ReleaseOverride::of("4.4.0");
         SCRIPT.compare(system)
     });
     tally.check("kill -9 of a member and of the coordinator: every word is counted once", || kills(system));
@@ -69,7 +69,7 @@ fn kills(system: System) -> Result<()> {
 /// Checks that both versions of `kafka-streams-groups` describe the group identically. Ottla's follows Kafka
 /// 4.4.
 fn shown(system: System, bootstrap: &str) -> Result<()> {
-    let _judge = Judge::of("4.4.0");
+    let _release = ReleaseOverride::of("4.4.0");
     let describe = |words: &[&str]| -> Result<String> {
         let arguments =
             [&["--bootstrap-server", bootstrap, "--describe", "--group", GROUP][..], words].concat();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::ops::{get, said};
+use super::ops::{get, logged_port};
 use super::transcript::Script;
 use crate::clients::python;
 use crate::machine::Need;
@@ -38,7 +38,7 @@ pub fn run(tally: &mut Tally, system: System) {
 fn clients() -> Result<()> {
     let site = Site::fresh("it-telemetry")?.with("ottla.ops.listener", "127.0.0.1:0");
     let server = Server::start(System::Ottla, &site)?;
-    let port = said(&server.log()).context("the log does not say where the operations port is")?;
+    let port = logged_port(&server.log()).context("the log does not say where the operations port is")?;
     batch::create_topic(site.port, "orders", 1)?;
     let mut subscribe = System::Ottla.program("kafka-client-metrics")?;
     subscribe.args(["--bootstrap-server", &site.bootstrap(), "--alter", "--name", "all"]);

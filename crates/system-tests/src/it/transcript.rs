@@ -39,11 +39,11 @@ impl Script {
     pub fn compare(&self, system: System) -> Result<()> {
         let release = peers::install()?;
         let java = Java::with((self.jars)()?, "groups", self.class)?;
-        let (apache, judged) = (self.start(System::Apache, "apache")?, self.start(system, "judged")?);
-        let say = |(site, server): (Site, Server)| self.say(&site, server, &java, &release);
+        let (apache, tested) = (self.start(System::Apache, "apache")?, self.start(system, "judged")?);
+        let record = |(site, server): (Site, Server)| self.record(&site, server, &java, &release);
         let (theirs, ours) = thread::scope(|scope| {
-            let theirs = scope.spawn(|| say(apache));
-            let ours = say(judged);
+            let theirs = scope.spawn(|| record(apache));
+            let ours = record(tested);
             (theirs.join(), ours)
         });
         let (theirs, ours) = (theirs.map_err(|_| anyhow!("the script to Apache Kafka panicked"))??, ours?);
@@ -62,13 +62,13 @@ impl Script {
         Ok((site, server))
     }
 
-    fn say(&self, site: &Site, server: Server, java: &Java, release: &Jars) -> Result<Transcript> {
-        let said = process::checked(&mut java.command(&site.bootstrap(), &["script"]), LIMIT);
+    fn record(&self, site: &Site, server: Server, java: &Java, release: &Jars) -> Result<Transcript> {
+        let output = process::checked(&mut java.command(&site.bootstrap(), &["script"]), LIMIT);
         server.stop()?;
-        let said = said?;
-        fs::write(site.dir.join("answers"), &said)?;
+        let output = output?;
+        fs::write(site.dir.join("answers"), &output)?;
         let (mut names, mut answers) = (HashMap::new(), Vec::new());
-        for line in said.lines() {
+        for line in output.lines() {
             match line.strip_prefix("name ").and_then(|rest| rest.split_once(' ')) {
                 Some((id, word)) => drop(names.insert(id.to_owned(), word.to_owned())),
                 None => answers.push(line.to_owned()),
@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_depends_on_the_moment_is_taken_out() {
+    fn timing_dependent_fields_are_normalized() {
         let lines = [
             "| offset: 3 headerKeys: [] key: {\"type\":\"6\"} payload: {\"version\":\"0\",\"data\":{\"assignmentTimestamp\":17}}",
             "| offset: 4 key: {\"type\":\"8\",\"m\":2} payload: <DELETE>",

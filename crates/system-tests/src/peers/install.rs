@@ -28,16 +28,16 @@ fn version() -> String {
 static CHOSEN: Mutex<Option<&'static str>> = Mutex::new(None);
 
 /// A guard that selects another reference release until it is dropped.
-pub struct Judge(());
+pub struct ReleaseOverride(());
 
-impl Judge {
-    pub fn of(version: &'static str) -> Judge {
+impl ReleaseOverride {
+    pub fn of(version: &'static str) -> ReleaseOverride {
         *CHOSEN.lock().unwrap_or_else(PoisonError::into_inner) = Some(version);
-        Judge(())
+        ReleaseOverride(())
     }
 }
 
-impl Drop for Judge {
+impl Drop for ReleaseOverride {
     fn drop(&mut self) {
         *CHOSEN.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }

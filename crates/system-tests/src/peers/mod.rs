@@ -11,8 +11,8 @@ use std::process::Command;
 use anyhow::{Result, bail};
 
 pub use install::{
-    Jars, Judge, VERSION, client_jars, install, install_release, newer, program_jars, registry, streams_jars,
-    streams_jars_of, tester,
+    Jars, ReleaseOverride, VERSION, client_jars, install, install_release, newer, program_jars, registry,
+    streams_jars, streams_jars_of, tester,
 };
 pub use tool::{HEAP_OF_SERVER, class, java, quick_tool, tool};
 

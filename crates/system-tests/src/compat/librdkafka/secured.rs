@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use super::Verdicts;
-use super::suite::{Door, Suite, Unit};
+use super::suite::{Endpoint, Suite, Unit};
 use crate::certificates::certificates;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::peers::HEAP_OF_SERVER;
@@ -74,12 +74,12 @@ pub(super) fn at(suite: &Suite, system: System, units: &[Unit], each: bool) -> R
     process::checked(&mut alter, Duration::from_secs(90))?;
 
     let mut verdicts = Verdicts::new();
-    for (way, tests, door) in doors(&dir, &ports, &issuer)? {
+    for (way, tests, endpoint) in doors(&dir, &ports, &issuer)? {
         let units: Vec<&Unit> = units
             .iter()
             .filter(|unit| unit.scenario == "default" && (each || unit.is_among(tests)))
             .collect();
-        let told = suite.run(&door, &dir.join(way), &units)?;
+        let told = suite.run(&endpoint, &dir.join(way), &units)?;
         verdicts.extend(told.into_iter().map(|(name, verdict)| (format!("{name} ({way})"), verdict)));
     }
     let alive = (1..=3).all(|id| nodes.is_there(id));
@@ -134,11 +134,11 @@ fn configure(nodes: &mut Nodes, id: i32, dir: &Path, ports: &Ports<'_>, issuer: 
 }
 
 /// An authentication method: its name, tests and settings.
-type Way = (&'static str, &'static [&'static str], Door);
+type AuthMethod = (&'static str, &'static [&'static str], Endpoint);
 
 /// Returns the authentication methods, with the files and variables that librdkafka's own test environment
 /// provides.
-fn doors(dir: &Path, ports: &Ports<'_>, issuer: &str) -> Result<Vec<Way>> {
+fn doors(dir: &Path, ports: &Ports<'_>, issuer: &str) -> Result<Vec<AuthMethod>> {
     let script = "set -e
 openssl pkcs12 -export -inkey client.key -in client.pem -certfile ca.pem -out client.p12 -passout pass:store-secret
 openssl x509 -in client.pem -outform der -out client.der
@@ -170,13 +170,13 @@ openssl x509 -in ca.pem -outform der -out ca.der";
         file("client.pem"),
         file("client.key")
     );
-    let door = |ports: &[u16], settings: String| Door {
+    let endpoint = |ports: &[u16], settings: String| Endpoint {
         bootstrap: ports.iter().map(|port| format!("localhost:{port}")).collect::<Vec<_>>().join(","),
         settings: format!("{settings}{own}"),
         environment: environment.to_vec(),
     };
     let by = |ports: &[u16], mechanism: &str, who: &str| {
-        door(ports, format!("security.protocol=sasl_ssl\nsasl.mechanism={mechanism}\n{who}"))
+        endpoint(ports, format!("security.protocol=sasl_ssl\nsasl.mechanism={mechanism}\n{who}"))
     };
     let ann = "sasl.username=ann\nsasl.password=ann-secret\n";
     let issued = format!(
@@ -185,7 +185,7 @@ openssl x509 -in ca.pem -outform der -out ca.der";
     );
     let unsigned = "enable.sasl.oauthbearer.unsecure.jwt=true\nsasl.oauthbearer.config=principal=admin\n";
     Ok(vec![
-        ("certificate", TESTS, door(ports.certificate, "security.protocol=ssl\n".to_owned())),
+        ("certificate", TESTS, endpoint(ports.certificate, "security.protocol=ssl\n".to_owned())),
         ("PLAIN", TESTS, by(ports.login, "PLAIN", ann)),
         ("SCRAM", TESTS, by(ports.login, "SCRAM-SHA-512", ann)),
         ("OIDC", WITH_TOKENS, by(ports.login, "OAUTHBEARER", &issued)),

@@ -96,7 +96,7 @@ impl Unit {
 
 /// How the tests connect to the broker.
 #[derive(Default)]
-pub struct Door {
+pub struct Endpoint {
     pub bootstrap: String,
     /// Additional configuration lines.
     pub settings: String,
@@ -145,13 +145,13 @@ impl Suite {
         self.units.iter().filter(wanted).cloned().collect()
     }
 
-    /// Runs `units` against the broker at `door`, with their logs under `dir`.
-    pub fn run(&self, door: &Door, dir: &Path, units: &[&Unit]) -> Result<BTreeMap<String, Verdict>> {
-        let target = Target { door, logs: dir.join("tests"), kafka: dir.join("kafka") };
+    /// Runs `units` against the broker at `endpoint`, with their logs under `dir`.
+    pub fn run(&self, endpoint: &Endpoint, dir: &Path, units: &[&Unit]) -> Result<BTreeMap<String, Verdict>> {
+        let target = Target { endpoint, logs: dir.join("tests"), kafka: dir.join("kafka") };
         fs::create_dir_all(&target.logs)?;
         write_tools(&target.kafka)?;
         let config = target.logs.join("test.conf");
-        fs::write(&config, format!("bootstrap.servers={}\n{}", door.bootstrap, door.settings))?;
+        fs::write(&config, format!("bootstrap.servers={}\n{}", endpoint.bootstrap, endpoint.settings))?;
         let queue: Mutex<VecDeque<&Unit>> = Mutex::new(units.iter().copied().collect());
         let verdicts = Mutex::new(BTreeMap::new());
         let next = || queue.lock().expect("no worker panics").pop_front();
@@ -193,7 +193,7 @@ impl Suite {
 
     fn attempt(&self, target: &Target<'_>, unit: &Unit, suffix: &str) -> Result<Vec<(String, Verdict)>> {
         // Without a broker, every test would run into its timeout.
-        let one = target.door.bootstrap.split(',').next().unwrap_or_default();
+        let one = target.endpoint.bootstrap.split(',').next().unwrap_or_default();
         TcpStream::connect(one).with_context(|| format!("nobody listens on {one}"))?;
         let part = unit.part.as_deref().unwrap_or_default();
         let name = format!("{}{}{suffix}", unit.number(), part.replace(' ', "-"));
@@ -213,8 +213,8 @@ impl Suite {
             .env("TEST_REPORT", &short)
             .env("TESTS", unit.number())
             .env("KAFKA_PATH", &target.kafka)
-            .env("BROKERS", &target.door.bootstrap)
-            .envs(target.door.environment.iter().map(|(name, value)| (name, value)))
+            .env("BROKERS", &target.endpoint.bootstrap)
+            .envs(target.endpoint.environment.iter().map(|(name, value)| (name, value)))
             // Use longer timeouts and no latency checks, because the broker shares the machine.
             .env("CI", "true")
             .stdin(Stdio::null())
@@ -250,7 +250,7 @@ impl Suite {
 
 /// A broker's connection settings and the directory for its test logs.
 struct Target<'p> {
-    door: &'p Door,
+    endpoint: &'p Endpoint,
     logs: PathBuf,
     kafka: PathBuf,
 }

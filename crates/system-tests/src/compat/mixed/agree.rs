@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_are_told_from_the_usual() {
+    fn leader_changes_are_not_faults() {
         let usual = "ERROR Unexpected error handling request\norg.apache.kafka.common.errors.NotControllerException: x\n";
         assert_eq!(faults(usual), Vec::<String>::new());
         assert_eq!(faults("INFO fine\nERROR Unexpected error\njava.lang.Error\n").len(), 1);

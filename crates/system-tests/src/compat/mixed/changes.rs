@@ -31,9 +31,9 @@ pub fn run(tally: &mut Tally) {
                 quorum::elect(&mut nodes, &ledger, wanted)?;
                 let prefix = format!("under-{}", wanted.name().replace(' ', "-"));
                 let mut command = java.command(&nodes.bootstrap(), &["admin", &prefix]);
-                let said = process::checked(&mut command, Duration::from_secs(240));
-                let said = said.with_context(|| format!("under {}", wanted.name()))?;
-                ensure!(said.contains("everything done"), "{said}");
+                let output = process::checked(&mut command, Duration::from_secs(240));
+                let output = output.with_context(|| format!("under {}", wanted.name()))?;
+                ensure!(output.contains("everything done"), "{output}");
                 let leads = nodes.controller()?;
                 ensure!(kind(&nodes, leads) == wanted, "the controller changed on the way: try again");
                 for node in &nodes.all {

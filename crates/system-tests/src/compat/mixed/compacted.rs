@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_value_counts_and_none_deletes() {
+    fn the_newest_value_wins_and_a_tombstone_deletes() {
         let whole: Batches = [batch(3, Some(b"old")), batch(7, Some(b"new"))].into();
         let compacted: Batches = [batch(7, Some(b"new"))].into();
         assert_eq!(table(&whole).unwrap(), table(&compacted).unwrap());

@@ -128,9 +128,9 @@ fn step(nodes: &mut Nodes, java: &Java, to: System) -> Result<Step> {
     nodes.whole(WRITTEN)?;
     let whole = start.elapsed();
     acknowledges(&book, 200)?;
-    let said = producer.end(false)?;
-    ensure!(said.contains(" failed 0 "), "the Java producer: {said}");
-    let silence = said.split_whitespace().last().and_then(|ms| ms.parse().ok()).context("its silence")?;
+    let output = producer.end(false)?;
+    ensure!(output.contains(" failed 0 "), "the Java producer: {output}");
+    let silence = output.split_whitespace().last().and_then(|ms| ms.parse().ok()).context("its silence")?;
     println!(
         "      {} to {}: stopped in {:.2} s, in every ISR after {:.2} s, silence {silence} ms",
         from.name(),

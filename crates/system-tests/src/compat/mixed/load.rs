@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::programs::{self, Java, Librdkafka, Program, Way};
+use super::programs::{self, ClientConfig, Java, Librdkafka, Program};
 use crate::cluster::nodes::Nodes;
 
 /// How long records may take to reach each group, allowing for JVM startup and node swaps.
@@ -21,14 +21,14 @@ pub(super) struct Load {
     librdkafka: Librdkafka,
     java_member: Program,
     librdkafka_member: Program,
-    way: Way,
+    client_config: ClientConfig,
 }
 
 impl Load {
-    /// Starts the clients. `ways` are the settings of the Java producer, the Java member and librdkafka.
-    pub(super) fn start(nodes: &Nodes, java: &Java, ways: [&Way; 3]) -> Result<Load> {
+    /// Starts the clients. `client_configs` are the settings of the Java producer, the Java member and librdkafka.
+    pub(super) fn start(nodes: &Nodes, java: &Java, client_configs: [&ClientConfig; 3]) -> Result<Load> {
         let dir = nodes.dir().to_path_buf();
-        let [producer, member, librdkafka] = ways.map(Way::clone);
+        let [producer, member, librdkafka] = client_configs.map(ClientConfig::clone);
         let file = |name: &str| dir.join(name).display().to_string();
         let produce = java.command(producer, &["produce", TOPIC, "java", &file("java.book")]);
         let consume =
@@ -43,7 +43,7 @@ impl Load {
                 TOPIC,
                 "librdkafka-group",
             )?,
-            way: librdkafka,
+            client_config: librdkafka,
             dir,
         };
         load.goes_on()?;
@@ -76,13 +76,13 @@ impl Load {
     /// Stops the clients. Checks that every acknowledged record is in the log once and in order, and was
     /// delivered to each group.
     pub(super) fn end(self, clean: bool) -> Result<()> {
-        let said = self.java.end(false).context("the Java producer")?;
+        let output = self.java.end(false).context("the Java producer")?;
         let fed = self.librdkafka.end().context("librdkafka's producer")?;
-        ensure!(said.contains(" failed 0 "), "the Java producer: {said}");
+        ensure!(output.contains(" failed 0 "), "the Java producer: {output}");
         let book = programs::acknowledged(&self.dir.join("java.book"))?;
-        ensure!(said.starts_with(&format!("sent {} acknowledged {} ", book.len(), book.len())), "{said}");
+        ensure!(output.starts_with(&format!("sent {} acknowledged {} ", book.len(), book.len())), "{output}");
 
-        let all = programs::read_all(self.way, TOPIC)?;
+        let all = programs::read_all(self.client_config, TOPIC)?;
         for (number, partition, offset) in &book {
             let value = format!("java:{number}");
             let places = all.get(&value).with_context(|| format!("'{value}' is lost"))?;
@@ -118,7 +118,7 @@ impl Load {
         ensure!(doubled == 0 || !clean, "the Java group was given {doubled} records twice");
         println!(
             "      java: {}; librdkafka: {fed}; {}; {doubled} delivered twice",
-            said.trim(),
+            output.trim(),
             java_says.trim()
         );
         Ok(())
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_out_of_order_is_found() {
+    fn reordering_is_detected() {
         let all = |rows: &[(&str, i32, i64)]| -> HashMap<String, Vec<(i32, i64)>> {
             rows.iter().map(|(v, p, o)| ((*v).to_owned(), vec![(*p, *o)])).collect()
         };

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 
 use super::load::{Load, TOPIC};
-use super::programs::{self, Java, Way};
+use super::programs::{self, ClientConfig, Java};
 use super::{A, O, agree, cluster, kind};
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::cluster::wire;
@@ -62,8 +62,8 @@ fn moved(name: &str, voters: Voters, how: How) -> Result<()> {
     let created = wire::create_topic(nodes.ports()[0], TOPIC, PARTITIONS, 3)?;
     ensure!(created == 0, "CreateTopics: error {created}");
     nodes.whole(TOPIC)?;
-    let way = Way::from(&nodes.bootstrap());
-    let mut load = Load::start(&nodes, &java, [&way; 3])?;
+    let client_config = ClientConfig::from(&nodes.bootstrap());
+    let mut load = Load::start(&nodes, &java, [&client_config; 3])?;
     for to in [O, A] {
         for id in 1..=3 {
             swap(&mut nodes, id, to, how).with_context(|| format!("node {id} to {}", to.name()))?;

@@ -200,9 +200,9 @@ fn restore((path, sound): (PathBuf, Vec<u8>)) -> Result<()> {
 
 /// Checks that startup fails with the expected words, that `doctor` reports `named`, and that the directory
 /// is unchanged.
-fn met(site: &Site, said: &[&str], named: &str) -> Result<()> {
+fn met(site: &Site, expected: &[&str], named: &str) -> Result<()> {
     let before = contents(&site.data());
-    start_refused(site, said)?;
+    start_refused(site, expected)?;
     let mut doctor = System::Ottla.program("doctor")?;
     let output = process::capture(doctor.arg("--before-move").arg(site.properties()), LIMIT)?;
     let all = output.stdout.clone();

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::load::{Load, TOPIC};
 use super::moving::{How, swap};
-use super::programs::{self, Java, Way};
+use super::programs::{self, ClientConfig, Java};
 use super::{A, O, agree, cluster};
 use crate::certificates::certificates;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
@@ -39,9 +39,9 @@ fn moved() -> Result<()> {
     nodes.ready()?;
     let mut people =
         People { dir: nodes.dir().to_path_buf(), ports, come_in: Vec::new(), token: String::new() };
-    let ways = people.settle()?;
+    let client_configs = people.settle()?;
     nodes.whole(TOPIC)?;
-    let mut load = Load::start(&nodes, &java, [&ways[0], &ways[1], &ways[2]])?;
+    let mut load = Load::start(&nodes, &java, [&client_configs[0], &client_configs[1], &client_configs[2]])?;
     let before = people.told()?;
     for (turn, to) in [O, A].into_iter().enumerate() {
         for id in 1..=3 {
@@ -199,7 +199,7 @@ impl People {
 
     /// Creates users, ACLs, quotas and a token while all nodes are Apache Kafka. Returns the settings of the
     /// three load clients.
-    fn settle(&mut self) -> Result<[Way; 3]> {
+    fn settle(&mut self) -> Result<[ClientConfig; 3]> {
         const WRITE_TO_ALL: [&str; 5] =
             ["--producer", "--topic", "on-", "--resource-pattern-type", "prefixed"];
         for user in ["alice", "eve", "dan", "slow"] {
@@ -233,9 +233,9 @@ impl People {
         let ca = self.dir.join("ca.pem");
         let text = "security.protocol=sasl_ssl\nsasl.mechanisms=PLAIN\nsasl.username=carol\nsasl.password=carol-secret\n";
         fs::write(&carol, format!("{text}ssl.ca.location={}\n", ca.display()))?;
-        let way = Way { bootstrap: self.all(), ..Way::default() };
-        let java = |login| Way { java: Some(login), ..way.clone() };
-        Ok([java(holder), java(alice), Way { librdkafka: Some(carol), ..way.clone() }])
+        let client_config = ClientConfig { bootstrap: self.all(), ..ClientConfig::default() };
+        let java = |login| ClientConfig { java: Some(login), ..client_config.clone() };
+        Ok([java(holder), java(alice), ClientConfig { librdkafka: Some(carol), ..client_config.clone() }])
     }
 
     /// Creates a new user with a token after node `id` was swapped.
@@ -254,8 +254,8 @@ impl People {
     fn writes(&self, login: &Path, id: i32) -> Result<(bool, Output)> {
         let at = format!("localhost:{}", self.ports[id as usize - 1]);
         let mut write = self.tool("kafka-console-producer", &at, login)?;
-        let said = process::fed(write.args(["--topic", &own_topic(id)]), "hello\n", LIMIT)?;
-        Ok((said.status.success() && !said.stderr.contains("rror"), said))
+        let output = process::fed(write.args(["--topic", &own_topic(id)]), "hello\n", LIMIT)?;
+        Ok((output.status.success() && !output.stderr.contains("rror"), output))
     }
 
     /// Checks that this node allows and denies exactly what it should.
@@ -263,8 +263,8 @@ impl People {
         for login in &self.come_in {
             let who = login.file_stem().unwrap_or_default().to_string_lossy();
             programs::until(&format!("open to {who}"), Duration::from_secs(90), || {
-                let (taken, said) = self.writes(login, id)?;
-                ensure!(taken, "{}", said.tail());
+                let (taken, output) = self.writes(login, id)?;
+                ensure!(taken, "{}", output.tail());
                 Ok(true)
             })?;
         }
@@ -275,13 +275,13 @@ impl People {
             (wrong, "invalid credentials with SASL mechanism SCRAM-SHA-512"),
         ];
         for (login, words) in refused {
-            let (taken, said) = self.writes(&login, id)?;
-            let all = format!("{}{}", said.stdout, said.stderr);
+            let (taken, output) = self.writes(&login, id)?;
+            let all = format!("{}{}", output.stdout, output.stderr);
             ensure!(
                 !taken && all.contains(words),
                 "{} does not meet `{words}`:{}",
                 login.display(),
-                said.tail()
+                output.tail()
             );
         }
         // On a busy machine alice may need a second try.
@@ -319,8 +319,8 @@ impl People {
         process::checked(&mut expire, LIMIT)?;
         for id in 1..=3 {
             programs::until("closed to who holds it", Duration::from_secs(90), || {
-                let (taken, said) = self.writes(&self.come_in[1], id)?;
-                Ok(!taken && said.stderr.contains("invalid credentials"))
+                let (taken, output) = self.writes(&self.come_in[1], id)?;
+                Ok(!taken && output.stderr.contains("invalid credentials"))
             })?;
         }
         Ok(())

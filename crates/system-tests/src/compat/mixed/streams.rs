@@ -14,7 +14,7 @@ use crate::tally::Tally;
 use crate::word_count::{GROUP, SHORT, TOPICS, WordCount};
 
 /// Longer than a coordinator takes to move on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub fn run(tally: &mut Tally) {
     tally.check("a streams group goes on while its coordinator moves between the kinds", moved);
@@ -31,7 +31,7 @@ fn start(name: &str) -> Result<(Nodes, WordCount)> {
         ensure!(code == 0, "CreateTopics: error {code}");
         nodes.whole(topic)?;
     }
-    let mut words = WordCount::start(nodes.dir(), &nodes.bootstrap(), PATIENCE)?;
+    let mut words = WordCount::start(nodes.dir(), &nodes.bootstrap(), TRANSACTION_TIMEOUT)?;
     words.goes_on().context("at first")?;
     Ok((nodes, words))
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-use super::way::ToolOutput;
+use super::combination::ToolOutput;
 use crate::peers::Jars;
 use crate::process;
 

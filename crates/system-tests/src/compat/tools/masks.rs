@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn what_changes_has_a_name() {
+    fn variable_parts_are_masked() {
         assert_eq!(masked("a localhost:25001 b"), ["a localhost:{port} b"]);
         assert_eq!(masked("TopicId: qcTl_J1aS0-8ztYUYmCyyA x"), ["TopicId: {uuid} x"]);
         assert_eq!(masked("c-5b2e7a88-1f3c-4ac3-9a7f-b7de0a2a1c55."), ["c-{uuid}."]);

@@ -4,6 +4,7 @@
 //! `SCRIPTS`, after `masks`. `expected` lists the allowed differences. The invocations must use every flag in
 //! Apache's help.
 
+mod combination;
 mod expected;
 mod flags;
 mod jvm;
@@ -12,7 +13,6 @@ mod rules;
 mod script;
 mod stage;
 mod verdict;
-mod way;
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -26,11 +26,11 @@ use crate::process;
 use crate::programs::Java;
 use crate::server::{self, free_ports};
 use crate::tally::Tally;
+use combination::{Apache, COMBINATIONS, ROSTER, World};
 use jvm::Jvm;
 use script::{Run, Script, Step};
 use stage::Stage;
 use verdict::{Outcome, Used, Verdict};
-use way::{Apache, ROSTER, WAYS, World};
 
 /// The invocation scripts, in execution order.
 const SCRIPTS: &[&str] = &[
@@ -130,9 +130,9 @@ pub fn run(choice: &Choice) -> Result<()> {
         };
         let jvm = Jvm::start(&jars, &class_path, &place.join(format!("jvm-{}.log", stage.name())))?;
         let worlds = start(stage)?;
-        let mut judge = Judge { jars: &jars, jvm: &jvm, place: &place, choice, worlds, used: &mut used };
+        let mut runner = Runner { jars: &jars, jvm: &jvm, place: &place, choice, worlds, used: &mut used };
         for script in chosen.iter().filter(|script| script.stage == stage) {
-            tally.check(&script.title(), || judge.tool(script));
+            tally.check(&script.title(), || runner.tool(script));
         }
     }
     if choice.only.is_none() {
@@ -147,7 +147,7 @@ pub fn run(choice: &Choice) -> Result<()> {
                 "{}, one for each script of a tool: its four ways agree, or differ as `crates/system-tests/src/compat/tools/expected/` lists with reasons",
                 tally.summary()
             );
-            crate::results::judged("compat tools", &found)?;
+            crate::results::record_summary("compat tools", &found)?;
         }
     }
     tally.close()
@@ -157,18 +157,18 @@ pub fn run(choice: &Choice) -> Result<()> {
 fn start(stage: Stage) -> Result<Vec<World>> {
     let ports: [u16; 12] = free_ports()?;
     thread::scope(|scope| {
-        let starting: Vec<_> = WAYS
+        let starting: Vec<_> = COMBINATIONS
             .iter()
             .zip(ports.chunks_exact(3))
-            .map(|(way, ports)| {
-                scope.spawn(move || World::start(*way, stage, [ports[0], ports[1], ports[2]]))
+            .map(|(combination, ports)| {
+                scope.spawn(move || World::start(*combination, stage, [ports[0], ports[1], ports[2]]))
             })
             .collect();
         starting.into_iter().map(|world| world.join().map_err(|_| anyhow!("a start broke off"))?).collect()
     })
 }
 
-struct Judge<'j> {
+struct Runner<'j> {
     jars: &'j Jars,
     jvm: &'j Jvm,
     place: &'j Path,
@@ -186,7 +186,7 @@ struct Count {
     unlisted: usize,
 }
 
-impl Judge<'_> {
+impl Runner<'_> {
     /// Prepares, runs and compares everything of one tool.
     fn tool(&mut self, script: &Script) -> Result<()> {
         let mut transcript = File::create(self.place.join(format!("{}.txt", script.title())))?;
@@ -240,7 +240,9 @@ impl Judge<'_> {
         thread::scope(|scope| {
             let running: Vec<_> =
                 self.worlds.iter_mut().map(|world| scope.spawn(move || step(world, jvm))).collect();
-            running.into_iter().try_for_each(|way| way.join().map_err(|_| anyhow!("a step broke off"))?)
+            running
+                .into_iter()
+                .try_for_each(|combination| combination.join().map_err(|_| anyhow!("a step broke off"))?)
         })
     }
 
@@ -282,17 +284,20 @@ impl Judge<'_> {
         transcript: &mut File,
     ) -> Result<Outcome> {
         let apache = &Apache { jvm: self.jvm, jars: self.jars, process: script.process, tries: script.tries };
-        let answers: Vec<Result<way::ToolOutput>> = thread::scope(|scope| {
+        let answers: Vec<Result<combination::ToolOutput>> = thread::scope(|scope| {
             let running: Vec<_> =
                 self.worlds.iter().map(|world| scope.spawn(move || world.run(tool, run, apache))).collect();
             running
                 .into_iter()
-                .map(|way| way.join().map_err(|_| anyhow!("a run broke off")).and_then(|answer| answer))
+                .map(|combination| {
+                    combination.join().map_err(|_| anyhow!("a run broke off")).and_then(|answer| answer)
+                })
                 .collect()
         });
         let mut outcomes = Vec::new();
         for (world, answer) in self.worlds.iter().zip(answers) {
-            let answer = answer.with_context(|| format!("{tool} {}: {}", run.name, world.way.name()))?;
+            let answer =
+                answer.with_context(|| format!("{tool} {}: {}", run.name, world.combination.name()))?;
             let own = world.own();
             outcomes.push(Outcome {
                 code: answer.code,
@@ -307,21 +312,21 @@ impl Judge<'_> {
             writeln!(transcript, "  {line}")?;
         }
         for (world, outcome) in self.worlds[1..].iter().zip(others) {
-            let verdict = verdict::judge(tool, &run.name, world.way, reference, outcome, self.used);
+            let verdict = verdict::compare(tool, &run.name, world.combination, reference, outcome, self.used);
             for line in verdict::difference(&reference.lines(), &outcome.lines()) {
-                writeln!(transcript, "  [{}] {line}", world.way.name())?;
+                writeln!(transcript, "  [{}] {line}", world.combination.name())?;
             }
             match verdict {
                 Verdict::Equal => count.equal += 1,
                 Verdict::Listed(reasons) => {
                     count.listed += 1;
                     for why in reasons {
-                        writeln!(transcript, "  [{}] listed: {why}", world.way.name())?;
+                        writeln!(transcript, "  [{}] listed: {why}", world.combination.name())?;
                     }
                 }
                 Verdict::Unlisted(lines) => {
                     count.unlisted += 1;
-                    println!("{tool} {}: {}", run.name, world.way.name());
+                    println!("{tool} {}: {}", run.name, world.combination.name());
                     for line in lines.iter().take(SHOWN) {
                         println!("    {line}");
                     }

@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn order_does_not_count_but_whose_rule_it_is() {
+    fn order_is_ignored_but_acls_stay_with_their_resource() {
         let plain = listed([("a", ["1", "2"]), ("b", ["3", "4"])]);
         assert_eq!(sorted(listed([("b", ["4", "3"]), ("a", ["2", "1"])])), plain);
         assert_ne!(sorted(listed([("a", ["1", "3"]), ("b", ["2", "4"])])), plain);

@@ -282,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_a_shells() {
+    fn words_are_split_as_in_a_shell() {
         assert_eq!(split("a  'b c' \"d\\\"\" e\\ f ''").unwrap(), ["a", "b c", "d\"", "e f", ""]);
         assert!(split("'a").is_err());
     }

@@ -42,8 +42,8 @@ impl Stage {
     }
 
     /// Selects this stage's reference release until the guard is dropped.
-    pub fn release(self) -> Option<peers::Judge> {
-        (self == Stage::Groups).then(|| peers::Judge::of("4.4.0"))
+    pub fn release(self) -> Option<peers::ReleaseOverride> {
+        (self == Stage::Groups).then(|| peers::ReleaseOverride::of("4.4.0"))
     }
 
     /// Adds this stage's settings to a site. `login` is the SASL port.

@@ -1,7 +1,7 @@
 //! Diffs two outputs and matches the differences against the expected ones.
 
+use super::combination::Combination;
 use super::expected::{self, Expected, Side, What};
-use super::way::Way;
 use crate::server::System;
 
 /// The masked result of an invocation.
@@ -56,10 +56,10 @@ impl Used {
 }
 
 /// Compares one combination's outcome with the reference.
-pub fn judge(
+pub fn compare(
     tool: &str,
     run: &str,
-    way: Way,
+    combination: Combination,
     reference: &Outcome,
     other: &Outcome,
     used: &mut Used,
@@ -67,7 +67,7 @@ pub fn judge(
     let (mut reference, mut other) = (reference.clone(), other.clone());
     let mut reasons = Vec::new();
     let applying: Vec<(usize, &Expected)> =
-        expected::all().enumerate().filter(|(_, entry)| entry.applies(tool, run, way)).collect();
+        expected::all().enumerate().filter(|(_, entry)| entry.applies(tool, run, combination)).collect();
     if reference == other {
         return Verdict::Equal;
     }
@@ -143,11 +143,11 @@ impl Expected {
         }
     }
 
-    fn applies(&self, tool: &str, run: &str, way: Way) -> bool {
+    fn applies(&self, tool: &str, run: &str, combination: Combination) -> bool {
         let side = match self.side {
-            Side::Tool => way.tool == System::Ottla,
-            Side::Server => way.node == System::Ottla,
-            Side::Theirs => way.tool == System::Apache && way.node == System::Ottla,
+            Side::Tool => combination.tool == System::Ottla,
+            Side::Server => combination.node == System::Ottla,
+            Side::Theirs => combination.tool == System::Apache && combination.node == System::Ottla,
             Side::Any => true,
         };
         side && matches(self.tool, tool) && matches(self.run, run)
@@ -221,19 +221,22 @@ mod tests {
     }
 
     #[test]
-    fn only_what_differs_is_told() {
+    fn the_diff_has_only_differing_lines() {
         assert_eq!(difference(&texts("a b c d"), &texts("a x c d e")), ["-b", "+x", "+e"]);
         assert!(difference(&texts("a b"), &texts("a b")).is_empty());
         assert_eq!(difference(&texts("a"), &texts("a a")), ["+a"]);
     }
 
     #[test]
-    fn a_difference_that_nobody_listed_is_told() {
-        let way = super::super::way::WAYS[2];
+    fn an_unlisted_difference_is_reported() {
+        let combination = super::super::combination::COMBINATIONS[2];
         let outcome = |text: &str| Outcome { code: Some(0), out: texts(text), err: Vec::new() };
         let mut used = Used::new();
-        let verdict = judge("kafka-none", "--x", way, &outcome("a"), &outcome("b"), &mut used);
+        let verdict = compare("kafka-none", "--x", combination, &outcome("a"), &outcome("b"), &mut used);
         assert_eq!(verdict, Verdict::Unlisted(vec!["-out| a".into(), "+out| b".into()]));
-        assert_eq!(judge("kafka-none", "--x", way, &outcome("a"), &outcome("a"), &mut used), Verdict::Equal);
+        assert_eq!(
+            compare("kafka-none", "--x", combination, &outcome("a"), &outcome("a"), &mut used),
+            Verdict::Equal
+        );
     }
 }

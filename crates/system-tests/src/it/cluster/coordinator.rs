@@ -152,13 +152,13 @@ impl Crowd {
     }
 
     /// Stops all clients and verifies their journals.
-    fn judge(self, nodes: &Nodes) -> Result<()> {
+    fn verify(self, nodes: &Nodes) -> Result<()> {
         let bootstrap = nodes.bootstrap();
         let mut silences = Vec::new();
         let mut acknowledged: HashMap<String, (i32, i64)> = HashMap::new();
         for producer in self.producers {
-            let said = producer.program.end(false)?;
-            silences.push(format!("{} producer {}", name_of(producer.maker), silence(&said)?));
+            let output = producer.program.end(false)?;
+            silences.push(format!("{} producer {}", name_of(producer.maker), silence(&output)?));
             for (number, partition, offset) in programs::acknowledged(&producer.book)? {
                 acknowledged.insert(format!("{}:{number}", producer.name), (partition, offset));
             }
@@ -189,8 +189,13 @@ impl Crowd {
             }
         })?;
         for member in self.members {
-            let said = member.program.end(false)?;
-            silences.push(format!("{} member of {} {}", name_of(member.maker), member.name, silence(&said)?));
+            let output = member.program.end(false)?;
+            silences.push(format!(
+                "{} member of {} {}",
+                name_of(member.maker),
+                member.name,
+                silence(&output)?
+            ));
         }
         let mut twice = 0;
         for (group, books) in &books {
@@ -217,8 +222,8 @@ fn name_of(maker: &str) -> &'static str {
 }
 
 /// Returns the number after the last `silence` in a client's output.
-fn silence(said: &str) -> Result<&str> {
-    let (_, rest) = said.rsplit_once("silence ").with_context(|| format!("no silence in '{said}'"))?;
+fn silence(output: &str) -> Result<&str> {
+    let (_, rest) = output.rsplit_once("silence ").with_context(|| format!("no silence in '{output}'"))?;
     Ok(rest.trim())
 }
 
@@ -348,7 +353,7 @@ fn kills(system: System) -> Result<()> {
     })?;
     crowd.goes_on().context("after the preferred election")?;
     println!("      coordinators killed: {hit:?}; books in {}", crowd.dir.display());
-    crowd.judge(&nodes)
+    crowd.verify(&nodes)
 }
 
 fn coordinator(nodes: &Nodes, group: &str) -> Result<i32> {
@@ -380,7 +385,7 @@ fn without_controller(system: System) -> Result<()> {
         Ok(matches!(wire::create_topic(nodes.ports()[0], "afterwards", 1, 2)?, 0 | 36))
     })?;
     crowd.goes_on().context("with the controller again")?;
-    crowd.judge(&nodes)
+    crowd.verify(&nodes)
 }
 
 #[cfg(test)]
@@ -388,7 +393,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_committed_and_never_given_is_found() {
+    fn committed_but_undelivered_records_are_detected() {
         let book = Book::of("0 0 a\n0 1 b\ncommitted 0 2\n1 0 c\n0 2 d\n0 2 d\ncommitted 0 1\n0 3");
         assert_eq!(book.committed[&0], 2);
         assert_eq!(book.given[&(0, 2)], 2);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use super::super::{contents, no_panic, refused, scratch};
+use super::super::{contents, expect_failure, no_panic, scratch};
 use super::wire;
 use crate::machine::Need;
 use crate::process;
@@ -173,9 +173,12 @@ fn held() -> Result<()> {
         command.args(["dev", "--port", &port]).args(arguments).current_dir(&dir);
         command
     };
-    refused(&mut dev(&["--nodes", "3"]), &["holds a cluster of 2 nodes", "--data-dir"])?;
-    refused(&mut dev(&["--nodes", "1"]), &["holds a cluster of 2 nodes", "--data-dir"])?;
-    refused(&mut dev(&["--nodes", "3", "--data-dir", "one"]), &["holds a cluster of 1 node", "--data-dir"])?;
+    expect_failure(&mut dev(&["--nodes", "3"]), &["holds a cluster of 2 nodes", "--data-dir"])?;
+    expect_failure(&mut dev(&["--nodes", "1"]), &["holds a cluster of 2 nodes", "--data-dir"])?;
+    expect_failure(
+        &mut dev(&["--nodes", "3", "--data-dir", "one"]),
+        &["holds a cluster of 1 node", "--data-dir"],
+    )?;
     ensure!(contents(&dir) == before, "the directory was modified");
     Ok(())
 }

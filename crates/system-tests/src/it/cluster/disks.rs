@@ -159,8 +159,8 @@ fn named(system: System) -> Result<()> {
             |what| tool(&nodes, "kafka-reassign-partitions", &["--reassignment-json-file", &plan, what]);
         reassign("--execute")?;
         until("in its directory", SOON, || {
-            let said = reassign("--verify")?;
-            Ok(said.contains("is completed") && said.contains("completed successfully"))
+            let output = reassign("--verify")?;
+            Ok(output.contains("is completed") && output.contains("completed successfully"))
         })?;
         until("where it was told to be", SOON, || Ok(count(&dir, TOPIC) == 1))?;
         let port = nodes.node(to).port.context("a port")?;
@@ -293,10 +293,10 @@ fn rebalanced() -> Result<()> {
     })?;
     child.kill()?;
     child.wait()?;
-    let said = process::checked(&mut rebalance(&["--execute", "--throttle", "200M"])?, SOON)?;
-    ensure!(said.contains("that are already moving") && said.ends_with("done\n"), "{said}");
-    let said = process::checked(&mut rebalance(&["--plan"])?, SOON)?;
-    ensure!(said.contains("balanced: nothing to move"), "{said}");
+    let output = process::checked(&mut rebalance(&["--execute", "--throttle", "200M"])?, SOON)?;
+    ensure!(output.contains("that are already moving") && output.ends_with("done\n"), "{output}");
+    let output = process::checked(&mut rebalance(&["--plan"])?, SOON)?;
+    ensure!(output.contains("balanced: nothing to move"), "{output}");
     let used = |dir: PathBuf| -> Result<u64> {
         let of =
             |entry: fs::DirEntry| process::checked(Command::new("du").arg("-sk").arg(entry.path()), SOON);

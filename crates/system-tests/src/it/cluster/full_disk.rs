@@ -84,7 +84,7 @@ impl Clients {
     }
 
     /// Stops the producers and checks that every acknowledged record is in the log once.
-    fn judge(self, nodes: &Nodes) -> Result<()> {
+    fn verify(self, nodes: &Nodes) -> Result<()> {
         let mut acknowledged = Vec::new();
         if let Some((program, book)) = self.java {
             program.end(false)?;
@@ -173,7 +173,7 @@ fn some(system: System, small: &[i32]) -> Result<()> {
         verdict.records,
         verdict.silence.as_millis()
     );
-    clients.judge(&nodes)?;
+    clients.verify(&nodes)?;
     // A replica on a full disk must leave the ISR without waiting for replica.lag.time.max.ms (30 s).
     let longest = Duration::from_secs(20);
     ensure!(verdict.silence < longest, "a silence of {} ms", verdict.silence.as_millis());
@@ -199,7 +199,7 @@ fn all(system: System) -> Result<()> {
     nodes.whole(TOPIC)?;
     ledger.until_more(SOME)?;
     clients.go_on(&nodes)?;
-    clients.judge(&nodes)?;
+    clients.verify(&nodes)?;
     let verdict = ledger.close(&nodes)?;
     println!("      {} records acknowledged and read back", verdict.records);
     drop(disks);

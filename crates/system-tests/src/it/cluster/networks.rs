@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use ottla_local_cluster::Process;
 
-use super::history::{PARTITIONS, PROCESSES, Places, TOPIC, Workload, judge};
+use super::history::{PARTITIONS, PROCESSES, Places, TOPIC, Workload, verify};
 use super::wire;
 use crate::cluster::bridge::{Bridge, ip};
 use crate::machine::Need;
@@ -236,6 +236,6 @@ fn cuts(system: System) -> Result<()> {
         hosts.start(id)?;
         hosts.whole(Some(TOPIC))?;
     }
-    judge(workload, &faults)?;
+    verify(workload, &faults)?;
     (1..=3).try_for_each(|id| super::super::no_panic(&hosts.log(id)))
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::{PATIENCE, quick};
+use super::{TIMEOUT, quick};
 use crate::clients::{go, node, python};
 use crate::it::{compaction, no_panic};
 use crate::machine::Need;
@@ -63,7 +63,7 @@ fn read(
     readers: &[Reader],
 ) -> Result<()> {
     compaction::create(system, site, topic, &["cleanup.policy=compact"])?;
-    let written = process::checked(writer()?.args([&site.bootstrap(), topic]).args(words), PATIENCE)?;
+    let written = process::checked(writer()?.args([&site.bootstrap(), topic]).args(words), TIMEOUT)?;
     let left = compacted(site, topic, &written)?;
     let (last, _) = left.last().context("nothing is left")?;
     let end = (last + 1).to_string();
@@ -71,7 +71,7 @@ fn read(
     let expected = format!("{expected}position {end}\n");
     for (name, program) in readers {
         tally.check(&format!("{name} reads a compacted log completely, once and in order"), || {
-            let read = process::checked(program()?.args([&site.bootstrap(), topic, &end]), PATIENCE)?;
+            let read = process::checked(program()?.args([&site.bootstrap(), topic, &end]), TIMEOUT)?;
             same(&read, &expected)
         });
     }
@@ -105,7 +105,7 @@ fn compacted<'a>(site: &Site, topic: &str, written: &'a str) -> Result<Vec<(i64,
             return Ok(left);
         }
         ensure!(
-            started.elapsed() < PATIENCE,
+            started.elapsed() < TIMEOUT,
             "{} records are there, {} should be left of {}",
             found.len(),
             left.len(),

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use super::{PATIENCE, ask, eventually, stays_below};
+use super::{TIMEOUT, ask, eventually, stays_below};
 use crate::it::{Background, compaction};
 use crate::peers;
 use crate::server::{Site, System, free_ports};
@@ -94,13 +94,13 @@ impl Connect<'_> {
         java.arg("org.apache.kafka.connect.cli.ConnectDistributed").stdin(Stdio::null());
         java.arg(self.site.dir.join("connect.properties"));
         let worker = Background::spawn(&mut java, self.site.dir.join(format!("connect-{life}.log")))?;
-        eventually(PATIENCE, || self.ask("GET", "connectors", ""))?;
+        eventually(TIMEOUT, || self.ask("GET", "connectors", ""))?;
         Ok(worker)
     }
 
     /// Sends a PUT request with retries, because Connect rejects changes during a rebalance.
     fn put(&self, path: &str, body: &str) -> Result<()> {
-        eventually(PATIENCE, || self.ask("PUT", path, body))
+        eventually(TIMEOUT, || self.ask("PUT", path, body))
     }
 
     fn ask(&self, method: &str, path: &str, body: &str) -> Result<()> {
@@ -114,7 +114,7 @@ impl Connect<'_> {
     }
 
     fn all_lines_come_out(&self) -> Result<()> {
-        eventually(PATIENCE, || {
+        eventually(TIMEOUT, || {
             let out = fs::read_to_string(self.site.dir.join("out"))?;
             let expected: String = (0..self.lines).map(|line| format!("line {line}\n")).collect();
             ensure!(out == expected, "{} lines came out of {}", out.lines().count(), self.lines);
@@ -127,7 +127,7 @@ impl Background {
     /// Sends SIGTERM. A JVM that shuts down cleanly exits with status 143.
     fn end_of_java(mut self) -> Result<()> {
         crate::process::signal(self.child.id(), "TERM");
-        let status = crate::process::wait(&mut self.child, PATIENCE)?;
+        let status = crate::process::wait(&mut self.child, TIMEOUT)?;
         let status = status.context("the worker does not end")?;
         ensure!(status.code() == Some(143), "the worker ended with {status}:\n{}", self.text());
         Ok(())

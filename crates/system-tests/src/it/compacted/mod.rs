@@ -22,7 +22,7 @@ pub use registry::{NEEDS as REGISTRY_NEEDS, run as registry};
 pub const PROGRAMS_NEED: &[Need] = &[Need::Jdk, Need::Maven, Need::Kcat];
 
 /// Hang guard for a JVM program on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(240);
+const TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Runs `compaction-programs`: heavy use of compacted topics, which must stay small.
 pub fn programs(tally: &mut Tally, system: System) {
@@ -66,7 +66,7 @@ fn bytes_on_disk(site: &Site, topic: &str) -> Result<u64> {
 
 /// Waits until a topic has no more than `most` bytes on the disk.
 fn stays_below(site: &Site, topic: &str, most: u64) -> Result<()> {
-    eventually(PATIENCE, || {
+    eventually(TIMEOUT, || {
         let bytes = bytes_on_disk(site, topic)?;
         ensure!(bytes <= most, "{topic} has {bytes} bytes on the disk, more than {most}");
         Ok(())

@@ -12,7 +12,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, ask, eventually, quick, stays_below};
+use super::{TIMEOUT, ask, eventually, quick, stays_below};
 use crate::it::{Background, LIMIT, compaction, no_panic};
 use crate::machine::Need;
 use crate::peers;
@@ -63,7 +63,7 @@ fn live(system: System, site: &Site, server: &mut Server) -> Result<()> {
     for life in 0..LIVES {
         let process = registry.start(life)?;
         // It responds before it has read its whole topic.
-        eventually(PATIENCE, || registry.has_all())
+        eventually(TIMEOUT, || registry.has_all())
             .with_context(|| format!("at the beginning of life {life}"))?;
         clean_up_by(system, site, "compact")?;
         registry.work(life)?;
@@ -102,7 +102,7 @@ fn clean_up_by(system: System, site: &Site, policy: &str) -> Result<()> {
 /// Waits until the cleaner checkpoint of the journal passes `before`, and returns it.
 fn compacted_beyond(site: &Site, before: i64) -> Result<i64> {
     let mut found = 0;
-    eventually(PATIENCE, || {
+    eventually(TIMEOUT, || {
         let text = std::fs::read_to_string(site.data().join("cleaner-offset-checkpoint"))?;
         let line = text.lines().find_map(|line| line.strip_prefix(&format!("{JOURNAL} 0 ")));
         found = line.with_context(|| format!("the checkpoint says:\n{text}"))?.parse()?;
@@ -132,7 +132,7 @@ impl Registry<'_> {
             java.env(format!("APICURIO_REST_DELETION_{what}_ENABLED"), "true");
         }
         let process = Background::spawn(&mut java, self.site.dir.join(format!("registry-{life}.log")))?;
-        eventually(PATIENCE, || self.ask("GET", "subjects", "").map(drop))?;
+        eventually(TIMEOUT, || self.ask("GET", "subjects", "").map(drop))?;
         Ok(process)
     }
 
@@ -154,7 +154,7 @@ impl Registry<'_> {
             let schema = schema(name, next as usize);
             let body = json!({"schema": schema}).to_string();
             // Retry while the registry's clients reconnect. Registering the same schema twice is idempotent.
-            eventually(PATIENCE, || self.ask("POST", &format!("subjects/{name}/versions"), &body).map(drop))?;
+            eventually(TIMEOUT, || self.ask("POST", &format!("subjects/{name}/versions"), &body).map(drop))?;
             self.told.get_mut(name).context("it is there")?.insert(next, schema);
             if at % 5 == 4 && self.told[name].len() > 1 {
                 let oldest = *self.told[name].keys().next().context("a version")?;

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{PATIENCE, stays_below};
+use super::{TIMEOUT, stays_below};
 use crate::it::compaction;
 use crate::peers;
 use crate::process;
@@ -56,14 +56,14 @@ fn counted(site: &Site, records: u64) -> Result<(BTreeMap<String, u64>, u64)> {
     java.arg(process::root().join("crates/system-tests/programs/compacted/Counts.java"))
         .arg(site.bootstrap());
     java.arg(site.dir.join("state")).args([INPUT, &records.to_string()]);
-    let said = process::checked(&mut java, PATIENCE)?;
+    let output = process::checked(&mut java, TIMEOUT)?;
     let (mut counts, mut restored) = (BTreeMap::new(), None);
-    for line in said.lines() {
+    for line in output.lines() {
         if let Some(number) = line.strip_prefix("restored ") {
             restored = Some(number.parse()?);
         } else if let Some((key, count)) = line.split_once('\t') {
             counts.insert(key.to_owned(), count.parse()?);
         }
     }
-    Ok((counts, restored.with_context(|| format!("the program says:\n{said}"))?))
+    Ok((counts, restored.with_context(|| format!("the program says:\n{output}"))?))
 }

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{PATIENCE, quick};
+use super::{TIMEOUT, quick};
 use crate::peers;
 use crate::process;
 use crate::server::{Server, Site, System};
@@ -26,11 +26,14 @@ pub fn run(system: System) -> Result<()> {
     java.args(["--bootstrap-server", &site.bootstrap(), "--messages", &MESSAGES.to_string()]);
     java.args(["--duplicates", &DUPLICATES.to_string(), "--percent-deletes", "20"]);
     java.args(["--compression-type", "lz4", "--sleep", "15"]);
-    let said = process::checked(&mut java, PATIENCE)?;
-    ensure!(said.contains(" 0 mismatches.") && said.contains("Data verification is completed"), "{said}");
+    let output = process::checked(&mut java, TIMEOUT)?;
+    ensure!(
+        output.contains(" 0 mismatches.") && output.contains("Data verification is completed"),
+        "{output}"
+    );
     // "400000 rows of data produced, 78636 rows of data consumed (80.3% reduction)."
-    let left = said.split(" rows of data produced, ").nth(1).and_then(|rest| rest.split(' ').next());
-    let left: u32 = left.with_context(|| said.clone())?.parse()?;
+    let left = output.split(" rows of data produced, ").nth(1).and_then(|rest| rest.split(' ').next());
+    let left: u32 = left.with_context(|| output.clone())?.parse()?;
     ensure!(left < MESSAGES / 2, "{left} of {MESSAGES} records were left: the log was hardly compacted");
     server.stop().map(drop)
 }

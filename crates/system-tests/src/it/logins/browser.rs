@@ -30,10 +30,10 @@ fn visits(tally: &mut Tally) -> Result<()> {
         tally.check(
             &format!("{scheme}: alice logs in and out, and a cross-origin page gets nothing"),
             || {
-                let mut judge = Command::new(Need::Node.find().context("a Node.js")?);
-                judge.arg(sources.join("console.js")).env("NODE_PATH", packages.join("node_modules"));
-                judge.arg(Need::Chromium.find().context("a Chromium")?);
-                process::checked(judge.args([&format!("{scheme}://localhost:{console}"), password]), LIMIT)
+                let mut command = Command::new(Need::Node.find().context("a Node.js")?);
+                command.arg(sources.join("console.js")).env("NODE_PATH", packages.join("node_modules"));
+                command.arg(Need::Chromium.find().context("a Chromium")?);
+                process::checked(command.args([&format!("{scheme}://localhost:{console}"), password]), LIMIT)
                     .map(drop)
             },
         );

@@ -39,13 +39,13 @@ pub(super) fn run(data: &Path, port: u16) -> Result<()> {
         by_node.env("KAFKAJS_NO_PARTITIONER_WARNING", "1");
         let mut by_python = Command::new(&python);
         by_python.arg("-B").arg(sources.join("scram.py"));
-        let mut said = String::new();
+        let mut output = String::new();
         for program in [&mut by_node, &mut by_python, &mut Command::new(&go)] {
-            said += &process::checked(program.args(words), LIMIT)?;
+            output += &process::checked(program.args(words), LIMIT)?;
         }
         let names = ["kafkajs", "kafka-python", "sarama", "kafka-go", "franz-go"];
         let wanted: Vec<String> = names.iter().map(|name| format!("{name} {mechanism}")).collect();
-        ensure!(said.lines().eq(wanted.iter().map(String::as_str)), "{said}");
+        ensure!(output.lines().eq(wanted.iter().map(String::as_str)), "{output}");
     }
     Ok(())
 }

@@ -67,9 +67,9 @@ fn denied_and_allowed(node: &Secured, whose: System) -> Result<()> {
     let write = |topic: &str| {
         fed(tool("kafka-console-producer", &alice)?.args(["--topic", topic]), "one\ntwo\n", LIMIT)
     };
-    let refused = |output: &Output, said: &str| {
+    let refused = |output: &Output, expected: &str| {
         let all = format!("{}{}", output.stdout, output.stderr);
-        ensure!(all.contains(said), "the output lacks `{said}`:{}", output.tail());
+        ensure!(all.contains(expected), "the output lacks `{expected}`:{}", output.tail());
         Ok(())
     };
     refused(&write(&open)?, "Not authorized to access topics: [open")?;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-use super::book::Book;
+use super::checklist::Checklist;
 use crate::process;
 
 /// All pages for users: README and docs/guides, in English or Korean.
@@ -59,14 +59,14 @@ const SAYS: &[(&str, &str, &[&str])] = &[
 ];
 
 /// Checks the documentation rows, unless `part` says that only one tutorial was selected.
-pub fn look(book: &mut Book, part: bool) {
+pub fn look(checklist: &mut Checklist, part: bool) {
     if part {
         return;
     }
     for (ids, expected, words) in SAYS {
-        book.row(ids, expected, || line(words));
+        checklist.row(ids, expected, || line(words));
     }
-    book.row("T-06", "every guide in English and in Korean", || {
+    checklist.row("T-06", "every guide in English and in Korean", || {
         let dir = process::root().join("docs/guides");
         let names: Vec<String> =
             fs::read_dir(&dir)?.flatten().map(|e| e.file_name().to_string_lossy().into_owned()).collect();
@@ -78,7 +78,7 @@ pub fn look(book: &mut Book, part: bool) {
         ensure!(missing.is_empty(), "not in Korean: {missing:?}");
         Ok(format!("{} pages", names.len()))
     });
-    book.row("T-07", "every link within the pages leads to a file", links);
+    checklist.row("T-07", "every link within the pages leads to a file", links);
 }
 
 fn links() -> Result<String> {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use super::said::Said;
+use super::command_output::CommandOutput;
 use crate::process;
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -86,9 +86,9 @@ impl Lan {
         ip(&["link", "set", &socket, "master", &self.bridge])?;
         ip(&["link", "set", &socket, "up"])?;
         for address in addresses {
-            host.types(&format!("ip addr add {address} dev eth0"))?.code(0)?;
+            host.run(&format!("ip addr add {address} dev eth0"))?.code(0)?;
         }
-        host.types("ip link set eth0 up")?.code(0)?;
+        host.run("ip link set eth0 up")?.code(0)?;
         Ok(host)
     }
 }
@@ -139,8 +139,8 @@ impl Host {
     }
 
     /// Runs a command in the user's working directory.
-    pub fn types(&self, line: &str) -> Result<Said> {
-        self.shell(self.work()).types(line)
+    pub fn run(&self, line: &str) -> Result<CommandOutput> {
+        self.shell(self.work()).run(line)
     }
 }
 
@@ -196,22 +196,22 @@ impl<'h> Shell<'h> {
     }
 
     /// Runs a command and waits for it to exit.
-    pub fn types(&self, line: &str) -> Result<Said> {
+    pub fn run(&self, line: &str) -> Result<CommandOutput> {
         let start = Instant::now();
         let output = process::capture(&mut self.command(line), LIMIT).with_context(|| format!("$ {line}"))?;
-        Ok(Said::new(line, output, start.elapsed()))
+        Ok(CommandOutput::new(line, output, start.elapsed()))
     }
 
     /// Starts a long-running command with its output in a file. Uses `set -m`, because background jobs
     /// otherwise ignore SIGINT.
-    pub fn leaves(&self, line: &str, name: &str) -> Result<Left<'h>> {
+    pub fn spawn(&self, line: &str, name: &str) -> Result<BackgroundProcess<'h>> {
         let log = self.host.work().join(format!("{name}.out"));
         let typed = format!("set -m; {line} > '{}' 2>&1 < /dev/null & echo $!", log.display());
         self.started(&typed, log, None)
     }
 
-    /// Like the method above, with a FIFO as standard input that [`Left::types`] writes to.
-    pub fn talks(&self, line: &str, name: &str) -> Result<Left<'h>> {
+    /// Like the method above, with a FIFO as standard input that [`BackgroundProcess::write_line`] writes to.
+    pub fn spawn_interactive(&self, line: &str, name: &str) -> Result<BackgroundProcess<'h>> {
         let log = self.host.work().join(format!("{name}.out"));
         let keys = self.host.work().join(format!("{name}.keys"));
         let typed = format!(
@@ -223,15 +223,16 @@ impl<'h> Shell<'h> {
         self.started(&typed, log, Some(keys))
     }
 
-    fn started(&self, typed: &str, log: PathBuf, keys: Option<PathBuf>) -> Result<Left<'h>> {
-        let said = self.types(typed)?.code(0)?;
-        let pid = said.stdout.trim().parse().with_context(|| format!("{}{}", said.stdout, said.stderr))?;
-        Ok(Left { shell: self.clone(), pid, log, keys })
+    fn started(&self, typed: &str, log: PathBuf, keys: Option<PathBuf>) -> Result<BackgroundProcess<'h>> {
+        let output = self.run(typed)?.code(0)?;
+        let pid =
+            output.stdout.trim().parse().with_context(|| format!("{}{}", output.stdout, output.stderr))?;
+        Ok(BackgroundProcess { shell: self.clone(), pid, log, keys })
     }
 }
 
 /// A background process. It belongs to the machine and keeps running when this value is dropped.
-pub struct Left<'h> {
+pub struct BackgroundProcess<'h> {
     shell: Shell<'h>,
     /// The pid inside the machine.
     pub pid: u32,
@@ -239,21 +240,21 @@ pub struct Left<'h> {
     keys: Option<PathBuf>,
 }
 
-impl Left<'_> {
+impl BackgroundProcess<'_> {
     pub fn text(&self) -> String {
         fs::read(&self.log).map(|b| String::from_utf8_lossy(&b).into_owned()).unwrap_or_default()
     }
 
     pub fn alive(&self) -> bool {
         let state = format!("s=$(ps -o stat= -p {}); [ -n \"$s\" ] && [ \"${{s#Z}}\" = \"$s\" ]", self.pid);
-        self.shell.types(&state).is_ok_and(|said| said.code == 0)
+        self.shell.run(&state).is_ok_and(|output| output.code == 0)
     }
 
     /// Writes a line to its standard input.
-    pub fn types(&self, text: &str) -> Result<()> {
+    pub fn write_line(&self, text: &str) -> Result<()> {
         let keys = self.keys.as_ref().context("it has a keyboard")?;
         let typed = format!("printf '%s\\n' '{text}' > '{}'", keys.display());
-        self.shell.types(&typed)?.code(0).map(drop)
+        self.shell.run(&typed)?.code(0).map(drop)
     }
 
     /// Waits until its output contains `word` at least `times` times.
@@ -275,7 +276,7 @@ impl Left<'_> {
 
     /// Sends a signal and waits for the process to exit.
     pub fn end(&self, signal: &str) -> Result<String> {
-        self.shell.types(&format!("kill -{signal} {}", self.pid))?.code(0)?;
+        self.shell.run(&format!("kill -{signal} {}", self.pid))?.code(0)?;
         self.ended()
     }
 

@@ -2,7 +2,8 @@
 //! release archive, on machines with the tutorials' own host names, addresses, ports and paths. Every step
 //! and every known problem is a row, whose result comes only from what this run observed.
 
-mod book;
+mod checklist;
+mod command_output;
 mod docs;
 mod host;
 mod relay;
@@ -12,7 +13,6 @@ mod s1;
 mod s2;
 mod s3;
 mod s4;
-mod said;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 
-use self::book::Book;
+use self::checklist::Checklist;
 use self::host::{Host, Shell};
 use crate::dist;
 use crate::machine::Need;
@@ -34,7 +34,7 @@ pub use self::relay::serve as relay;
 
 pub const NEEDS: &[Need] = &[Need::Namespaces];
 
-type Replay = fn(&mut Book, &Release) -> Result<()>;
+type Replay = fn(&mut Checklist, &Release) -> Result<()>;
 const TUTORIALS: &[(&str, Replay)] =
     &[("S0", s0::replay), ("S1", s1::replay), ("S2", s2::replay), ("S3", s3::replay), ("S4", s4::replay)];
 
@@ -47,22 +47,26 @@ pub fn run(tally: &mut Tally, system: System) {
     let only = tally.word().map(str::to_owned);
     let outcome = (|| {
         let release = Release::pack()?;
-        let mut book = Book::default();
+        let mut checklist = Checklist::default();
         let chosen = |name: &str| only.as_deref().is_none_or(|only| only == name);
         for (name, replay) in TUTORIALS {
             if !chosen(name) {
-                book.gap(name, false, format!("only {} was selected", only.as_deref().unwrap_or_default()));
+                checklist.gap(
+                    name,
+                    false,
+                    format!("only {} was selected", only.as_deref().unwrap_or_default()),
+                );
                 continue;
             }
             let start = Instant::now();
             println!("== {name}");
-            if let Err(error) = replay(&mut book, &release) {
-                book.gap(name, true, format!("{name} was aborted: {error:#}"));
+            if let Err(error) = replay(&mut checklist, &release) {
+                checklist.gap(name, true, format!("{name} was aborted: {error:#}"));
             }
             println!("== {name}: {:.0} s", start.elapsed().as_secs_f64());
         }
-        docs::look(&mut book, only.is_some());
-        book.close(tally).map(drop)
+        docs::look(&mut checklist, only.is_some());
+        checklist.close(tally).map(drop)
     })();
     if let Err(error) = outcome {
         tally.note("seeds", Err(error));
@@ -106,7 +110,7 @@ impl Release {
     /// Unpacks the archive to `kafka` in the user's directory, and returns a shell there.
     pub fn unpack<'h>(&self, host: &'h Host) -> Result<Shell<'h>> {
         let file = self.download(host)?;
-        host.types(&format!("tar xzf {file} && mv {} kafka", self.name))?.code(0)?;
+        host.run(&format!("tar xzf {file} && mv {} kafka", self.name))?.code(0)?;
         Ok(host.shell(host.work().join("kafka")))
     }
 }
@@ -189,7 +193,7 @@ pub fn ids(list: &str) -> Vec<i32> {
 /// Waits until no server process is left on the machine. A killed process releases its locks last.
 pub fn gone(sh: &Shell<'_>) -> Result<()> {
     let left = "ps -o stat= -C ottla | grep -qv '^Z'";
-    host::until("the servers end", SOON, || Ok(sh.types(left)?.code != 0)).map(drop)
+    host::until("the servers end", SOON, || Ok(sh.run(left)?.code != 0)).map(drop)
 }
 
 const SOON: Duration = Duration::from_secs(30);

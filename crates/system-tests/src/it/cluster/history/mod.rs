@@ -85,12 +85,12 @@ fn trouble(system: System, seed: u64) -> Result<()> {
         nodes.whole(TOPIC)?;
         workload.until_more(50, SOON)?;
     }
-    judge(workload, &faults)?;
+    verify(workload, &faults)?;
     nodes.no_panic()
 }
 
 /// Stops the workload and checks its history.
-pub fn judge(workload: Workload, faults: &[&str]) -> Result<()> {
+pub fn verify(workload: Workload, faults: &[&str]) -> Result<()> {
     let history = workload.finish()?;
     let found = anomalies(&history);
     let count = |wanted: &dyn Fn(&Operation) -> bool| history.iter().filter(|op| wanted(op)).count();

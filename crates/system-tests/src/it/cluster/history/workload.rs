@@ -15,9 +15,9 @@ use super::super::wire;
 use crate::cluster::checker::{Operation, Outcome, What};
 use crate::frame::{self, Bytes};
 
-const ANSWER: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long an idempotent send is retried.
-const PATIENCE: Duration = Duration::from_secs(20);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 const PACE: Duration = Duration::from_millis(4);
 /// The time limit for the final reads, after all faults are healed.
 const LAST: Duration = Duration::from_secs(60);
@@ -25,7 +25,7 @@ const LAST: Duration = Duration::from_secs(60);
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 const DUPLICATE_SEQUENCE: i16 = 46;
 /// Retriable errors: leader changes, busy brokers and too few replicas.
-const AGAIN: &[i16] = &[3, 5, 6, 7, 8, 9, 13, 15, 16, 19, 20, 56, 74, 75, 76];
+const RETRIABLE_ERRORS: &[i16] = &[3, 5, 6, 7, 8, 9, 13, 15, 16, 19, 20, 56, 74, 75, 76];
 
 /// The brokers' addresses by id.
 pub type Places = BTreeMap<i32, SocketAddr>;
@@ -147,7 +147,7 @@ impl Process {
         while insists && self.producer.is_none() {
             let found = self.places.values().find_map(|at| wire::producer_id_at(*at).ok());
             self.producer = found.map(|(id, epoch)| (id, epoch, HashMap::new()));
-            if self.producer.is_none() && (start.elapsed() > PATIENCE || stop.load(Ordering::Relaxed)) {
+            if self.producer.is_none() && (start.elapsed() > RETRY_TIMEOUT || stop.load(Ordering::Relaxed)) {
                 return Ok(Outcome::Refused);
             }
         }
@@ -165,13 +165,15 @@ impl Process {
             match answer {
                 Ok((0, offset)) => return Ok(self.settled(partition, Some(offset))),
                 Ok((DUPLICATE_SEQUENCE, _)) if insists => return Ok(self.settled(partition, None)),
-                Ok((code, _)) if !AGAIN.contains(&code) => bail!("{value} to {partition}: error {code}"),
+                Ok((code, _)) if !RETRIABLE_ERRORS.contains(&code) => {
+                    bail!("{value} to {partition}: error {code}")
+                }
                 Ok((NOT_ENOUGH_REPLICAS, _)) if !insists => return Ok(Outcome::Refused),
                 _ if !insists => return Ok(Outcome::Unknown),
                 _ => {}
             }
             self.leaders.remove(&partition);
-            if begin.elapsed() > PATIENCE {
+            if begin.elapsed() > RETRY_TIMEOUT {
                 // The sequence number is now uncertain, so continue with a new producer id.
                 self.producer = None;
                 return Ok(Outcome::Unknown);
@@ -203,7 +205,7 @@ impl Process {
         let at = *self.places.get(&leader).context("a broker that is not on the list")?;
         let answer = match self.connections.remove(&leader) {
             Some(stream) => Ok(stream),
-            None => frame::connect_to(at, ANSWER),
+            None => frame::connect_to(at, REQUEST_TIMEOUT),
         };
         let answer = answer.and_then(|mut stream| Ok((frame::ask(&mut stream, request, 21)?, stream)));
         match answer {

@@ -65,8 +65,8 @@ fn topics(system: System) -> Result<()> {
     let bootstrap = nodes.bootstrap();
     let topics =
         |words: &[&str]| tool("kafka-topics", &[&["--bootstrap-server", &bootstrap], words].concat());
-    let said = topics(&["--create", "--topic", "even", "--partitions", "10", "--replication-factor", "3"])?;
-    ensure!(said.contains("Created topic even."), "{said}");
+    let output = topics(&["--create", "--topic", "even", "--partitions", "10", "--replication-factor", "3"])?;
+    ensure!(output.contains("Created topic even."), "{output}");
     topics(&["--create", "--topic", "placed", "--replica-assignment", "3:1,1:2,2:3"])?;
     nodes.whole("even")?;
     nodes.whole("placed")?;
@@ -118,15 +118,15 @@ fn topics(system: System) -> Result<()> {
 fn cluster(system: System) -> Result<()> {
     let mut nodes = cluster_of(system, "cluster", Shape::Split(3, 1), &[])?;
     let bootstrap = nodes.bootstrap();
-    let said = tool("kafka-cluster", &["cluster-id", "--bootstrap-server", &bootstrap])?;
-    ensure!(said.trim() == format!("Cluster ID: {CLUSTER}"), "{said}");
+    let output = tool("kafka-cluster", &["cluster-id", "--bootstrap-server", &bootstrap])?;
+    ensure!(output.trim() == format!("Cluster ID: {CLUSTER}"), "{output}");
     let controller = nodes.all.iter().find_map(|n| n.controller_port).context("a controller")?;
     let at_controller = format!("localhost:{controller}");
-    let said = tool("kafka-cluster", &["cluster-id", "--bootstrap-controller", &at_controller])?;
-    ensure!(said.trim() == format!("Cluster ID: {CLUSTER}"), "{said}");
-    let said = tool("kafka-cluster", &["list-endpoints", "--bootstrap-server", &bootstrap])?;
+    let output = tool("kafka-cluster", &["cluster-id", "--bootstrap-controller", &at_controller])?;
+    ensure!(output.trim() == format!("Cluster ID: {CLUSTER}"), "{output}");
+    let output = tool("kafka-cluster", &["list-endpoints", "--bootstrap-server", &bootstrap])?;
     for port in nodes.all_ports() {
-        ensure!(said.lines().any(|l| l.contains(&port.to_string())), "port {port}: {said}");
+        ensure!(output.lines().any(|l| l.contains(&port.to_string())), "port {port}: {output}");
     }
     nodes.stop(3)?;
     let unregister = ["unregister", "--bootstrap-server", &bootstrap, "--id", "3"];
@@ -134,8 +134,8 @@ fn cluster(system: System) -> Result<()> {
         Ok(tool("kafka-cluster", &unregister)?.contains("Broker 3 is no longer registered."))
     })?;
     let fenced = ["list-endpoints", "--bootstrap-server", &bootstrap, "--include-fenced-brokers"];
-    let said = tool("kafka-cluster", &fenced)?;
-    ensure!(!said.lines().skip(1).any(|l| l.split_whitespace().next() == Some("3")), "3 is gone: {said}");
+    let output = tool("kafka-cluster", &fenced)?;
+    ensure!(!output.lines().skip(1).any(|l| l.split_whitespace().next() == Some("3")), "3 is gone: {output}");
     // It registers again when it starts.
     nodes.start(3)?;
     nodes.ready()?;
@@ -162,10 +162,10 @@ fn verifiable(system: System) -> Result<()> {
     let id = nodes.leader(TOPIC, 0)?;
     nodes.kill(id)?;
     programs::until("all acknowledged", SOON * 2, || Ok(producer.said().contains("shutdown_complete")))?;
-    let said = producer.end(false)?;
+    let output = producer.end(false)?;
     // It never retries, so records in flight to the killed leader fail and may or may not be in the log.
-    let sent = acknowledged(&said);
-    let errors: Vec<String> = said
+    let sent = acknowledged(&output);
+    let errors: Vec<String> = output
         .lines()
         .filter(|l| l.contains("producer_send_error"))
         .filter_map(|l| json(l)?.get("value")?.as_str().map(str::to_owned))
@@ -178,8 +178,8 @@ fn verifiable(system: System) -> Result<()> {
     command.args(["--bootstrap-server", &bootstrap, "--topic", TOPIC, "--group-id", "verifiers"]);
     let least = sent.len().to_string();
     command.args(["--max-messages", &least, "--verbose", "--reset-policy", "earliest"]);
-    let said = process::checked(&mut command, SOON * 2)?;
-    let mut read: Vec<String> = said
+    let output = process::checked(&mut command, SOON * 2)?;
+    let mut read: Vec<String> = output
         .lines()
         .filter_map(json)
         .filter(|line| line["name"] == "record_data")
@@ -193,7 +193,7 @@ fn verifiable(system: System) -> Result<()> {
     let lost = sent.iter().filter(|value| read.binary_search(value).is_err()).count();
     let unacknowledged = read.iter().filter(|value| errors.contains(value)).count();
     ensure!(lost <= unacknowledged, "{lost} acknowledged records were not read");
-    ensure!(said.contains("\"offsets_committed\"") && !said.contains("\"success\":false"), "{said}");
+    ensure!(output.contains("\"offsets_committed\"") && !output.contains("\"success\":false"), "{output}");
     nodes.no_panic()
 }
 

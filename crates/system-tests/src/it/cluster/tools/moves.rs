@@ -43,16 +43,17 @@ pub fn reassign(system: System) -> Result<()> {
     let list = list.display().to_string();
     let plan = nodes.dir().join("plan.json");
     for brokers in ["2,3,4", "1,2,3", "4,1,2"] {
-        let said = reassign(&["--topics-to-move-json-file", &list, "--broker-list", brokers, "--generate"])?;
-        let proposed = said.split("Proposed partition reassignment configuration").nth(1);
-        let proposed = proposed.with_context(|| format!("a proposal: {said}"))?.trim();
+        let output =
+            reassign(&["--topics-to-move-json-file", &list, "--broker-list", brokers, "--generate"])?;
+        let proposed = output.split("Proposed partition reassignment configuration").nth(1);
+        let proposed = proposed.with_context(|| format!("a proposal: {output}"))?.trim();
         std::fs::write(&plan, proposed)?;
         let file = plan.display().to_string();
         reassign(&["--reassignment-json-file", &file, "--execute"])?;
         ledger.until_more(SOME)?;
         programs::until("completed", SOON, || {
-            let said = reassign(&["--reassignment-json-file", &file, "--verify"])?;
-            Ok(said.matches("is completed").count() == 3)
+            let output = reassign(&["--reassignment-json-file", &file, "--verify"])?;
+            Ok(output.matches("is completed").count() == 3)
         })?;
         nodes.whole(TOPIC)?;
         for partition in 0..3 {
@@ -60,8 +61,8 @@ pub fn reassign(system: System) -> Result<()> {
             let asked = now.iter().all(|id| brokers.contains(&id.to_string()));
             ensure!(now.len() == 3 && asked, "partition {partition} on {brokers}, not on {now:?}");
         }
-        let said = reassign(&["--list"])?;
-        ensure!(said.contains("No partition reassignments found."), "{said}");
+        let output = reassign(&["--list"])?;
+        ensure!(output.contains("No partition reassignments found."), "{output}");
         ledger.until_more(SOME)?;
     }
     // Reassign to a dead broker that stays unfenced for a minute. Cancelling must restore the old replicas.
@@ -73,10 +74,10 @@ pub fn reassign(system: System) -> Result<()> {
         Ok(true)
     })?;
     ledger.until_more(SOME)?;
-    let said = reassign(&["--reassignment-json-file", &file, "--verify", "--preserve-throttles"])?;
-    ensure!(said.contains("is still in progress"), "{said}");
-    let said = reassign(&["--reassignment-json-file", &file, "--cancel", "--preserve-throttles"])?;
-    ensure!(said.contains("Successfully cancelled"), "{said}");
+    let output = reassign(&["--reassignment-json-file", &file, "--verify", "--preserve-throttles"])?;
+    ensure!(output.contains("is still in progress"), "{output}");
+    let output = reassign(&["--reassignment-json-file", &file, "--cancel", "--preserve-throttles"])?;
+    ensure!(output.contains("Successfully cancelled"), "{output}");
     let sorted = |mut all: Vec<Vec<i32>>| {
         all.iter_mut().for_each(|replicas| replicas.sort_unstable());
         all

@@ -47,13 +47,13 @@ pub fn run(system: System) -> Result<()> {
     let bootstrap = nodes.bootstrap();
     let most = |rack: &str| -> Result<i32> {
         let mut command = java.command(&bootstrap, &[TOPIC, rack, &RECORDS.to_string()]);
-        let said = process::checked(&mut command, Duration::from_secs(90))?;
-        ensure!(said.contains(&format!("read {RECORDS}")), "{said}");
-        let bytes = said.lines().filter_map(|l| l.strip_prefix("node ")?.split_once(' '));
+        let output = process::checked(&mut command, Duration::from_secs(90))?;
+        ensure!(output.contains(&format!("read {RECORDS}")), "{output}");
+        let bytes = output.lines().filter_map(|l| l.strip_prefix("node ")?.split_once(' '));
         let bytes =
             bytes.filter_map(|(id, total)| Some((total.parse::<i64>().ok()?, id.parse::<i32>().ok()?)));
-        let (total, id) = bytes.max().with_context(|| said.clone())?;
-        ensure!(total > 1000 * RECORDS as i64 / 2, "most of it from one broker: {said}");
+        let (total, id) = bytes.max().with_context(|| output.clone())?;
+        ensure!(total > 1000 * RECORDS as i64 / 2, "most of it from one broker: {output}");
         Ok(id)
     };
     let found = most(&format!("rack-{near}"))?;

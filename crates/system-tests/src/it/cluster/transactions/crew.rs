@@ -149,15 +149,15 @@ impl Crew {
 
     /// Stops the workers, which must exit successfully.
     pub fn end(mut self) -> Result<()> {
-        self.workers.iter_mut().for_each(|(program, _)| program.say_no_more());
+        self.workers.iter_mut().for_each(|(program, _)| program.close_stdin());
         let mut ended = self.workers.into_iter().map(|(program, _)| program.end(false));
-        ended.try_for_each(|said| said.map(drop))
+        ended.try_for_each(|output| output.map(drop))
     }
 }
 
 /// Returns the number of committed records in a worker's output.
-fn committed(said: &str) -> usize {
-    let counts = said.lines().filter_map(|line| line.strip_prefix("committed ")?.parse::<usize>().ok());
+fn committed(output: &str) -> usize {
+    let counts = output.lines().filter_map(|line| line.strip_prefix("committed ")?.parse::<usize>().ok());
     counts.sum()
 }
 
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn who_stands_still_is_found() {
+    fn a_stall_is_detected() {
         let (start, limit) = (Instant::now(), Duration::from_secs(30));
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut pace = Pace::new(start);

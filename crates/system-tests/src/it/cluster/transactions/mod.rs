@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_doubled_or_invented_is_found() {
+    fn lost_duplicated_and_unexpected_records_are_detected() {
         let input = places(&[("a", 1), ("b", 1)]);
         assert!(exactly_once(&input, &places(&[("a", 1), ("b", 1)])).is_ok());
         assert!(exactly_once(&input, &places(&[("a", 1)])).is_err());

@@ -8,7 +8,7 @@ mod topics;
 use anyhow::Result;
 
 use super::Release;
-use super::book::Book;
+use super::checklist::Checklist;
 use super::host::{Host, Lan, Shell};
 use super::vi;
 
@@ -47,13 +47,13 @@ impl<'h> Site<'h> {
     }
 }
 
-pub fn replay(book: &mut Book, release: &Release) -> Result<()> {
+pub fn replay(checklist: &mut Checklist, release: &Release) -> Result<()> {
     let lan = Lan::new('a')?;
     let names: String =
         (1..=3).map(|id| format!("10.20.0.{id} kafka{id}.mydomain.com kafka{id}\n")).collect();
     let machine = |id: usize| lan.machine(&format!("kafka{id}"), &[&format!("10.20.0.{id}/24")], &names);
     let hosts: Vec<Host> = (1..=3).map(machine).collect::<Result<_>>()?;
-    install::first(book, &hosts[0], release)?;
+    install::first(checklist, &hosts[0], release)?;
     let site = Site {
         sh: hosts
             .iter()
@@ -64,17 +64,17 @@ pub fn replay(book: &mut Book, release: &Release) -> Result<()> {
             })
             .collect::<Result<_>>()?,
     };
-    install::scripts(book, site.on(1));
-    nodes::slips(book, &site)?;
-    nodes::formats(book, &site)?;
-    cluster::not_running(book, &site);
-    cluster::starts(book, &site)?;
-    cluster::asked(book, &site);
-    topics::created(book, &site);
-    topics::console(book, &site)?;
-    topics::internal(book, &site);
-    cluster::one_goes(book, &site)?;
-    nodes::refused(book, &site)?;
-    book.not_run("S0-34", "screenshots; their commands are tested by S0-03, S0-05, S0-22, S0-29, S0-30");
+    install::scripts(checklist, site.on(1));
+    nodes::slips(checklist, &site)?;
+    nodes::formats(checklist, &site)?;
+    cluster::not_running(checklist, &site);
+    cluster::starts(checklist, &site)?;
+    cluster::asked(checklist, &site);
+    topics::created(checklist, &site);
+    topics::console(checklist, &site)?;
+    topics::internal(checklist, &site);
+    cluster::one_goes(checklist, &site)?;
+    nodes::refused(checklist, &site)?;
+    checklist.not_run("S0-34", "screenshots; their commands are tested by S0-03, S0-05, S0-22, S0-29, S0-30");
     Ok(())
 }

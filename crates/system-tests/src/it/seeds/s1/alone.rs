@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 
 use super::super::SOON;
-use super::super::book::Book;
+use super::super::checklist::Checklist;
 use super::super::host::until;
 use super::super::vi;
 use super::{Site, first_file};
@@ -15,49 +15,53 @@ use crate::server::{cpu_seconds, resident_mib};
 const CONFIG: &str = "./config/kraft/server.properties";
 const DATA: &str = "/usr/local/kafka/kraft-combined-logs";
 
-pub fn go(book: &mut Book, site: &Site<'_>) -> Result<()> {
+pub fn go(checklist: &mut Checklist, site: &Site<'_>) -> Result<()> {
     let sh = &site.sh;
-    book.row("S1-05", "the executable is statically linked", || {
-        let said = sh.types("ldd bin/ottla")?;
-        said.that("it is static", |s| {
-            let all = format!("{}{}", s.stdout, s.stderr);
-            all.contains("statically linked") || all.contains("not a dynamic executable")
-        })?
-        .seen()
+    checklist.row("S1-05", "the executable is statically linked", || {
+        let output = sh.run("ldd bin/ottla")?;
+        output
+            .that("it is static", |s| {
+                let all = format!("{}{}", s.stdout, s.stderr);
+                all.contains("statically linked") || all.contains("not a dynamic executable")
+            })?
+            .seen()
     });
     first_file(site)?;
-    not_yet(book, site);
-    formats(book, site)?;
-    foreground(book, site);
-    background(book, site)?;
-    again(book, site);
-    unclean(book, site)
+    not_yet(checklist, site);
+    formats(checklist, site)?;
+    foreground(checklist, site);
+    background(checklist, site)?;
+    again(checklist, site);
+    unclean(checklist, site)
 }
 
 /// Tests starting before the directory is formatted.
-fn not_yet(book: &mut Book, site: &Site<'_>) {
+fn not_yet(checklist: &mut Checklist, site: &Site<'_>) {
     let sh = &site.sh;
-    book.row(
+    checklist.row(
         "S1-14 S1-27 T-08",
         "no meta.properties: Kafka's sentence and the command with this file",
         || {
-            let said = sh.types(&format!("./bin/kafka-server-start.sh {CONFIG}"))?.code(1)?;
-            said.says(&format!(
+            let output = sh.run(&format!("./bin/kafka-server-start.sh {CONFIG}"))?.code(1)?;
+            output.prints(&format!(
             "No `meta.properties` found in {DATA} (have you run `kafka-storage.sh` to format the directory?)"
         ))?
-        .says("kafka-storage.sh format")?
-        .says("config/kraft/server.properties")?
+        .prints("kafka-storage.sh format")?
+        .prints("config/kraft/server.properties")?
         .seen_at("meta.properties")
         },
     );
-    book.row("S1-15 T-01", "-daemon that cannot start: exit 1 with the reason on stderr", || {
-        let said = sh.types(&format!("./bin/kafka-server-start.sh -daemon {CONFIG}"))?.code(1)?;
-        said.err("No `meta.properties` found in")?.within(Duration::from_secs(10))?.seen_at("meta.properties")
+    checklist.row("S1-15 T-01", "-daemon that cannot start: exit 1 with the reason on stderr", || {
+        let output = sh.run(&format!("./bin/kafka-server-start.sh -daemon {CONFIG}"))?.code(1)?;
+        output
+            .err("No `meta.properties` found in")?
+            .within(Duration::from_secs(10))?
+            .seen_at("meta.properties")
     });
-    book.row("S1-27", "ottla dev formats an empty directory by itself, start does not", || {
-        let dev = sh.leaves("bin/ottla dev --nodes 1 --port 9192 --data-dir /tmp/dev", "dev")?;
+    checklist.row("S1-27", "ottla dev formats an empty directory by itself, start does not", || {
+        let dev = sh.spawn("bin/ottla dev --nodes 1 --port 9192 --data-dir /tmp/dev", "dev")?;
         until("dev serves", SOON, || {
-            Ok(sh.types("bin/kafka-topics.sh --list --bootstrap-server localhost:9192")?.code == 0)
+            Ok(sh.run("bin/kafka-topics.sh --list --bootstrap-server localhost:9192")?.code == 0)
         })
         .with_context(|| dev.text())?;
         let data = fs::read_dir(site.vm.outside("/tmp/dev"))?.count();
@@ -67,40 +71,46 @@ fn not_yet(book: &mut Book, site: &Site<'_>) {
     });
 }
 
-fn formats(book: &mut Book, site: &Site<'_>) -> Result<()> {
+fn formats(checklist: &mut Checklist, site: &Site<'_>) -> Result<()> {
     let sh = &site.sh;
     let (nobody, own) = (sh.nobody(), site.file("server.properties"));
-    book.row("S1-11", "`<uuid>` is named as a placeholder, with the command that makes an id", || {
-        let in_shell = sh.types(&format!("./bin/kafka-storage.sh format -t <uuid> -c {CONFIG}"))?;
+    checklist.row("S1-11", "`<uuid>` is named as a placeholder, with the command that makes an id", || {
+        let in_shell = sh.run(&format!("./bin/kafka-storage.sh format -t <uuid> -c {CONFIG}"))?;
         ensure!(in_shell.code != 0, "the shell takes <uuid> for a file");
-        let said = sh.types(&format!("./bin/kafka-storage.sh format -t '<uuid>' -c {CONFIG}"))?.code(1)?;
-        said.says("not a cluster id")?.says("random-uuid")?.seen()
+        let output = sh.run(&format!("./bin/kafka-storage.sh format -t '<uuid>' -c {CONFIG}"))?.code(1)?;
+        output.prints("not a cluster id")?.prints("random-uuid")?.seen()
     });
-    book.row("S1-11", "an id of another shape (base64 with padding) is accepted", || {
+    checklist.row("S1-11", "an id of another shape (base64 with padding) is accepted", || {
         let other = own.with_file_name("padded.properties");
         fs::copy(&own, &other)?;
         vi(&other, &["log.dirs=/tmp/padded"])?;
         let typed =
             "./bin/kafka-storage.sh format -t NTY5NzAwZGMtYjQ5ZC00ZA== -c config/kraft/padded.properties";
-        sh.types(typed)?.code(0)?.out("Formatting")?.seen()
+        sh.run(typed)?.code(0)?.out("Formatting")?.seen()
     });
-    book.row("S1-10", "a directory that cannot be created: names the path, the cause and the user", || {
-        let typed = format!("./bin/kafka-storage.sh format -t xtzWWN4bTjitpL3kfd9s5g -c {CONFIG}");
-        let said = nobody.types(&typed)?.code(1)?.says(DATA)?;
-        said.that("permission denied", |s| {
-            format!("{}{}", s.stdout, s.stderr).to_lowercase().contains("permission denied")
-        })?
-        .says("65534")
-        .or_else(|_| nobody.types(&typed)?.says("nobody"))?
-        .seen_at("ermission denied")
-    });
-    let id = sh.types("./bin/kafka-storage.sh random-uuid")?.code(0)?.stdout.trim().to_owned();
-    book.row(
+    checklist.row(
+        "S1-10",
+        "a directory that cannot be created: names the path, the cause and the user",
+        || {
+            let typed = format!("./bin/kafka-storage.sh format -t xtzWWN4bTjitpL3kfd9s5g -c {CONFIG}");
+            let output = nobody.run(&typed)?.code(1)?.prints(DATA)?;
+            output
+                .that("permission denied", |s| {
+                    format!("{}{}", s.stdout, s.stderr).to_lowercase().contains("permission denied")
+                })?
+                .prints("65534")
+                .or_else(|_| nobody.run(&typed)?.prints("nobody"))?
+                .seen_at("ermission denied")
+        },
+    );
+    let id = sh.run("./bin/kafka-storage.sh random-uuid")?.code(0)?.stdout.trim().to_owned();
+    checklist.row(
         "S1-10 S1-12",
         "format makes the directory, prints it, and says on stderr where it is written",
         || {
-            let said = sh.types(&format!("./bin/kafka-storage.sh format -t {id} -c {CONFIG}"))?.code(0)?;
-            said.out("Formatting")?
+            let output = sh.run(&format!("./bin/kafka-storage.sh format -t {id} -c {CONFIG}"))?.code(0)?;
+            output
+                .out("Formatting")?
                 .out(DATA)?
                 .err("log.dirs in ")?
                 .err("config/kraft/server.properties")?
@@ -109,26 +119,26 @@ fn formats(book: &mut Book, site: &Site<'_>) -> Result<()> {
     );
     let made = site.vm.outside(DATA).join("meta.properties").exists();
     ensure!(made, "format did not leave {DATA}/meta.properties");
-    book.row("S1-10", "it works after mkdir -p, too", || {
+    checklist.row("S1-10", "it works after mkdir -p, too", || {
         let other = own.with_file_name("made.properties");
         fs::copy(&own, &other)?;
         vi(&other, &["log.dirs=/tmp/made-before"])?;
-        sh.types("mkdir -p /tmp/made-before")?.code(0)?;
+        sh.run("mkdir -p /tmp/made-before")?.code(0)?;
         let typed = format!("./bin/kafka-storage.sh format -t {id} -c config/kraft/made.properties");
-        sh.types(&typed)?.code(0)?.out("/tmp/made-before")?.seen()
+        sh.run(&typed)?.code(0)?.out("/tmp/made-before")?.seen()
     });
     Ok(())
 }
 
-fn foreground(book: &mut Book, site: &Site<'_>) {
+fn foreground(checklist: &mut Checklist, site: &Site<'_>) {
     let sh = &site.sh;
-    book.row(
+    checklist.row(
         "S1-13 S1-03",
         "foreground: `Kafka Server started` on stdout and in logs/server.log; SIGINT, SIGTERM",
         || {
             for signal in ["INT", "TERM"] {
                 site.forget_logs()?;
-                let node = sh.leaves(&format!("./bin/kafka-server-start.sh {CONFIG}"), "foreground")?;
+                let node = sh.spawn(&format!("./bin/kafka-server-start.sh {CONFIG}"), "foreground")?;
                 node.until("Kafka Server started", 1, SOON)?;
                 let log = fs::read_to_string(site.vm.outside("/usr/local/kafka/logs").join("server.log"))?;
                 ensure!(log.contains("Kafka Server started"), "logs/server.log has the line");
@@ -139,24 +149,24 @@ fn foreground(book: &mut Book, site: &Site<'_>) {
             Ok("Kafka Server started, in both; controlled end after SIGINT and SIGTERM".to_owned())
         },
     );
-    book.row("S1-13", "no argument: the usage line and exit 1; --version, --help; --override twice", || {
+    checklist.row("S1-13", "no argument: the usage line and exit 1; --version, --help; --override twice", || {
         let usage = "[-daemon] server.properties [--override property=value]*";
-        let said = sh.types("./bin/kafka-server-start.sh")?.code(1)?.says("USAGE: ")?.says(usage)?;
-        sh.types("./bin/kafka-server-start.sh --help")?.code(0)?.says("USAGE")?;
-        sh.types("./bin/kafka-server-start.sh --version")?.code(0)?.out("4.3")?;
+        let output = sh.run("./bin/kafka-server-start.sh")?.code(1)?.prints("USAGE: ")?.prints(usage)?;
+        sh.run("./bin/kafka-server-start.sh --help")?.code(0)?.prints("USAGE")?;
+        sh.run("./bin/kafka-server-start.sh --version")?.code(0)?.out("4.3")?;
         let typed = format!(
             "./bin/kafka-server-start.sh {CONFIG} --override num.partitions=7 --override default.replication.factor=1"
         );
-        let node = sh.leaves(&typed, "override")?;
+        let node = sh.spawn(&typed, "override")?;
         node.until("Kafka Server started", 1, SOON)?;
         let at = "--bootstrap-server localhost:9092";
-        sh.types(&format!("bin/kafka-topics.sh --create --topic seven {at}"))?.code(0)?;
-        sh.types(&format!("bin/kafka-topics.sh --describe --topic seven {at}"))?.out("PartitionCount: 7")?;
-        sh.types(&format!("bin/kafka-topics.sh --delete --topic seven {at}"))?.code(0)?;
+        sh.run(&format!("bin/kafka-topics.sh --create --topic seven {at}"))?.code(0)?;
+        sh.run(&format!("bin/kafka-topics.sh --describe --topic seven {at}"))?.out("PartitionCount: 7")?;
+        sh.run(&format!("bin/kafka-topics.sh --delete --topic seven {at}"))?.code(0)?;
         node.end("TERM")?;
-        said.seen_at("USAGE")
+        output.seen_at("USAGE")
     });
-    book.row("S1-04", "one voter: startup warns that there is no fault tolerance", || {
+    checklist.row("S1-04", "one voter: startup warns that there is no fault tolerance", || {
         let logs = site.logs();
         let line = logs
             .lines()
@@ -164,7 +174,7 @@ fn foreground(book: &mut Book, site: &Site<'_>) {
             .context("the log lacks the expected line")?;
         Ok(line.to_owned())
     });
-    book.row("S1-19", "startup logs the available memory and the limits", || {
+    checklist.row("S1-19", "startup logs the available memory and the limits", || {
         let logs = site.logs();
         let line =
             logs.lines().find(|l| l.to_lowercase().contains("memory")).context("no line about memory")?;
@@ -172,60 +182,60 @@ fn foreground(book: &mut Book, site: &Site<'_>) {
     });
 }
 
-fn background(book: &mut Book, site: &Site<'_>) -> Result<()> {
+fn background(checklist: &mut Checklist, site: &Site<'_>) -> Result<()> {
     let sh = &site.sh;
     site.forget_logs()?;
-    book.row("S1-15 T-01", "-daemon: silent, exit 0, and it serves; output in logs/kafkaServer.out; JVM variables once", || {
+    checklist.row("S1-15 T-01", "-daemon: silent, exit 0, and it serves; output in logs/kafkaServer.out; JVM variables once", || {
         let typed = "KAFKA_HEAP_OPTS=-Xmx1G JMX_PORT=9999 ./bin/kafka-server-start.sh -daemon config/kraft/server.properties";
-        let said = sh.types(typed)?.code(0)?.no_out()?.no_err()?.within(Duration::from_secs(10))?;
-        sh.types("bin/kafka-topics.sh --list --bootstrap-server localhost:9092")?.code(0)?;
+        let output = sh.run(typed)?.code(0)?.no_out()?.no_err()?.within(Duration::from_secs(10))?;
+        sh.run("bin/kafka-topics.sh --list --bootstrap-server localhost:9092")?.code(0)?;
         let out = fs::read_to_string(site.vm.outside("/usr/local/kafka/logs").join("kafkaServer.out"))?;
         ensure!(out.contains("Kafka Server started"), "kafkaServer.out: {out}");
         let about = out.lines().filter(|l| l.contains("KAFKA_HEAP_OPTS") && l.contains("JMX_PORT")).count();
         ensure!(about == 1, "{about} lines about the JVM's variables");
-        said.seen()
+        output.seen()
     });
-    book.row("S1-15", "a pid file is written", || {
-        let said = sh.types("cat logs/*.pid || cat kraft-combined-logs/*.pid /tmp/*.pid")?;
-        let pid = sh.types("pgrep -f kafka.Kafka")?.stdout.trim().to_owned();
-        ensure!(said.stdout.trim() == pid && !pid.is_empty(), "pid {pid}; files: {}", said.stdout);
+    checklist.row("S1-15", "a pid file is written", || {
+        let output = sh.run("cat logs/*.pid || cat kraft-combined-logs/*.pid /tmp/*.pid")?;
+        let pid = sh.run("pgrep -f kafka.Kafka")?.stdout.trim().to_owned();
+        ensure!(output.stdout.trim() == pid && !pid.is_empty(), "pid {pid}; files: {}", output.stdout);
         Ok(format!("pid file with {pid}"))
     });
-    book.row("S1-15", "LOG_DIR is honoured", || {
+    checklist.row("S1-15", "LOG_DIR is honoured", || {
         let typed = "LOG_DIR=/tmp/elsewhere ./bin/kafka-server-start.sh -daemon config/kraft/made.properties";
         // The ports are in use, so startup fails and writes its output to that directory.
-        sh.types(typed)?.code(1)?.err("9092")?;
-        sh.types("ls /tmp/elsewhere")?.code(0)?.out("kafkaServer.out")?.seen()
+        sh.run(typed)?.code(1)?.err("9092")?;
+        sh.run("ls /tmp/elsewhere")?.code(0)?.out("kafkaServer.out")?.seen()
     });
-    book.row("S1-16", "netstat: both ports listen on :::, and the process has a name one knows", || {
-        let said = sh.types("netstat -antp | grep 9092")?.code(0)?;
-        let line = said.stdout.lines().find(|l| l.contains(":::9092") && l.contains("LISTEN"));
-        let line = line.with_context(|| said.stdout.clone())?.to_owned();
+    checklist.row("S1-16", "netstat: both ports listen on :::, and the process has a name one knows", || {
+        let output = sh.run("netstat -antp | grep 9092")?.code(0)?;
+        let line = output.stdout.lines().find(|l| l.contains(":::9092") && l.contains("LISTEN"));
+        let line = line.with_context(|| output.stdout.clone())?.to_owned();
         ensure!(line.contains("/ottla") || line.contains("/kafka") || line.contains("/java"), "{line}");
-        let nine = sh.types("netstat -antp | grep 9093")?.code(0)?;
+        let nine = sh.run("netstat -antp | grep 9093")?.code(0)?;
         ensure!(
             nine.stdout.lines().any(|l| l.contains(":::9093") && l.contains("LISTEN")),
             "{}",
             nine.stdout
         );
-        sh.types("bin/ottla status -b localhost:9092")?.code(0)?;
+        sh.run("bin/ottla status -b localhost:9092")?.code(0)?;
         Ok(line)
     });
-    book.row("S1-18", "the only voter is reached by an address that the machine does not have", || {
-        let own = sh.types("ip -o addr")?.lacks(super::OUTSIDE)?;
+    checklist.row("S1-18", "the only voter is reached by an address that the machine does not have", || {
+        let own = sh.run("ip -o addr")?.lacks(super::OUTSIDE)?;
         let at = format!("--bootstrap-server {}:9092", super::OUTSIDE);
-        sh.types(&format!("bin/kafka-topics.sh --create --topic out --partitions 1 {at}"))?.code(0)?;
-        sh.types(&format!("echo hello | bin/kafka-console-producer.sh --topic out {at}"))?.code(0)?;
+        sh.run(&format!("bin/kafka-topics.sh --create --topic out --partitions 1 {at}"))?.code(0)?;
+        sh.run(&format!("echo hello | bin/kafka-console-producer.sh --topic out {at}"))?.code(0)?;
         let read =
             format!("bin/kafka-console-consumer.sh --topic out --from-beginning --max-messages 1 {at}");
-        sh.types(&read)?.code(0)?.out("hello")?;
+        sh.run(&read)?.code(0)?.out("hello")?;
         Ok(format!("{}; produced and consumed through {}", own.line("eth0"), super::OUTSIDE))
     });
-    book.row("S1-04", "one voter: quorum status warns on stderr", || {
+    checklist.row("S1-04", "one voter: quorum status warns on stderr", || {
         let typed = "bin/kafka-metadata-quorum.sh --bootstrap-server localhost:9092 describe --status";
-        sh.types(typed)?.code(0)?.out("LeaderId:")?.err("no fault tolerance")?.seen_at("tolerance")
+        sh.run(typed)?.code(0)?.out("LeaderId:")?.err("no fault tolerance")?.seen_at("tolerance")
     });
-    book.row("S1-19 T-01", "an idle node uses under 50 MB and almost no CPU", || {
+    checklist.row("S1-19 T-01", "an idle node uses under 50 MB and almost no CPU", || {
         let pid = outside_pid()?;
         let memory = resident_mib(pid)?;
         let before = cpu_seconds(pid)?;
@@ -253,40 +263,40 @@ fn outside_pid() -> Result<u32> {
     bail!("no server of ours")
 }
 
-fn again(book: &mut Book, site: &Site<'_>) {
+fn again(checklist: &mut Checklist, site: &Site<'_>) {
     let sh = &site.sh;
-    book.row("S1-21 T-03", "already formatted: Kafka's message and the directory's contents; nothing is deleted; -g succeeds", || {
+    checklist.row("S1-21 T-03", "already formatted: Kafka's message and the directory's contents; nothing is deleted; -g succeeds", || {
         let meta = site.vm.outside(DATA).join("meta.properties");
         let before = fs::read(&meta)?;
         let typed = format!("./bin/kafka-storage.sh format -t xtzWWN4bTjitpL3kfd9s5g -c {CONFIG}");
-        let said = sh.types(&typed)?.code(1)?;
-        let said = said.says(&format!(
+        let output = sh.run(&typed)?.code(1)?;
+        let output = output.prints(&format!(
             "Log directory {DATA} is already formatted. Use --ignore-formatted to ignore this directory and format the others."
         ))?;
         let id = String::from_utf8_lossy(&before).lines().find_map(|l| l.strip_prefix("cluster.id=").map(str::to_owned));
-        let said = said.says(&id.context("an id")?)?.says("topic")?.says("not need to format")?;
+        let output = output.prints(&id.context("an id")?)?.prints("topic")?.prints("not need to format")?;
         ensure!(fs::read(&meta)? == before, "meta.properties is as it was");
         for flag in ["--ignore-formatted", "-g"] {
             let id = String::from_utf8_lossy(&before).into_owned();
             let id = id.lines().find_map(|l| l.strip_prefix("cluster.id=")).unwrap_or_default().to_owned();
             let typed = format!("./bin/kafka-storage.sh format {flag} -t {id} -c {CONFIG}");
-            sh.types(&typed)?.code(0)?.says("All of the log directories are already formatted.")?;
+            sh.run(&typed)?.code(0)?.prints("All of the log directories are already formatted.")?;
         }
         ensure!(fs::read(&meta)? == before, "meta.properties is as it was");
-        said.seen_at("already formatted")
+        output.seen_at("already formatted")
     });
 }
 
-fn unclean(book: &mut Book, site: &Site<'_>) -> Result<()> {
+fn unclean(checklist: &mut Checklist, site: &Site<'_>) -> Result<()> {
     let sh = &site.sh;
-    book.row(
+    checklist.row(
         "S1-19 T-01",
         "after kill -9 the next start says that the run before ended without shutdown",
         || {
-            sh.types("kill -9 $(pgrep -f kafka.Kafka)")?.code(0)?;
+            sh.run("kill -9 $(pgrep -f kafka.Kafka)")?.code(0)?;
             site.gone()?;
             site.forget_logs()?;
-            sh.types("./bin/kafka-server-start.sh -daemon config/kraft/server.properties")?.code(0)?;
+            sh.run("./bin/kafka-server-start.sh -daemon config/kraft/server.properties")?.code(0)?;
             let logs = site.logs();
             let line = logs
                 .lines()
@@ -297,12 +307,12 @@ fn unclean(book: &mut Book, site: &Site<'_>) -> Result<()> {
         },
     );
     // The rest of the tutorial needs a running server, even if the check above failed.
-    if sh.types("pgrep -f kafka.Kafka")?.code != 0 {
-        sh.types("./bin/kafka-server-start.sh -daemon config/kraft/server.properties")?.code(0)?;
+    if sh.run("pgrep -f kafka.Kafka")?.code != 0 {
+        sh.run("./bin/kafka-server-start.sh -daemon config/kraft/server.properties")?.code(0)?;
     }
-    book.row("S1-01", "one process is both broker and controller", || {
-        let said = sh.types("pgrep -fc kafka.Kafka")?;
-        ensure!(said.stdout.trim() == "1", "{} processes", said.stdout.trim());
+    checklist.row("S1-01", "one process is both broker and controller", || {
+        let output = sh.run("pgrep -fc kafka.Kafka")?;
+        ensure!(output.stdout.trim() == "1", "{} processes", output.stdout.trim());
         Ok("1 process: broker, controller".to_owned())
     });
     Ok(())

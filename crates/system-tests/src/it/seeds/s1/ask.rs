@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 
-use super::super::book::Book;
+use super::super::checklist::Checklist;
 use super::super::host::Lan;
 use super::{OUTSIDE, Site};
 use crate::clients::java;
@@ -12,41 +12,45 @@ use crate::peers;
 /// The kafka-clients version of Spring Kafka in June 2023.
 const SPRING: &str = "3.4.1";
 
-pub fn go(book: &mut Book, site: &Site<'_>, lan: &Lan) -> Result<()> {
+pub fn go(checklist: &mut Checklist, site: &Site<'_>, lan: &Lan) -> Result<()> {
     let needs = machine::lacking(&[Need::Jdk, Need::Maven]);
     if let Some(need) = needs.first() {
-        book.not_run("S1-25", &format!("the machine lacks {}", need.how()));
+        checklist.not_run("S1-25", &format!("the machine lacks {}", need.how()));
     } else {
-        spring(book, lan)?;
+        spring(checklist, lan)?;
     }
-    interfaces(book, site);
+    interfaces(checklist, site);
     Ok(())
 }
 
-fn spring(book: &mut Book, lan: &Lan) -> Result<()> {
+fn spring(checklist: &mut Checklist, lan: &Lan) -> Result<()> {
     let office = lan.machine("office", &["10.178.0.77/24"], "")?;
-    office.types(&format!("ip route add {OUTSIDE}/32 via 10.178.0.1"))?.code(0)?;
-    book.row(
+    office.run(&format!("ip route add {OUTSIDE}/32 via 10.178.0.1"))?.code(0)?;
+    checklist.row(
         "S1-25",
         "the Java client of that year: idempotent producer, a group over both brokers, rebalances",
         || {
             let both = format!("{OUTSIDE}:9092,{OUTSIDE}:9094");
             let line = java::typed(SPRING, &both, "spring", "first")?;
-            let said = office.types(&line)?.code(0)?;
+            let output = office.run(&line)?.code(0)?;
             // The program's other checks assume a node that was set up for it.
             let asked = ["group", "idempotent", "cooperative", "commit", "static", "none", "lz4"];
             let of_row = |l: &&str| asked.iter().any(|name| l.starts_with(&format!("fail {name}:")));
-            let failed: Vec<&str> = said.stdout.lines().filter(of_row).collect();
+            let failed: Vec<&str> = output.stdout.lines().filter(of_row).collect();
             ensure!(failed.is_empty(), "{failed:?}");
-            let passed = said.stdout.lines().filter(|l| l.starts_with("ok ")).count();
-            let said = said.out("ok group")?.out("ok idempotent")?.out("ok cooperative")?.out("ok commit")?;
-            Ok(format!("kafka-clients {SPRING}: {passed} checks passed in {:.1} s", said.took.as_secs_f64()))
+            let passed = output.stdout.lines().filter(|l| l.starts_with("ok ")).count();
+            let output =
+                output.out("ok group")?.out("ok idempotent")?.out("ok cooperative")?.out("ok commit")?;
+            Ok(format!(
+                "kafka-clients {SPRING}: {passed} checks passed in {:.1} s",
+                output.took.as_secs_f64()
+            ))
         },
     );
     Ok(())
 }
 
-fn interfaces(book: &mut Book, site: &Site<'_>) {
+fn interfaces(checklist: &mut Checklist, site: &Site<'_>) {
     let sh = &site.sh;
     let at = format!("--bootstrap-server {OUTSIDE}:9092");
     let asks: &[(&str, &str)] = &[
@@ -58,40 +62,44 @@ fn interfaces(book: &mut Book, site: &Site<'_>) {
         ("kafka-get-offsets.sh", ""),
         ("kafka-metadata-quorum.sh describe --replication", "NodeId"),
     ];
-    book.row(
+    checklist.row(
         "S1-26",
         "cluster, topics, configurations, directories, groups, offsets, quorum are answered",
         || {
             for (typed, word) in asks {
                 let (tool, rest) = typed.split_once(' ').unwrap_or((typed, ""));
                 // Some tools need the server option first.
-                sh.types(&format!("bin/{tool} {at} {rest}"))
-                    .and_then(|said| said.code(0))
-                    .or_else(|_| sh.types(&format!("bin/{tool} {rest} {at}"))?.code(0))?
+                sh.run(&format!("bin/{tool} {at} {rest}"))
+                    .and_then(|output| output.code(0))
+                    .or_else(|_| sh.run(&format!("bin/{tool} {rest} {at}"))?.code(0))?
                     .out(word)?;
             }
             Ok(format!("{} kinds of questions answered", asks.len()))
         },
     );
     if machine::lacking(&[Need::Jdk, Need::Maven]).is_empty() {
-        book.row("S1-26", "ACLs asked of a cluster without them: Kafka's error, by Kafka's own tool", || {
-            let jars = peers::install()?;
-            let said = sh.types(&format!(
-                "'{}' -cp '{}' org.apache.kafka.tools.AclCommand --list {at}",
-                jars.java().display(),
-                jars.class_path()
-            ))?;
-            said.says("SecurityDisabledException")?.seen_at("SecurityDisabled")
-        });
+        checklist.row(
+            "S1-26",
+            "ACLs asked of a cluster without them: Kafka's error, by Kafka's own tool",
+            || {
+                let jars = peers::install()?;
+                let output = sh.run(&format!(
+                    "'{}' -cp '{}' org.apache.kafka.tools.AclCommand --list {at}",
+                    jars.java().display(),
+                    jars.class_path()
+                ))?;
+                output.prints("SecurityDisabledException")?.seen_at("SecurityDisabled")
+            },
+        );
     } else {
-        book.not_run("S1-26", "the question for ACLs needs a JDK and Maven");
+        checklist.not_run("S1-26", "the question for ACLs needs a JDK and Maven");
     }
-    book.row("S1-26", "a Prometheus endpoint", || {
-        let ports = sh.types("ss -Hltn | awk '{print $4}' | sed 's/.*://' | sort -u")?.stdout;
+    checklist.row("S1-26", "a Prometheus endpoint", || {
+        let ports = sh.run("ss -Hltn | awk '{print $4}' | sed 's/.*://' | sort -u")?.stdout;
         for port in ports.split_whitespace().filter(|p| p.len() != 4 || !p.starts_with("909")) {
-            let said = sh.types(&format!("curl -s -m 3 http://localhost:{port}/metrics"))?;
-            if said.stdout.contains("# TYPE") {
-                return said.seen();
+            let output = sh.run(&format!("curl -s -m 3 http://localhost:{port}/metrics"))?;
+            if output.stdout.contains("# TYPE") {
+                return output.seen();
             }
         }
         anyhow::bail!(

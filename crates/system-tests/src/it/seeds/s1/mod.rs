@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 
-use super::book::Book;
+use super::checklist::Checklist;
 use super::host::{Host, Lan, Shell};
 use super::{Release, vi};
 
@@ -44,11 +44,11 @@ impl Site<'_> {
 
     /// Deletes the logs, so that they contain only the next start.
     fn forget_logs(&self) -> Result<()> {
-        self.sh.types("rm -rf logs")?.code(0).map(drop)
+        self.sh.run("rm -rf logs")?.code(0).map(drop)
     }
 
     fn stop(&self) -> Result<()> {
-        self.sh.types("./bin/kafka-server-stop.sh")?.code(0)?;
+        self.sh.run("./bin/kafka-server-stop.sh")?.code(0)?;
         self.gone()
     }
 
@@ -57,32 +57,32 @@ impl Site<'_> {
     }
 }
 
-pub fn replay(book: &mut Book, release: &Release) -> Result<()> {
+pub fn replay(checklist: &mut Checklist, release: &Release) -> Result<()> {
     let lan = Lan::new('b')?;
     // A cloud VM is reached through an address that none of its interfaces has.
     let cloud = lan.machine("cloud", &[&format!("{OUTSIDE}/32"), "10.178.0.1/24"], "")?;
     let vm = lan.machine("instance-1", &[&format!("{INSIDE}/24")], "")?;
-    vm.types("ip route add default via 10.178.0.1")?.code(0)?;
+    vm.run("ip route add default via 10.178.0.1")?.code(0)?;
     let router = cloud.shell("/");
     let program = std::env::current_exe()?;
-    let relay = router.leaves(
+    let relay = router.spawn(
         &format!("'{}' it --relay {OUTSIDE} {INSIDE} 9092 9093 9094 9095", program.display()),
         "relay",
     )?;
     relay.until("relaying", 1, super::SOON)?;
 
     let file = release.download(&vm)?;
-    vm.types(&format!("tar xvf {file} -C /usr/local"))?.code(0)?;
+    vm.run(&format!("tar xvf {file} -C /usr/local"))?.code(0)?;
     let local = vm.shell("/usr/local");
-    let slip = local.types(&format!("ln -s. {} kafka", release.name))?;
+    let slip = local.run(&format!("ln -s. {} kafka", release.name))?;
     ensure!(slip.code != 0, "ln refuses the tutorial's slip");
-    local.types(&format!("ln -s {} kafka", release.name))?.code(0)?;
+    local.run(&format!("ln -s {} kafka", release.name))?.code(0)?;
     let site = Site { vm: &vm, sh: vm.shell("/usr/local/kafka") };
 
-    alone::go(book, &site)?;
-    second::go(book, &site)?;
-    ask::go(book, &site, &lan)?;
-    others::go(book, &site, release, &lan)
+    alone::go(checklist, &site)?;
+    second::go(checklist, &site)?;
+    ask::go(checklist, &site, &lan)?;
+    others::go(checklist, &site, release, &lan)
 }
 
 /// Writes the first server's settings as the tutorial prints them, with this machine's address.

@@ -5,25 +5,25 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 
-use super::super::book::Book;
+use super::super::checklist::Checklist;
 use super::super::host::{Lan, tail, until};
 use super::super::{Release, SOON, console, vi, without};
 use super::Site;
 
 const ID: &str = "xtzWWN4bTjitpL3kfd9s5g";
 
-pub fn go(book: &mut Book, site: &Site<'_>, release: &Release, lan: &Lan) -> Result<()> {
+pub fn go(checklist: &mut Checklist, site: &Site<'_>, release: &Release, lan: &Lan) -> Result<()> {
     site.stop()?;
-    leftovers(book, site);
-    read_only(book, site)?;
-    book.not_run("S1-06 T-07", "nothing is published yet, so there is no link to follow");
-    by_address(book, release, lan)?;
-    controllers(book, release, lan)
+    leftovers(checklist, site);
+    read_only(checklist, site)?;
+    checklist.not_run("S1-06 T-07", "nothing is published yet, so there is no link to follow");
+    by_address(checklist, release, lan)?;
+    controllers(checklist, release, lan)
 }
 
-fn leftovers(book: &mut Book, site: &Site<'_>) {
+fn leftovers(checklist: &mut Checklist, site: &Site<'_>) {
     let sh = &site.sh;
-    book.row(
+    checklist.row(
         "S1-02",
         "keys of ZooKeeper are ignored with one warning each; broker.id stands for node.id",
         || {
@@ -41,10 +41,10 @@ fn leftovers(book: &mut Book, site: &Site<'_>) {
                     "log.dirs=/tmp/old-keys",
                 ],
             )?;
-            sh.types(&format!("./bin/kafka-storage.sh format -t {ID} -c config/kraft/old.properties"))?
+            sh.run(&format!("./bin/kafka-storage.sh format -t {ID} -c config/kraft/old.properties"))?
                 .code(0)?;
             site.forget_logs()?;
-            let node = sh.leaves("./bin/kafka-server-start.sh config/kraft/old.properties", "old")?;
+            let node = sh.spawn("./bin/kafka-server-start.sh config/kraft/old.properties", "old")?;
             node.until("Kafka Server started", 1, SOON)?;
             let text = node.end("TERM")?;
             for key in ["zookeeper.connect ", "zookeeper.connection.timeout.ms"] {
@@ -62,9 +62,9 @@ fn leftovers(book: &mut Book, site: &Site<'_>) {
 }
 
 /// Tests an installation that root owns and another user runs.
-fn read_only(book: &mut Book, site: &Site<'_>) -> Result<()> {
+fn read_only(checklist: &mut Checklist, site: &Site<'_>) -> Result<()> {
     let (sh, nobody) = (&site.sh, site.sh.nobody());
-    sh.types(
+    sh.run(
         "rm -rf logs; chmod -R go-w . ; mkdir -p /tmp/home && chown 65534:65534 /tmp/home && chmod 1777 /tmp",
     )?
     .code(0)?;
@@ -78,34 +78,33 @@ fn read_only(book: &mut Book, site: &Site<'_>) -> Result<()> {
             "log.dirs=/tmp/home/data",
         ],
     )?;
-    book.row(
+    checklist.row(
         "S1-07 S1-15",
         "a read-only installation runs through a symlink as another user, and reports where it logs",
         || {
-            let own = nobody.types("touch bin/mine")?;
+            let own = nobody.run("touch bin/mine")?;
             ensure!(own.code != 0, "the tree may not be written to");
             let file = "config/kraft/everybody.properties";
-            nobody.types(&format!("./bin/kafka-storage.sh format -t {ID} -c {file}"))?.code(0)?;
-            let said = nobody
-                .types(&format!("HOME=/tmp/home ./bin/kafka-server-start.sh -daemon {file}"))?
-                .code(0)?;
-            let said = said.err("output goes to")?;
-            nobody.types("bin/kafka-topics.sh --list --bootstrap-server localhost:9092")?.code(0)?;
-            let user = sh.types("ps -o uid= -p $(pgrep -f kafka.Kafka)")?;
+            nobody.run(&format!("./bin/kafka-storage.sh format -t {ID} -c {file}"))?.code(0)?;
+            let output =
+                nobody.run(&format!("HOME=/tmp/home ./bin/kafka-server-start.sh -daemon {file}"))?.code(0)?;
+            let output = output.err("output goes to")?;
+            nobody.run("bin/kafka-topics.sh --list --bootstrap-server localhost:9092")?.code(0)?;
+            let user = sh.run("ps -o uid= -p $(pgrep -f kafka.Kafka)")?;
             ensure!(user.stdout.trim() == "65534", "run by {}", user.stdout);
-            nobody.types("./bin/kafka-server-stop.sh")?.code(0)?;
+            nobody.run("./bin/kafka-server-stop.sh")?.code(0)?;
             site.gone()?;
-            said.seen()
+            output.seen()
         },
     );
     Ok(())
 }
 
 /// Tests the example with three addresses, with two of the three machines running.
-fn by_address(book: &mut Book, release: &Release, lan: &Lan) -> Result<()> {
+fn by_address(checklist: &mut Checklist, release: &Release, lan: &Lan) -> Result<()> {
     let one = lan.machine("s57", &["172.17.20.57/24"], "")?;
     let two = lan.machine("s58", &["172.17.20.58/24"], "")?;
-    book.row("S1-08 S1-03", "the block as printed: it starts, forms with one of the others, listens on both families", || {
+    checklist.row("S1-08 S1-03", "the block as printed: it starts, forms with one of the others, listens on both families", || {
         for (id, host) in [&one, &two].into_iter().enumerate() {
             let sh = release.unpack(host)?;
             vi(
@@ -121,24 +120,24 @@ fn by_address(book: &mut Book, release: &Release, lan: &Lan) -> Result<()> {
                 ],
             )?;
             let typed = format!("./bin/kafka-storage.sh format -t {ID} -c ./config/kraft/server.properties");
-            sh.types(&typed)?.code(0)?.out("Formatting")?;
-            sh.types("./bin/kafka-server-start.sh -daemon config/kraft/server.properties")?.code(0)?;
+            sh.run(&typed)?.code(0)?.out("Formatting")?;
+            sh.run("./bin/kafka-server-start.sh -daemon config/kraft/server.properties")?.code(0)?;
         }
         let sh = one.shell(one.work().join("kafka"));
         until("two brokers", SOON, || {
-            let said = sh.types("bin/kafka-broker-api-versions.sh --bootstrap-server 172.17.20.58:9092")?;
-            Ok(said.stdout.contains("172.17.20.57:9092 (id: 0") && said.stdout.contains("172.17.20.58:9092 (id: 1"))
+            let output = sh.run("bin/kafka-broker-api-versions.sh --bootstrap-server 172.17.20.58:9092")?;
+            Ok(output.stdout.contains("172.17.20.57:9092 (id: 0") && output.stdout.contains("172.17.20.58:9092 (id: 1"))
         })?;
         // Dual stack: over IPv6, too.
-        sh.types("bin/kafka-topics.sh --list --bootstrap-server [::1]:9092")?.code(0)?;
-        let said = sh.types("netstat -antp | grep LISTEN")?.code(0)?.out(":::9092")?.out(":::9093")?;
-        Ok(said.line(":::9092"))
+        sh.run("bin/kafka-topics.sh --list --bootstrap-server [::1]:9092")?.code(0)?;
+        let output = sh.run("netstat -antp | grep LISTEN")?.code(0)?.out(":::9092")?.out(":::9093")?;
+        Ok(output.line(":::9092"))
     });
     Ok(())
 }
 
 /// Tests the README's "10 brokers and 3 controllers" snippet on one machine with four addresses.
-fn controllers(book: &mut Book, release: &Release, lan: &Lan) -> Result<()> {
+fn controllers(checklist: &mut Checklist, release: &Release, lan: &Lan) -> Result<()> {
     let names: String = (1..=3)
         .map(|n| format!("10.9.0.{n} controller{n}.example.com\n"))
         .chain(["10.9.0.4 broker4.example.com\n".to_owned()])
@@ -155,18 +154,19 @@ fn controllers(book: &mut Book, release: &Release, lan: &Lan) -> Result<()> {
         )
     };
     let file = |n: u32| format!("node{n}.properties");
-    book.row(
+    checklist.row(
         "S1-09",
         "the snippet as printed lacks controller.listener.names: the key and the value to write",
         || {
             fs::write(sh.cwd.join(file(1)), snippet(1))?;
-            let said = sh.types(&format!("bin/kafka-storage.sh format -t {ID} -c {}", file(1)))?.code(1)?;
-            said.says("controller.listener.names")?
-                .says("controller.listener.names=CONTROLLER")?
+            let output = sh.run(&format!("bin/kafka-storage.sh format -t {ID} -c {}", file(1)))?.code(1)?;
+            output
+                .prints("controller.listener.names")?
+                .prints("controller.listener.names=CONTROLLER")?
                 .seen_at("names")
         },
     );
-    book.row("S1-09", "with it: controllers open one port each, a broker joins them", || {
+    checklist.row("S1-09", "with it: controllers open one port each, a broker joins them", || {
         for n in 1..=3 {
             fs::write(sh.cwd.join(file(n)), snippet(n) + "controller.listener.names=CONTROLLER\n")?;
         }
@@ -176,15 +176,15 @@ fn controllers(book: &mut Book, release: &Release, lan: &Lan) -> Result<()> {
         );
         fs::write(sh.cwd.join(file(4)), broker)?;
         for n in [4, 2, 3, 1] {
-            sh.types(&format!("bin/kafka-storage.sh format -t {ID} -c {}", file(n)))?.code(0)?;
-            sh.leaves(&format!("bin/kafka-server-start.sh {}", file(n)), &format!("node{n}"))?;
+            sh.run(&format!("bin/kafka-storage.sh format -t {ID} -c {}", file(n)))?.code(0)?;
+            sh.spawn(&format!("bin/kafka-server-start.sh {}", file(n)), &format!("node{n}"))?;
         }
         let at = "--bootstrap-server broker4.example.com:9092";
         until("the broker serves", SOON, || {
-            Ok(sh.types(&format!("bin/kafka-topics.sh --create --if-not-exists --topic t {at}"))?.code == 0)
+            Ok(sh.run(&format!("bin/kafka-topics.sh --create --if-not-exists --topic t {at}"))?.code == 0)
         })?;
-        let said = sh.types("netstat -antp | grep LISTEN")?.code(0)?;
-        let all = said.stdout.lines().filter_map(|l| l.split_whitespace().nth(3));
+        let output = sh.run("netstat -antp | grep LISTEN")?.code(0)?;
+        let all = output.stdout.lines().filter_map(|l| l.split_whitespace().nth(3));
         // Each node also has its console, on loopback only.
         let (consoles, ports): (Vec<&str>, Vec<&str>) =
             all.partition(|at| (1..=4).any(|node| *at == console(node)));

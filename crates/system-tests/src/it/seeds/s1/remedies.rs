@@ -6,7 +6,7 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 
 use super::super::SOON;
-use super::super::book::Book;
+use super::super::checklist::Checklist;
 use super::super::host::until;
 use super::super::vi;
 use super::Site;
@@ -44,24 +44,24 @@ fn file(id: u32, ports: (u32, u32), quorum: &str) -> String {
 /// Sets up a single node with a topic, adds a voter to its file, and returns the startup error.
 fn refused(site: &Site<'_>) -> Result<String> {
     let sh = &site.sh;
-    sh.types("rm -rf /tmp/remedy && mkdir -p /tmp/remedy")?.code(0)?;
+    sh.run("rm -rf /tmp/remedy && mkdir -p /tmp/remedy")?.code(0)?;
     let path = site.vm.outside(FILE);
     fs::write(&path, file(0, (9592, 9593), "controller.quorum.voters=0@localhost:9593"))?;
-    sh.types(&format!("bin/kafka-storage.sh format -t $(bin/kafka-storage.sh random-uuid) -c {FILE}"))?
+    sh.run(&format!("bin/kafka-storage.sh format -t $(bin/kafka-storage.sh random-uuid) -c {FILE}"))?
         .code(0)?;
-    sh.types(&format!("bin/kafka-server-start.sh -daemon {FILE}"))?.code(0)?;
-    sh.types(&format!("bin/kafka-topics.sh --create --topic kept {AT}"))?.code(0)?;
+    sh.run(&format!("bin/kafka-server-start.sh -daemon {FILE}"))?.code(0)?;
+    sh.run(&format!("bin/kafka-topics.sh --create --topic kept {AT}"))?.code(0)?;
     site.stop()?;
     vi(&path, &["controller.quorum.voters=0@localhost:9593,1@localhost:9595"])?;
-    Ok(sh.types(&format!("bin/kafka-server-start.sh {FILE}"))?.code(1)?.stderr)
+    Ok(sh.run(&format!("bin/kafka-server-start.sh {FILE}"))?.code(1)?.stderr)
 }
 
-pub fn go(book: &mut Book, site: &Site<'_>) {
-    book.row("S1-20 T-02", "remedy 1, as printed: the new controller joins the running cluster", || {
+pub fn go(checklist: &mut Checklist, site: &Site<'_>) {
+    checklist.row("S1-20 T-02", "remedy 1, as printed: the new controller joins the running cluster", || {
         online(site)
     });
     end(site);
-    book.row(
+    checklist.row(
         "S1-20 T-02",
         "adding two voters at once is rejected even with the override: they would be a majority without data",
         || {
@@ -72,19 +72,23 @@ pub fn go(book: &mut Book, site: &Site<'_>) {
                 &["controller.quorum.voters=0@localhost:9593,1@localhost:9595,2@localhost:9597"],
             )?;
             let typed = format!("bin/kafka-server-start.sh {FILE} --override ottla.voter.change.enable=true");
-            sh.types(&typed)?.code(1)?.says("does not help here")?.seen_at("does not help")
+            sh.run(&typed)?.code(1)?.prints("does not help here")?.seen_at("does not help")
         },
     );
-    book.row("S1-20 T-02", "remedy 3, as printed: the reformatted node waits for the other voter", || {
-        let sh = &site.sh;
-        let commands = lines(&refused(site)?, 3);
-        ensure!(commands.len() == 3, "{commands:?}");
-        sh.types(&commands.join("\n"))?.code(0)?.out("Formatting")?;
-        let node = sh.leaves(&format!("bin/kafka-server-start.sh {FILE}"), "anew")?;
-        node.until("Waiting for controller quorum: 1 of 2 reachable", 1, SOON)?;
-        node.end("TERM")?;
-        Ok(commands.join("; "))
-    });
+    checklist.row(
+        "S1-20 T-02",
+        "remedy 3, as printed: the reformatted node waits for the other voter",
+        || {
+            let sh = &site.sh;
+            let commands = lines(&refused(site)?, 3);
+            ensure!(commands.len() == 3, "{commands:?}");
+            sh.run(&commands.join("\n"))?.code(0)?.out("Formatting")?;
+            let node = sh.spawn(&format!("bin/kafka-server-start.sh {FILE}"), "anew")?;
+            node.until("Waiting for controller quorum: 1 of 2 reachable", 1, SOON)?;
+            node.end("TERM")?;
+            Ok(commands.join("; "))
+        },
+    );
     end(site);
 }
 
@@ -99,26 +103,26 @@ fn online(site: &Site<'_>) -> Result<String> {
             fs::write(site.vm.outside(NEW), file(1, (9594, 9595), &line))?;
         } else {
             ensure!(line.starts_with("bin/"), "what is this? {line}");
-            sh.types(&line)?.code(0)?;
+            sh.run(&line)?.code(0)?;
         }
     }
     let mut voters = String::new();
     until("two voters", SOON, || {
-        let said = sh.types(&format!("bin/kafka-metadata-quorum.sh {AT} describe --status"))?;
-        voters = said.line("CurrentVoters");
+        let output = sh.run(&format!("bin/kafka-metadata-quorum.sh {AT} describe --status"))?;
+        voters = output.line("CurrentVoters");
         Ok(voters.contains("\"id\": 0") && voters.contains("\"id\": 1"))
     })
     .with_context(|| voters.clone())?;
-    sh.types(&format!("bin/kafka-topics.sh --list {AT}"))?.code(0)?.out("kept")?;
+    sh.run(&format!("bin/kafka-topics.sh --list {AT}"))?.code(0)?.out("kept")?;
     Ok(voters)
 }
 
 /// Stops all nodes on the machine.
 fn end(site: &Site<'_>) {
-    let _ = site.sh.types("pkill -TERM -f '[k]afka.Kafka'");
+    let _ = site.sh.run("pkill -TERM -f '[k]afka.Kafka'");
     if let Err(error) = site.gone() {
         println!("      {error:#}");
-        let _ = site.sh.types("pkill -9 -f '[k]afka.Kafka'");
+        let _ = site.sh.run("pkill -9 -f '[k]afka.Kafka'");
         let _ = site.gone();
     }
 }

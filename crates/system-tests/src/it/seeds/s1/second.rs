@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use super::super::SOON;
-use super::super::book::Book;
+use super::super::checklist::Checklist;
 use super::super::host::{tail, until};
 use super::super::vi;
 use super::{OUTSIDE, Site, remedies};
@@ -14,11 +14,11 @@ use super::{OUTSIDE, Site, remedies};
 const ONE: &str = "config/kraft/server.properties";
 const TWO: &str = "config/kraft/server2.properties";
 
-pub fn go(book: &mut Book, site: &Site<'_>) -> Result<()> {
+pub fn go(checklist: &mut Checklist, site: &Site<'_>) -> Result<()> {
     let sh = &site.sh;
     let (first, second) = (site.file("server.properties"), site.file("server2.properties"));
     fs::copy(&first, &second)?;
-    clashes(book, site);
+    clashes(checklist, site);
     let both = format!("controller.quorum.voters=0@{OUTSIDE}:9093,1@{OUTSIDE}:9095");
     vi(
         &second,
@@ -35,28 +35,28 @@ pub fn go(book: &mut Book, site: &Site<'_>) -> Result<()> {
     )?;
     vi(&first, &[&both])?;
     site.stop()?;
-    remedies::go(book, site);
-    voters(book, site);
+    remedies::go(checklist, site);
+    voters(checklist, site);
     // The tutorial's author deletes both directories and formats again.
-    sh.types("rm -rf /usr/local/kafka/kraft-combined-logs /usr/local/kakfa/kraft-combined-logs2")?.code(0)?;
+    sh.run("rm -rf /usr/local/kafka/kraft-combined-logs /usr/local/kakfa/kraft-combined-logs2")?.code(0)?;
     let typed = format!(
         "KAFKA_CLUSTER_ID=$(./bin/kafka-storage.sh random-uuid); \
          ./bin/kafka-storage.sh format -t $KAFKA_CLUSTER_ID -c {ONE} && \
          ./bin/kafka-storage.sh format -t $KAFKA_CLUSTER_ID -c {TWO}"
     );
-    let said = sh.types(&typed)?.code(0)?;
-    book.row("S1-03 T-10", "a misspelled path is created as written, and printed", || {
-        said.out("/usr/local/kakfa/kraft-combined-logs2")?.seen_at("kakfa")
+    let output = sh.run(&typed)?.code(0)?;
+    checklist.row("S1-03 T-10", "a misspelled path is created as written, and printed", || {
+        output.out("/usr/local/kakfa/kraft-combined-logs2")?.seen_at("kakfa")
     });
-    alone_of_two(book, site)?;
-    together(book, site)
+    alone_of_two(checklist, site)?;
+    together(checklist, site)
 }
 
 /// Tests two nodes of one installation that use the same directory or port.
-fn clashes(book: &mut Book, site: &Site<'_>) {
+fn clashes(checklist: &mut Checklist, site: &Site<'_>) {
     let sh = &site.sh;
-    book.row("S1-17 T-18", "the same log.dirs twice: which process holds it", || {
-        let pid = sh.types("pgrep -f kafka.Kafka")?.code(0)?.stdout.trim().to_owned();
+    checklist.row("S1-17 T-18", "the same log.dirs twice: which process holds it", || {
+        let pid = sh.run("pgrep -f kafka.Kafka")?.code(0)?.stdout.trim().to_owned();
         vi(
             &site.file("server2.properties"),
             &[
@@ -65,69 +65,70 @@ fn clashes(book: &mut Book, site: &Site<'_>) {
                 &format!("advertised.listeners=PLAINTEXT://{OUTSIDE}:9094"),
             ],
         )?;
-        let said = sh.types(&format!("./bin/kafka-server-start.sh {TWO}"))?.code(1)?;
-        said.says("/usr/local/kafka/kraft-combined-logs")?.says(&pid)?.seen_at(&pid)
+        let output = sh.run(&format!("./bin/kafka-server-start.sh {TWO}"))?.code(1)?;
+        output.prints("/usr/local/kafka/kraft-combined-logs")?.prints(&pid)?.seen_at(&pid)
     });
-    book.row("S1-17 T-18", "port in use: names the port, the listener and the owning process", || {
-        let pid = sh.types("pgrep -f kafka.Kafka")?.code(0)?.stdout.trim().to_owned();
+    checklist.row("S1-17 T-18", "port in use: names the port, the listener and the owning process", || {
+        let pid = sh.run("pgrep -f kafka.Kafka")?.code(0)?.stdout.trim().to_owned();
         let typed = "./bin/kafka-server-start.sh config/kraft/made.properties";
-        let said = sh.types(typed)?.code(1)?.says("9092")?.says("PLAINTEXT")?.says(&pid)?;
-        said.seen_at("9092")
+        let output = sh.run(typed)?.code(1)?.prints("9092")?.prints("PLAINTEXT")?.prints(&pid)?;
+        output.seen_at("9092")
     });
 }
 
-fn voters(book: &mut Book, site: &Site<'_>) {
+fn voters(checklist: &mut Checklist, site: &Site<'_>) {
     let sh = &site.sh;
-    book.row("S1-20 T-02", "Kafka's sentence, three remedies, nothing changed, exit 1", || {
+    checklist.row("S1-20 T-02", "Kafka's sentence, three remedies, nothing changed, exit 1", || {
         let data = site.vm.outside("/usr/local/kafka/kraft-combined-logs");
         let state = data.join("__cluster_metadata-0/quorum-state");
         let before = fs::read(&state)?;
-        let said = sh.types(&format!("./bin/kafka-server-start.sh {ONE}"))?.code(1)?;
-        let said = said.says(
+        let output = sh.run(&format!("./bin/kafka-server-start.sh {ONE}"))?.code(1)?;
+        let output = output.prints(
             "Configured voter set: [0, 1] is different from the voter set read from the state file: [0]. \
              Check if the quorum configuration is up to date, or wipe out the local state file if necessary",
         )?;
         ensure!(fs::read(&state)? == before, "quorum-state changed");
         // The three remedies: add the voter online, override the check, or reformat.
-        said.says("add-controller")?
-            .says("ottla.voter.change.enable")?
-            .says("rm -r")?
-            .says("kafka-storage.sh format")?
+        output
+            .prints("add-controller")?
+            .prints("ottla.voter.change.enable")?
+            .prints("rm -r")?
+            .prints("kafka-storage.sh format")?
             .seen_at("Configured voter set")
     });
-    book.row("S1-20 T-02", "a lone node's voters can be changed on purpose, as printed; its topics are kept", || {
-        let refused = sh.types(&format!("./bin/kafka-server-start.sh {ONE}"))?.code(1)?.stderr;
+    checklist.row("S1-20 T-02", "a lone node's voters can be changed on purpose, as printed; its topics are kept", || {
+        let refused = sh.run(&format!("./bin/kafka-server-start.sh {ONE}"))?.code(1)?.stderr;
         let printed = remedies::lines(&refused, 2);
         ensure!(printed.len() == 1, "one command: {printed:?}");
-        sh.types(&printed[0])?.code(0)?;
-        let said = sh.types("bin/ottla status -b localhost:9092; bin/kafka-topics.sh --list --bootstrap-server localhost:9092");
-        let seen = said.as_ref().map(|s| format!("exit {}, {}", s.code, s.stdout.trim().replace('\n', " "))).unwrap_or_default();
+        sh.run(&printed[0])?.code(0)?;
+        let output = sh.run("bin/ottla status -b localhost:9092; bin/kafka-topics.sh --list --bootstrap-server localhost:9092");
+        let seen = output.as_ref().map(|s| format!("exit {}, {}", s.code, s.stdout.trim().replace('\n', " "))).unwrap_or_default();
         // One node is no majority of two. The topic is available again once the second node runs.
-        let id = sh.types("grep cluster.id kraft-combined-logs/meta.properties | cut -d= -f2")?.stdout.trim().to_owned();
-        sh.types(&format!("./bin/kafka-storage.sh format -t {id} -c {TWO}"))?.code(0)?;
-        sh.types(&format!("./bin/kafka-server-start.sh -daemon {TWO}"))?.code(0)?;
+        let id = sh.run("grep cluster.id kraft-combined-logs/meta.properties | cut -d= -f2")?.stdout.trim().to_owned();
+        sh.run(&format!("./bin/kafka-storage.sh format -t {id} -c {TWO}"))?.code(0)?;
+        sh.run(&format!("./bin/kafka-server-start.sh -daemon {TWO}"))?.code(0)?;
         until("the topic of before", SOON, || {
-            let said = sh.types("bin/kafka-topics.sh --list --bootstrap-server localhost:9092")?;
-            Ok(said.code == 0 && said.stdout.contains("out"))
+            let output = sh.run("bin/kafka-topics.sh --list --bootstrap-server localhost:9092")?;
+            Ok(output.code == 0 && output.stdout.contains("out"))
         })
         .with_context(|| format!("{seen}\n{}", tail(&site.logs())))?;
-        let said = sh.types("bin/kafka-metadata-quorum.sh --bootstrap-server localhost:9092 describe --status")?;
-        said.code(0)?.out("\"id\": 1")?.seen_at("CurrentVoters")
+        let output = sh.run("bin/kafka-metadata-quorum.sh --bootstrap-server localhost:9092 describe --status")?;
+        output.code(0)?.out("\"id\": 1")?.seen_at("CurrentVoters")
     });
     if let Err(error) = site.stop() {
         println!("      stopping both: {error:#}");
-        let _ = sh.types("pkill -9 -f kafka.Kafka");
+        let _ = sh.run("pkill -9 -f kafka.Kafka");
         let _ = site.gone();
     }
 }
 
 /// Tests two voters of which only one is running.
-fn alone_of_two(book: &mut Book, site: &Site<'_>) -> Result<()> {
+fn alone_of_two(checklist: &mut Checklist, site: &Site<'_>) -> Result<()> {
     let sh = &site.sh;
     site.forget_logs()?;
-    sh.types(&format!("./bin/kafka-server-start.sh -daemon {ONE}"))?.code(0)?;
+    sh.run(&format!("./bin/kafka-server-start.sh -daemon {ONE}"))?.code(0)?;
     std::thread::sleep(Duration::from_secs(9));
-    book.row(
+    checklist.row(
         "S1-22 T-04",
         "the log names the missing voter, the cause and the majority needed, without repeating itself",
         || {
@@ -142,7 +143,7 @@ fn alone_of_two(book: &mut Book, site: &Site<'_>) -> Result<()> {
             Ok(line.to_owned())
         },
     );
-    book.row(
+    checklist.row(
         "S1-23 T-05",
         "the log names the unreachable peer, the source of its address and the cause, with no stack trace",
         || {
@@ -157,19 +158,20 @@ fn alone_of_two(book: &mut Book, site: &Site<'_>) -> Result<()> {
             Ok((*line).to_owned())
         },
     );
-    book.row("S1-22", "ottla status says the same", || {
-        let said = sh.types("bin/ottla status -b localhost:9092")?.within(Duration::from_secs(5))?;
-        said.says("Waiting for controller quorum: 1 of 2 reachable, need 2.")?
-            .says(&format!("1@{OUTSIDE}:9095 (connection refused"))?
+    checklist.row("S1-22", "ottla status says the same", || {
+        let output = sh.run("bin/ottla status -b localhost:9092")?.within(Duration::from_secs(5))?;
+        output
+            .prints("Waiting for controller quorum: 1 of 2 reachable, need 2.")?
+            .prints(&format!("1@{OUTSIDE}:9095 (connection refused"))?
             .seen_at("Waiting")
     });
-    book.row("S1-22", "/readyz says the same", || {
+    checklist.row("S1-22", "/readyz says the same", || {
         // The operations port is whichever port is not one of the two listeners.
-        let ports = sh.types("ss -Hltn | awk '{print $4}' | sed 's/.*://' | sort -u")?.stdout;
+        let ports = sh.run("ss -Hltn | awk '{print $4}' | sed 's/.*://' | sort -u")?.stdout;
         for port in ports.split_whitespace().filter(|p| !["9092", "9093"].contains(p)) {
-            let said = sh.types(&format!("curl -s -m 3 http://localhost:{port}/readyz"))?;
-            if said.stdout.contains("controller quorum") {
-                return said.seen();
+            let output = sh.run(&format!("curl -s -m 3 http://localhost:{port}/readyz"))?;
+            if output.stdout.contains("controller quorum") {
+                return output.seen();
             }
         }
         anyhow::bail!(
@@ -177,7 +179,7 @@ fn alone_of_two(book: &mut Book, site: &Site<'_>) -> Result<()> {
             ports.split_whitespace().collect::<Vec<_>>().join(" ")
         )
     });
-    book.row("S1-04 S3-33 T-14", "two voters: they tolerate no failure", || {
+    checklist.row("S1-04 S3-33 T-14", "two voters: they tolerate no failure", || {
         let logs = site.logs();
         let line = logs.lines().find(|l| l.contains("2 controllers tolerate no failure; use 1 or 3"));
         Ok(line.with_context(|| tail(&logs))?.to_owned())
@@ -185,43 +187,50 @@ fn alone_of_two(book: &mut Book, site: &Site<'_>) -> Result<()> {
     Ok(())
 }
 
-fn together(book: &mut Book, site: &Site<'_>) -> Result<()> {
+fn together(checklist: &mut Checklist, site: &Site<'_>) -> Result<()> {
     let sh = &site.sh;
-    book.row("S1-24 S1-03 S1-18 T-05", "the second one started: a quorum, four ports, both serve", || {
-        sh.types(&format!("./bin/kafka-server-start.sh -daemon {TWO}"))?.code(0)?.no_out()?.no_err()?;
-        for port in [9092, 9093, 9094, 9095] {
-            let said = sh.types(&format!("netstat -antp | grep {port}"))?.code(0)?;
-            let listens = |l: &str| l.contains(&format!(":::{port}")) && l.contains("LISTEN");
-            ensure!(said.stdout.lines().any(listens), "{port}: {}", said.stdout);
-        }
-        for port in [9092, 9094] {
-            let typed = format!("bin/kafka-topics.sh --list --bootstrap-server {OUTSIDE}:{port}");
-            until("it serves", SOON, || Ok(sh.types(&typed)?.code == 0))?;
-        }
-        let logs = site.logs();
-        let line =
-            logs.lines().find(|l| l.contains("Quorum formed: leader")).context("no `Quorum formed`")?;
-        Ok(line.to_owned())
-    });
-    book.row("S1-17 T-18", "two nodes of one tree log into files of their own", || {
-        let said = sh.types("ls logs")?.code(0)?;
+    checklist.row(
+        "S1-24 S1-03 S1-18 T-05",
+        "the second one started: a quorum, four ports, both serve",
+        || {
+            sh.run(&format!("./bin/kafka-server-start.sh -daemon {TWO}"))?.code(0)?.no_out()?.no_err()?;
+            for port in [9092, 9093, 9094, 9095] {
+                let output = sh.run(&format!("netstat -antp | grep {port}"))?.code(0)?;
+                let listens = |l: &str| l.contains(&format!(":::{port}")) && l.contains("LISTEN");
+                ensure!(output.stdout.lines().any(listens), "{port}: {}", output.stdout);
+            }
+            for port in [9092, 9094] {
+                let typed = format!("bin/kafka-topics.sh --list --bootstrap-server {OUTSIDE}:{port}");
+                until("it serves", SOON, || Ok(sh.run(&typed)?.code == 0))?;
+            }
+            let logs = site.logs();
+            let line =
+                logs.lines().find(|l| l.contains("Quorum formed: leader")).context("no `Quorum formed`")?;
+            Ok(line.to_owned())
+        },
+    );
+    checklist.row("S1-17 T-18", "two nodes of one tree log into files of their own", || {
+        let output = sh.run("ls logs")?.code(0)?;
         for id in [0, 1] {
-            let one = sh.types(&format!("grep -l 'nodeId={id}\\b' logs/server*.log"))?;
-            ensure!(one.code == 0, "no file names node {id}: {}", said.stdout);
+            let one = sh.run(&format!("grep -l 'nodeId={id}\\b' logs/server*.log"))?;
+            ensure!(one.code == 0, "no file names node {id}: {}", output.stdout);
         }
-        let logs =
-            said.stdout.split_whitespace().filter(|n| n.starts_with("server") && n.ends_with(".log")).count();
-        ensure!(logs == 2, "{}", said.stdout);
-        Ok(said.stdout.split_whitespace().collect::<Vec<_>>().join(" "))
+        let logs = output
+            .stdout
+            .split_whitespace()
+            .filter(|n| n.starts_with("server") && n.ends_with(".log"))
+            .count();
+        ensure!(logs == 2, "{}", output.stdout);
+        Ok(output.stdout.split_whitespace().collect::<Vec<_>>().join(" "))
     });
-    book.row("S1-04", "two voters: quorum status prints a warning", || {
+    checklist.row("S1-04", "two voters: quorum status prints a warning", || {
         let typed =
             format!("bin/kafka-metadata-quorum.sh --bootstrap-controller {OUTSIDE}:9095 describe --status");
-        sh.types(&typed)?.code(0)?.err("tolerate no failure")?.seen_at("tolerate")
+        sh.run(&typed)?.code(0)?.err("tolerate no failure")?.seen_at("tolerate")
     });
-    book.row("T-01 S1-19", "two nodes use less than 50 MiB each", || {
-        let said = sh.types("ps -o rss= -p $(pgrep -d, -f kafka.Kafka)")?.code(0)?;
-        let each: Vec<f64> = said
+    checklist.row("T-01 S1-19", "two nodes use less than 50 MiB each", || {
+        let output = sh.run("ps -o rss= -p $(pgrep -d, -f kafka.Kafka)")?.code(0)?;
+        let each: Vec<f64> = output
             .stdout
             .split_whitespace()
             .filter_map(|n| n.parse::<f64>().ok())

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::super::book::Book;
-use super::super::host::{Left, until};
+use super::super::checklist::Checklist;
+use super::super::host::{BackgroundProcess, until};
 use super::super::{SOON, ids, partitions};
 use super::{BOTH, Site};
 
@@ -47,51 +47,51 @@ fn fixed() -> String {
 }
 
 /// Starts the producer of the lecture.
-pub fn producer<'h>(site: &Site<'h>, python: &str) -> Result<Left<'h>> {
+pub fn producer<'h>(site: &Site<'h>, python: &str) -> Result<BackgroundProcess<'h>> {
     let pc = site.pc.shell(site.pc.work());
     fs::write(site.pc.work().join("producer.py"), PRODUCER)?;
-    pc.talks(&format!("'{python}' -u producer.py"), "producer")
+    pc.spawn_interactive(&format!("'{python}' -u producer.py"), "producer")
 }
 
 /// Starts a consumer of the lecture.
-pub fn consumer<'h>(site: &Site<'h>, python: &str, name: &str) -> Result<Left<'h>> {
+pub fn consumer<'h>(site: &Site<'h>, python: &str, name: &str) -> Result<BackgroundProcess<'h>> {
     let pc = site.pc.shell(site.pc.work());
     fs::write(site.pc.work().join("consumer.py"), fixed())?;
-    pc.leaves(&format!("'{python}' -u consumer.py"), name)
+    pc.spawn(&format!("'{python}' -u consumer.py"), name)
 }
 
-pub fn lecture(book: &mut Book, site: &Site<'_>, python: &str) -> Result<()> {
-    printed(book, site, python);
+pub fn lecture(checklist: &mut Checklist, site: &Site<'_>, python: &str) -> Result<()> {
+    printed(checklist, site, python);
     let (one, two) = (producer(site, python)?, consumer(site, python, "consumer")?);
-    book.row(
+    checklist.row(
         "S3-21 S3-06 S3-13 S3-34",
         "kafka-python's producer: the first send makes the topic, all arrive",
         || {
             for n in 1..=7 {
-                one.types(&format!("first {n}"))?;
+                one.write_line(&format!("first {n}"))?;
                 std::thread::sleep(Duration::from_millis(150));
             }
             two.until("Received: first ", 7, SOON)?;
-            let said = site.tool("kafka-topics.sh --describe --topic helloworld")?.code(0)?;
-            said.out("PartitionCount: 2")?.out("ReplicationFactor: 2")?.seen()
+            let output = site.tool("kafka-topics.sh --describe --topic helloworld")?.code(0)?;
+            output.out("PartitionCount: 2")?.out("ReplicationFactor: 2")?.seen()
         },
     );
-    book.row("S3-06", "a first send to a new topic is acknowledged within a second", || {
-        let said = site.own.types(&format!(
+    checklist.row("S3-06", "a first send to a new topic is acknowledged within a second", || {
+        let output = site.own.run(&format!(
             "'{python}' -c \"from kafka import KafkaProducer; import time; p = KafkaProducer(bootstrap_servers='{BOTH}'); \
              t = time.time(); p.send('nobody-made-it', b'x').get(30); print('%d ms' % ((time.time() - t) * 1000))\""
         ))?;
-        let said = said.code(0)?;
-        let ms: u64 = said.stdout.trim().trim_end_matches(" ms").parse().with_context(|| said.stdout.clone())?;
+        let output = output.code(0)?;
+        let ms: u64 = output.stdout.trim().trim_end_matches(" ms").parse().with_context(|| output.stdout.clone())?;
         ensure!(ms < 1000, "{ms} ms");
         Ok(format!("acknowledged after {ms} ms"))
     });
-    book.row(
+    checklist.row(
         "S3-24 S3-13 S3-08",
         "describe through both servers: TABs, Elr, LastKnownElr, leaders 1 and 2",
         || {
-            let said = site.tool("kafka-topics.sh --describe --topic helloworld")?.code(0)?;
-            let lines: Vec<&str> = said.stdout.lines().collect();
+            let output = site.tool("kafka-topics.sh --describe --topic helloworld")?.code(0)?;
+            let lines: Vec<&str> = output.stdout.lines().collect();
             let head = "Topic: helloworld\tTopicId: ";
             ensure!(
                 lines[0].starts_with(head)
@@ -100,7 +100,7 @@ pub fn lecture(book: &mut Book, site: &Site<'_>, python: &str) -> Result<()> {
                 lines[0]
             );
             ensure!(lines[0].contains("segment.bytes=1073741824"), "{}", lines[0]);
-            let all = partitions(&said.stdout);
+            let all = partitions(&output.stdout);
             let leaders: Vec<&str> = all.iter().map(|p| p.1.as_str()).collect();
             ensure!(ids(&leaders.join(",")) == [1, 2], "leaders {leaders:?}");
             for (at, (_, leader, replicas, isr)) in all.iter().enumerate() {
@@ -114,12 +114,12 @@ pub fn lecture(book: &mut Book, site: &Site<'_>, python: &str) -> Result<()> {
             Ok(lines[1].trim().to_owned())
         },
     );
-    book.row("S3-22 S3-25", "the group: Kafka's columns, member ids, /host, lag 0", || {
+    checklist.row("S3-22 S3-25", "the group: Kafka's columns, member ids, /host, lag 0", || {
         let mut seen = String::new();
         until("a table with lag 0", SOON, || {
-            let said = site.tool("kafka-consumer-groups.sh --group mygroup --describe")?.code(0)?;
-            let rows = table(&said.stdout)?;
-            ensure!(rows.len() == 2, "{}", said.stdout);
+            let output = site.tool("kafka-consumer-groups.sh --group mygroup --describe")?.code(0)?;
+            let rows = table(&output.stdout)?;
+            ensure!(rows.len() == 2, "{}", output.stdout);
             for row in &rows {
                 ensure!(row[6].starts_with("kafka-python-2.0.2-") && row[6].len() == 19 + 36, "{row:?}");
                 ensure!(row[7] == "/192.168.56.1" && row[8] == "kafka-python-2.0.2", "{row:?}");
@@ -132,24 +132,28 @@ pub fn lecture(book: &mut Book, site: &Site<'_>, python: &str) -> Result<()> {
         })?;
         Ok(seen)
     });
-    others(book, site, python);
-    watched(book, site);
-    spare(book, site, python);
-    vanish(book, site, two);
+    others(checklist, site, python);
+    watched(checklist, site);
+    spare(checklist, site, python);
+    vanish(checklist, site, two);
     let _ = one.end("INT");
     Ok(())
 }
 
-fn printed(book: &mut Book, site: &Site<'_>, python: &str) {
-    book.row("S3-23 T-19", "as printed it is a SyntaxError here; with other quotes it is compiled", || {
-        let pc = site.pc.shell(site.pc.work());
-        fs::write(site.pc.work().join("printed.py"), CONSUMER)?;
-        fs::write(site.pc.work().join("fixed.py"), fixed())?;
-        let said = pc.types(&format!("'{python}' printed.py"))?;
-        let said = said.code(1)?.err("SyntaxError")?;
-        pc.types(&format!("'{python}' -m py_compile fixed.py"))?.code(0)?;
-        Ok(said.line("SyntaxError"))
-    });
+fn printed(checklist: &mut Checklist, site: &Site<'_>, python: &str) {
+    checklist.row(
+        "S3-23 T-19",
+        "as printed it is a SyntaxError here; with other quotes it is compiled",
+        || {
+            let pc = site.pc.shell(site.pc.work());
+            fs::write(site.pc.work().join("printed.py"), CONSUMER)?;
+            fs::write(site.pc.work().join("fixed.py"), fixed())?;
+            let output = pc.run(&format!("'{python}' printed.py"))?;
+            let output = output.code(1)?.err("SyntaxError")?;
+            pc.run(&format!("'{python}' -m py_compile fixed.py"))?.code(0)?;
+            Ok(output.line("SyntaxError"))
+        },
+    );
 }
 
 /// Checks the blank line, header and column widths of a group description, and returns its rows.
@@ -178,65 +182,66 @@ pub fn table(text: &str) -> Result<Vec<Vec<String>>> {
     Ok(rows)
 }
 
-fn others(book: &mut Book, site: &Site<'_>, python: &str) {
-    book.row("S3-25", "an unknown group and one without members, in Kafka's words", || {
-        let said = site.tool("kafka-consumer-groups.sh --group nobody --describe")?;
-        said.says("Error: Consumer group 'nobody' does not exist.")?;
+fn others(checklist: &mut Checklist, site: &Site<'_>, python: &str) {
+    checklist.row("S3-25", "an unknown group and one without members, in Kafka's words", || {
+        let output = site.tool("kafka-consumer-groups.sh --group nobody --describe")?;
+        output.prints("Error: Consumer group 'nobody' does not exist.")?;
         let once = format!(
             "from kafka import KafkaConsumer; c = KafkaConsumer('helloworld', bootstrap_servers='{BOTH}', group_id='left', \
              auto_offset_reset='earliest', consumer_timeout_ms=8000); n = 0\nfor m in c:\n  n += 1\n  if n == 7: break\nc.commit(); c.close()"
         );
         fs::write(site.pc.work().join("once.py"), once)?;
-        site.pc.types(&format!("'{python}' once.py"))?.code(0)?;
-        let said = site.tool("kafka-consumer-groups.sh --group left --describe")?.code(0)?;
-        let said = said.err("Consumer group 'left' has no active members.")?;
-        let rows = table(&said.stdout)?;
+        site.pc.run(&format!("'{python}' once.py"))?.code(0)?;
+        let output = site.tool("kafka-consumer-groups.sh --group left --describe")?.code(0)?;
+        let output = output.err("Consumer group 'left' has no active members.")?;
+        let rows = table(&output.stdout)?;
         ensure!(rows.iter().all(|r| r[6] == "-" && r[7] == "-" && r[8] == "-"), "dashes: {rows:?}");
         Ok(rows[0].join(" "))
     });
 }
 
-fn watched(book: &mut Book, site: &Site<'_>) {
-    book.row("S3-26 T-13", "watch -n 1 shows it; one run in less than 50 ms; no colour codes", || {
+fn watched(checklist: &mut Checklist, site: &Site<'_>) {
+    checklist.row("S3-26 T-13", "watch -n 1 shows it; one run in less than 50 ms; no colour codes", || {
         let typed = format!("./bin/kafka-consumer-groups.sh --bootstrap-server {BOTH} --group mygroup --describe");
         // `watch` needs a terminal.
-        let said = site.sh1.types(&format!(
+        let output = site.sh1.run(&format!(
             "timeout 4 script -qfc 'watch -n 1 \"{typed}\"' /dev/null < /dev/null"
         ))?;
-        said.out("CURRENT-OFFSET")?.out("mygroup")?;
-        let said = site.sh1.types(&typed)?.code(0)?;
-        ensure!(!said.stdout.contains('\u{1b}') && !said.stderr.contains('\u{1b}'), "colours");
-        let said = site.sh1.types(&format!(
+        output.out("CURRENT-OFFSET")?.out("mygroup")?;
+        let output = site.sh1.run(&typed)?.code(0)?;
+        ensure!(!output.stdout.contains('\u{1b}') && !output.stderr.contains('\u{1b}'), "colours");
+        let output = site.sh1.run(&format!(
             "for i in $(seq 21); do s=$(date +%s%N); {typed} > /dev/null; e=$(date +%s%N); echo $(( (e - s) / 1000 )); done | sort -n | sed -n '1p;11p'"
         ))?;
-        let figures: Vec<u64> = said.stdout.lines().filter_map(|l| l.trim().parse().ok()).collect();
-        let [best, median] = figures[..] else { anyhow::bail!("two figures: {}", said.stdout) };
+        let figures: Vec<u64> = output.stdout.lines().filter_map(|l| l.trim().parse().ok()).collect();
+        let [best, median] = figures[..] else { anyhow::bail!("two figures: {}", output.stdout) };
         // The best run shows the program's own time. The median includes other load on the machine.
         ensure!(best < 50_000, "{best} us at best, {median} us in the middle of 21 runs");
         Ok(format!("{best} us at best, {median} us in the middle of 21 runs"))
     });
-    book.row("T-13", "a live view of its own: --watch", || {
+    checklist.row("T-13", "a live view of its own: --watch", || {
         let typed = format!("timeout 3 ./bin/ottla status -b {BOTH} --watch");
-        let said = site.sh1.types(&typed)?;
+        let output = site.sh1.run(&typed)?;
         ensure!(
-            said.code == 124,
+            output.code == 124,
             "it goes on until stopped: exit {} {}{}",
-            said.code,
-            said.stdout,
-            said.stderr
+            output.code,
+            output.stdout,
+            output.stderr
         );
-        said.seen()
+        output.seen()
     });
 }
 
 /// More members than partitions.
-fn spare(book: &mut Book, site: &Site<'_>, python: &str) {
-    book.row("S3-35", "three members of two partitions: no partition twice, one member with 0", || {
+fn spare(checklist: &mut Checklist, site: &Site<'_>, python: &str) {
+    checklist.row("S3-35", "three members of two partitions: no partition twice, one member with 0", || {
         let more = [consumer(site, python, "second")?, consumer(site, python, "third")?];
         let mut seen = String::new();
         until("three members", SOON, || {
-            let said = site.tool("kafka-consumer-groups.sh --group mygroup --describe --members")?.code(0)?;
-            let counts: Vec<String> = said
+            let output =
+                site.tool("kafka-consumer-groups.sh --group mygroup --describe --members")?.code(0)?;
+            let counts: Vec<String> = output
                 .stdout
                 .lines()
                 .filter(|l| l.starts_with("mygroup"))
@@ -248,8 +253,8 @@ fn spare(book: &mut Book, site: &Site<'_>, python: &str) {
             Ok(counts == ["0", "1", "1"])
         })
         .with_context(|| seen.clone())?;
-        let said = site.tool("kafka-consumer-groups.sh --group mygroup --describe")?.code(0)?;
-        let rows = table(&said.stdout)?;
+        let output = site.tool("kafka-consumer-groups.sh --group mygroup --describe")?.code(0)?;
+        let rows = table(&output.stdout)?;
         let owned: Vec<&String> = rows.iter().filter(|r| r[2] != "-").map(|r| &r[2]).collect();
         ensure!(owned.len() == 2 && owned[0] != owned[1], "{rows:?}");
         for one in &more {
@@ -260,8 +265,8 @@ fn spare(book: &mut Book, site: &Site<'_>, python: &str) {
 }
 
 /// Tests that a killed consumer leaves its group by session timeout.
-fn vanish(book: &mut Book, site: &Site<'_>, last: Left<'_>) {
-    book.row(
+fn vanish(checklist: &mut Checklist, site: &Site<'_>, last: BackgroundProcess<'_>) {
+    checklist.row(
         "S3-39",
         "a consumer killed: gone from the group after its timeout, nothing above INFO in the logs",
         || {
@@ -272,8 +277,8 @@ fn vanish(book: &mut Book, site: &Site<'_>, last: Left<'_>) {
             let before = loud(&Site::logs(&site.sh1)?) + loud(&Site::logs(&site.sh2)?);
             last.end("KILL")?;
             let took = until("no member", Duration::from_secs(25), || {
-                let said = site.tool("kafka-consumer-groups.sh --group mygroup --describe")?.code(0)?;
-                Ok(said.stderr.contains("has no active members"))
+                let output = site.tool("kafka-consumer-groups.sh --group mygroup --describe")?.code(0)?;
+                Ok(output.stderr.contains("has no active members"))
             })?;
             let after = loud(&Site::logs(&site.sh1)?) + loud(&Site::logs(&site.sh2)?);
             ensure!(after == before, "{} new lines above INFO", after - before);

@@ -9,7 +9,7 @@ mod nodes;
 use anyhow::Result;
 
 use super::Release;
-use super::book::Book;
+use super::checklist::Checklist;
 use super::host::{Host, Lan, Shell};
 use crate::clients::python;
 use crate::machine::Need;
@@ -31,18 +31,18 @@ struct Site<'h> {
 
 impl Site<'_> {
     /// Runs a tool on the first VM with both bootstrap servers.
-    fn tool(&self, line: &str) -> Result<super::said::Said> {
+    fn tool(&self, line: &str) -> Result<super::command_output::CommandOutput> {
         let (tool, rest) = line.split_once(' ').unwrap_or((line, ""));
-        self.sh1.types(&format!("./bin/{tool} --bootstrap-server {BOTH} {rest}"))
+        self.sh1.run(&format!("./bin/{tool} --bootstrap-server {BOTH} {rest}"))
     }
 
     /// Returns all logs of a node.
     fn logs(shell: &Shell<'_>) -> Result<String> {
-        Ok(shell.types("cat logs/*")?.stdout)
+        Ok(shell.run("cat logs/*")?.stdout)
     }
 }
 
-pub fn replay(book: &mut Book, release: &Release) -> Result<()> {
+pub fn replay(checklist: &mut Checklist, release: &Release) -> Result<()> {
     let lan = Lan::new('d')?;
     // VirtualBox's two host-only networks, with a computer that is in both.
     let one = lan.machine("ubuntu-server", &["192.168.56.101/16"], "")?;
@@ -50,25 +50,25 @@ pub fn replay(book: &mut Book, release: &Release) -> Result<()> {
     let pc = lan.machine("notebook", &["192.168.56.1/16"], "")?;
     let site =
         Site { sh1: release.unpack(&one)?, sh2: release.unpack(&two)?, own: release.unpack(&pc)?, pc: &pc };
-    nodes::last_week(book, &site)?;
-    nodes::first(book, &site)?;
-    nodes::second(book, &site)?;
-    nodes::sockets(book, &site);
+    nodes::last_week(checklist, &site)?;
+    nodes::first(checklist, &site)?;
+    nodes::second(checklist, &site)?;
+    nodes::sockets(checklist, &site);
     let python = match Need::OlderPython.find() {
         Some(found) => Some(python::older_environment(&found)?.display().to_string()),
         None => {
             let reason = format!("the machine lacks {}", Need::OlderPython.how());
-            book.not_run("S3-21 S3-22 S3-23 T-19 S3-25 S3-26 S3-39", &reason);
+            checklist.not_run("S3-21 S3-22 S3-23 T-19 S3-25 S3-26 S3-39", &reason);
             None
         }
     };
     if let Some(python) = &python {
-        groups::lecture(book, &site, python)?;
+        groups::lecture(checklist, &site, python)?;
     }
-    clients::nifi(book, &site)?;
-    clients::files(book, &site)?;
-    failover::killed(book, &site, python.as_deref())?;
-    failover::controller_gone(book, &site)?;
-    nodes::stopping(book, &site);
+    clients::nifi(checklist, &site)?;
+    clients::files(checklist, &site)?;
+    failover::killed(checklist, &site, python.as_deref())?;
+    failover::controller_gone(checklist, &site)?;
+    nodes::stopping(checklist, &site);
     Ok(())
 }

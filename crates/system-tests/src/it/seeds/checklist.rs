@@ -37,13 +37,13 @@ impl Outcome {
 
 /// The observations of a run.
 #[derive(Default)]
-pub struct Book {
+pub struct Checklist {
     seen: BTreeMap<&'static str, Vec<Seen>>,
     /// The tutorials that were skipped or aborted, by row id prefix, with the reason.
     gaps: Vec<(&'static str, Outcome, String)>,
 }
 
-impl Book {
+impl Checklist {
     /// Runs a check of the space-separated rows `ids`, and records what it observed or how that differs from
     /// `expected`.
     pub fn row(&mut self, ids: &str, expected: &str, look: impl FnOnce() -> Result<String>) {
@@ -190,7 +190,7 @@ impl Book {
             let found = format!(
                 "{holds} of {all} rows and troubles of five tutorials hold, {differs} differ; the others cannot be tried"
             );
-            crate::results::judged("it seeds", &found)?;
+            crate::results::record_summary("it seeds", &found)?;
         }
         let file = process::target().join("system-tests/seeds/table.md");
         fs::create_dir_all(file.parent().expect("it has one"))?;
@@ -223,19 +223,20 @@ mod tests {
 
     #[test]
     fn a_row_holds_only_when_something_was_seen_and_nothing_differed() {
-        let mut book = Book::default();
-        book.row("S0-01 T-07", "a tree", || Ok("it is there".to_owned()));
-        book.row("T-07", "a link", || bail!("it is broken"));
-        book.not_run("S0-02", "no shell");
-        let is = |book: &Book, id: &str, outcome| assert!(book.outcome(id).0 == outcome, "{id}");
-        is(&book, "S0-01", Outcome::Holds);
-        is(&book, "T-07", Outcome::Differs);
-        is(&book, "S0-02", Outcome::NotRun);
-        is(&book, "S3-01", Outcome::Differs);
+        let mut checklist = Checklist::default();
+        checklist.row("S0-01 T-07", "a tree", || Ok("it is there".to_owned()));
+        checklist.row("T-07", "a link", || bail!("it is broken"));
+        checklist.not_run("S0-02", "no shell");
+        let is =
+            |checklist: &Checklist, id: &str, outcome| assert!(checklist.outcome(id).0 == outcome, "{id}");
+        is(&checklist, "S0-01", Outcome::Holds);
+        is(&checklist, "T-07", Outcome::Differs);
+        is(&checklist, "S0-02", Outcome::NotRun);
+        is(&checklist, "S3-01", Outcome::Differs);
         // The row may belong to a tutorial that was not selected.
-        book.gap("S1", false, "left out".to_owned());
-        is(&book, "S1-01", Outcome::NotRun);
-        is(&book, "S3-01", Outcome::NotRun);
-        is(&book, "T-07", Outcome::Differs);
+        checklist.gap("S1", false, "left out".to_owned());
+        is(&checklist, "S1-01", Outcome::NotRun);
+        is(&checklist, "S3-01", Outcome::NotRun);
+        is(&checklist, "T-07", Outcome::Differs);
     }
 }

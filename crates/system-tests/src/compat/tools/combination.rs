@@ -40,20 +40,20 @@ pub struct ToolOutput {
 
 /// A combination of tool and node implementations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Way {
+pub struct Combination {
     pub tool: System,
     pub node: System,
 }
 
 /// All four; the first one is what the others are compared with.
-pub const WAYS: [Way; 4] = [
-    Way { tool: System::Apache, node: System::Apache },
-    Way { tool: System::Ottla, node: System::Apache },
-    Way { tool: System::Ottla, node: System::Ottla },
-    Way { tool: System::Apache, node: System::Ottla },
+pub const COMBINATIONS: [Combination; 4] = [
+    Combination { tool: System::Apache, node: System::Apache },
+    Combination { tool: System::Ottla, node: System::Apache },
+    Combination { tool: System::Ottla, node: System::Ottla },
+    Combination { tool: System::Apache, node: System::Ottla },
 ];
 
-impl Way {
+impl Combination {
     pub fn name(self) -> &'static str {
         match (self.tool, self.node) {
             (System::Apache, System::Apache) => "Apache's tool on Apache",
@@ -75,7 +75,7 @@ impl Way {
 
 /// The environment of one combination: its running node and working directory.
 pub struct World {
-    pub way: Way,
+    pub combination: Combination,
     /// Killed when the world is dropped.
     _server: Server,
     /// The working directory of its tools.
@@ -88,8 +88,8 @@ pub struct World {
 
 impl World {
     /// Starts the way's node and prepares its directory.
-    pub fn start(way: Way, stage: Stage, ports: [u16; 3]) -> Result<World> {
-        let mut site = Site::fresh(&format!("compat-tools/{}/{}", stage.name(), way.directory()))?
+    pub fn start(combination: Combination, stage: Stage, ports: [u16; 3]) -> Result<World> {
+        let mut site = Site::fresh(&format!("compat-tools/{}/{}", stage.name(), combination.directory()))?
             .with("group.min.session.timeout.ms", "1000")
             // Four nodes share a busy machine, so a late heartbeat must not fence a broker.
             .with("broker.session.timeout.ms", "120000")
@@ -100,10 +100,10 @@ impl World {
             .with("share.coordinator.state.topic.min.isr", "1");
         let login;
         [site.port, site.controller_port, login] = ports;
-        let site = stage.configure(site, way.node, login);
+        let site = stage.configure(site, combination.node, login);
         let dir = site.dir.join("work");
         fs::create_dir_all(&dir)?;
-        let server = Server::start_within(way.node, &site, START)?;
+        let server = Server::start_within(combination.node, &site, START)?;
         let names = [
             ("b", site.bootstrap()),
             ("c", format!("localhost:{}", site.controller_port)),
@@ -117,7 +117,7 @@ impl World {
             ("properties", site.properties().display().to_string()),
         ];
         let names = names.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-        let world = World { way, _server: server, dir, names, marks: 0 };
+        let world = World { combination, _server: server, dir, names, marks: 0 };
         if stage == Stage::Secured {
             for user in stage::USERS {
                 world.write(&format!("{user}.properties"), &stage::login(user))?;
@@ -183,7 +183,7 @@ impl World {
         ensure!(
             answer.code == expected,
             "{}: {} {:?} ended with {:?}\n{}{}",
-            self.way.name(),
+            self.combination.name(),
             setup.tool,
             setup.words,
             answer.code,
@@ -211,7 +211,7 @@ impl World {
         ensure!(
             answer.code == Some(0),
             "{}: members {words:?}: {:?}\n{}",
-            self.way.name(),
+            self.combination.name(),
             answer.code,
             answer.err
         );
@@ -244,11 +244,11 @@ impl World {
         let words = self.fill_all(&run.words);
         let input = self.fill(&run.input);
         let interrupt = match (&run.until, run.interrupt) {
-            (Some(text), _) => Interrupt::Said(text),
+            (Some(text), _) => Interrupt::OnOutput(text),
             (None, Some(after)) => Interrupt::After(after),
             (None, None) => Interrupt::Never,
         };
-        match self.way.tool {
+        match self.combination.tool {
             System::Apache if !apache.process => {
                 apache.jvm.run(peers::class(tool)?, &words, &input, run.limit, run.interrupt)
             }
@@ -286,8 +286,8 @@ impl World {
         let typed = input.to_owned();
         // Write on another thread, so that a tool that does not read its input cannot block the test.
         thread::spawn(move || stdin.write_all(typed.as_bytes()));
-        let out = Said::of(child.stdout.take().context("its output")?);
-        let err = Said::of(child.stderr.take().context("its errors")?);
+        let out = OutputBuffer::of(child.stdout.take().context("its output")?);
+        let err = OutputBuffer::of(child.stderr.take().context("its errors")?);
         let code = ended(&mut child, limit, interrupt, &out)?;
         Ok(ToolOutput { code, out: out.whole()?, err: err.whole()? })
     }
@@ -308,17 +308,17 @@ enum Interrupt<'t> {
     Never,
     After(Duration),
     /// As soon as standard output contains this text.
-    Said(&'t str),
+    OnOutput(&'t str),
 }
 
 /// A process's output so far.
-struct Said {
+struct OutputBuffer {
     bytes: Arc<Mutex<Vec<u8>>>,
     reader: thread::JoinHandle<()>,
 }
 
-impl Said {
-    fn of(mut stream: impl Read + Send + 'static) -> Said {
+impl OutputBuffer {
+    fn of(mut stream: impl Read + Send + 'static) -> OutputBuffer {
         let bytes = Arc::<Mutex<Vec<u8>>>::default();
         let to = bytes.clone();
         let reader = thread::spawn(move || {
@@ -327,7 +327,7 @@ impl Said {
                 to.lock().expect("not poisoned").extend_from_slice(&piece[..count]);
             }
         });
-        Said { bytes, reader }
+        OutputBuffer { bytes, reader }
     }
 
     fn has(&self, text: &str) -> bool {
@@ -342,13 +342,18 @@ impl Said {
 }
 
 /// The exit code as a shell gives it (130 after SIGINT); None when it had to be killed.
-fn ended(child: &mut Child, limit: Duration, interrupt: Interrupt<'_>, out: &Said) -> Result<Option<i32>> {
+fn ended(
+    child: &mut Child,
+    limit: Duration,
+    interrupt: Interrupt<'_>,
+    out: &OutputBuffer,
+) -> Result<Option<i32>> {
     use std::os::unix::process::ExitStatusExt as _;
     let start = Instant::now();
     let mut status = match interrupt {
         Interrupt::Never => None,
         Interrupt::After(after) => process::wait(child, after)?,
-        Interrupt::Said(text) => loop {
+        Interrupt::OnOutput(text) => loop {
             let status = process::wait(child, Duration::from_millis(50))?;
             if status.is_some() || start.elapsed() > limit || out.has(text) {
                 break status;

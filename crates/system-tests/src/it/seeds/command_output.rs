@@ -9,7 +9,7 @@ use crate::process::Output;
 
 /// A finished command.
 #[derive(Clone, Debug)]
-pub struct Said {
+pub struct CommandOutput {
     pub typed: String,
     /// The exit status as a shell reports it: 128 plus the signal number if the command was killed.
     pub code: i32,
@@ -18,11 +18,11 @@ pub struct Said {
     pub took: Duration,
 }
 
-impl Said {
-    pub fn new(typed: &str, output: Output, took: Duration) -> Said {
+impl CommandOutput {
+    pub fn new(typed: &str, output: Output, took: Duration) -> CommandOutput {
         let status = output.status;
         let code = status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default());
-        Said { typed: typed.to_owned(), code, stdout: output.stdout, stderr: output.stderr, took }
+        CommandOutput { typed: typed.to_owned(), code, stdout: output.stdout, stderr: output.stderr, took }
     }
 
     fn shown(&self) -> String {
@@ -37,51 +37,51 @@ impl Said {
     }
 
     /// Asserts the exit status.
-    pub fn code(self, code: i32) -> Result<Said> {
+    pub fn code(self, code: i32) -> Result<CommandOutput> {
         ensure!(self.code == code, "exit {code} expected: {}", self.shown());
         Ok(self)
     }
 
-    pub fn out(self, word: &str) -> Result<Said> {
+    pub fn out(self, word: &str) -> Result<CommandOutput> {
         ensure!(self.stdout.contains(word), "stdout lacks `{word}`: {}", self.shown());
         Ok(self)
     }
 
-    pub fn err(self, word: &str) -> Result<Said> {
+    pub fn err(self, word: &str) -> Result<CommandOutput> {
         ensure!(self.stderr.contains(word), "stderr lacks `{word}`: {}", self.shown());
         Ok(self)
     }
 
     /// Asserts that standard output or standard error contains `word`.
-    pub fn says(self, word: &str) -> Result<Said> {
+    pub fn prints(self, word: &str) -> Result<CommandOutput> {
         let both = self.stdout.contains(word) || self.stderr.contains(word);
         ensure!(both, "the output lacks `{word}`: {}", self.shown());
         Ok(self)
     }
 
-    pub fn lacks(self, word: &str) -> Result<Said> {
+    pub fn lacks(self, word: &str) -> Result<CommandOutput> {
         let neither = !self.stdout.contains(word) && !self.stderr.contains(word);
         ensure!(neither, "the output contains `{word}`: {}", self.shown());
         Ok(self)
     }
 
-    pub fn no_out(self) -> Result<Said> {
+    pub fn no_out(self) -> Result<CommandOutput> {
         ensure!(self.stdout.is_empty(), "stdout is not empty: {}", self.shown());
         Ok(self)
     }
 
-    pub fn no_err(self) -> Result<Said> {
+    pub fn no_err(self) -> Result<CommandOutput> {
         ensure!(self.stderr.is_empty(), "stderr is not empty: {}", self.shown());
         Ok(self)
     }
 
-    pub fn within(self, limit: Duration) -> Result<Said> {
+    pub fn within(self, limit: Duration) -> Result<CommandOutput> {
         ensure!(self.took <= limit, "within {limit:?}, not {:?}: {}", self.took, self.shown());
         Ok(self)
     }
 
     /// Asserts a custom condition.
-    pub fn that(self, what: &str, so: impl FnOnce(&Said) -> bool) -> Result<Said> {
+    pub fn that(self, what: &str, so: impl FnOnce(&CommandOutput) -> bool) -> Result<CommandOutput> {
         ensure!(so(&self), "{what}: {}", self.shown());
         Ok(self)
     }
