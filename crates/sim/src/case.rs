@@ -1,4 +1,4 @@
-//! A seed of a kind of world, perhaps with less in it than the seed has drawn.
+//! A test case: a kind of simulation, a seed, and optional reductions of the seed's plan.
 
 use std::fmt;
 
@@ -6,26 +6,26 @@ use clap::ValueEnum as _;
 
 use crate::{cluster, plan};
 
-/// What is simulated.
+/// The kind of simulation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Kind {
     /// The metadata quorum alone.
     Quorum,
     /// Controllers, brokers, partitions and clients.
     Cluster,
-    /// The same with consumer groups.
+    /// A cluster with classic consumer groups.
     Groups,
-    /// The same with workers that read, write and commit in transactions.
+    /// A cluster with transactional consume-transform-produce workers.
     Transactions,
-    /// One with or without those, whose nodes compact their logs.
+    /// A cluster with log compaction, with or without groups and workers.
     Compaction,
-    /// Consumer groups of the protocol in which the coordinator says who reads what (KIP-848).
+    /// Consumer groups with server-side assignment (KIP-848).
     Consumers,
-    /// Streams groups (KIP-1071), and consumer groups beside them.
+    /// Streams groups (KIP-1071) alongside consumer groups.
     Streams,
     /// Share groups (KIP-932).
     Shares,
-    /// People who read and write as access control lets them.
+    /// Principals that read and write subject to ACLs.
     Principals,
 }
 
@@ -45,25 +45,25 @@ impl fmt::Display for Kind {
     }
 }
 
-/// What is taken away from what a seed draws.
+/// Reductions of a seed's plan, used to minimize a failing case.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Less {
-    /// Kinds of trouble that do not come.
+    /// The disabled fault types.
     pub without: Vec<String>,
-    /// Trouble ends by then, in milliseconds.
+    /// The time at which fault injection ends, in milliseconds.
     pub until_ms: Option<i64>,
-    /// At most so many clients and partitions, and so many brokers beside the least.
+    /// A limit on the number of clients, partitions and extra brokers.
     pub most: Option<usize>,
 }
 
-/// A run.
+/// The input of one run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Case {
-    /// What is simulated.
+    /// The kind of simulation.
     pub kind: Kind,
     /// The seed.
     pub seed: u64,
-    /// What is taken away.
+    /// The reductions of the seed's plan.
     pub less: Less,
 }
 
@@ -90,12 +90,12 @@ impl Less {
 }
 
 impl Case {
-    /// A seed as it is drawn.
+    /// Creates a case without reductions.
     pub fn new(kind: Kind, seed: u64) -> Case {
         Case { kind, seed, less: Less::default() }
     }
 
-    /// A line of the corpus: kind, seed, and the options that take something away.
+    /// Parses a line of the corpus: kind, seed and reduction options.
     pub fn parse(line: &str) -> Option<Case> {
         let mut words = line.split_whitespace();
         let kind = Kind::from_str(words.next()?, false).ok()?;
@@ -112,7 +112,7 @@ impl Case {
         Some(case)
     }
 
-    /// Cases with one thing less in them.
+    /// Returns the cases that are one reduction smaller.
     pub(crate) fn smaller(&self) -> Vec<Case> {
         let (troubles, trouble_ms) = self.drawn();
         let with = |change: &dyn Fn(&mut Less)| {
@@ -128,7 +128,7 @@ impl Case {
         smaller
     }
 
-    /// Kinds of trouble of this case, and how long it lasts.
+    /// Returns the fault types of this case and the length of its fault injection phase.
     fn drawn(&self) -> (Vec<String>, i64) {
         match self.kind {
             Kind::Quorum => {
@@ -146,7 +146,7 @@ impl Case {
 }
 
 impl fmt::Display for Case {
-    /// As options of the program.
+    /// Formats the case as command line options.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "--only {} --seed {}", self.kind, self.seed)?;
         if !self.less.without.is_empty() {

@@ -1,4 +1,4 @@
-//! What of a node would be left if its power went now and took all it may.
+//! Computes the state that a node would keep if it lost power now and all unsynced writes were lost.
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -15,30 +15,30 @@ pub const DIRECTORY: &str = "/d";
 /// The metadata partition's directory.
 static PARTITION: LazyLock<PathBuf> = LazyLock::new(|| Path::new(DIRECTORY).join(METADATA_DIRECTORY));
 
-/// One of the things that promises stand on.
+/// A piece of durable Raft state.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Durable {
     /// `quorum-state`.
     Election(Option<Election>),
-    /// Where the log would end.
+    /// The log end offset after a power loss.
     LogEnd(i64),
 }
 
 impl Durable {
-    /// The vote and epoch.
+    /// Reads the durable vote and epoch.
     pub fn election(disk: &SimDisk) -> Durable {
         let path = PARTITION.join(state_file::FILE_NAME);
         let bytes = disk.durable(&path, <[u8]>::to_vec);
         Durable::Election(bytes.and_then(|bytes| state_file::parse(&String::from_utf8_lossy(&bytes)).ok()))
     }
 
-    /// The log's end.
+    /// Reads the durable log end offset.
     pub fn log(disk: &SimDisk) -> Durable {
         Durable::LogEnd(log_end(disk))
     }
 }
 
-/// Where the log, or the newest snapshot if that goes further, would end.
+/// Returns the durable end offset of the log, or of the latest snapshot if that is higher.
 pub fn log_end(disk: &SimDisk) -> i64 {
     let (mut newest, mut end, mut goes_on) = (0, None, true);
     disk.durable_files(&PARTITION, |name, bytes| {
@@ -48,7 +48,7 @@ pub fn log_end(disk: &SimDisk) -> i64 {
             newest = newest.max(base);
         }
         if name.ends_with(".log") && goes_on {
-            // The first that is not there, or does not follow, ends the log.
+            // The log ends at the first segment that is missing or not contiguous.
             let follows = end.is_none_or(|end| end == base);
             let reached = bytes.filter(|_| follows).map(|bytes| walk(base, bytes));
             goes_on = reached.is_some();
@@ -58,7 +58,7 @@ pub fn log_end(disk: &SimDisk) -> i64 {
     end.unwrap_or(0).max(newest)
 }
 
-/// The offset after the last whole batch.
+/// Returns the offset after the last complete batch.
 fn walk(start: i64, bytes: &[u8]) -> i64 {
     let (mut end, mut position) = (start, 0);
     while let Some(rest) = bytes.get(position..).filter(|rest| rest.len() >= 61)

@@ -1,4 +1,4 @@
-//! One node of the simulated cluster: a disk, a process on it that comes and goes, clocks that may be wrong.
+//! A node of the quorum simulation: a disk, a process that can crash and restart, and a skewed clock.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,9 +16,9 @@ use crate::plan::{Plan, Trouble};
 
 /// Wall clock at the beginning of every run.
 const EPOCH_MS: i64 = 1_700_000_000_000;
-/// Ports of addresses in the voter set; a node that moved listens 100 further up.
+/// The first port of the voters' addresses. Each move adds 100 to a node's port.
 pub const PORT: u16 = 9000;
-/// Ports of names that follow a node wherever it moves, for bootstrap servers.
+/// The first port of the bootstrap addresses, which keep working when a node moves.
 pub const ALIAS_PORT: u16 = 8000;
 
 /// One node.
@@ -26,26 +26,26 @@ pub struct Host {
     index: usize,
     /// Its disk, which outlives every process.
     pub disk: SimDisk,
-    /// What the process says.
+    /// The outputs of the process.
     pub said: Outbox,
     /// The process, if it runs.
     pub replica: Option<Replica<Machine, Wire>>,
     log_dir: Option<LogDir>,
-    /// A snapshot in the making.
+    /// The snapshot being written.
     pub snapshot: Option<(SnapshotWriter, State)>,
-    /// Counts processes.
+    /// Incremented at each process start.
     pub incarnation: u64,
-    /// When the process asked to be woken.
+    /// The deadline of the next Raft timer.
     pub wake: i64,
-    /// Until then it does nothing: it waits for its disk, or was stopped.
+    /// The time until which the process is paused or blocked on its disk.
     pub held_until: i64,
-    /// What a sync takes.
+    /// The duration of an fsync.
     pub sync_ms: i64,
-    /// How wrong its wall clock is.
+    /// The skew of the wall clock.
     pub skew_ms: i64,
-    /// How often it has moved to another address.
+    /// The number of address changes.
     pub moves: u16,
-    /// The call to its disk that was last planned to fail.
+    /// The index of the last disk call that was scheduled to fail.
     struck: Option<u64>,
 }
 
@@ -63,7 +63,7 @@ fn voter(index: usize, moves: u16) -> Voter {
 }
 
 impl Host {
-    /// A machine with a formatted disk and nothing running.
+    /// Creates a stopped node with a formatted disk.
     pub fn new(index: usize, plan: &Plan) -> anyhow::Result<Host> {
         let disk = SimDisk::new();
         disk.create_dir(Path::new(DIRECTORY))?;
@@ -96,7 +96,7 @@ impl Host {
         Time { monotonic: now, wall: EPOCH_MS + now + self.skew_ms }
     }
 
-    /// Where it listens.
+    /// Returns the port that the node listens on.
     pub fn port(&self) -> u16 {
         PORT + self.index as u16 + 100 * self.moves
     }
@@ -127,7 +127,7 @@ impl Host {
         config
     }
 
-    /// Starts the process on what the disk holds.
+    /// Starts the process from the state on disk.
     pub fn start(&mut self, plan: &Plan, now: i64, seed: u64) -> anyhow::Result<()> {
         self.incarnation += 1;
         self.wake = i64::MAX;
@@ -136,7 +136,7 @@ impl Host {
         let options = DirOptions { disk: Arc::new(self.disk.clone()), ..DirOptions::default() };
         let log_dir = LogDir::open(Path::new(DIRECTORY), options)?;
         let clean = log_dir.clean_shutdown()?.is_some();
-        // As the server does: what happens from here on may end in a crash.
+        // Remove the marker as the server does, because the process may crash from here on.
         log_dir.forget_clean_shutdown()?;
         let config = ReplicaConfig {
             log_dir: log_dir.clone(),
@@ -154,7 +154,7 @@ impl Host {
         Ok(())
     }
 
-    /// Makes a call to the disk fail, if there is not one that is going to already.
+    /// Schedules a disk call to fail, unless a failure is already pending.
     pub fn strike(&mut self, call: u64, fault: Fault) {
         if self.struck.is_none_or(|planned| planned < self.disk.calls()) {
             self.struck = Some(call);
@@ -162,18 +162,18 @@ impl Host {
         }
     }
 
-    /// Whether a planned failure has happened to the process that runs.
+    /// Returns true if an injected disk fault has hit the running process.
     pub fn disk_was_struck(&self) -> bool {
         self.struck.is_some_and(|planned| planned < self.disk.calls())
     }
 
-    /// No more failures.
+    /// Cancels all disk faults.
     pub fn forgive_disk(&mut self) {
         self.disk.forgive();
         self.struck = None;
     }
 
-    /// The process is gone from one moment to the next. The machine goes on.
+    /// Kills the process. Unsynced writes survive.
     pub fn kill(&mut self) {
         if self.disk_was_struck() {
             self.struck = None;
@@ -184,7 +184,7 @@ impl Host {
         self.wake = i64::MAX;
     }
 
-    /// The machine loses its power, and what was not synced with it.
+    /// Simulates a power loss, in which unsynced writes may be lost.
     pub fn cut_power(&mut self, seed: u64) {
         self.disk.power_off();
         self.struck = None;
@@ -192,7 +192,7 @@ impl Host {
         self.disk.power_on(seed);
     }
 
-    /// Ends a process that was told to stop, as the server does.
+    /// Completes a clean shutdown, as the server does.
     pub fn close(&mut self, now: i64) -> anyhow::Result<()> {
         let time = self.time(now);
         let replica = self.replica.take().context("nothing runs")?;

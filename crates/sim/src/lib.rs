@@ -1,27 +1,28 @@
 #![doc = include_str!("../README.md")]
 //!
-//! ## Inside
+//! ## Structure
 //!
-//! There is one thread, no clock and no source of chance but the seed, so a seed that fails fails every time, on every machine.
+//! The simulator runs on one thread with a virtual clock, and the seed is its only source of randomness. A
+//! seed that fails does so every time, on every machine.
 //!
-//! Several kinds of world are simulated: the metadata quorum alone, with everything that may happen to voters, in the rooms
-//! below; and a whole cluster on top of such a quorum, alone or with groups, transactions and more, in `cluster`.
+//! There are two simulations. The top-level modules simulate the metadata quorum alone. `cluster` simulates a
+//! whole cluster on top of such a quorum, optionally with groups, transactions and other workloads.
 //!
-//! | room | holds |
+//! | Module | Contents |
 //! |---|---|
-//! | `plan` | what a seed stands for: nodes, kinds of trouble, sizes |
-//! | `world` | the events, one after the other; what a step did and said |
+//! | `plan` | the parameters drawn from a seed: nodes, fault types, sizes |
+//! | `world` | the event loop |
 //! | `host` | one node: disk, process, clocks |
-//! | `queue` | events to come |
-//! | `network` | loss, delay, duplication, cuts |
-//! | `troubles` | kills, power cuts, partitions, slow disks, voter changes ... |
-//! | `machine`, `proposals` | the state machine under the quorum, and who writes to it |
-//! | `durable` | what a power cut would leave, to judge promises by |
-//! | `invariants/` | what must hold, one file each |
-//! | `case` | a seed of a kind of world, perhaps with less in it |
-//! | `run` | one seed, many seeds, each seed twice, the corpus, smaller cases |
+//! | `queue` | scheduled events |
+//! | `network` | loss, delay, duplication, partitions |
+//! | `faults` | crashes, power loss, partitions, slow disks, voter changes and more |
+//! | `machine`, `proposals` | the replicated state machine and its workload |
+//! | `durable` | the state that would survive a power loss |
+//! | `invariants/` | the invariants, one per file |
+//! | `case` | a simulation kind and a seed, optionally reduced |
+//! | `run` | running seeds and the corpus, the determinism check, shrinking |
 //! | `cluster` | controllers, brokers, partitions and clients |
-//! | `mutants` | bugs put in on purpose, which must be found |
+//! | `mutants` | injected bugs that the simulator must find |
 
 // Not published: `pub` here means "for the rest of the simulator".
 #![allow(unreachable_pub)]

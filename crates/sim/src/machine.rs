@@ -1,5 +1,5 @@
-//! The state machine under the quorum: counts and hashes what is committed, so that two nodes (or a snapshot and
-//! the log it stands for) are compared by comparing sixteen bytes.
+//! The state machine of the quorum simulation. It counts and hashes the committed records, so that comparing
+//! two nodes, or a snapshot and its log, takes sixteen bytes.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use crate::durable::Durable;
 use crate::proposals::Outcome;
 
-/// What the machine has become after some offset.
+/// The state after some offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct State {
     /// Records applied.
@@ -34,7 +34,7 @@ impl State {
         self
     }
 
-    /// As the first record of a snapshot.
+    /// Encodes the state as the first record of a snapshot.
     pub fn encode(&self) -> Bytes {
         [self.count.to_be_bytes(), self.hash.to_be_bytes()].concat().into()
     }
@@ -46,24 +46,24 @@ impl State {
     }
 }
 
-/// What a replica said and did during one step, in order.
+/// An output of a replica during one step.
 #[derive(Debug)]
 pub enum Said {
-    /// A request for another node, with what was durable here when it left.
+    /// A request to another node, with the durable state at the time it was sent.
     Request { to: Destination, correlation: u64, request: Request, durable: Option<Durable> },
-    /// The answer to the request that came under this ticket.
+    /// The response to the request with this ticket.
     Answer { ticket: u64, response: Response, durable: Option<Durable> },
     /// A batch was committed, and the state after it.
     Committed { batch: Committed, state: State },
-    /// The machine started over from a snapshot.
+    /// The state machine loaded a snapshot.
     Loaded { end_offset: i64, epoch: i32, state: State },
     /// Leadership as the state machine sees it.
     Leadership(Leadership),
-    /// What became of a proposal.
+    /// The outcome of a proposal.
     Proposed { number: u64, outcome: Outcome },
 }
 
-/// Where everything that a replica says is put down.
+/// Collects a replica's outputs, in order.
 pub type Outbox = Arc<Mutex<Vec<Said>>>;
 
 /// The listener of one node.
@@ -76,12 +76,12 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// A machine that has seen nothing.
+    /// Creates an empty state machine.
     pub fn new(said: Outbox) -> Machine {
         Machine { said, state: State::default(), applied: (0, 0) }
     }
 
-    /// What it has become.
+    /// Returns the current state.
     pub fn state(&self) -> State {
         self.state
     }
@@ -116,7 +116,7 @@ impl Listener for Machine {
     }
 }
 
-/// The way out of one node.
+/// The simulated transport of one node.
 #[derive(Debug)]
 pub struct Wire {
     said: Outbox,
@@ -126,7 +126,7 @@ pub struct Wire {
 }
 
 impl Wire {
-    /// A way out that looks at this disk whenever a promise leaves.
+    /// Creates a transport that captures the disk's durable state when a vote or fetch is sent.
     pub fn new(said: Outbox, disk: ottla_log::fs::SimDisk) -> Wire {
         Wire { said, disk, promised: -1 }
     }
@@ -134,7 +134,8 @@ impl Wire {
 
 impl Transport for Wire {
     fn send(&mut self, to: Destination, correlation: u64, request: Request) {
-        // A vote for itself, and "I have everything before this offset": both must be on disk by now.
+        // A node's vote for itself, and everything before a fetch offset, must be durable before the request
+        // is sent.
         let durable = match &request {
             Request::Vote(vote) if !vote.pre_vote => Some(Durable::election(&self.disk)),
             Request::Fetch(fetch) if fetch.offset != self.promised => {

@@ -1,4 +1,4 @@
-//! The simulator as a program: what `cargo xtask sim` runs.
+//! The simulator's command line, which `cargo xtask sim` runs.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -11,47 +11,47 @@ use ottla_sim::run::{self, Order, Summary, Verdict};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Runs a simulated cluster through trouble, one seed after the other, and stops at the first that fails.
+/// Runs a simulated cluster with fault injection, seed by seed, and stops at the first failure.
 #[derive(Parser, Debug)]
 #[command(name = "ottla-sim")]
 struct Arguments {
-    /// How many seeds
+    /// Number of seeds to run
     #[arg(long, default_value_t = 200)]
     seeds: u64,
     /// The first seed
     #[arg(long, default_value_t = 0)]
     first: u64,
-    /// One seed, with the tail of its trace
+    /// Replay one seed and print the tail of its trace
     #[arg(long)]
     seed: Option<u64>,
-    /// One kind of world [default: all]
+    /// Run only this kind of simulation [default: all]
     #[arg(long)]
     only: Option<Kind>,
-    /// Of one seed: leaves out these kinds of trouble
+    /// With --seed: disable these fault types
     #[arg(long, value_delimiter = ',')]
     without: Vec<String>,
-    /// Of one seed: ends trouble by then
+    /// With --seed: stop injecting faults at this simulated time
     #[arg(long)]
     until_ms: Option<i64>,
-    /// Of one seed: at most so many clients, partitions and brokers beside the least
+    /// With --seed: limit the number of clients, partitions and extra brokers
     #[arg(long)]
     most: Option<usize>,
-    /// Seeds until this time is over
+    /// Run seeds for this long instead of a fixed number
     #[arg(long)]
     minutes: Option<f64>,
-    /// Every seed two times: the traces must be the same
+    /// Run every seed twice and check that the traces are identical
     #[arg(long)]
     twice: bool,
-    /// Seeds at the same time [default: one for each processor]
+    /// Number of seeds to run in parallel [default: one per CPU]
     #[arg(long)]
     threads: Option<usize>,
-    /// Lines of the trace of a seed that failed or is replayed
+    /// Number of trace lines to print for a failed or replayed seed
     #[arg(long, default_value_t = 80)]
     tail: usize,
-    /// Puts every bug of the table in, one after the other: each must be found
+    /// Inject each known bug in turn and check that it is found
     #[arg(long)]
     mutants: bool,
-    /// Puts one bug in
+    /// Inject one bug
     #[arg(long)]
     mutant: Option<String>,
 }
@@ -63,7 +63,7 @@ fn main() -> ExitCode {
         Some(name) => match MUTANTS.iter().find(|mutant| mutant.name == name) {
             Some(mutant) => Some(mutant.name),
             None => {
-                eprintln!("no mutant '{name}'");
+                eprintln!("unknown mutant '{name}'");
                 return ExitCode::from(2);
             }
         },
@@ -98,7 +98,7 @@ fn order(arguments: &Arguments, kinds: Vec<Kind>, mutant: Option<&'static str>) 
     }
 }
 
-/// One seed, to be read.
+/// Replays one seed and prints the tail of its trace.
 fn replay(case: &Case, mutant: Option<&'static str>, tail: usize) -> bool {
     mutants::choose(mutant);
     let verdict = run::case(case, tail);
@@ -134,14 +134,14 @@ fn search(arguments: &Arguments, mutant: Option<&'static str>) -> bool {
     }
 }
 
-/// A seed that failed: how to see it again, and a smaller one that fails the same way.
+/// Reports a failed seed, how to replay it, and a minimized case with the same failure.
 fn tell(failed: &Verdict, mutant: Option<&'static str>, tail: usize) -> bool {
     println!("\n{} fails: {}", failed.case, failed.failure.as_deref().unwrap_or_default());
     let option = mutant.map_or(String::new(), |name| format!(" --mutant {name}"));
     println!("to replay it: cargo xtask sim {}{option}", failed.case);
     mutants::choose(mutant);
     let smaller = run::minimise(failed);
-    println!("\nmade smaller it fails with: {}", smaller.failure.as_deref().unwrap_or_default());
+    println!("\nthe minimized case fails with: {}", smaller.failure.as_deref().unwrap_or_default());
     println!("to replay that: cargo xtask sim {}{option}\n", smaller.case);
     for line in run::case(&smaller.case, tail).tail {
         println!("{line}");
@@ -161,7 +161,7 @@ fn report(summary: &Summary) {
     println!("{} events, {} writes acknowledged", summary.events, summary.acknowledged);
 }
 
-/// Every mutant: found or not.
+/// Runs every mutant and reports whether it was found.
 fn hunt(arguments: &Arguments) -> bool {
     let (mut found, mut hunted) = (0, 0);
     let kinds = kinds(arguments);

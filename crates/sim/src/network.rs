@@ -1,4 +1,4 @@
-//! Which messages arrive, when, and how often.
+//! The simulated network: message loss, delay, duplication and partitions.
 
 use std::collections::BTreeSet;
 
@@ -9,25 +9,25 @@ use crate::random::Random;
 pub struct Network {
     /// Directions that are cut, as (from, to).
     blocked: BTreeSet<(usize, usize)>,
-    /// Messages lost, of a thousand.
+    /// Lost messages per thousand.
     pub loss: u64,
-    /// Messages that arrive twice, of a thousand.
+    /// Duplicated messages per thousand.
     pub duplicates: u64,
-    /// The longest a message takes, in milliseconds.
+    /// The maximum latency, in milliseconds.
     pub delay_ms: i64,
     random: Random,
 }
 
-/// What a message takes on a network without trouble, at most.
+/// The maximum latency without faults.
 const QUIET_MS: i64 = 4;
 
 impl Network {
-    /// A network without trouble.
+    /// Creates a network without faults.
     pub fn new(random: Random) -> Network {
         Network { blocked: BTreeSet::new(), loss: 0, duplicates: 0, delay_ms: QUIET_MS, random }
     }
 
-    /// Ends all trouble.
+    /// Removes all faults.
     pub fn heal(&mut self) {
         *self = Network::new(self.random.clone());
     }
@@ -43,12 +43,12 @@ impl Network {
         self.block(other, one);
     }
 
-    /// Ends the cuts, not the rest.
+    /// Restores the blocked links; loss, duplication and delay remain.
     pub fn unblock(&mut self) {
         self.blocked.clear();
     }
 
-    /// Delays of the copies of a message that arrive; none if it is lost.
+    /// Returns the delay of each copy of a message that arrives; empty if it is lost.
     pub fn arrivals(&mut self, from: usize, to: usize) -> Vec<i64> {
         if self.blocked.contains(&(from, to)) || self.random.chance(self.loss) {
             return Vec::new();

@@ -1,44 +1,44 @@
-//! What a seed stands for: which nodes there are and what happens to them.
+//! The parameters of a quorum simulation, drawn from its seed.
 //!
-//! Every seed leaves out some kinds of trouble ("swarm testing"): a run in which everything happens all the time
-//! never gets deep into any of it.
+//! Each seed disables some fault types ("swarm testing"): a run with every fault enabled explores none of
+//! them deeply.
 
 use crate::random::Random;
 
-/// One kind of trouble.
+/// A fault type. The variant names are the values of `--without`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trouble {
-    /// `kill -9`: the process goes, the machine stays, unsynced writes are still there.
+    /// `kill -9`: the process dies, but unsynced writes survive.
     Kill,
-    /// The power goes between two steps.
+    /// Power loss between two steps.
     PowerCut,
-    /// The power goes in the middle of a call to the disk, so in the middle of a step.
+    /// Power loss during a disk call, in the middle of a step.
     PowerCutInCall,
     /// A call to the disk fails; the process stops.
     DiskError,
-    /// One node hears nobody and is heard by nobody.
+    /// One node is partitioned from all others.
     Isolate,
     /// One direction between two nodes is cut.
     OneWay,
-    /// The nodes fall into two halves.
+    /// The nodes are partitioned into two groups.
     Split,
     /// Some messages are lost.
     Loss,
     /// Some messages arrive twice.
     Duplicates,
-    /// Messages take up to two seconds and overtake each other.
+    /// Messages take up to two seconds and are reordered.
     Delay,
-    /// Syncs take long.
+    /// Fsyncs are slow.
     SlowDisk,
-    /// A process stops for a while and goes on (SIGSTOP, SIGCONT).
+    /// A process is paused and resumed (SIGSTOP, SIGCONT).
     Pause,
     /// A wall clock jumps.
     ClockJump,
-    /// A node stops as told and comes back.
+    /// A node shuts down cleanly and restarts.
     Shutdown,
-    /// The leader is told to step down.
+    /// The leader resigns.
     Resign,
-    /// A node makes a snapshot and drops the log before it.
+    /// A node takes a snapshot and deletes the log before it.
     Snapshot,
     /// A voter is added or removed.
     VoterChange,
@@ -70,30 +70,30 @@ const ALL: [Trouble; 18] = [
 /// The whole plan of a run.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// Nodes that are voters at first; they have the indices from 0 on.
+    /// The number of initial voters, which have the lowest indices.
     pub voters: usize,
-    /// Nodes that only fetch at first.
+    /// The number of initial observers.
     pub observers: usize,
     /// Voters are in the log (KIP-853), not in the configuration.
     pub dynamic: bool,
-    /// Nodes ask by themselves to become voters.
+    /// Whether observers join the voter set automatically.
     pub auto_join: bool,
-    /// How long there is trouble, in milliseconds.
+    /// The length of the fault injection phase, in milliseconds.
     pub trouble_ms: i64,
-    /// Longest pause between two troubles, in milliseconds.
+    /// The maximum interval between faults, in milliseconds.
     pub gap_ms: i64,
-    /// Kinds of trouble that this run has.
+    /// The enabled fault types.
     pub troubles: Vec<Trouble>,
     /// Longest pause between two proposals, in milliseconds.
     pub propose_ms: i64,
-    /// Bytes a follower fetches at most.
+    /// The maximum size of a fetch, in bytes.
     pub fetch_bytes: i32,
     /// Bytes of a segment.
     pub segment_bytes: u32,
 }
 
 impl Plan {
-    /// The plan that a seed begins with.
+    /// Returns the plan of a seed.
     pub fn of_seed(seed: u64) -> Plan {
         Plan::draw(&mut Random::new(seed))
     }
@@ -120,7 +120,7 @@ impl Plan {
         }
     }
 
-    /// Nodes in all.
+    /// Returns the total number of nodes.
     pub fn nodes(&self) -> usize {
         self.voters + self.observers
     }

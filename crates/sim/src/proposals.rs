@@ -1,17 +1,17 @@
-//! The workload: records that carry a number of their own, and what their proposer was told.
+//! The quorum workload: numbered records, and the outcomes reported to their proposers.
 
 use bytes::Bytes;
 use ottla_quorum::ProposeError;
 use ottla_raft::Proposed;
 
-/// What a proposer was told.
+/// The outcome of a proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// Committed, there.
+    /// Committed at this position.
     Acknowledged(Proposed),
     /// It is not in the log and never will be.
     Refused,
-    /// Nobody knows.
+    /// It may or may not be committed.
     Unknown,
 }
 

@@ -1,11 +1,11 @@
-//! What is going to happen: by its time, and of the same time what was put in first.
+//! The event queue, ordered by time and then by insertion.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// Events to come.
+/// The scheduled events.
 pub struct Queue<E> {
-    /// Time, number, and where the event lies.
+    /// Time, sequence number and index into `events`.
     order: BinaryHeap<Reverse<(i64, u64, usize)>>,
     events: Vec<Option<E>>,
     free: Vec<usize>,
@@ -16,7 +16,7 @@ impl<E> Queue<E> {
         Queue { order: BinaryHeap::new(), events: Vec::new(), free: Vec::new() }
     }
 
-    /// Puts one in. Numbers grow.
+    /// Adds an event. `number` must increase with each call.
     pub fn push(&mut self, at: i64, number: u64, event: E) {
         let place = self.free.pop().unwrap_or_else(|| {
             self.events.push(None);
@@ -26,7 +26,7 @@ impl<E> Queue<E> {
         self.order.push(Reverse((at, number, place)));
     }
 
-    /// Takes the next one out, if it comes by then, with its time.
+    /// Removes and returns the next event with its time, if it is due by `until`.
     pub fn pop(&mut self, until: i64) -> Option<(i64, E)> {
         let Reverse((at, _, place)) = *self.order.peek().filter(|next| next.0.0 <= until)?;
         self.order.pop();

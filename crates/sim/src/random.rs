@@ -1,4 +1,4 @@
-//! The only source of chance in a run: splitmix64 from the seed.
+//! The only source of randomness in a run: splitmix64, started from the seed.
 
 use ottla_records::random::splitmix64;
 
@@ -32,12 +32,12 @@ impl Random {
         low + self.below((high - low + 1).max(1) as u64) as i64
     }
 
-    /// True in this many of a thousand cases.
+    /// Returns true with a probability of `per_mille` in a thousand.
     pub fn chance(&mut self, per_mille: u64) -> bool {
         self.below(1000) < per_mille
     }
 
-    /// A generator of its own for a part of the run.
+    /// Returns an independent generator for one part of the run.
     pub fn fork(&mut self) -> Random {
         Random(self.bits())
     }

@@ -1,5 +1,6 @@
-//! One seed, judged: trouble first, with safety checked at every step; then quiet, and the cluster must live. Many
-//! seeds, the corpus of those that found something, and how a failing one is made smaller.
+//! Runs seeds and the regression corpus, and minimizes failing cases.
+//!
+//! A run first injects faults, checking safety at every step. It then heals the cluster and checks liveness.
 
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook};
@@ -16,22 +17,23 @@ use crate::world::World;
 
 /// Simulated time in which a healed cluster must have a leader that commits (invariant 10).
 const RECOVERY_MS: i64 = 30_000;
-/// Simulated time in which everybody must have everything after that.
+/// Simulated time in which all nodes must catch up after that.
 const CATCH_UP_MS: i64 = 20_000;
 
-/// Simulated time in which a healed cluster must take every client's writes again.
+/// Simulated time in which a healed cluster must accept every client's writes again.
 const SERVE_MS: i64 = 45_000;
 /// Simulated time in which all replicas must be in sync after that.
 const WHOLE_MS: i64 = 45_000;
-/// Simulated time in which share groups must be through with all records: some are forgotten by members, again and again.
+/// Simulated time in which share groups must finish all records. It is long because members repeatedly let
+/// locks expire.
 const THROUGH_MS: i64 = 150_000;
 
-/// What came of a seed.
+/// The result of one run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verdict {
-    /// Which.
+    /// The case that was run.
     pub case: Case,
-    /// What was broken, if anything.
+    /// The failure message, if the run failed.
     pub failure: Option<String>,
     /// Simulated milliseconds.
     pub simulated_ms: i64,
@@ -41,7 +43,7 @@ pub struct Verdict {
     pub digest: u64,
     /// Proposals that were acknowledged.
     pub acknowledged: u64,
-    /// The last lines of the trace, if they were asked for.
+    /// The last lines of the trace, if requested.
     pub tail: Vec<String>,
 }
 
@@ -49,7 +51,7 @@ thread_local! {
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Panics are verdicts here; nobody wants them printed by the thousand.
+/// Captures panic messages instead of printing them, because a panic is how a run fails.
 fn listen_to_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -87,11 +89,11 @@ pub fn case(case: &Case, keep: usize) -> Verdict {
     }
 }
 
-/// What was broken, if anything.
+/// Runs `live` and returns its panic message, if any.
 fn judge(live: impl FnOnce()) -> Option<String> {
     catch_unwind(AssertUnwindSafe(live)).err().map(|_| {
         let text = PANIC.with(|last| last.borrow_mut().take());
-        text.unwrap_or_else(|| "a panic without words".to_owned())
+        text.unwrap_or_else(|| "panic without a message".to_owned())
     })
 }
 
@@ -106,7 +108,7 @@ fn verdict(
     Verdict { case: case.clone(), failure, simulated_ms, events, digest, acknowledged, tail }
 }
 
-/// What a step left half done is not asked to clean up after itself.
+/// Leaks the world of a failed run, because destructors cannot be trusted after an interrupted step.
 fn forget_if_broken<W>(verdict: &Verdict, world: W) {
     if verdict.failure.is_some() {
         std::mem::forget(world);
@@ -119,7 +121,11 @@ fn live_cluster(world: &mut Cluster) {
     let (healed, before) = (world.now(), world.acknowledged_to_clients());
     while world.acknowledged_to_clients().iter().zip(&before).any(|(now, before)| *now < before + 2) {
         let alive = world.now() - healed < SERVE_MS;
-        assert!(alive, "invariant 10 broken: clients cannot write after trouble ended: {}", world.summary());
+        assert!(
+            alive,
+            "invariant 10 broken: clients cannot write after the faults ended: {}",
+            world.summary()
+        );
         world.run_until(world.now() + 250);
     }
     let before = (world.commits_of_groups(), world.commits_of_workers());
@@ -132,7 +138,7 @@ fn live_cluster(world: &mut Cluster) {
         let alive = world.now() - healed < SERVE_MS;
         assert!(
             alive,
-            "invariant 35 broken: groups and workers do not settle after trouble ended: {}",
+            "invariant 35 broken: groups and workers did not stabilize after the faults ended: {}",
             world.summary()
         );
         world.run_until(world.now() + 250);
@@ -141,17 +147,17 @@ fn live_cluster(world: &mut Cluster) {
     let served = world.now();
     while !world.is_whole() {
         let alive = world.now() - served < WHOLE_MS;
-        assert!(alive, "invariant 10 broken: not all replicas come into sync: {}", world.summary());
+        assert!(alive, "invariant 10 broken: not all replicas are in sync: {}", world.summary());
         world.run_until(world.now() + 250);
     }
     while !world.transactions_are_over() {
         let alive = world.now() - served < WHOLE_MS;
-        assert!(alive, "invariant 29 broken: a transaction does not end: {}", world.summary());
+        assert!(alive, "invariant 29 broken: a transaction did not complete: {}", world.summary());
         world.run_until(world.now() + 250);
     }
     while !world.shares_are_over() {
         let alive = world.now() - served < THROUGH_MS;
-        assert!(alive, "invariant 37 broken: records are handed out to nobody: {}", world.summary());
+        assert!(alive, "invariant 37 broken: some records were never delivered: {}", world.summary());
         world.run_until(world.now() + 250);
     }
     world.audit(true);
@@ -163,7 +169,7 @@ fn live(world: &mut World) {
     let (healed, before) = (world.now, world.invariants.acknowledged());
     while world.invariants.acknowledged() == before {
         let alive = world.now - healed < RECOVERY_MS;
-        assert!(alive, "invariant 10 broken: nothing commits after trouble ended: {}", world.summary());
+        assert!(alive, "invariant 10 broken: nothing commits after the faults ended: {}", world.summary());
         world.run_until(world.now + 250);
         if let Some(leader) = world.leader() {
             world.propose_at(leader);
@@ -172,12 +178,12 @@ fn live(world: &mut World) {
     let recovered = world.now;
     while !agreed(world) {
         let alive = world.now - recovered < CATCH_UP_MS;
-        assert!(alive, "invariant 11 broken: not everybody has everything: {}", world.summary());
+        assert!(alive, "invariant 11 broken: not all nodes caught up: {}", world.summary());
         world.run_until(world.now + 250);
     }
 }
 
-/// Everybody is up, has everything, and made the same of it.
+/// Returns true if every node is up and has caught up. Panics if their states differ.
 fn agreed(world: &mut World) -> bool {
     let (end, state) = (world.invariants.committed_end(), world.invariants.final_state());
     let mut all = true;
@@ -193,7 +199,7 @@ fn agreed(world: &mut World) -> bool {
     all
 }
 
-/// Many seeds and how they went.
+/// The totals of a range of seeds.
 #[derive(Debug, Default)]
 pub struct Summary {
     /// Seeds that were run.
@@ -204,28 +210,28 @@ pub struct Summary {
     pub events: u64,
     /// Proposals acknowledged.
     pub acknowledged: u64,
-    /// Real time from the first to the last.
+    /// Elapsed real time.
     pub took: Duration,
-    /// The seeds that failed, in order; the first is the first of all.
+    /// The failed runs, sorted by seed.
     pub failed: Vec<Verdict>,
 }
 
-/// What to run.
+/// The options for running a range of seeds.
 #[derive(Debug, Clone)]
 pub struct Order {
-    /// What is simulated, of each seed.
+    /// The simulations to run for each seed.
     pub kinds: Vec<Kind>,
     /// The first seed.
     pub first: u64,
-    /// How many, at most.
+    /// The maximum number of seeds.
     pub seeds: u64,
-    /// How long, at most.
+    /// The time limit.
     pub time: Option<Duration>,
-    /// Each seed two times, which must give the same trace.
+    /// Whether to run each seed twice and compare the traces.
     pub twice: bool,
-    /// Seeds at the same time.
+    /// The number of seeds to run in parallel.
     pub threads: usize,
-    /// The bug that is put in.
+    /// The bug to inject.
     pub mutant: Option<&'static str>,
 }
 
@@ -239,7 +245,7 @@ pub fn seeds(order: Order) -> Summary {
         loop {
             let number = next.fetch_add(1, Ordering::Relaxed);
             let late = order.time.is_some_and(|time| start.elapsed() >= time);
-            // Seeds before one that failed are finished: the first that fails is always the same.
+            // Seeds below a failed one still finish, so the first reported failure is deterministic.
             if late || number >= order.seeds || number >= stop.load(Ordering::Relaxed) {
                 return;
             }
@@ -279,7 +285,7 @@ fn once_or_twice(of: &Case, twice: bool) -> Verdict {
     verdict
 }
 
-/// Seeds that found something once: they run before any other.
+/// Returns the regression corpus: seeds that have found a bug. They run before all others.
 pub fn corpus() -> Vec<Case> {
     let lines = include_str!("../corpus.txt").lines();
     let lines = lines.map(|line| line.split('#').next().unwrap_or_default().trim());
@@ -289,7 +295,7 @@ pub fn corpus() -> Vec<Case> {
         .collect()
 }
 
-/// Runs all of those, on as many threads. Gives the first that fails.
+/// Runs the cases in parallel and returns the first that fails.
 pub fn known(cases: &[Case], mutant: Option<&'static str>, threads: usize) -> Option<Verdict> {
     let (next, failed) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     let work = || {
@@ -308,7 +314,8 @@ pub fn known(cases: &[Case], mutant: Option<&'static str>, threads: usize) -> Op
     cases.iter().find_map(|of| failed.iter().find(|verdict| verdict.case == *of)).cloned()
 }
 
-/// A smaller case that breaks the same rule: without kinds of trouble it does not need, shorter, with less in it.
+/// Shrinks a failing case to fewer fault types, a shorter run and fewer participants, keeping the same broken
+/// invariant.
 pub fn minimise(failed: &Verdict) -> Verdict {
     let rule = |verdict: &Verdict| {
         verdict.failure.as_deref().map(|text| text.split(':').next().unwrap_or_default().to_owned())

@@ -1,4 +1,4 @@
-//! What happened, in order: always as a hash, on demand as the last lines.
+//! The trace of a run: always hashed, and optionally kept as its last lines.
 
 use std::collections::VecDeque;
 use std::fmt::{Arguments, Write};
@@ -13,13 +13,13 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// An empty trace, of which this many of the last lines can be read afterwards.
+    /// Creates an empty trace that retains the last `keep` lines.
     pub fn new(keep: usize) -> Trace {
         let tail = (keep > 0).then(VecDeque::new);
         Trace { hash: Hash(0xcbf2_9ce4_8422_2325), events: 0, tail, limit: keep }
     }
 
-    /// Adds a line. Everything in it must follow from the seed: no address, no clock, no thread.
+    /// Adds a line. It must depend only on the seed, not on memory addresses, real time or threads.
     pub fn note(&mut self, now: i64, line: Arguments<'_>) {
         self.events += 1;
         writeln!(self.hash, "{now} {line}").expect("a hash takes everything");
@@ -31,12 +31,12 @@ impl Trace {
         }
     }
 
-    /// The hash of everything so far. Two runs of a seed must agree in it (invariant 44).
+    /// Returns the hash of the trace. Two runs of a seed must have the same hash (invariant 44).
     pub fn digest(&self) -> u64 {
         self.hash.0
     }
 
-    /// How many lines there were.
+    /// Returns the number of lines.
     pub fn events(&self) -> u64 {
         self.events
     }
@@ -47,7 +47,7 @@ impl Trace {
     }
 }
 
-/// Over the text, eight bytes at a time.
+/// Hashes text eight bytes at a time.
 #[derive(Debug)]
 struct Hash(u64);
 

@@ -1,4 +1,4 @@
-//! Trouble: one kind after the other, as the plan has it.
+//! Fault injection for the quorum simulation.
 
 use ottla_log::fs::Fault as DiskFault;
 use ottla_raft::Request;
@@ -7,11 +7,11 @@ use ottla_raft::message::{AddVoterRequest, RemoveVoterRequest};
 use crate::plan::Trouble;
 use crate::world::{Event, World};
 
-/// A ticket nobody waits for.
+/// The ticket of a request whose response is discarded.
 const NOBODY: u64 = u64::MAX;
 
 impl World {
-    /// One piece of trouble, and the next one later.
+    /// Injects one fault and schedules the next.
     pub(crate) fn trouble(&mut self) {
         if !self.writing || self.plan.troubles.is_empty() {
             return;
@@ -22,7 +22,7 @@ impl World {
         let node = self.random.index(self.hosts.len());
         let other = self.random.index(self.hosts.len());
         let up = self.hosts[node].replica.is_some();
-        self.note(format_args!("trouble: {kind:?} {} {}", node + 1, other + 1));
+        self.note(format_args!("fault: {kind:?} {} {}", node + 1, other + 1));
         match kind {
             Trouble::Kill if up => {
                 self.hosts[node].kill();
@@ -81,11 +81,11 @@ impl World {
         }
     }
 
-    /// Ends all trouble: everybody up, nothing lost, nothing slow.
+    /// Removes all faults and starts every stopped node.
     pub fn heal(&mut self) {
         self.writing = false;
         self.network.heal();
-        self.note(format_args!("trouble ends"));
+        self.note(format_args!("fault injection ends"));
         for node in 0..self.hosts.len() {
             let host = &mut self.hosts[node];
             host.sync_ms = 0;
@@ -106,13 +106,13 @@ impl World {
         self.post(after, Event::Start { node });
     }
 
-    /// One of the next calls to a disk fails like this.
+    /// Makes one of the next `within` disk calls fail.
     fn strike(&mut self, node: usize, within: u64, fault: DiskFault) {
         let call = self.hosts[node].disk.calls() + self.random.below(within);
         self.hosts[node].strike(call, fault);
     }
 
-    /// Most partitions end by themselves.
+    /// Usually schedules the end of the network partition.
     fn calm(&mut self, within: i64) {
         if self.random.chance(600) {
             let after = self.random.between(200, within);
@@ -124,9 +124,11 @@ impl World {
         self.addresses_are_known().is_some_and(|voters| voters > 2)
     }
 
-    /// How many voters there are, if all are where the log says. Voters find each other by the addresses in the
-    /// log: if most of them moved before the log says so, or one moved and others are removed, nobody could find a
-    /// leader again. So it is one step at a time, as a person would do it.
+    /// Returns the number of voters, if the committed voter set has the current address of each.
+    ///
+    /// Voters find each other by the addresses in the log. If a majority moved before the log recorded it, or
+    /// one moved while others were removed, no leader could be elected again. So changes are made one at a
+    /// time, as an operator would.
     fn addresses_are_known(&self) -> Option<usize> {
         let leader = self.leader().and_then(|leader| self.hosts[leader].replica.as_ref());
         let node = leader?.node();

@@ -1,20 +1,20 @@
-//! Messages in a few words, for the trace. Whatever a node decides by must be in them.
+//! Formats Raft messages for the trace. The text must include every field that a node's decisions depend on.
 
 use std::fmt;
 
 use ottla_raft::{Request, Response};
 
-/// A request.
+/// Formats a request.
 pub fn request(request: &Request) -> RequestWords<'_> {
     RequestWords(request)
 }
 
-/// An answer, or none.
+/// Formats a response, or its absence.
 pub fn response(response: Option<&Response>) -> ResponseWords<'_> {
     ResponseWords(response)
 }
 
-/// Writes a request.
+/// Displays a request.
 #[derive(Debug)]
 pub struct RequestWords<'a>(&'a Request);
 
@@ -45,7 +45,7 @@ impl fmt::Display for RequestWords<'_> {
     }
 }
 
-/// Writes an answer.
+/// Displays a response.
 #[derive(Debug)]
 pub struct ResponseWords<'a>(Option<&'a Response>);
 

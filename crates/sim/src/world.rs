@@ -1,4 +1,4 @@
-//! The cluster: nodes, network, time and workload, one event after the other on one thread.
+//! The event loop of the quorum simulation, which runs on one thread.
 
 use std::collections::BTreeMap;
 use std::fmt::Arguments;
@@ -19,20 +19,20 @@ use crate::random::Random;
 use crate::trace::Trace;
 use crate::words;
 
-/// Something that is going to happen.
+/// A scheduled event.
 #[derive(Debug)]
 pub enum Event {
     /// A request arrives.
     Request { from: usize, incarnation: u64, correlation: u64, to: usize, port: u16, request: Request },
-    /// An answer arrives, or the news that there will be none.
+    /// A response arrives; `None` means that the request failed.
     Response { to: usize, incarnation: u64, correlation: u64, response: Option<Response> },
-    /// A process asked to be woken at this time.
+    /// A Raft timer fires.
     Wake { node: usize, incarnation: u64, at: i64 },
-    /// Somebody has something to write.
+    /// A client proposes records.
     Propose,
-    /// Trouble is due.
+    /// A fault is injected.
     Trouble,
-    /// Cut links are joined.
+    /// Blocked links are restored.
     Unblock,
     /// A node comes up.
     Start { node: usize },
@@ -40,32 +40,32 @@ pub enum Event {
     SnapshotWritten { node: usize, incarnation: u64 },
 }
 
-/// Who waits for an answer.
+/// The sender of a request that awaits its response.
 struct Ticket {
     from: usize,
     incarnation: u64,
     correlation: u64,
-    /// Of a standard vote: the candidate and its epoch.
+    /// For a Vote request that is not a pre-vote: the candidate and its epoch.
     vote: Option<(ReplicaKey, i32)>,
 }
 
-/// One run.
+/// The state of one run of the quorum simulation.
 pub struct World {
     /// Milliseconds since the run began.
     pub now: i64,
     /// Every node, up or down.
     pub hosts: Vec<Host>,
-    /// Between them.
+    /// The links between the nodes.
     pub network: Network,
-    /// What this run is.
+    /// The parameters of this run.
     pub plan: Plan,
-    /// What must hold.
+    /// The invariant checker.
     pub invariants: Invariants,
-    /// What happened.
+    /// The trace of this run.
     pub trace: Trace,
-    /// Chance for trouble and workload.
+    /// Randomness for faults and the workload.
     pub random: Random,
-    /// Proposals and trouble go on.
+    /// Whether proposals and faults continue.
     pub writing: bool,
     queue: Queue<Event>,
     sequence: u64,
@@ -74,7 +74,8 @@ pub struct World {
 }
 
 impl World {
-    /// A cluster from a seed, every node about to start. `keep` is how much of the trace is to be read.
+    /// Creates a cluster from a seed, with every node scheduled to start. `keep` is the number of trace lines
+    /// to retain.
     pub fn new(seed: u64, keep: usize, change: impl FnOnce(&mut Plan)) -> World {
         let mut random = Random::new(seed);
         let mut plan = Plan::draw(&mut random);
@@ -109,13 +110,13 @@ impl World {
         self.trace.note(self.now, line);
     }
 
-    /// Lets something happen later.
+    /// Schedules an event `after` milliseconds from now.
     pub fn post(&mut self, after: i64, event: Event) {
         self.sequence += 1;
         self.queue.push(self.now + after.max(0), self.sequence, event);
     }
 
-    /// Lets time pass until `until`.
+    /// Processes events up to the time `until`.
     pub fn run_until(&mut self, until: i64) {
         while let Some((at, event)) = self.queue.pop(until) {
             self.now = at;
@@ -134,7 +135,7 @@ impl World {
     }
 
     fn happen(&mut self, event: Event) {
-        // A process that is stopped, or waits for its disk, finds what arrived when it goes on.
+        // Events for a process that is paused or blocked on its disk are deferred until it resumes.
         let held = match &event {
             Event::Request { to, .. } | Event::Response { to, .. } => Some(*to),
             Event::Wake { node, .. } | Event::SnapshotWritten { node, .. } => Some(*node),
@@ -158,7 +159,7 @@ impl World {
                 }
             }
             Event::Wake { node, incarnation, at } => {
-                // It may have asked for another time since.
+                // The timer may have been rescheduled.
                 if self.hosts[node].incarnation == incarnation && self.hosts[node].wake == at {
                     self.hosts[node].wake = i64::MAX;
                     self.step(node, Replica::timeout);
@@ -167,7 +168,7 @@ impl World {
             Event::Propose => self.propose(),
             Event::Trouble => self.trouble(),
             Event::Unblock => {
-                self.note(format_args!("links are joined"));
+                self.note(format_args!("network links are restored"));
                 self.network.unblock();
             }
             Event::Start { node } => self.start(node),
@@ -184,7 +185,7 @@ impl World {
         let host = &self.hosts[to];
         let listens = port == host.port() || port / 100 == ALIAS_PORT / 100;
         if host.replica.is_none() || !listens {
-            // A refused connection is noticed at once, if the way back is open.
+            // The sender sees "connection refused" if the reverse link works.
             for after in self.network.arrivals(to, from).into_iter().take(1) {
                 self.post(after, Event::Response { to: from, incarnation, correlation, response: None });
             }
@@ -193,7 +194,7 @@ impl World {
         let line = words::request(&request);
         self.note(format_args!("{} -> {} #{correlation} {line}", from + 1, to + 1));
         if request == Request::ApiVersions {
-            // Answered by the server around the quorum.
+            // The server handles this request, not the Raft replica.
             let kraft_versions = Some(VersionRange { min: 0, max: 1 });
             let answer = Response::ApiVersions(ApiVersionsResponse { error: Fault::None, kraft_versions });
             return self.send_answer(to, from, incarnation, correlation, answer, 0);
@@ -209,11 +210,11 @@ impl World {
         self.ask(to, number, request);
     }
 
-    /// Hands a request to a node; its answer comes out under the ticket, or goes nowhere.
+    /// Passes a request to a node. The response is routed by `ticket`, and dropped if the ticket is unknown.
     pub fn ask(&mut self, to: usize, ticket: u64, request: Request) {
         let (said, disk) = (self.hosts[to].said.clone(), self.hosts[to].disk.clone());
         let reply = move |response: Response| {
-            // A vote must be on disk when the answer leaves, not a moment later.
+            // A vote must already be durable when the response is sent.
             let granted = matches!(&response, Response::Vote(vote) if vote.granted);
             let durable = granted.then(|| Durable::election(&disk));
             said.lock().push(Said::Answer { ticket, response, durable });
@@ -221,7 +222,7 @@ impl World {
         self.step(to, |replica, time| replica.request(time, "CONTROLLER", request, Box::new(reply)));
     }
 
-    /// Starts a node that is down. A disk that fails at that moment leaves it down for a while.
+    /// Starts a stopped node. If its disk fails during startup, the start is retried later.
     pub fn start(&mut self, node: usize) {
         if self.hosts[node].replica.is_some() {
             return;
@@ -231,7 +232,7 @@ impl World {
         self.note(format_args!("{} starts: {}", node + 1, if started.is_ok() { "up" } else { "failed" }));
         if let Err(error) = started {
             let struck = !self.hosts[node].disk.is_on() || self.hosts[node].disk_was_struck();
-            assert!(struck, "invariant 38 broken: node {} does not start again: {error:#}", node + 1);
+            assert!(struck, "invariant 38 broken: node {} failed to restart: {error:#}", node + 1);
             self.down(node);
             self.hosts[node].said.lock().clear();
             return self.post(500, Event::Start { node });
@@ -240,14 +241,14 @@ impl World {
         self.settle(node, 0);
     }
 
-    /// The process is gone; so is the power, if the disk has none.
+    /// Kills the process, and completes the power loss if its disk is off.
     fn down(&mut self, node: usize) {
         let seed = self.random.bits();
         let host = &mut self.hosts[node];
         if host.disk.is_on() { host.kill() } else { host.cut_power(seed) }
     }
 
-    /// One step of a node: what came in, what it did about it, what it said, what must hold now.
+    /// Applies an action to a node, processes its outputs and checks the invariants.
     pub fn step(&mut self, node: usize, act: impl FnOnce(&mut Replica<Machine, Wire>, Time)) {
         self.try_step(node, |replica, time| {
             act(replica, time);
@@ -255,7 +256,7 @@ impl World {
         });
     }
 
-    /// [`World::step`] for what may fail.
+    /// Like [`World::step`], for a fallible action.
     pub fn try_step(
         &mut self,
         node: usize,
@@ -280,7 +281,7 @@ impl World {
         self.settle(node, took);
     }
 
-    /// After a step that went well.
+    /// Processes the outputs of a successful step and checks the invariants.
     fn settle(&mut self, node: usize, took: i64) {
         self.say_all(node, took);
         let World { hosts, invariants, .. } = self;
@@ -303,19 +304,19 @@ impl World {
         if wake < self.hosts[node].wake {
             self.hosts[node].wake = wake;
             let incarnation = self.hosts[node].incarnation;
-            // A node may ask to be woken at once; time passes all the same.
+            // Advance by at least 1 ms, even if the timer is already due.
             self.post((wake - self.now).max(1), Event::Wake { node, incarnation, at: wake });
         }
     }
 
-    /// A node that was told to stop is through with it.
+    /// Completes a node's clean shutdown.
     fn leave(&mut self, node: usize) {
         let now = self.now;
         let closed = self.hosts[node].close(now);
-        self.note(format_args!("{} has left", node + 1));
+        self.note(format_args!("{} has shut down", node + 1));
         if let Err(error) = closed {
             let struck = !self.hosts[node].disk.is_on() || self.hosts[node].disk_was_struck();
-            assert!(struck, "invariant 39 broken: node {} does not close: {error:#}", node + 1);
+            assert!(struck, "invariant 39 broken: node {} failed to shut down: {error:#}", node + 1);
             self.down(node);
         }
         let after = self.random.between(100, 3_000);
@@ -400,7 +401,7 @@ impl World {
         }
         let after = self.random.between(1, self.plan.propose_ms);
         self.post(after, Event::Propose);
-        // Mostly to those that think they lead, now and then to anybody.
+        // Usually propose to the nodes that consider themselves leader, occasionally to all.
         let anybody = self.random.chance(50);
         for node in 0..self.hosts.len() {
             let replica = self.hosts[node].replica.as_ref();
@@ -465,7 +466,7 @@ impl World {
         });
     }
 
-    /// Every node in a few words.
+    /// Describes every node's state, for failure messages.
     pub fn summary(&self) -> String {
         let mut out = String::new();
         for (index, host) in self.hosts.iter().enumerate() {

@@ -1,5 +1,6 @@
-//! What nodes and clients ask of each other. Requests to the controller are Kafka's own messages; what followers and
-//! producers send is what the machines of replication say, as the broker's handlers take it apart.
+//! The requests and responses between simulated nodes and clients. Controller requests are Kafka's messages.
+//! Fetch and produce requests use the types that the broker's handlers pass to the replication state
+//! machines.
 
 use ottla_groups::share::{ShareRequest, ShareResponse};
 use ottla_groups::{Marker, Request, Response};
@@ -21,30 +22,30 @@ use uuid::Uuid;
 /// A partition: its topic's id and its index.
 pub type Key = (Uuid, i32);
 
-/// Who asks.
+/// The sender of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Party {
     /// A process on a node.
     Node { index: usize, incarnation: u64 },
     /// A producer.
     Client(usize),
-    /// A member of a consumer group.
+    /// A member of a classic consumer group.
     Member(usize),
-    /// A member of a consumer group of the new protocol, or of a streams group.
+    /// A member of a KIP-848 consumer group or a streams group.
     Consumer(usize),
     /// A member of a share group.
     Sharer(usize),
-    /// Somebody whose rights are checked.
+    /// A principal whose requests are authorized.
     Person(usize),
     /// A worker that reads and writes in transactions.
     Worker(usize),
-    /// The one who reads what workers have committed.
+    /// The `read_committed` consumer of the workers' output.
     Reader,
-    /// Somebody who does not care for the answer.
+    /// A sender that ignores the response.
     Nobody,
 }
 
-/// A question.
+/// A request to a node.
 #[derive(Debug, Clone)]
 pub enum Ask {
     Register(BrokerRegistrationRequest),
@@ -71,26 +72,26 @@ pub enum Ask {
         acks_all: bool,
         number: u64,
         records: Vec<u8>,
-        /// Whose transaction they belong to.
+        /// The transactional producer, if any.
         producer: Option<InTransaction>,
     },
-    /// To the coordinator on a partition of `__consumer_offsets`, in a version.
+    /// A request to the group coordinator of a `__consumer_offsets` partition.
     Group {
         index: i32,
         version: i16,
         request: Box<Request>,
     },
-    /// The same, in the protocol of KIP-848.
+    /// A consumer group heartbeat (KIP-848).
     ConsumerGroup {
         index: i32,
         request: Box<ConsumerGroupHeartbeatRequest>,
     },
-    /// The same of streams groups.
+    /// A streams group heartbeat.
     StreamsGroup {
         index: i32,
         request: Box<StreamsGroupHeartbeatRequest>,
     },
-    /// The same of share groups.
+    /// A share group request.
     ShareGroup {
         index: i32,
         request: Box<ShareRequest>,
@@ -101,19 +102,19 @@ pub enum Ask {
         of: SharePartitionKey,
         request: Box<ottla_share::Request>,
     },
-    /// Records for a member of a share group, so many.
+    /// Acquires up to `most` records for a share group member.
     ShareFetch {
         of: SharePartitionKey,
         member: String,
         most: i64,
     },
-    /// What it says of records that it has.
+    /// Acknowledges acquired records.
     ShareAcknowledge {
         of: SharePartitionKey,
         member: String,
         ranges: Vec<Acknowledged>,
     },
-    /// It reads no more.
+    /// Closes a member's share session.
     ShareLeave {
         group: String,
         member: String,
@@ -123,13 +124,13 @@ pub enum Ask {
         index: i32,
         request: Box<ottla_transactions::Request>,
     },
-    /// The end of a producer's transaction, to be written to a partition.
+    /// Writes a transaction marker to a partition.
     Mark {
         key: Key,
         producer: (i64, i16),
         marker: Marker,
     },
-    /// What is committed from an offset on, of a leader that is not older than this.
+    /// A `read_committed` fetch from a leader whose epoch is at least `epoch`.
     Read {
         key: Key,
         from: i64,
@@ -142,23 +143,24 @@ pub enum Ask {
 pub struct InTransaction {
     pub producer: Producer,
     pub support: Support,
-    /// What the partition's log gave out when the coordinator was asked, once that has agreed.
+    /// The log's verification guard, set once the coordinator has verified the transaction.
     pub guard: Option<u64>,
 }
 
-/// What somebody gets who reads committed records only.
+/// The response to a `read_committed` fetch.
 #[derive(Debug, Clone)]
 pub struct Read {
     pub bytes: Vec<u8>,
-    /// Producers of aborted transactions in there, and where these begin.
+    /// The producer id and first offset of each aborted transaction in `bytes`.
     pub aborted: Vec<(i64, i64)>,
     pub epoch: i32,
-    /// Whether the leader knows which ends of transactions are replicated. One that has just opened its log takes all of them
-    /// for replicated, as Apache Kafka does: what it shows is decided, and may have to be marked again.
+    /// Whether the leader knows which transaction markers are replicated. A leader that has just opened its
+    /// log assumes that all are, as in Apache Kafka: the outcomes it exposes are decided, but their markers
+    /// may have to be written again.
     pub knows_replicated_ends: bool,
 }
 
-/// What a follower gets.
+/// The response to a follower's fetch.
 #[derive(Debug, Clone)]
 pub struct Fetched {
     pub diverging: Option<EpochEnd>,
@@ -167,17 +169,17 @@ pub struct Fetched {
     pub log_start: i64,
 }
 
-/// An answer.
+/// A response from a node.
 #[derive(Debug, Clone)]
 pub enum NodeResponse {
-    /// The node is not the active controller, or stopped being it before the answer was certain.
+    /// The node is not the active controller, or lost that role before the result was committed.
     NotController,
-    /// Nobody listens there.
+    /// The connection was refused.
     Refused,
     Registered(BrokerRegistrationResponse),
     Beat(BrokerHeartbeatResponse),
     Altered(AlterPartitionResponse),
-    /// Anything an administrator asked.
+    /// The response to any admin request.
     Administered,
     Fetched(Result<Fetched, ErrorCode>),
     Offset(Result<i64, ErrorCode>),
@@ -195,7 +197,7 @@ pub enum NodeResponse {
     Acknowledged(Result<(), ErrorCode>),
 }
 
-/// What an answer is for; known to who asked.
+/// The sender's context for handling a response.
 #[derive(Debug, Clone)]
 pub enum Purpose {
     Life,
@@ -209,14 +211,14 @@ pub enum Purpose {
         asked: OffsetQuery,
     },
     Write,
-    /// For a transaction: the node remembers what it was.
+    /// A transaction request between nodes; the sender keeps the details.
     Errand,
-    /// For a share group: the same.
+    /// A share state request; the sender keeps the details.
     ShareState,
     Nothing,
 }
 
-/// Where an answer goes.
+/// The destination of a response.
 #[derive(Debug, Clone)]
 pub struct Route {
     pub party: Party,
@@ -240,7 +242,7 @@ impl fmt::Display for Party {
     }
 }
 
-/// A question in a few words, for the trace. Whatever a node decides by must be in them.
+/// Formats a request for the trace. The text must include every field that a node's decisions depend on.
 impl fmt::Display for Ask {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -306,8 +308,10 @@ impl fmt::Display for Ask {
             Ask::ShareGroup { index, request } => write!(f, "-{index} {request:?}"),
             Ask::ShareState { index, of, request } => write!(f, "-{index} {of} {request:?}"),
             Ask::ShareFetch { of, member, most } => write!(f, "ShareFetch {of} by {member}, {most}"),
-            Ask::ShareAcknowledge { of, member, ranges } => write!(f, "{member} of {of} says {ranges:?}"),
-            Ask::ShareLeave { group, member } => write!(f, "{member} of {group} reads no more"),
+            Ask::ShareAcknowledge { of, member, ranges } => {
+                write!(f, "{member} of {of} acknowledges {ranges:?}")
+            }
+            Ask::ShareLeave { group, member } => write!(f, "{member} of {group} closes its session"),
             Ask::Mark { key, producer, marker } => write!(f, "Mark -{} {producer:?} {marker:?}", key.1),
             Ask::Read { key, from, epoch } => write!(f, "Read -{} in {epoch} from {from}", key.1),
             Ask::Group { index, request, .. } => {
@@ -343,7 +347,7 @@ impl fmt::Display for Ask {
     }
 }
 
-/// An answer in a few words.
+/// Formats a response for the trace.
 impl fmt::Display for NodeResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,4 +1,4 @@
-//! Nodes compact their logs as brokers do, one piece at a time: between two pieces anything may happen.
+//! Log compaction, run in steps as in the broker, so that any event can occur between two steps.
 
 use ottla_log::{CheckpointKind, Error, FlushWork, Flushed};
 use ottla_replica::{Cleaning, Holder, Replica, Turn};
@@ -7,10 +7,10 @@ use super::ask::Key;
 use super::node::{Process, Under};
 use super::world::{OFFSETS, STATES, World};
 
-/// From this size on coordinators' logs are compacted without waiting for a whole segment.
+/// The size at which a coordinator's active segment is rolled for compaction.
 const COORDINATORS_BYTES: u32 = 400;
 
-/// A partition whose log is compacted, in its process.
+/// Gives the cleaner access to a partition of a process.
 struct Held<'a> {
     process: &'a mut Process,
     key: Key,
@@ -27,7 +27,7 @@ impl Holder for Held<'_> {
     }
 
     fn write_checkpoint(&mut self, kind: CheckpointKind) {
-        // A disk that fails takes its directory offline, which is seen after the turn.
+        // A disk failure takes the log directory offline, which is detected after the step.
         let _ = self.process.write_checkpoint(self.process.said_to(kind));
     }
 
@@ -37,7 +37,7 @@ impl Holder for Held<'_> {
 }
 
 impl World {
-    /// The next piece of the compaction that is under way, or the beginning of one.
+    /// Runs the next step of the current compaction, or starts one.
     pub(super) fn compact(&mut self, node: usize) {
         if self.plan.compacted.is_empty() || !self.random.chance(self.plan.compacts) {
             return;
@@ -62,7 +62,7 @@ impl World {
         }
         let key = under.key;
         let Some(partition) = process.partitions.get(&key) else { return };
-        // It will meet those that are there when it begins, and no others.
+        // A compaction sees only the tombstones that exist when it starts.
         let deletions = under.deletions.take();
         let deletions = deletions.unwrap_or_else(|| self.rules.compaction_begins(partition, under.since_ms));
         let before: Vec<(i64, u32)> = partition.log().segments().collect();
@@ -72,7 +72,7 @@ impl World {
         process.compactor = compactor;
         let done = process.dir.check().and_then(|()| {
             turn.map_err(|error| error.to_string()).or_else(|why| {
-                // A call that only reads has failed: the log is as it was.
+                // A read failed, so the log is unchanged.
                 let reason = self.nodes[node].has_reason_to_stop();
                 assert!(reason, "invariant 40 broken: node {} cannot compact -{}: {why}", node + 1, key.1);
                 Ok(Turn::Stopped)
@@ -90,7 +90,7 @@ impl World {
         let Some(process) = &mut self.nodes[node].process else { return };
         let partition = process.partitions.get(&key);
         under.is_changed |= partition.is_some_and(|it| !it.log().segments().eq(before.iter().copied()));
-        // In between the audits look.
+        // Intermediate states are covered by the periodic audit.
         if let Some(partition) = partition.filter(|_| under.is_changed && !matches!(turn, Turn::GoesOn)) {
             self.rules.compacted(node, partition, &deletions, under.since_ms);
         }
@@ -112,13 +112,13 @@ impl World {
     }
 }
 
-/// The partition that needs it most.
+/// Returns the partition with the highest dirty ratio among those due for compaction.
 fn dirtiest(process: &mut Process, wall_ms: i64) -> Option<Key> {
     let mut chosen: Option<(f64, Key)> = None;
     for (key, partition) in &mut process.partitions {
         let is_coordinators = [OFFSETS, STATES].contains(&&*partition.topic);
         let backlog = partition.replica.backlog(is_coordinators.then_some(COORDINATORS_BYTES), wall_ms);
-        // A disk that fails is found out by whoever asks it next.
+        // A disk failure is detected by the next operation.
         let Some(backlog) = backlog.ok().flatten().filter(|backlog| backlog.is_due) else { continue };
         let ratio = backlog.dirtiness.ratio();
         if chosen.is_none_or(|(most, _)| ratio > most) {

@@ -1,5 +1,5 @@
-//! Connections of members: a node remembers who it heard on each, and tells the coordinator when the client ends it. Those that live
-//! end theirs, too.
+//! Tracks which members a node has seen on each connection, and notifies the coordinator when the client
+//! disconnects. Live members also disconnect at times.
 
 use std::collections::BTreeMap;
 
@@ -10,22 +10,22 @@ use super::ask::{Key, Party};
 use super::coordinator::Asked;
 use super::world::{Event, World};
 
-/// Who a node has heard, by the client whose connection it was.
+/// The members seen on each client's connection.
 pub type Connections = BTreeMap<String, Vec<Heard>>;
 
-/// A member that was heard.
+/// A member seen on a connection.
 #[derive(Debug)]
 pub struct Heard {
     key: Key,
     group: String,
     member: String,
-    /// On the node's clock.
+    /// The time of its last request, on the node's clock.
     heard_ms: i64,
-    /// How long it had been silent then.
+    /// The interval between its last two requests.
     apart_ms: i64,
 }
 
-/// The group and the member that show by a request that they live.
+/// Returns the group and member id of a request that counts as a heartbeat.
 fn sender(asked: &Asked) -> Option<(&String, &String)> {
     match asked {
         Asked::Group(_, Request::JoinGroup { request, .. }) => Some((&request.group_id, &request.member_id)),
@@ -39,7 +39,7 @@ fn sender(asked: &Asked) -> Option<(&String, &String)> {
 }
 
 impl World {
-    /// A request for the coordinator on a partition has come to a node.
+    /// Records the sender of a coordinator request.
     pub(super) fn hear(&mut self, node: usize, party: Party, key: Key, asked: &Asked) {
         let Some((group, member)) = sender(asked).filter(|_| self.plan.expels_early) else { return };
         let heard_ms = self.nodes[node].time(self.now).monotonic;
@@ -53,7 +53,8 @@ impl World {
         }
     }
 
-    /// A client ends its connections. Nodes see that late or never, and may hear it by the next one before.
+    /// Closes a client's connections. Nodes notice late or never, possibly after a request on the next
+    /// connection.
     pub(super) fn hang_up(&mut self, party: Party) {
         for node in 0..self.nodes.len() {
             let process = self.nodes[node].process.as_mut();
@@ -68,7 +69,7 @@ impl World {
         }
     }
 
-    /// A node sees that the connection has ended on which it heard these.
+    /// Notifies the coordinators that these members' connection closed.
     pub(super) fn hung_up(&mut self, node: usize, all: Vec<Heard>) {
         for Heard { key, group, member, heard_ms, apart_ms } in all {
             self.note(format_args!("{} has lost the connection of {member} of {group}", node + 1));

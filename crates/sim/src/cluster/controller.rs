@@ -1,4 +1,4 @@
-//! The controller of a node: what it is configured with, and how its effects reach the quorum and those who asked.
+//! Configures a node's controller and passes its effects to the quorum and to clients.
 
 use ottla_controller::{Effect, Periods, QuorumController};
 use ottla_metadata::decide::{Bootstrap, ConfigRules, EffectiveConfig, Settings};
@@ -13,14 +13,13 @@ use super::outbox::Said;
 use super::plan::Plan;
 use super::world::World;
 
-/// Between two looks for preferred leaders and unclean elections, and between two records that keep the high watermark
-/// moving.
+/// The intervals of no-op records, preferred leader elections and unclean elections.
 const PERIODS: Periods = Periods { no_op_ms: Some(500), balance_ms: Some(2_000), unclean_ms: 2_000 };
 
-/// An answer and where it goes; nothing where nobody asked.
+/// A response and its destination, or `None` for an internal operation.
 pub type Reply = Option<(Route, NodeResponse)>;
 
-/// Takes every configuration.
+/// Config rules that accept everything.
 struct AnyConfig;
 
 impl ConfigRules for AnyConfig {
@@ -41,7 +40,7 @@ impl ConfigRules for AnyConfig {
     }
 }
 
-/// The controller that a process begins with.
+/// Creates the controller of a new process.
 pub fn controller(id: i32, plan: &Plan, seed: u64) -> QuorumController<Reply> {
     let mut settings = Settings::new(id, "simulated");
     settings.session_timeout_ms = plan.session_ms;
@@ -54,7 +53,7 @@ pub fn controller(id: i32, plan: &Plan, seed: u64) -> QuorumController<Reply> {
 }
 
 impl World {
-    /// Does something with the controller of a node, and carries out what it wants.
+    /// Applies an action to a node's controller and processes its effects.
     pub(super) fn with_controller(&mut self, node: usize, act: impl FnOnce(&mut QuorumController<Reply>)) {
         let time = self.nodes[node].time(self.now);
         let host = &mut self.nodes[node];
@@ -87,7 +86,7 @@ impl World {
         self.answer_all(node, answers);
     }
 
-    /// Holds an active controller against its log.
+    /// Checks an active controller's next offset against its log.
     pub(super) fn audit_controller(&self, node: usize) {
         let Some(process) = &self.nodes[node].process else { return };
         if let Some(controller) = process.quorum_controller.as_ref().filter(|it| it.is_active()) {
@@ -95,7 +94,7 @@ impl World {
         }
     }
 
-    /// What the controller of a node does by the clock.
+    /// Runs the controller's periodic tasks that are due.
     pub(super) fn do_chores(&mut self, node: usize) {
         let now = self.now;
         let is_due = |world: &World| {

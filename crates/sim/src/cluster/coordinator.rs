@@ -1,4 +1,4 @@
-//! A coordinator of any kind on the log of its partition: groups, transactions, or what share groups have read.
+//! Runs a group, transaction or share coordinator on the log of its partition.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,17 +22,17 @@ use super::plan::Plan;
 use super::topics::GroupMetadata;
 use super::world::{SHARES, STATES};
 
-/// About how often members are heard.
+/// The heartbeat interval of group members.
 const HEARTBEAT_MS: i32 = 400;
 
-/// The machine, with its keeper.
+/// A coordinator shard of any kind, with its driver.
 pub enum Coordinator {
     Groups(Box<Keeper<ottla_groups::Shard>>),
     Transactions(Box<Keeper<ottla_transactions::Shard>>),
     Shares(Box<Keeper<ottla_share::Shard>>),
 }
 
-/// Does the same with the keeper of any.
+/// Evaluates an expression with the driver of any coordinator.
 macro_rules! with {
     ($coordinator:expr, $keeper:ident => $act:expr) => {
         match $coordinator {
@@ -43,10 +43,10 @@ macro_rules! with {
     };
 }
 
-/// What a coordinator is asked.
+/// A request to a coordinator.
 #[derive(Debug, Clone)]
 pub enum Asked {
-    /// In a version of the protocol.
+    /// A group request and its API version.
     Group(i16, ottla_groups::Request),
     ConsumerGroup(ConsumerGroupHeartbeatRequest),
     StreamsGroup(StreamsGroupHeartbeatRequest),
@@ -55,7 +55,7 @@ pub enum Asked {
     ShareState(SharePartitionKey, ottla_share::Request),
 }
 
-/// What it says.
+/// An output of a coordinator.
 pub enum Said {
     Group { token: u64, response: GroupResponse },
     Transaction { token: u64, response: ottla_transactions::Response },
@@ -65,13 +65,14 @@ pub enum Said {
     Notice(String),
 }
 
-/// A partition as its coordinator writes to it.
+/// Adapts a partition to the coordinator's `Journal`.
 pub struct PartitionJournal<'a, 'b> {
     pub partition: &'a mut Partition,
     pub around: &'a Around<'b>,
 }
 
-/// Appends what a coordinator writes, one of `leader_epoch` on this partition or any: the first offset, and the one behind.
+/// Appends a coordinator's batch, only in `leader_epoch` if one is given. Returns the base offset and the
+/// next offset.
 pub fn append_own(
     partition: &mut Partition,
     batch: &[u8],
@@ -101,7 +102,7 @@ impl Journal for PartitionJournal<'_, '_> {
     }
 }
 
-/// What groups go by on a node that knows this metadata.
+/// Returns the group coordinator's settings for this metadata image.
 fn settings(plan: &Plan, image: &Image) -> Settings {
     let classic = ottla_groups::Config {
         min_session_timeout_ms: 1,
@@ -142,7 +143,7 @@ fn settings(plan: &Plan, image: &Image) -> Settings {
 }
 
 impl Coordinator {
-    /// The one for a partition of this topic.
+    /// Creates the coordinator for a partition of `topic`.
     pub fn new(topic: &str, plan: &Plan, image: &Image, epoch: i32) -> Coordinator {
         if topic == STATES {
             let config = ottla_transactions::Config {
@@ -164,7 +165,7 @@ impl Coordinator {
         Coordinator::Groups(Box::new(Keeper::new(settings(plan, image), epoch)))
     }
 
-    /// The metadata has changed, and these topics in it.
+    /// Applies a new metadata image in which the topics `changed` differ.
     pub fn configure(&mut self, plan: &Plan, image: &Image, changed: &BTreeSet<Arc<str>>) {
         if let Coordinator::Groups(keeper) = self {
             keeper.shard_mut().configure(settings(plan, image), changed);
@@ -199,12 +200,12 @@ impl Coordinator {
         with!(self, keeper => keeper.loaded());
     }
 
-    /// Whether it shows groups what is committed.
+    /// Returns true for a group coordinator whose loaded records are committed.
     pub fn shows_groups(&self) -> bool {
         matches!(self, Coordinator::Groups(keeper) if !keeper.awaits_tail())
     }
 
-    /// Takes in a piece of its log; gives where to read on.
+    /// Replays a chunk of the log and returns the next offset to read.
     pub fn read(&mut self, bytes: &[u8], at: i64) -> i64 {
         let decompressor = &mut Decompressor::new();
         with!(self, keeper => keeper.read(decompressor, bytes, at).map_err(|error| error.to_string()))
@@ -212,7 +213,7 @@ impl Coordinator {
             .1
     }
 
-    /// A request of somebody with this name. `fresh` is drawn for it.
+    /// Handles a request from the client `name`. `fresh` is the randomness for a new member id.
     pub fn handle(&mut self, now: Moment, name: &str, token: u64, asked: Asked, fresh: (u64, u64)) {
         match (self, asked) {
             (Coordinator::Groups(keeper), Asked::Group(api_version, mut request)) => {
@@ -242,11 +243,11 @@ impl Coordinator {
             (Coordinator::Transactions(keeper), Asked::Transaction(request)) => {
                 keeper.shard_mut().handle(now, token, request);
             }
-            _ => panic!("SIM: a coordinator is asked what another one knows"),
+            _ => panic!("SIM: a request was sent to the wrong kind of coordinator"),
         }
     }
 
-    /// Does what it wants to do. Without a journal every append is refused.
+    /// Processes the pending effects. Without a journal, every append fails.
     pub fn settle(&mut self, journal: Option<&mut PartitionJournal<'_, '_>>, now: Moment) -> Vec<Said> {
         match self {
             Coordinator::Groups(keeper) => {

@@ -1,5 +1,5 @@
-//! What nodes ask each other for transactions. The leader of a partition asks the transaction coordinator about a producer
-//! before it takes its first records; the coordinator has the end of a transaction written to the leaders of its partitions.
+//! Transaction requests between nodes. A partition leader verifies a producer with the transaction
+//! coordinator before its first append, and the coordinator sends transaction markers to partition leaders.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,21 +16,21 @@ use ottla_transactions::{LedBy, Markers, Producer, Response, Support, TopicParti
 use super::ask::{Ask, InTransaction, Key, NodeResponse, Party, Purpose, Route};
 use super::world::{OFFSETS, SHARES, STATES, World};
 
-/// How long an answer is waited for.
+/// The request timeout.
 const PATIENCE_MS: i64 = 1_500;
 
-/// Everything that a process waits for, by the question's number.
+/// A process's in-flight requests with their send times, by request id.
 pub type Errands = BTreeMap<u64, (i64, Errand)>;
 
-/// Something a process asked another one, or itself.
+/// A transaction request sent to another node or to the node itself.
 pub enum Errand {
-    /// Whether this may be appended.
+    /// Verifies that an append belongs to an open transaction.
     Verify { route: Route, ask: Ask, support: Support, guard: u64 },
-    /// A marker, for the transactions of a partition of `__transaction_state`.
+    /// Writes a marker for the coordinator of a `__transaction_state` partition.
     Mark { seat: Key, transactional_id: Arc<str>, id: u64, at: TopicPartition },
 }
 
-/// The question about an append of a transaction.
+/// The parameters of a transaction verification.
 struct Question {
     producer: Producer,
     support: Support,
@@ -39,7 +39,7 @@ struct Question {
 }
 
 impl World {
-    /// The question that an append of a transaction begins with, if it has none behind it.
+    /// Returns the verification that a transactional append needs, unless it is already verified.
     fn question(&self, ask: &Ask) -> Option<Question> {
         match ask {
             Ask::Produce { key, records, producer: Some(of), .. } if of.guard.is_none() => {
@@ -63,7 +63,8 @@ impl World {
         }
     }
 
-    /// Gives back what may be served at once; the rest comes back here when the coordinator has agreed.
+    /// Returns the request if it can be served immediately. Otherwise starts a verification, which serves it
+    /// on success.
     pub(super) fn verified(&mut self, node: usize, route: &Route, ask: Ask) -> Option<Ask> {
         let Some(Question { producer, support, key, sequence }) = self.question(&ask) else {
             return Some(ask);
@@ -73,7 +74,7 @@ impl World {
             let guard = partition.replica.begin_verification(of, sequence, support.joins(), around)?;
             Ok(guard.map(|guard| (guard.number(), TopicPartition::new(partition.topic.clone(), key.1))))
         });
-        // What is wrong with the partition is found when it is appended; where the transaction is open nobody is asked.
+        // Partition errors are reported by the append. An open transaction needs no verification.
         let Ok(Some((guard, at))) = begun else { return Some(ask) };
         let index = ottla_groups::partition_for(&producer.transactional_id, self.plan.state_partitions);
         let errand = Errand::Verify { route: route.clone(), ask, support, guard };
@@ -120,7 +121,7 @@ impl World {
         }
     }
 
-    /// The leader of a partition that lives, as the node knows it.
+    /// Returns a partition's leader in the node's metadata image, unless that broker is fenced.
     pub(super) fn leader_by_image(&self, node: usize, topic: &str, index: i32) -> Option<usize> {
         let image = &self.nodes[node].process.as_ref()?.image;
         let leader = image.partition(topic, index)?.leader;
@@ -135,8 +136,8 @@ impl World {
         }
     }
 
-    /// Whether somebody has given up a question that nothing tells from a later one: clients and markers from before
-    /// transaction version 2 share an epoch between transactions. Their requests come in time or not at all.
+    /// Returns true for a timed-out request that cannot be distinguished from a later one. Before transaction
+    /// version 2, consecutive transactions share an epoch, so such requests are delivered in time or dropped.
     pub(super) fn is_given_up(&self, route: &Route, ask: &Ask) -> bool {
         match route.party {
             Party::Worker(worker) => self.workers[worker].is_late(route.id),
@@ -152,7 +153,7 @@ impl World {
         }
     }
 
-    /// Errands that took too long.
+    /// Fails the requests that have timed out.
     pub(super) fn give_up_errands(&mut self, node: usize) {
         let Some(process) = &self.nodes[node].process else { return };
         let is_late = |(_, (since, _)): &(&u64, &(i64, Errand))| self.now - since > PATIENCE_MS;
@@ -162,7 +163,7 @@ impl World {
         }
     }
 
-    /// An answer to an errand, or the news that there will be none.
+    /// Handles the response to a transaction request, or its failure.
     pub(super) fn told_of_errand(&mut self, node: usize, number: u64, answer: NodeResponse) {
         let errand = self.nodes[node].process.as_mut().and_then(|it| it.errands.remove(&number));
         let Some((_, errand)) = errand else { return };
@@ -170,11 +171,11 @@ impl World {
             NodeResponse::Transaction(response) => match *response {
                 Response::AddPartitions(error) => error,
                 Response::Verify(errors) => errors[0],
-                other => panic!("SIM: nobody asked for {other:?}"),
+                other => panic!("SIM: unexpected response {other:?}"),
             },
             NodeResponse::Group(response) => match *response {
                 GroupResponse::EndTransaction(error) => told_of_marker(error),
-                other => panic!("SIM: nobody asked for {other:?}"),
+                other => panic!("SIM: unexpected response {other:?}"),
             },
             NodeResponse::Produced(written) => written.err().unwrap_or(ErrorCode::None),
             NodeResponse::NotCoordinator => told_of_marker(ErrorCode::NotCoordinator),
@@ -232,7 +233,7 @@ impl World {
     }
 }
 
-/// Whether a topic is one that coordinators keep their state in.
+/// Returns true for a coordinator's state topic.
 pub fn is_coordinated(topic: &str) -> bool {
     [OFFSETS, STATES, SHARES].contains(&topic)
 }

@@ -1,4 +1,4 @@
-//! The flusher of a node: it runs the flushes that replicas schedule some time later, and not at all while fsync is stalled.
+//! A node's background flusher. It runs scheduled flushes after a delay, and not while fsync is stalled.
 
 use super::ask::Key;
 use super::world::World;

@@ -1,4 +1,5 @@
-//! What the quorum says, and what committed metadata means here: partitions are opened, led, followed and deleted.
+//! Handles the quorum's outputs and applies committed metadata: partitions are opened, led, followed and
+//! deleted.
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ use super::world::{Event, Ticket, World};
 const PRODUCER_EXPIRY_MS: i64 = 86_400_000;
 
 impl World {
-    /// Takes up one thing that a node's quorum said.
+    /// Handles one output of a node's Raft replica.
     pub(super) fn heed(&mut self, node: usize, said: Said, took: i64) {
         match said {
             Said::Request { to, correlation, request } => {
@@ -53,7 +54,7 @@ impl World {
         }
     }
 
-    /// The quorum of a node told something: its controller and its image are to know.
+    /// Passes a quorum event to the node's controller and metadata loader.
     fn learn(&mut self, node: usize, event: &QuorumEvent) {
         match event {
             QuorumEvent::Committed(batch) => {
@@ -96,7 +97,7 @@ impl World {
         }
     }
 
-    /// Applies every change that is complete.
+    /// Publishes the completed metadata deltas.
     pub(super) fn publish(&mut self, node: usize) {
         let Some(process) = &mut self.nodes[node].process else { return };
         for delta in process.loader.publish() {
@@ -181,7 +182,8 @@ impl World {
                     partition.replica.lead(assignment, config, &around);
                     partition.news.push(News::Leads { epoch, fresh });
                     if fresh {
-                        // What it heard of a former leader holds from now on, also of one that the rules no longer listened to.
+                        // The high watermark learned from a former leader now counts, even if the checker had
+                        // ignored that leader.
                         let high_watermark = partition.log().high_watermark();
                         partition.news.push(News::Committed { epoch, high_watermark });
                     }
@@ -222,7 +224,7 @@ impl World {
     }
 }
 
-/// Removes a partition's directory, under another name: what is left of it when that fails is no partition.
+/// Deletes a partition's directory. It is renamed first, so that a failure leaves no partial partition.
 fn discard(
     process: &mut Process,
     (topic, topic_id, index): (&Arc<str>, Uuid, i32),
@@ -247,7 +249,7 @@ fn discard(
     if is_there { process.dir.remove_partition(&doomed) } else { Ok(()) }
 }
 
-/// Opens a partition's log, or makes it.
+/// Opens or creates a partition's log.
 fn open(
     process: &mut Process,
     local: &LocalPartition,
@@ -267,7 +269,7 @@ fn open(
         found: is_held.then_some(said),
         closed: None,
     };
-    let Opened::Log(log, _) = opening.open()? else { panic!("SIM: topics have their names for themselves") };
+    let Opened::Log(log, _) = opening.open()? else { panic!("SIM: topic names are never reused") };
     process.checkpoints.borrow_mut().opened(&said, &log, &local.topic, local.index)?;
     let key = (local.topic_id, local.index);
     let mut partition = Partition::new(local.topic.clone(), key, *log, config);

@@ -1,5 +1,5 @@
-//! What a broker does by the clock: it registers, says that it lives, fetches what it follows, tells the controller of
-//! changed in-sync replicas, writes checkpoints, and leaves when it is told to.
+//! A broker's periodic work: registration, heartbeats, replica fetching, AlterPartition requests, checkpoints
+//! and controlled shutdown.
 
 use std::collections::BTreeMap;
 
@@ -19,20 +19,20 @@ use super::ask::{Ask, Key, NodeResponse, Party, Purpose};
 use super::partition::{Around, BACKOFF_MS};
 use super::world::World;
 
-/// Between heartbeats of a broker that serves.
+/// The heartbeat interval of a serving broker.
 const BEAT_MS: i64 = 400;
-/// Between heartbeats of one that waits for the next state.
+/// The heartbeat interval while waiting for a state change.
 const AGAIN_MS: i64 = 100;
-/// How long an answer is waited for.
+/// The request timeout.
 const PATIENCE_MS: i64 = 1_500;
-/// How long a broker tries to hand over what it leads.
+/// The controlled shutdown timeout.
 const LEAVE_MS: i64 = 5_000;
-/// Between two reports of where replicas lie.
+/// The interval between AssignReplicasToDirs requests.
 const REPORT_MS: i64 = 1_000;
-/// Between checkpoints.
+/// The checkpoint interval.
 const CHECKPOINT_MS: i64 = 3_000;
 
-/// A broker as the controller is to see it.
+/// A broker's registration and heartbeat state (Kafka's `BrokerLifecycleManager`).
 #[derive(Debug)]
 pub struct Life {
     pub is_broker: bool,
@@ -42,13 +42,13 @@ pub struct Life {
     /// The epoch of the registration; -1 before there is one.
     pub epoch: i64,
     registered: bool,
-    /// The question on its way, and since when.
+    /// The id and send time of the request in flight.
     asking: Option<(u64, i64)>,
     next_at: i64,
     report_at: i64,
-    /// Clients and followers are served: it was unfenced, and its own image showed that.
+    /// Whether the broker serves requests: its own image has shown it as unfenced.
     pub serving: bool,
-    /// Since when it wants to stop.
+    /// The start time of its controlled shutdown.
     pub leaving: Option<i64>,
 }
 
@@ -68,7 +68,7 @@ impl Life {
         }
     }
 
-    /// A new image is shown.
+    /// Updates the state from a new metadata image.
     pub fn look(&mut self, image: &Image, id: i32) {
         let is_in = image.broker(id).is_some_and(|it| it.epoch == self.epoch && it.is_active());
         self.serving |= self.registered && is_in;
@@ -94,7 +94,7 @@ fn registration(id: i32, life: &Life, dir_id: Uuid) -> BrokerRegistrationRequest
 }
 
 impl World {
-    /// Everything that a process does by the clock.
+    /// Runs a process's periodic work.
     pub(super) fn tick(&mut self, node: usize) {
         self.do_chores(node);
         let Some(process) = &self.nodes[node].process else { return };
@@ -160,7 +160,7 @@ impl World {
         }
     }
 
-    /// An answer to a registration or a heartbeat.
+    /// Handles a registration or heartbeat response.
     fn told_of_life(&mut self, node: usize, number: u64, answer: NodeResponse) {
         let now = self.now;
         let Some(process) = &mut self.nodes[node].process else { return };
@@ -187,7 +187,7 @@ impl World {
         }
     }
 
-    /// Tells the controller where the replicas lie of which it does not know that.
+    /// Reports the replicas whose log directory differs from the controller's record.
     fn report_directories(&mut self, node: usize) {
         let (now, id, dir_id) = (self.now, self.nodes[node].id(), self.nodes[node].dir_id);
         let Some(process) = &mut self.nodes[node].process else { return };
@@ -264,7 +264,7 @@ impl World {
         }
     }
 
-    /// Asks the leader of a partition the next question, if there is one and none is on its way.
+    /// Sends the follower's next request to the leader, unless one is in flight.
     pub(super) fn go_on_fetching(&mut self, node: usize, key: Key) {
         let (now, id, incarnation) = (self.now, self.nodes[node].id(), self.nodes[node].incarnation);
         let Some(process) = &mut self.nodes[node].process else { return };
@@ -298,7 +298,7 @@ impl World {
         }
     }
 
-    /// An answer to something this node asked.
+    /// Handles a response to this node.
     pub(super) fn told(&mut self, node: usize, number: u64, purpose: Purpose, answer: NodeResponse) {
         match purpose {
             Purpose::Life => self.told_of_life(node, number, answer),
@@ -330,7 +330,8 @@ impl World {
         }
     }
 
-    /// A leader has answered, or was not `reached`. Answers to questions of before a change of the leader come in, too.
+    /// Handles a leader's response, or its absence if not `reached`. Responses from a former leader arrive
+    /// here too.
     fn answered_follower(
         &mut self,
         node: usize,
@@ -349,10 +350,10 @@ impl World {
         self.go_on_fetching(node, key);
     }
 
-    /// Logs are asked at one moment, and what they say is written at the next.
+    /// Offsets are collected on one tick and written on the next.
     fn write_checkpoints(&mut self, node: usize) {
         let now = self.now;
-        // As `flush.ms` does, now and then.
+        // Flush occasionally, as `flush.ms` would.
         let flushes = self.random.chance(300) && !self.is_fsync_stalled(node);
         let Some(process) = &mut self.nodes[node].process else { return };
         let mut done = Ok(());
@@ -374,7 +375,7 @@ impl World {
         }
     }
 
-    /// Closes the logs for good, and has the quorum stop.
+    /// Closes the logs and shuts down the Raft replica.
     pub(super) fn close_partitions(&mut self, node: usize) {
         self.leave_seats(node);
         let Some(process) = &mut self.nodes[node].process else { return };

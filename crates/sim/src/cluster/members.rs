@@ -1,5 +1,5 @@
-//! Members of consumer groups: each joins, syncs, asks for the offsets of what it owns, reads on from there, heartbeats
-//! and commits, one request at a time. Some are static, some leave, stop, pause, or change what they subscribe to.
+//! Members of classic consumer groups. Each joins, syncs, fetches offsets, heartbeats and commits, one
+//! request at a time. Some are static; members also leave, crash, pause and change their subscription.
 
 use std::collections::BTreeMap;
 
@@ -22,16 +22,17 @@ use super::world::{Event, TOPIC, World};
 
 /// Partitions that every group reads.
 pub const READ: u8 = 4;
-/// How long an answer is waited for that should come at once. Longer than any message takes: what is given up has arrived.
+/// The timeout of requests that do not block. It exceeds the maximum network delay, so a request is never
+/// delivered after it timed out.
 const PATIENCE_MS: i64 = 3_500;
 
-/// How far a member has come.
+/// A member's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Off,
     Joining,
     Syncing,
-    /// Asks where to read on.
+    /// Fetching its committed offsets.
     Fetching,
     Working,
 }
@@ -47,18 +48,18 @@ pub struct Member {
     member_id: String,
     generation: i32,
     share: Bytes,
-    /// Where it reads on, of each partition that it owns.
+    /// The position of each owned partition.
     positions: BTreeMap<i32, i64>,
     coordinator: Option<usize>,
-    /// The newest leader epoch of the coordinator's partition that it was told of: an older one is not believed.
+    /// The highest leader epoch seen for the coordinator's partition. Metadata with a lower epoch is ignored.
     known_epoch: i32,
-    /// The question on its way: its number, and whom.
+    /// The id and destination of the request in flight.
     asking: Option<(u64, usize)>,
-    /// What it assigns to all, if it leads its group.
+    /// The group's assignment, if this member is the leader.
     to_assign: Vec<SyncGroupRequestAssignment>,
-    /// Changes with what it subscribes to.
+    /// Incremented when the subscription changes.
     mood: u64,
-    /// Only its newest turn counts.
+    /// The number of its latest turn; earlier ones are ignored.
     turn: u64,
     /// Commits acknowledged.
     pub committed: u64,
@@ -91,7 +92,7 @@ impl Member {
         }
     }
 
-    /// Another process, or none: what it knew is gone.
+    /// Resets the state, as after a restart.
     fn forget(&mut self, stage: Stage) {
         self.stage = stage;
         self.member_id.clear();
@@ -181,7 +182,7 @@ impl Member {
         if response.leader != response.member_id || response.skip_assignment {
             return;
         }
-        // From one generation to the next everything moves on by one.
+        // Each generation rotates the assignment by one member.
         let (count, shift) = (response.members.len(), response.generation_id as usize);
         let owns = |at: usize, partition: u8| (usize::from(partition) + shift) % count == at;
         for (at, member) in response.members.iter().enumerate() {
@@ -202,7 +203,7 @@ impl Member {
     }
 }
 
-/// What an answer says first.
+/// Returns the first error in a response.
 fn error_of(response: &Response) -> ErrorCode {
     let code = match response {
         Response::JoinGroup(it) => it.error_code,
@@ -213,13 +214,13 @@ fn error_of(response: &Response) -> ErrorCode {
             let partitions = it.topics.iter().flat_map(|topic| &topic.partitions);
             partitions.map(|partition| partition.error_code).find(|code| *code != 0).unwrap_or(0)
         }
-        other => panic!("SIM: nobody asked for {other:?}"),
+        other => panic!("SIM: unexpected response {other:?}"),
     };
-    ErrorCode::from_i16(code).expect("SIM: an error that is known")
+    ErrorCode::from_i16(code).expect("SIM: a known error code")
 }
 
 impl World {
-    /// Members as the plan has them.
+    /// Creates the members of the plan.
     pub(super) fn begin_members(&mut self) {
         for index in 0..self.plan.members {
             let member = Member::draw(index, &self.plan, &mut self.random);
@@ -235,14 +236,14 @@ impl World {
         self.post(after, Event::Member { member, turn });
     }
 
-    /// A member's turn.
+    /// Runs a member's next step.
     pub(super) fn member_turn(&mut self, member: usize, turn: u64) {
         let me = &mut self.members[member];
         if me.turn != turn {
             return;
         }
         if me.asking.take().is_some() {
-            // No answer. Whether the request counted is not known; what was assigned meanwhile neither.
+            // The request timed out, so its outcome and any new assignment are unknown.
             me.coordinator = None;
             if me.stage == Stage::Syncing {
                 me.stage = Stage::Joining;
@@ -290,7 +291,7 @@ impl World {
         self.send(Party::Member(member), to, ask, Purpose::Nothing)
     }
 
-    /// Something that members do of their own accord; false if it was nothing.
+    /// Makes a member crash, leave, pause or resubscribe. Returns false if it did nothing.
     fn stray(&mut self, member: usize) -> bool {
         let me = &mut self.members[member];
         let after = match self.random.index(5) {
@@ -298,7 +299,7 @@ impl World {
                 me.forget(Stage::Off);
                 self.random.between(50, 6_000)
             }
-            // It comes back before its session is over: a static member keeps its place.
+            // It restarts within its session timeout, so a static member keeps its assignment.
             1 => {
                 me.forget(Stage::Off);
                 self.random.between(1, 500)
@@ -325,7 +326,7 @@ impl World {
         true
     }
 
-    /// Who coordinates its group, as some broker that serves would tell it.
+    /// Returns the cached coordinator, refreshing it from a broker's metadata if necessary.
     fn find_coordinator(&mut self, member: usize) -> Option<usize> {
         if let Some(known) = self.members[member].coordinator {
             return Some(known);
@@ -341,7 +342,7 @@ impl World {
         me.coordinator
     }
 
-    /// An answer to a member.
+    /// Handles a response to a member.
     pub(super) fn member_told(&mut self, member: usize, number: u64, answer: NodeResponse) {
         if self.members[member].asking.take_if(|(asked, _)| *asked == number).is_none() {
             return;
@@ -392,7 +393,7 @@ impl World {
                 me.stage = Stage::Joining;
                 1
             }
-            // Somebody else has its name. It is the only one: an older request of its own came late.
+            // Instance ids are unique here, so one of its own older requests arrived late.
             ErrorCode::FencedInstanceId => {
                 me.forget(Stage::Off);
                 pause
@@ -405,12 +406,12 @@ impl World {
                 pause
             }
             ErrorCode::CoordinatorLoadInProgress => pause,
-            other => panic!("SIM: member {member} is told {other:?}"),
+            other => panic!("SIM: member {member} received unexpected error {other:?}"),
         };
         self.next_turn(member, after);
     }
 
-    /// Connections to a node broke: whoever waits there need not wait.
+    /// Fails the members' in-flight requests to a node whose connections closed.
     pub(super) fn members_lose(&mut self, node: usize) {
         for member in 0..self.members.len() {
             if let Some((id, to)) = self.members[member].asking
@@ -423,7 +424,8 @@ impl World {
         }
     }
 
-    /// 35: every member is in the newest generation of its group, and every partition has one owner.
+    /// Invariant 35: returns true if every member is in its group's latest generation and every partition has
+    /// one owner.
     pub fn groups_are_whole(&self) -> bool {
         let others_are = self.consumers_are_whole() && self.sharers_are_whole();
         others_are
@@ -442,7 +444,7 @@ impl World {
 
     /// Commits acknowledged to each group.
     pub fn commits_of_groups(&self) -> Vec<u64> {
-        // A share coordinator that has lost its records knows the partitions of groups no more.
+        // A share coordinator that lost records no longer knows the groups' partitions.
         let is_lost = self.plan.sharers > 0 && self.rules.shares.are_forgotten();
         if self.plan.members + self.plan.consumers + self.plan.sharers == 0 || is_lost {
             return Vec::new();

@@ -1,32 +1,32 @@
-//! A whole cluster: controllers that decide, brokers that register, lead, follow and are fenced, producers that write
-//! all the while. Under it the quorum, the logs and the disks of every node.
+//! The cluster simulation: controllers, brokers and clients, on top of each node's Raft replica, logs and
+//! simulated disk.
 //!
-//! | room | holds |
+//! | Module | Contents |
 //! |---|---|
-//! | `plan` | what a seed stands for: nodes, partitions, kinds of trouble |
-//! | `world` | the events, one after the other |
-//! | `node` | one machine: its disk, its clocks, the process on it |
-//! | `outbox` | what a node's quorum tells and sends |
-//! | `controller` | the controller of a node: its configuration, and where its records and answers go |
-//! | `follow` | committed metadata: the image, and what it means for the partitions here |
-//! | `partition` | a broker's replica of a partition, and who waits for it |
-//! | `life` | registration, heartbeats, changes of in-sync replicas, fetching, the way out |
-//! | `serve` | what a node is asked |
-//! | `ask` | what nodes and clients ask of each other |
-//! | `producers` | clients that write, each record once |
-//! | `coordinator`, `seats` | coordinators of groups and transactions on the partitions that a node leads |
-//! | `errands` | what nodes ask each other for transactions |
+//! | `plan` | the parameters drawn from a seed: nodes, partitions, fault types |
+//! | `world` | the event loop |
+//! | `node` | one machine: disk, clocks, process |
+//! | `outbox` | the outputs of a node's Raft replica |
+//! | `controller` | a node's controller: its configuration and effects |
+//! | `follow` | applying committed metadata to a node's partitions |
+//! | `partition` | a broker's replica of a partition, and its delayed requests |
+//! | `lifecycle` | registration, heartbeats, ISR changes, fetching, controlled shutdown |
+//! | `serve` | request handling |
+//! | `rpc` | the requests and responses between nodes and clients |
+//! | `producers` | idempotent and `acks=1` producers |
+//! | `coordinator`, `shards` | the coordinators on the partitions that a node leads |
+//! | `txn_requests` | transaction verification and markers |
 //! | `members` | members of classic consumer groups |
-//! | `topics`, `consumers` | what groups see of topics; members of consumer groups of KIP-848, and of streams groups |
-//! | `threads` | what the latter say |
-//! | `shares`, `sharers` | partitions as share groups read them; their members |
-//! | `connections` | those of members of any group, which they end |
-//! | `people` | who reads and writes as access control lets him |
-//! | `compact` | nodes compact their logs |
-//! | `worker`, `workers` | read, write and commit in transactions |
-//! | `reader` | reads what they have committed |
-//! | `troubles` | kills, power cuts, partitions, empty disks, reassignments ... |
-//! | `rules/` | what must hold, one file each |
+//! | `topics`, `consumers` | the groups' view of topics; members of KIP-848 and streams groups |
+//! | `threads` | the heartbeats of streams group members |
+//! | `shares`, `sharers` | share partitions; share group members |
+//! | `connections` | group members' connections and disconnects |
+//! | `principals` | clients that are subject to ACLs |
+//! | `compact`, `flush` | log compaction and background flushes |
+//! | `worker`, `workers` | transactional consume-transform-produce workers |
+//! | `reader` | a `read_committed` consumer of their output |
+//! | `faults` | crashes, power loss, partitions, replaced disks, reassignments and more |
+//! | `rules/` | the invariants, one per file |
 
 mod ask;
 mod compact;

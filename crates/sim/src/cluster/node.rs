@@ -1,4 +1,4 @@
-//! One machine of the cluster: its disk, its clocks, and the process on it that comes and goes.
+//! One machine of the cluster: a disk, clocks, and a process that can crash and restart.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,17 +36,17 @@ use super::world::{CHANGELOG, OFFSETS, OUTPUT, SHARES, STATES, TOPIC};
 const EPOCH_MS: i64 = 1_700_000_000_000;
 /// Ports of controllers.
 pub const PORT: u16 = 9000;
-/// So much metadata is decoded ahead of those who apply it.
+/// The limit on metadata that is decoded but not yet applied.
 const BACKLOG_BYTES: usize = 4_096;
-/// Snapshots are made when there is trouble of that kind.
+/// Snapshots are taken only by the `Snapshot` fault.
 const SNAPSHOTS: SnapshotRules = SnapshotRules { after_bytes: u64::MAX, after_ms: None };
 /// The log directory of every node, on its own disk.
 const DIRECTORY: &str = "/d";
 
-/// Proposals that a broker has sent: the number of its request, since when (ms), and what it asked for.
+/// An in-flight AlterPartition request: its id, send time (ms) and proposals.
 pub type Proposing = (u64, i64, Vec<(Key, Proposal)>);
 
-/// What a checkpoint is to say, once there were so many cuts.
+/// A checkpoint to write: its kind, its entries, and the truncation count when they were collected.
 pub type Saying = (CheckpointKind, Vec<CheckpointEntry>, u64);
 
 /// A compaction that is under way.
@@ -56,11 +56,11 @@ pub struct Under {
     pub cleaning: Cleaning,
     /// The wall clock when it began.
     pub since_ms: i64,
-    /// Deletions that were in the log then, once it has begun.
+    /// The tombstones that were in the log at the start; set by the first step.
     pub deletions: Option<BTreeSet<i64>>,
-    /// It has put other segments into the log.
+    /// Whether it has replaced segments.
     pub is_changed: bool,
-    /// It waits for its disk; the process does not.
+    /// The time until which the cleaner, but not the process, is blocked on the disk.
     pub rests_until: i64,
 }
 
@@ -69,22 +69,22 @@ pub struct Node {
     pub index: usize,
     /// Its disk, which outlives every process.
     pub disk: SimDisk,
-    /// The id of the directory on it: another one after the disk was swapped.
+    /// The log directory's id, which changes when the disk is replaced.
     pub dir_id: Uuid,
-    /// What the quorum of the process says.
+    /// The outputs of the Raft replica.
     pub said: Outbox,
     pub process: Option<Process>,
-    /// Counts processes.
+    /// Incremented at each process start.
     pub incarnation: u64,
-    /// Until then the process does nothing: it waits for its disk, or was stopped.
+    /// The time until which the process is paused or blocked on its disk.
     pub held_until: i64,
-    /// What a sync takes.
+    /// The duration of an fsync.
     pub sync_ms: i64,
-    /// How wrong its wall clock is.
+    /// The skew of the wall clock.
     pub skew_ms: i64,
-    /// What each log had not flushed when it was last open, until it is opened again.
+    /// Each log's unflushed segments at the last crash, kept until it is reopened.
     pub unflushed: BTreeMap<Key, Unflushed>,
-    /// The call to its disk that was last planned to fail.
+    /// The index of the last disk call that was scheduled to fail.
     struck: Option<u64>,
 }
 
@@ -92,7 +92,7 @@ pub struct Node {
 pub struct Process {
     pub replica: Quorum,
     pub dir: LogDir,
-    /// When the quorum asked to be woken.
+    /// The deadline of the next Raft timer.
     pub wake: i64,
     /// The controller, on nodes that have one.
     pub quorum_controller: Option<QuorumController<Reply>>,
@@ -108,30 +108,31 @@ pub struct Process {
     pub compactor: Compactor,
     /// Coordinators, by the partitions that hold their state.
     pub seats: BTreeMap<Key, Seat>,
-    /// Members of groups, as they were heard.
+    /// The group members seen on each connection.
     pub connections: Connections,
-    /// What it waits for to go on with a transaction.
+    /// The in-flight transaction requests.
     pub errands: Errands,
-    /// Partitions that it leads, as share groups read them.
+    /// The share partitions that it leads.
     pub shares: Shares,
-    /// The entries of access control, as the image has them.
+    /// The ACLs of the metadata image.
     pub acls: Arc<Acls>,
-    /// Changes of in-sync replicas that wait for their turn.
+    /// ISR changes waiting to be sent.
     pub to_propose: Vec<(Key, Proposal)>,
-    /// Those that are on their way.
+    /// The ISR changes in flight.
     pub proposing: Option<Proposing>,
     pub checkpoint_at: i64,
-    /// What the logs have said, and is not written yet: they go on meanwhile.
+    /// Checkpoints that are collected but not yet written; the logs keep changing meanwhile.
     pub to_checkpoint: Vec<Saying>,
     pub checkpoints: RefCell<CheckpointFiles>,
     pub unopened: Unopened,
     pub clean: bool,
-    /// Whether its partitions are open: not before its image is what was committed when it found its leader. An older
-    /// one could name it the only replica in sync of a partition that has two.
+    /// Whether its partitions are open. They open only once the image has caught up with the quorum's high
+    /// watermark, because an older image could show this broker as the only ISR member when there are two.
     pub serves: bool,
-    /// Set once the logs are closed for good: recovery points and high watermarks.
+    /// The recovery points and high watermarks, set when the logs are closed at shutdown.
     pub closed: Option<(Vec<CheckpointEntry>, Vec<CheckpointEntry>)>,
-    /// Partitions that lay here were not opened after an unclean stop: who comes next has to check them.
+    /// Whether some logs were not recovered after an unclean shutdown, so that the next process must recover
+    /// them.
     pub unchecked: bool,
 }
 
@@ -173,7 +174,7 @@ impl Node {
         config
     }
 
-    /// Starts the process on what the disk holds.
+    /// Starts the process from the state on disk.
     pub fn start(&mut self, plan: &Plan, now: i64, seed: u64) -> anyhow::Result<()> {
         self.incarnation += 1;
         self.held_until = now;
@@ -233,7 +234,7 @@ impl Node {
         Ok(())
     }
 
-    /// Makes a call to the disk fail, if there is not one that is going to already.
+    /// Schedules a disk call to fail, unless a failure is already pending.
     pub fn strike(&mut self, call: u64, fault: Fault) {
         if self.struck.is_none_or(|planned| planned < self.disk.calls()) {
             self.struck = Some(call);
@@ -246,18 +247,18 @@ impl Node {
         self.disk.is_on()
     }
 
-    /// Whether the disk gave the process a reason to stop.
+    /// Returns true if a power loss or an injected disk fault explains a stop.
     pub fn has_reason_to_stop(&self) -> bool {
         !self.has_power() || self.struck.is_some_and(|planned| planned < self.disk.calls())
     }
 
-    /// No more failures.
+    /// Cancels all disk faults.
     pub fn forgive_disk(&mut self) {
         self.disk.forgive();
         self.struck = None;
     }
 
-    /// The process is gone from one moment to the next. The machine goes on, unless its power went.
+    /// Kills the process. Unsynced writes survive unless the machine lost power.
     pub fn kill(&mut self, seed: u64) {
         for (key, partition) in self.process.take().iter().flat_map(|process| &process.partitions) {
             self.unflushed.extend(partition.replica.log().map(|log| (*key, Unflushed::of(log))));
@@ -272,7 +273,7 @@ impl Node {
         }
     }
 
-    /// The machine comes with another, empty disk.
+    /// Replaces the disk with an empty one.
     pub fn swap_disk(&mut self, dir_id: Uuid) {
         self.process = None;
         self.said.lock().clear();
@@ -281,7 +282,7 @@ impl Node {
         self.dir_id = dir_id;
     }
 
-    /// Ends a process whose quorum has stopped, as the server does.
+    /// Completes a clean shutdown after the Raft replica has stopped, as the server does.
     pub fn close(&mut self, now: i64) -> anyhow::Result<()> {
         let time = self.time(now);
         let process = self.process.take().context("nothing runs")?;
@@ -302,7 +303,7 @@ impl Node {
 }
 
 impl Process {
-    /// Works by this image from now on.
+    /// Installs a new metadata image.
     pub fn know(&mut self, image: Image) {
         if !self.image.acls.is_same(&image.acls) {
             self.acls = Arc::new(Acls::new(image.acls.values().map(|entry| &**entry)));
@@ -315,7 +316,7 @@ impl Process {
         self.configs[usize::from(plan.compacted.contains(&topic))].clone()
     }
 
-    /// What the logs have to say to a checkpoint, and after how many cuts.
+    /// Collects the entries of a checkpoint, with the current truncation count.
     pub fn said_to(&self, kind: CheckpointKind) -> Saying {
         let mut entries: Vec<CheckpointEntry> = self.unopened.entries(kind).collect();
         for partition in self.partitions.values() {
@@ -325,7 +326,7 @@ impl Process {
         (kind, entries, self.checkpoints.borrow().cuts())
     }
 
-    /// Writes a checkpoint, unless logs were cut since.
+    /// Writes a checkpoint, unless a log was truncated since its entries were collected.
     pub fn write_checkpoint(&self, (kind, entries, cuts): Saying) -> Result<(), ottla_log::Error> {
         self.checkpoints.borrow_mut().write(kind, entries, cuts).map(drop)
     }
@@ -341,7 +342,7 @@ impl Process {
     }
 }
 
-/// What a partition of a process sees of the rest.
+/// Returns a partition's view of its node.
 pub fn around<'a>(
     own: BrokerId,
     time: Time,
@@ -361,7 +362,7 @@ pub fn around<'a>(
     }
 }
 
-/// Whether it is a topic of brokers.
+/// Returns true for a topic that brokers host, as opposed to the metadata log.
 pub fn is_ours(topic: &str) -> bool {
     [TOPIC, OFFSETS, OUTPUT, STATES, SHARES, CHANGELOG].contains(&topic)
 }

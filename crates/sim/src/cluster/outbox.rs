@@ -1,4 +1,4 @@
-//! What a node's quorum tells and sends, put down in order and taken up after the step.
+//! Collects the outputs of a node's Raft replica in order, for processing after the step.
 
 use std::sync::Arc;
 
@@ -7,10 +7,10 @@ use ottla_quorum::{Replica, Transport};
 use ottla_raft::{Destination, Request, Response};
 use parking_lot::Mutex;
 
-/// The quorum of one node.
+/// The Raft replica of one node.
 pub type Quorum = Replica<QuorumListener, Wire>;
 
-/// What a replica said during one step.
+/// An output of a replica during one step.
 #[derive(Debug)]
 pub enum Said {
     Request {
@@ -23,17 +23,17 @@ pub enum Said {
         response: Response,
     },
     Event(QuorumEvent),
-    /// A proposal of this epoch was not appended, or its fate is not known.
+    /// A proposal of this epoch was not appended, or its outcome is unknown.
     Refused {
         epoch: i32,
         why: String,
     },
 }
 
-/// Where everything that a replica says is put down.
+/// A replica's outputs, in order.
 pub type Outbox = Arc<Mutex<Vec<Said>>>;
 
-/// The way out of one node.
+/// The simulated transport of one node.
 #[derive(Debug)]
 pub struct Wire(pub Outbox);
 

@@ -1,4 +1,4 @@
-//! One partition of a node: the replica that a broker has, too, and who waits for it here.
+//! One partition on a node: the production `Replica`, and the requests that wait on it.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use super::plan::Plan;
 /// `replica.fetch.backoff.ms`
 pub const BACKOFF_MS: i64 = 200;
 
-/// The node around a partition.
+/// A partition's view of its node.
 pub struct Around<'a> {
     pub own: BrokerId,
     pub brokers: &'a BTreeMap<BrokerId, Broker>,
@@ -70,11 +70,11 @@ pub struct Waiting {
     pub required: i64,
     pub number: u64,
     pub until_ms: i64,
-    /// Whether it has looked once, and is to be woken.
+    /// Whether it has been checked once and now depends on a wake-up.
     pub sleeps: bool,
 }
 
-/// A fetch that waits for something to fetch.
+/// A fetch that waits for new data.
 pub struct Parked {
     pub route: Route,
     pub replica: i32,
@@ -82,21 +82,21 @@ pub struct Parked {
     pub until_ms: i64,
 }
 
-/// What became of a produce.
+/// The outcome of an append.
 pub enum Written {
-    /// It is committed, or nobody waits for that.
+    /// It is committed, or the producer does not wait for that.
     Now { base: i64 },
     /// It waits for the high watermark.
     Waits { base: i64, required: i64 },
 }
 
-/// What a partition did, for the rules.
+/// A partition event for the invariant checker.
 pub enum News {
-    /// The leader of an epoch began.
+    /// The replica became leader of an epoch.
     Leads { epoch: i32, fresh: bool },
-    /// The high watermark of a leader is this.
+    /// A leader's high watermark changed.
     Committed { epoch: i32, high_watermark: i64 },
-    /// Records below a follower's high watermark went.
+    /// A follower truncated records below its high watermark.
     Lost { records: i64 },
 }
 
@@ -105,9 +105,9 @@ pub struct Partition {
     pub topic: Arc<str>,
     pub key: Key,
     pub replica: Replica,
-    /// The question that is on its way to the leader, and since when.
+    /// The id and send time of the request in flight to the leader.
     pub asking: Option<(u64, i64)>,
-    /// Nothing is asked before, as the leader could not be reached.
+    /// The end of the backoff after the leader was unreachable.
     pub rests_until: i64,
     pub next_poll: i64,
     pub waiting: Vec<Waiting>,
@@ -118,12 +118,12 @@ pub struct Partition {
     high_watermark: i64,
     /// Where the log ended when it was opened.
     pub opened_end: i64,
-    /// Whether the log agrees with a leader's. After an unclean stop it may not: a power cut brings back what was cut off, and
-    /// the checkpoint of the high watermark knows nothing of it.
+    /// Whether the log has been reconciled with a leader's. After an unclean shutdown it may diverge: a power
+    /// loss can undo a truncation without the high watermark checkpoint reflecting it.
     pub is_compared: bool,
 }
 
-/// The configuration of every topic, or of those that are compacted.
+/// Returns the config of compacted or of other topics.
 pub fn topic_config(plan: &Plan, compact: bool) -> Arc<TopicRules> {
     Arc::new(TopicRules::from(TopicConfig {
         segment_bytes: plan.segment_bytes as i32,
@@ -162,20 +162,20 @@ impl Partition {
         self.replica.log().expect("SIM: it is open")
     }
 
-    /// What others have to be told of; the rules are told with [`Partition::news`].
+    /// Takes the replica's effects, and queues events for the checker in [`Partition::news`].
     pub fn take_effects(&mut self, checkpoints: &CheckpointFiles) -> Effects {
         let effects = self.replica.take_effects();
         let says = |kind| checkpoints.says(kind, &self.topic, self.key.1).unwrap_or(0);
         let (vouched, durable) = (says(CheckpointKind::RecoveryPoint), self.log().recovery_point());
         assert!(
             vouched <= durable,
-            "invariant 38 broken: a checkpoint vouches for {vouched} of {:?}, {durable} is durable",
+            "invariant 38 broken: the checkpointed recovery point is {vouched} for {:?}, but only {durable} is durable",
             self.key
         );
         let (said, compacted) = (says(CheckpointKind::Cleaner), self.log().first_dirty());
         assert!(
             said <= compacted,
-            "invariant 40 broken: a checkpoint says that {:?} is compacted up to {said}, it is up to {compacted}",
+            "invariant 40 broken: the cleaner checkpoint of {:?} is {said}, but it is compacted only up to {compacted}",
             self.key
         );
         if let Some(high_watermark) = effects.high_watermark {
@@ -194,7 +194,7 @@ impl Partition {
         }
         if let Some(follower) = self.replica.follower() {
             let fits = follower.state() != State::Failed(Failure::Unexpected);
-            assert!(fits, "invariant 12 broken: {:?} cannot take what its leader sent", self.key);
+            assert!(fits, "invariant 12 broken: {:?} failed to append its leader's records", self.key);
         }
         effects
     }
@@ -231,7 +231,7 @@ impl Partition {
         let appended = appended.map_err(|refusal| match refusal {
             AppendRefusal::Code(code) | AppendRefusal::Sequence(code, _) => code,
             AppendRefusal::Rejected(why) => {
-                panic!("SIM: what a producer of ours sends is sound, not {why:?}")
+                panic!("SIM: a simulated producer's batch was rejected: {why:?}")
             }
             AppendRefusal::Storage(_) | AppendRefusal::Full(_) => ErrorCode::KafkaStorageError,
         })?;
@@ -239,7 +239,8 @@ impl Partition {
         Ok(if !all || appended.committed { Written::Now { base } } else { Written::Waits { base, required } })
     }
 
-    /// What a follower gets, and whether it had better wait for more. `counts` for the first look.
+    /// Serves a follower's fetch, and returns whether it should wait for more data. `counts` is true only for
+    /// the first attempt, which updates the follower's position.
     pub fn serve(
         &mut self,
         (id, broker_epoch): (BrokerId, i64),
@@ -260,7 +261,7 @@ impl Partition {
         Ok((Fetched { diverging: read.diverging, records, high_watermark, log_start }, waits))
     }
 
-    /// What is committed from an offset on, and decided.
+    /// Serves a `read_committed` fetch.
     pub fn read_committed(
         &mut self,
         offset: i64,
@@ -280,7 +281,7 @@ impl Partition {
         })
     }
 
-    /// Where the log begins or ends.
+    /// Returns the log's start or end offset.
     pub fn end_of(&mut self, query: &OffsetQuery) -> Result<i64, ErrorCode> {
         let moment = match query.which {
             LeaderOffset::Latest => Moment::Latest,

@@ -1,5 +1,5 @@
-//! People who read and write records, each as a principal from a host. Nodes let them as access control says, by the entries
-//! of the metadata that they know; an administrator adds and deletes entries all the while.
+//! Clients that read and write as a principal from a host. Nodes authorize them with the ACLs in their
+//! metadata image, while an administrator keeps creating and deleting ACLs.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,31 +24,31 @@ use super::ask::{Ask, Key, NodeResponse, Party, Purpose};
 use super::consumers::Known;
 use super::world::{Event, TOPIC, World};
 
-/// How long an answer is waited for.
+/// The request timeout.
 const PATIENCE_MS: i64 = 2_000;
-/// Names and hosts: entries are about these, and few people have each.
+/// The user names and hosts. There are few, so that ACLs often match.
 const NAMES: [&str; 3] = ["ann", "bob", "eve"];
 const HOSTS: [&str; 2] = ["10.0.0.1", "10.0.0.2"];
-/// Numbers of access control entries: a topic, its whole name or how it begins, for anybody.
+/// Kafka's codes for the topic resource type, the pattern types and the "any" filter.
 const TOPICS: i8 = 2;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
 const ANY: i8 = 1;
 
-/// What somebody does to a topic.
+/// An operation on a topic, with Kafka's `AclOperation` code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Deed {
     Read = 3,
     Write = 4,
 }
 
-/// Somebody.
+/// A client with a principal.
 pub struct Person {
     principal: Principal,
     host: Arc<str>,
-    /// Where he reads on, and who leads each partition.
+    /// The position and cached leader of each partition.
     places: BTreeMap<i32, (i64, Known)>,
-    /// The question on its way, and about which partition.
+    /// The id and partition of the request in flight.
     asking: Option<(u64, i32)>,
     turn: u64,
 }
@@ -76,7 +76,7 @@ impl Topics for Seen {
     }
 }
 
-/// A request as it comes from a client, by the topic's name or by its id.
+/// Encodes a request as a client would, naming the topic by name or by id.
 fn request(ask: &Ask, by_id: bool) -> Option<(Deed, ApiKey, i16, Vec<u8>)> {
     let (mut body, version) = (Vec::new(), if by_id { 13 } else { 12 });
     let name = |key: &Key| if by_id { (String::new(), key.0) } else { (TOPIC.to_owned(), Uuid::nil()) };
@@ -88,7 +88,7 @@ fn request(ask: &Ask, by_id: bool) -> Option<(Deed, ApiKey, i16, Vec<u8>)> {
             let topic_data = vec![TopicProduceData { name, topic_id, partition_data }];
             let acks = if *acks_all { -1 } else { 1 };
             let request = ProduceRequest { acks, topic_data, ..Default::default() };
-            request.encode(&mut body, version).expect("SIM: a request of ours");
+            request.encode(&mut body, version).expect("SIM: a valid request");
             Some((Deed::Write, ApiKey::Produce, version, body))
         }
         Ask::Read { key, from, .. } => {
@@ -97,7 +97,7 @@ fn request(ask: &Ask, by_id: bool) -> Option<(Deed, ApiKey, i16, Vec<u8>)> {
                 vec![FetchPartition { partition: key.1, fetch_offset: *from, ..Default::default() }];
             let topics = vec![FetchTopic { topic, topic_id, partitions }];
             let request = FetchRequest { topics, ..Default::default() };
-            request.encode(&mut body, version).expect("SIM: a request of ours");
+            request.encode(&mut body, version).expect("SIM: a valid request");
             Some((Deed::Read, ApiKey::Fetch, version, body))
         }
         _ => None,
@@ -105,7 +105,7 @@ fn request(ask: &Ask, by_id: bool) -> Option<(Deed, ApiKey, i16, Vec<u8>)> {
 }
 
 impl World {
-    /// People as the plan has them, and the first entries.
+    /// Creates the principals of the plan and schedules the first ACL change.
     pub(super) fn begin_people(&mut self) {
         for person in 0..self.plan.people {
             let name = NAMES[self.random.index(NAMES.len())];
@@ -125,7 +125,7 @@ impl World {
         self.post(after, Event::Turn { of: Party::Person(person), turn });
     }
 
-    /// Somebody's turn: he reads or writes, whether he may or not.
+    /// Sends a read or a write, whether or not it is authorized.
     pub(super) fn person_turn(&mut self, person: usize, turn: u64) {
         if self.people[person].turn != turn || !self.writing {
             return;
@@ -156,7 +156,7 @@ impl World {
         self.person_next(person, PATIENCE_MS);
     }
 
-    /// An answer to somebody.
+    /// Handles a response to a principal.
     pub(super) fn person_told(&mut self, person: usize, number: u64, answer: NodeResponse) {
         let me = &mut self.people[person];
         let Some((_, partition)) = me.asking.take_if(|(asked, _)| *asked == number) else { return };
@@ -169,19 +169,19 @@ impl World {
             NodeResponse::Produced(Ok(_))
             | NodeResponse::Produced(Err(ErrorCode::TopicAuthorizationFailed))
             | NodeResponse::Read(Err(ErrorCode::TopicAuthorizationFailed)) => {}
-            // Somebody else leads.
+            // The leader has changed.
             _ => drop(me.places.remove(&partition)),
         }
         let after = self.random.between(10, 300);
         self.person_next(person, after);
     }
 
-    /// Whether a node lets somebody do what he asks for.
+    /// Authorizes a request on a node and checks the decision.
     pub(super) fn lets(&mut self, node: usize, person: usize, ask: &Ask) -> bool {
         let by_id = self.random.chance(500);
         let Some((deed, api, version, body)) = request(ask, by_id) else { return true };
         let Some(process) = &self.nodes[node].process else { return false };
-        // What nobody knows here has no rights; it is for others to say that it is unknown.
+        // An unknown topic is not authorized here; the handler reports it as unknown.
         if process.image.topics.by_name(TOPIC).is_none() {
             return true;
         }
@@ -195,16 +195,16 @@ impl World {
         };
         let topics: Arc<dyn Topics> = Arc::new(Seen(process.image.clone()));
         let asked = Asked { api, version, body: &body, listener: Listener::Broker, topics: &topics };
-        let verdict = guard::check(asked, &access).expect("SIM: a request of ours");
+        let verdict = guard::check(asked, &access).expect("SIM: a valid request");
         let is_let = !matches!(verdict, Verdict::Denied(_) | Verdict::Closed);
         let offset = process.image.provenance.offset;
         self.rules.lets(offset, (principal.as_str(), host), deed, self.plan.everyone, is_let);
         let who = self.people[person].to_string();
-        self.note(format_args!("{} lets {who} {deed:?} at {offset}: {is_let}", node + 1));
+        self.note(format_args!("{} authorizes {who} for {deed:?} at {offset}: {is_let}", node + 1));
         is_let
     }
 
-    /// An administrator adds entries, or deletes some.
+    /// Creates or deletes random ACLs.
     pub(super) fn change_rights(&mut self) {
         if !self.writing {
             return;
@@ -222,7 +222,7 @@ impl World {
             (TOPIC, PREFIXED),
             ("other", LITERAL),
         ][self.random.index(5)];
-        // All, reading, writing.
+        // ALL, READ or WRITE.
         let operation = [2, 3, 4][self.random.index(3)];
         if self.random.chance(450) {
             let filter = DeleteAclsFilter {
@@ -248,14 +248,14 @@ impl World {
             principal,
             host: host.to_owned(),
             operation,
-            // Denied, or allowed.
+            // DENY or ALLOW.
             permission_type: if self.random.chance(250) { 2 } else { 3 },
         };
         self.administer(Ask::CreateAcls(CreateAclsRequest { creations: vec![creation] }));
     }
 }
 
-/// Access control without super users.
+/// Returns an authorizer without super users.
 pub fn authorizer(everyone: bool) -> Arc<Authorizer> {
     Arc::new(Authorizer {
         super_users: SuperUsers::default(),

@@ -1,4 +1,4 @@
-//! What a seed stands for: how large the cluster is and what happens to it.
+//! The parameters of a cluster simulation, drawn from its seed.
 
 use ottla_groups::modern::OFFLOAD_FROM;
 
@@ -6,48 +6,48 @@ use super::world::{OFFSETS, OUTPUT, SHARES, STATES, TOPIC};
 use crate::case::Kind;
 use crate::random::Random;
 
-/// One kind of trouble.
+/// A fault type. The variant names are the values of `--without`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trouble {
-    /// `kill -9`: the process goes, what it wrote stays in the system's cache.
+    /// `kill -9`: the process dies, but its writes survive in the page cache.
     Kill,
-    /// The power goes between two steps, and with it what was not synced.
+    /// Power loss between two steps; unsynced writes may be lost.
     PowerCut,
-    /// The power goes in the middle of a call to the disk.
+    /// Power loss during a disk call.
     PowerCutInCall,
     /// A call to the disk fails; the process stops.
     DiskError,
     /// A broker comes back with an empty disk.
     DiskSwap,
-    /// One node hears nobody and is heard by nobody.
+    /// One node is partitioned from all others.
     Isolate,
     /// One direction between two nodes is cut.
     OneWay,
-    /// The nodes fall into two halves.
+    /// The nodes are partitioned into two groups.
     Split,
     /// Some messages are lost.
     Loss,
     /// Some messages arrive twice.
     Duplicates,
-    /// Messages take long and overtake each other.
+    /// Messages are delayed and reordered.
     Delay,
-    /// Syncs take long.
+    /// Fsyncs are slow.
     SlowDisk,
-    /// A process stops for a while and goes on (SIGSTOP, SIGCONT).
+    /// A process is paused and resumed (SIGSTOP, SIGCONT).
     Pause,
     /// A wall clock jumps.
     ClockJump,
-    /// A broker hands over what it leads, stops, and comes back.
+    /// A broker does a controlled shutdown and restarts.
     Shutdown,
-    /// The active controller is told to step down.
+    /// The active controller resigns.
     Resign,
-    /// A node makes a metadata snapshot and drops the log before it.
+    /// A node takes a metadata snapshot and deletes the log before it.
     Snapshot,
     /// Replicas are moved to other brokers.
     Reassign,
     /// Preferred leaders are elected.
     Prefer,
-    /// A listener that lives refuses a connection.
+    /// A live listener refuses a connection.
     Refusal,
 }
 
@@ -74,38 +74,40 @@ const ALL: [Trouble; 20] = [
     Trouble::Refusal,
 ];
 
-/// Longer than a run, also for clocks that jump.
+/// Longer than any run, even with clock jumps.
 pub const FOR_EVER_MS: i64 = 1_000_000_000;
 
-/// With this the seeds of the corpus have neither early expulsion nor assignments elsewhere, and show what they showed.
+/// Salts the second generator. This value gives the corpus seeds neither early expulsion nor offloaded
+/// assignment, so they still reproduce their bugs.
 const BESIDE: u64 = 498;
 
 /// The whole plan of a run.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// Nodes that are controllers; they have the indices from 0 on.
+    /// The number of controllers, which have the lowest indices.
     pub controllers: usize,
-    /// Whether these are brokers, too.
+    /// Whether the controllers are also brokers.
     pub combined: bool,
-    /// Nodes that are brokers only.
+    /// The number of broker-only nodes.
     pub brokers: usize,
     /// Partitions of the topic.
     pub partitions: i32,
-    /// Replicas of each.
+    /// The replication factor.
     pub replicas: i16,
     /// `min.insync.replicas`
     pub min_isr: usize,
-    /// Eligible leader replicas (KIP-966). Without them a power cut may take what was acknowledged: there is none then.
+    /// Whether eligible leader replicas (KIP-966) are enabled. Without them a power loss can lose
+    /// acknowledged records, so none is injected.
     pub elr: bool,
     /// `unclean.leader.election.enable`
     pub unclean: bool,
-    /// Brokers whose listener refuses connections are fenced at once.
+    /// Whether a broker whose listener refuses connections is fenced immediately.
     pub early: bool,
-    /// Clients that write.
+    /// The number of producers.
     pub producers: usize,
-    /// Longest pause between an answer and the next write, in milliseconds.
+    /// The maximum pause between a response and the next write, in milliseconds.
     pub write_ms: i64,
-    /// Bytes a follower fetches at most.
+    /// The maximum size of a fetch, in bytes.
     pub fetch_bytes: usize,
     /// Bytes of a segment.
     pub segment_bytes: u32,
@@ -113,11 +115,11 @@ pub struct Plan {
     pub lag_ms: i64,
     /// `broker.session.timeout.ms`
     pub session_ms: i64,
-    /// How long there is trouble, in milliseconds.
+    /// The length of the fault injection phase, in milliseconds.
     pub trouble_ms: i64,
-    /// Longest pause between two troubles, in milliseconds.
+    /// The maximum interval between faults, in milliseconds.
     pub gap_ms: i64,
-    /// Consumer groups; none in the kind of world without them.
+    /// The number of groups, or 0.
     pub groups: usize,
     /// Members of all groups together.
     pub members: usize,
@@ -129,13 +131,13 @@ pub struct Plan {
     pub rebalance_ms: i64,
     /// `group.initial.rebalance.delay.ms`
     pub delay_ms: i64,
-    /// Whether members whose connection has ended are missed before their session is over.
+    /// Whether a disconnected member is removed before its session timeout.
     pub expels_early: bool,
-    /// Groups with so many members and partitions together are assigned beside their coordinator.
+    /// The number of members plus partitions from which assignment is offloaded from the coordinator.
     pub offload_from: usize,
-    /// How often members and workers leave, stop or pause, of a thousand turns.
+    /// How often members and workers leave, crash or pause, per thousand turns.
     pub churn: u64,
-    /// Partitions of the topic that transactions write to; none in the kinds of world without them.
+    /// The partitions of the transactions' output topic, or 0.
     pub output_partitions: i32,
     /// Partitions of `__transaction_state`.
     pub state_partitions: i32,
@@ -157,13 +159,13 @@ pub struct Plan {
     pub lock_ms: i64,
     /// `share.delivery.count.limit`
     pub delivery_limit: i16,
-    /// People who read and write as access control lets them.
+    /// The number of clients that are subject to ACLs.
     pub people: usize,
     /// `allow.everyone.if.no.acl.found`
     pub everyone: bool,
-    /// Kinds of trouble that this run has.
+    /// The enabled fault types.
     pub troubles: Vec<Trouble>,
-    /// Topics that are compacted; none in the kinds of world without compaction.
+    /// The compacted topics, if any.
     pub compacted: Vec<&'static str>,
     /// `min.cleanable.dirty.ratio`
     pub dirty_ratio: f64,
@@ -171,16 +173,16 @@ pub struct Plan {
     pub most_lag_ms: i64,
     /// `delete.retention.ms`
     pub tombstone_ms: i64,
-    /// Keys that a node's map of keys has room for.
+    /// The number of keys that fit in the cleaner's offset map.
     pub map_keys: usize,
-    /// How often a node compacts a piece of a log, of a thousand looks at the clock.
+    /// How often a node runs a compaction step, per thousand ticks.
     pub compacts: u64,
     /// Background fsyncs alternately run for this many milliseconds and hang for twice as long; 0 if they never hang.
     pub stall_ms: i64,
 }
 
 impl Plan {
-    /// The generator of a seed: another one for each kind of world.
+    /// Returns the generator of a seed, which differs for each kind of simulation.
     pub fn random(seed: u64, kind: Kind) -> Random {
         Random::new(
             seed ^ match kind {
@@ -196,7 +198,7 @@ impl Plan {
         )
     }
 
-    /// The plan that a seed begins with.
+    /// Returns the plan of a seed.
     pub fn of_seed(seed: u64, kind: Kind) -> Plan {
         Plan::draw(&mut Plan::random(seed, kind), kind)
     }
@@ -222,23 +224,24 @@ impl Plan {
         plan
     }
 
-    /// By a generator of its own: a world that draws none of it is what it is without.
+    /// Uses a separate generator, so that these options do not change the seed's other draws.
     fn vary_coordinators(&mut self, random: &mut Random) {
         self.expels_early = random.chance(400);
         if random.chance(400) {
-            // Always, or as members come and go.
+            // Offload always, or only at some group sizes.
             self.offload_from = random.index(2) * (self.partitions as usize + 2);
         }
         if self.expels_early && self.members > 0 {
-            // Classic members keep the time of two heartbeats of 3 s.
+            // A disconnected classic member is kept for two heartbeat intervals of 3 s.
             self.member_session_ms += 7_000;
         }
     }
 
-    /// Half of these worlds have transactions: what workers read is not compacted, but what they write is, and all that
-    /// coordinators know. In the others it is what clients write.
+    /// Half of these runs have transactions, and compact the workers' output and the coordinators' topics.
+    /// The others compact the producers' topic.
     fn add_compaction(&mut self, random: &mut Random) {
-        // Where an election loses records nothing can be said of keys; but logs are cut where they are compacted.
+        // Keys cannot be checked after an unclean election, but it exercises the truncation of compacted
+        // logs.
         self.unclean = random.chance(250);
         if !self.unclean {
             self.min_isr = 2;
@@ -252,7 +255,7 @@ impl Plan {
         self.segment_bytes = [1_200, 2_500, 8_000][random.index(3)];
         self.dirty_ratio = [0.01, 0.3, 0.5][random.index(3)];
         self.most_lag_ms = [500, 3_000, i64::MAX][random.index(3)];
-        // A replica that is away for longer misses deletions, and the ends of transactions.
+        // A replica that is offline for longer misses tombstones and transaction markers.
         self.tombstone_ms = [0, 300, 2_000, FOR_EVER_MS][random.index(4)];
         if self.has_transactions() {
             self.tombstone_ms = FOR_EVER_MS;
@@ -279,14 +282,14 @@ impl Plan {
         self.partitions = 2 + random.index(3) as i32;
     }
 
-    /// Beside one there may be another, or a consumer group.
+    /// A second group, if any, is a streams group or a consumer group.
     fn add_streams(&mut self, random: &mut Random) {
         self.add_consumers(random);
         self.streams_groups = 1 + random.index(2);
         self.copies = random.index(3);
     }
 
-    /// Each partition has a client that writes; members are done with what they read, or not.
+    /// Each partition has a producer, and members acknowledge records in various ways.
     fn add_shares(&mut self, random: &mut Random) {
         self.lose_nothing();
         self.add_groups(random);
@@ -305,17 +308,17 @@ impl Plan {
         self.everyone = random.chance(300);
     }
 
-    /// No election and no disk takes anything away: else nothing could be said of what hangs together over several partitions.
+    /// Rules out data loss, which would make invariants that span partitions uncheckable.
     fn lose_nothing(&mut self) {
         self.unclean = false;
         if self.min_isr == 1 {
-            // What only one disk has goes with it.
+            // Records on a single disk are lost with it.
             let loses = [Trouble::PowerCut, Trouble::PowerCutInCall, Trouble::DiskSwap];
             self.troubles.retain(|trouble| !loses.contains(trouble));
         }
     }
 
-    /// One client writes what one worker reads; the group has no members but them.
+    /// Each partition has one producer and one worker. The group has no other members.
     fn add_transactions(&mut self, random: &mut Random) {
         self.lose_nothing();
         self.partitions = 1 + random.index(3) as i32;
@@ -417,7 +420,7 @@ impl Plan {
         self.state_partitions > 0
     }
 
-    /// Nodes in all.
+    /// Returns the total number of nodes.
     pub fn nodes(&self) -> usize {
         self.controllers + self.brokers
     }

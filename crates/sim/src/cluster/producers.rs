@@ -1,5 +1,5 @@
-//! Clients that write: each one record after the other to one partition, idempotent with acks=all or with acks=1,
-//! sending again what got no answer.
+//! Producers. Each writes one batch at a time to one partition, either idempotently with `acks=all` or with
+//! `acks=1`, and retries on timeout.
 
 use ottla_protocol::ErrorCode;
 use ottla_records::{BatchBuilder, NewRecord};
@@ -7,9 +7,9 @@ use ottla_records::{BatchBuilder, NewRecord};
 use super::ask::{Ask, Key, NodeResponse, Party, Purpose};
 use super::world::{Event, TOPIC, World};
 
-/// Keys that are written where the topic is compacted.
+/// The number of distinct keys in a compacted topic.
 const KEYS: usize = 12;
-/// How long an answer is waited for.
+/// The request timeout.
 const PATIENCE_MS: i64 = 3_000;
 
 /// A client.
@@ -19,18 +19,18 @@ pub struct Producer {
     acks_all: bool,
     id: i64,
     sequence: i32,
-    /// What is being written: its number and its batch.
+    /// The current write's number and batch.
     batch: Option<(u64, Vec<u8>)>,
-    /// The question on its way, and since when.
+    /// The id and send time of the request in flight.
     asking: Option<(u64, i64)>,
-    /// The newest leader epoch it was told of: metadata of an older one is not believed.
+    /// The highest leader epoch seen. Metadata with a lower epoch is ignored.
     known_epoch: i32,
-    /// Acknowledged since somebody looked.
+    /// The number of acknowledged writes.
     pub acknowledged: u64,
 }
 
 impl World {
-    /// Clients as the plan has them.
+    /// Creates the producers of the plan.
     pub(super) fn begin_producers(&mut self) {
         for index in 0..self.plan.producers {
             let partition = match self.plan.has_transactions() || self.plan.sharers > 0 {
@@ -58,7 +58,7 @@ impl World {
         self.producer_ids
     }
 
-    /// A client's turn.
+    /// Runs a producer's next step.
     pub(super) fn write(&mut self, client: usize) {
         let now = self.now;
         if !self.writing {
@@ -90,7 +90,7 @@ impl World {
             for part in 0..records {
                 let value = format!("#{number}.{part}.{padding}");
                 let key = is_compacted.then(|| [b'a' + self.random.index(KEYS) as u8]);
-                // The first record tells which write it is.
+                // The first record's value identifies the write, so it is never a tombstone.
                 let deletes = is_compacted && part > 0 && self.random.chance(400);
                 let value = (!deletes).then_some(value.as_bytes());
                 let key = key.as_ref().map(|key| &key[..]);
@@ -106,7 +106,7 @@ impl World {
         self.post(PATIENCE_MS + 1, Event::Write { client });
     }
 
-    /// The leader and the epoch of a partition, as some broker that serves would tell a client.
+    /// Returns a partition's leader and leader epoch from the metadata of a random serving broker.
     pub(super) fn told_leader(&mut self, key: Key) -> Option<(i32, i32)> {
         let first = self.random.index(self.nodes.len());
         let order = (0..self.nodes.len()).map(|it| (first + it) % self.nodes.len());
@@ -127,7 +127,7 @@ impl World {
         Some(leader as usize - 1)
     }
 
-    /// An answer to a client.
+    /// Handles a response to a producer.
     pub(super) fn written(&mut self, client: usize, number: u64, answer: NodeResponse) {
         if self.producers[client].asking.take_if(|(asked, _)| *asked == number).is_none() {
             return;
@@ -143,7 +143,7 @@ impl World {
                 error @ (ErrorCode::OutOfOrderSequenceNumber | ErrorCode::InvalidProducerEpoch),
             )) => {
                 let key = self.topic.map(|topic| (topic, self.producers[client].partition));
-                self.note(format_args!("client {client} is told {error:?} and begins anew"));
+                self.note(format_args!("client {client} received {error:?} and takes a new producer id"));
                 self.rules.sequence_refused(key.expect("SIM: it wrote there"), error);
                 let id = self.new_producer_id();
                 let producer = &mut self.producers[client];

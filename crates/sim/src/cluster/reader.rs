@@ -1,4 +1,4 @@
-//! One who reads what workers have committed, from the beginning on, as consumers with `isolation.level=read_committed` do.
+//! A consumer with `isolation.level=read_committed` that reads the workers' output from the beginning.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,19 +8,19 @@ use super::ask::{Ask, NodeResponse, Party, Purpose, Read};
 use super::rules::Given;
 use super::world::{Event, World};
 
-/// How long an answer is waited for.
+/// The request timeout.
 const PATIENCE_MS: i64 = 2_000;
 
-/// Where it has come to.
+/// The consumer's state.
 #[derive(Debug, Default)]
 pub struct Reader {
     /// For each partition the offset to read next, and the newest leader epoch that it knows of.
     places: BTreeMap<i32, (i64, i32)>,
-    /// The question on its way, since when, and about which partition.
+    /// The id, send time and partition of the request in flight.
     asking: Option<(u64, i64, i32)>,
 }
 
-/// What is to be seen in an answer from `from` on, and where to read on.
+/// Returns the visible records of a response from offset `from`, and the next offset to fetch.
 pub fn seen(read: &Read, from: i64) -> (Vec<(i64, String)>, i64) {
     let mut records = Vec::new();
     let next = visible(&read.bytes, read.aborted.clone(), from, |record| {
@@ -30,8 +30,8 @@ pub fn seen(read: &Read, from: i64) -> (Vec<(i64, String)>, i64) {
     (records, next)
 }
 
-/// Shows what is to be seen in batches from `from` on, and gives where to read on: records of aborted transactions, told by
-/// producer and first offset, are passed over.
+/// Visits the records from offset `from`, and returns the next offset to fetch. Skips the transactions in
+/// `aborted`, given as producer id and first offset.
 pub fn visible(
     bytes: &[u8],
     mut aborted: Vec<(i64, i64)>,
@@ -50,8 +50,8 @@ pub fn visible(
             !begins
         });
         let hides = header.is_transactional() && hidden.contains(&header.producer_id);
-        for record in decompressor.records(&batch, 1 << 20).expect("SIM: a batch of ours") {
-            let record = record.expect("SIM: a record of ours");
+        for record in decompressor.records(&batch, 1 << 20).expect("SIM: a valid batch") {
+            let record = record.expect("SIM: a valid record");
             if header.is_control() {
                 if let Ok(ControlRecord::EndTransaction { commit: false, .. }) = ControlRecord::parse(&record)
                 {
@@ -67,13 +67,13 @@ pub fn visible(
 }
 
 impl World {
-    /// The reader's turn.
+    /// Runs the reader's next step.
     pub(super) fn poll(&mut self) {
         self.post(60, Event::Poll);
         self.read_on_committed();
     }
 
-    /// One partition after the other.
+    /// Fetches from a random partition, unless a request is in flight.
     fn read_on_committed(&mut self) {
         let now = self.now;
         if self.reader.asking.is_some_and(|(_, since, _)| now - since <= PATIENCE_MS) {
@@ -92,7 +92,7 @@ impl World {
         self.reader.asking = Some((number, now, index));
     }
 
-    /// An answer to the reader.
+    /// Handles a response to the reader.
     pub(super) fn reader_told(&mut self, number: u64, answer: NodeResponse) {
         let Some((.., index)) = self.reader.asking.take_if(|(asked, ..)| *asked == number) else { return };
         let (Some(key), NodeResponse::Read(Ok(read))) = (self.output.map(|id| (id, index)), answer) else {
@@ -114,7 +114,7 @@ impl World {
         }
     }
 
-    /// Whether the reader has everything, and nothing is open any more.
+    /// Returns true if the reader has caught up and no transaction is open.
     pub fn transactions_are_over(&self) -> bool {
         let has_all = |index| {
             let end = self.output.map_or(0, |id| self.rules.committed_end((id, index)));

@@ -1,5 +1,6 @@
-//! Coordinators: one for each partition of `__consumer_offsets`, `__transaction_state` and `__share_group_state` that a node
-//! leads. It reads the partition's log piece by piece, serves what it knows, and goes when the lead goes.
+//! Coordinator shards: one for each partition of `__consumer_offsets`, `__transaction_state` and
+//! `__share_group_state` that a node leads. A shard loads its log in chunks, serves requests, and is unloaded
+//! when leadership is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,20 +18,21 @@ use super::members::READ;
 use super::rules::consumers::Told;
 use super::world::{Event, TOPIC, World};
 
-/// Bytes of a log that are read at once.
+/// The size of a chunk when loading a log.
 const LOAD_BYTES: usize = 2_000;
-/// What reading a piece takes at most, in milliseconds.
+/// The maximum time to load a chunk, in milliseconds.
 const LOAD_MS: i64 = 60;
-/// What an assignment takes at most that is computed elsewhere: no time, that of a heartbeat, or so long that the coordinator moves.
+/// The maximum durations of an offloaded assignment: negligible, about one heartbeat, or long enough for the
+/// coordinator to move.
 const ASSIGN_MS: [i64; 3] = [20, 500, 2_500];
 
-/// A coordinator's place.
+/// A coordinator shard on a node, with its pending requests.
 pub struct Seat {
     coordinator: Coordinator,
     key: Key,
-    /// Tells it from the one that sat here before.
+    /// Distinguishes this shard from earlier ones on the same partition.
     number: u64,
-    /// Where the log is to be read on, and where it ended when the lead began; nothing once that is done.
+    /// While loading: the next offset to read, and the log end offset when leadership began.
     loading: Option<(i64, i64)>,
     tokens: u64,
     waiting: BTreeMap<u64, (Route, Asked)>,
@@ -46,7 +48,7 @@ impl World {
         self.nodes[node].process.as_mut()?.seats.get_mut(&key)
     }
 
-    /// A node leads a coordinators' partition in a new epoch.
+    /// Starts loading a shard, or updates its epoch, when the node becomes leader of its partition.
     pub(super) fn take_seat(&mut self, node: usize, key: Key, epoch: i32) {
         if let Some(seat) = self.seat(node, key) {
             seat.coordinator.lead_on(epoch);
@@ -62,7 +64,7 @@ impl World {
         self.read_on(node, key, number);
     }
 
-    /// Tells the groups of a node of topics that have changed.
+    /// Notifies a node's group coordinators of changed topics.
     pub(super) fn configure_seats(&mut self, node: usize, delta: &Delta) {
         let (changes, image) = (delta.changes(), delta.after());
         if !self.plan.shows_topics() || changes.topics.is_empty() {
@@ -83,7 +85,7 @@ impl World {
         self.post(after, Event::Load { node, incarnation, key, seat });
     }
 
-    /// A node gives a coordinators' partition up, if it had it: whoever waits is told so.
+    /// Unloads a shard, if the node has it, and fails its pending requests.
     pub(super) fn leave_seat(&mut self, node: usize, key: Key) {
         let now = self.moment(node);
         let seat = self.nodes[node].process.as_mut().and_then(|it| it.seats.remove(&key));
@@ -94,7 +96,7 @@ impl World {
         self.hand_out(node, &mut seat, said);
     }
 
-    /// A process that stops gives everything up.
+    /// Unloads all shards of a stopping process.
     pub(super) fn leave_seats(&mut self, node: usize) {
         let seats = self.nodes[node].process.as_ref().map(|it| it.seats.keys().copied().collect::<Vec<_>>());
         for key in seats.unwrap_or_default() {
@@ -102,7 +104,7 @@ impl World {
         }
     }
 
-    /// The next piece of a partition's log.
+    /// Loads the next chunk of a shard's log.
     pub(super) fn load_seat(&mut self, node: usize, key: Key, number: u64) {
         let Some(process) = &mut self.nodes[node].process else { return };
         let Some(seat) = process.seats.get_mut(&key).filter(|seat| seat.number == number) else { return };
@@ -123,7 +125,7 @@ impl World {
         self.settle_seat(node, key);
     }
 
-    /// A request for a coordinator has arrived.
+    /// Handles a coordinator request.
     pub(super) fn coordinate(&mut self, node: usize, route: Route, key: Option<Key>, asked: Asked) {
         let now = self.moment(node);
         let mut fresh = (0, 0);
@@ -160,7 +162,7 @@ impl World {
         self.settle_seat(node, key);
     }
 
-    /// Deadlines of a node's coordinators.
+    /// Fires the expired timers of a node's coordinators.
     pub(super) fn tick_seats(&mut self, node: usize) {
         let now = self.moment(node);
         let Some(process) = &mut self.nodes[node].process else { return };
@@ -176,14 +178,14 @@ impl World {
         }
     }
 
-    /// A partition has changed: perhaps its coordinator waited for that.
+    /// Resumes a coordinator that waits for its partition's high watermark.
     pub(super) fn tell_seat(&mut self, node: usize, key: Key) {
         if self.seat(node, key).is_some_and(|seat| seat.coordinator.waits()) {
             self.settle_seat(node, key);
         }
     }
 
-    /// Does something to the transactions of a partition, if they are coordinated here still.
+    /// Applies an action to a partition's transaction coordinator, if it is still on this node.
     pub(super) fn tell_transactions(
         &mut self,
         node: usize,
@@ -197,7 +199,7 @@ impl World {
         self.settle_seat(node, key);
     }
 
-    /// Does something to the groups of a partition, if they are coordinated here, still or again.
+    /// Applies an action to a partition's group coordinator, if it is on this node.
     pub(super) fn tell_groups(
         &mut self,
         node: usize,
@@ -211,17 +213,17 @@ impl World {
         self.settle_seat(node, key);
     }
 
-    /// Has a coordinator do what it wants to do.
+    /// Processes a coordinator's effects.
     fn settle_seat(&mut self, node: usize, key: Key) {
         let now = self.moment(node);
-        // While it works it is not in its place: what its appends cause comes back here through `tell_seat`.
+        // The shard is taken out of the map meanwhile, because its appends re-enter through `tell_seat`.
         let seat = self.nodes[node].process.as_mut().and_then(|it| it.seats.remove(&key));
         let Some(mut seat) = seat else { return };
         let coordinator = &mut seat.coordinator;
         let said = self.with(node, key, |partition, around| {
             coordinator.settle(Some(&mut PartitionJournal { partition, around }), now)
         });
-        // Otherwise the process is gone, and with it what it would have said.
+        // `None` means that the process died, and its outputs are lost.
         let Some(said) = said else { return };
         let markers = self.hand_out(node, &mut seat, said);
         if let Some(process) = &mut self.nodes[node].process {
@@ -232,7 +234,7 @@ impl World {
         }
     }
 
-    /// Brings what a coordinator says to who asked; gives the markers that it wants written.
+    /// Sends a coordinator's responses, and returns the transaction markers to write.
     fn hand_out(
         &mut self,
         node: usize,
@@ -243,7 +245,7 @@ impl World {
         for said in said {
             let (token, answer) = match said {
                 Said::Notice(notice) => {
-                    self.note(format_args!("{} says: {notice}", node + 1));
+                    self.note(format_args!("{} logs: {notice}", node + 1));
                     continue;
                 }
                 Said::Mark(wanted) => {
@@ -270,7 +272,7 @@ impl World {
                             NodeResponse::StreamsGroup(Box::new(it))
                         }
                         GroupResponse::Share(response) => NodeResponse::ShareGroup(Box::new(response)),
-                        other => panic!("SIM: nobody here asks for {other:?}"),
+                        other => panic!("SIM: unexpected response {other:?}"),
                     };
                     (token, answer)
                 }
@@ -280,7 +282,8 @@ impl World {
                 Said::ShareState { token, response } => (token, NodeResponse::ShareState(Box::new(response))),
             };
             let waiting = seat.waiting.remove(&token);
-            let (route, asked) = waiting.expect("invariant 43 broken: a coordinator answers a request twice");
+            let (route, asked) =
+                waiting.expect("invariant 43 broken: a coordinator responded to a request twice");
             match (&asked, &answer) {
                 (Asked::Group(_, request), NodeResponse::Group(response)) => {
                     let epoch = seat.coordinator.leader_epoch();
@@ -306,7 +309,7 @@ impl World {
         markers
     }
 
-    /// Has the coordinators that serve show every group's offsets, to judge them.
+    /// Fetches every group's offsets from the active coordinators, so that they are checked.
     pub(super) fn probe(&mut self) {
         for node in 0..self.nodes.len() {
             let seats = match &self.nodes[node].process {
@@ -330,13 +333,13 @@ impl World {
         }
     }
 
-    /// The partition of `__consumer_offsets` that a group lives on.
+    /// Returns a group's partition of `__consumer_offsets`.
     pub(super) fn coordinator_of(&self, group: usize) -> i32 {
         ottla_groups::partition_for(&super::members::group_name(group), self.plan.offsets_partitions)
     }
 }
 
-/// Asks for what is committed of these partitions.
+/// Builds an OffsetFetch request for these partitions.
 pub fn fetch(group: &str, partitions: impl IntoIterator<Item = u8>) -> OffsetFetchRequestGroup {
     let topic = OffsetFetchRequestTopics {
         name: TOPIC.to_owned(),

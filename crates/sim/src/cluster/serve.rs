@@ -1,4 +1,4 @@
-//! What a node is asked: the controller's requests go to that, the others to a partition.
+//! Request handling: dispatches each request to the controller, a coordinator or a partition.
 
 use ottla_controller::Turn;
 use ottla_coordinator::TransactionCheck;
@@ -12,13 +12,13 @@ use super::coordinator::{Asked, append_own};
 use super::partition::{Parked, Waiting, Written};
 use super::world::World;
 
-/// How long a fetch waits for something to fetch (`replica.fetch.wait.max.ms`).
+/// How long a fetch waits for new data (`replica.fetch.wait.max.ms`).
 const FETCH_WAIT_MS: i64 = 400;
 /// How long an acks=all produce waits for the in-sync replicas.
 const PRODUCE_WAIT_MS: i64 = 2_000;
 
 impl World {
-    /// A question has arrived at a node that runs.
+    /// Handles a request on a running node.
     pub(super) fn serve(&mut self, node: usize, route: Route, ask: Ask) {
         if let Party::Person(person) = route.party
             && !self.lets(node, person, &ask)
@@ -119,7 +119,7 @@ impl World {
         self.written_here(node, route, key, number, written);
     }
 
-    /// Answers who wrote, now or when the in-sync replicas have it.
+    /// Responds to a produce, immediately or once the ISR has the records.
     fn written_here(
         &mut self,
         node: usize,
@@ -150,7 +150,7 @@ impl World {
         }
     }
 
-    /// Has a partition of a broker that serves answer.
+    /// Applies an action to a partition, if the broker is serving.
     pub(super) fn at_broker<R>(
         &mut self,
         node: usize,
@@ -186,7 +186,7 @@ impl World {
         self.step(node, |_, _| {});
     }
 
-    /// Brings what a partition did to whoever waits for it, and before the rules.
+    /// Checks a partition's effects against the invariants, and completes its delayed requests.
     pub(super) fn tell(&mut self, node: usize, key: Key) {
         if !self.nodes[node].has_power() {
             return;
@@ -208,9 +208,9 @@ impl World {
             to_propose.extend(effects.proposal.map(|proposal| (key, proposal)));
             let around = super::node::around(id, time, (brokers, checkpoints), partition, plan);
             partition.schedule_flush(&around);
-            // Who is not woken would find nothing new.
+            // A delayed request that can complete must have been woken.
             let wakes = |is_due: bool, what: &str| {
-                assert!(effects.wakes || !is_due, "invariant 45 broken: a {what} of {key:?} sleeps on");
+                assert!(effects.wakes || !is_due, "invariant 45 broken: a {what} of {key:?} was not woken");
             };
             for waiting in std::mem::take(&mut partition.waiting) {
                 let found = partition.replica.acked(waiting.leader_epoch, waiting.required);
@@ -255,7 +255,7 @@ impl World {
     }
 }
 
-/// What the active controller says to a question; nothing if it is not one for it.
+/// Returns the active controller's decision, or `None` if this is not a controller request.
 fn decide(turn: Turn<'_>, kraft_version: i16, ask: Ask) -> Option<Decision<NodeResponse>> {
     let Turn { controller, random, next_offset, now_ms, .. } = turn;
     Some(match ask {

@@ -1,5 +1,4 @@
-//! Partitions as share groups read them, on the node that leads them, and the way to the share coordinators that store what is
-//! known of them.
+//! Share partitions on their leader, and the requests to the share coordinators that persist their state.
 
 use std::collections::BTreeMap;
 
@@ -15,14 +14,15 @@ use super::ask::{Ask, Key, NodeResponse, Party, Purpose, Route};
 use super::coordinator::Asked;
 use super::world::{SHARES, World};
 
-/// How long a share coordinator is waited for. Longer than any message takes: what is given up has arrived.
+/// The timeout of a share coordinator request. It exceeds the maximum network delay, so a request is never
+/// delivered after it timed out.
 const PATIENCE_MS: i64 = 3_500;
-/// The pause before one is asked again that was not there.
+/// The retry backoff when the coordinator is unavailable.
 const PAUSE_MS: i64 = 60;
-/// So long one is looked for.
+/// How long a request is retried.
 const LOOKS_MS: i64 = 20_000;
 
-/// What a member said of its records.
+/// A member's acknowledgements.
 #[derive(Debug, Clone)]
 pub struct Words {
     pub member: String,
@@ -30,36 +30,36 @@ pub struct Words {
     pub ranges: Vec<Acknowledged>,
 }
 
-/// A partition as a group reads it.
+/// A share partition instance on its leader.
 struct Led {
-    /// Tells it from any other.
+    /// Identifies this instance.
     number: u64,
     partition: LedPartition<(Route, Words)>,
 }
 
-/// What follows from an answer of a share coordinator.
+/// The action to take on a share coordinator's response.
 #[derive(Debug, Clone, Copy)]
 enum Then {
-    /// The share partition of this number begins.
+    /// Initialize the share partition instance with this number.
     Begin(u64),
-    /// What it wanted stored is stored, or not.
+    /// Report the outcome of a state write to the instance with this number.
     Written(u64),
-    /// The group is told that the partition is known.
+    /// Report the outcome of the initialization to the group coordinator.
     Known,
 }
 
-/// A question to a share coordinator, asked until there is an answer.
+/// A share coordinator request, retried until it gets a response.
 struct Question {
     of: SharePartitionKey,
     request: Request,
     then: Then,
     since_ms: i64,
     next_ms: i64,
-    /// Its number while it is on its way, and since when.
+    /// Its id and send time while it is in flight.
     asked: Option<(u64, i64)>,
 }
 
-/// All of a process.
+/// The share partitions and share coordinator requests of a process.
 #[derive(Default)]
 pub struct Shares {
     led: BTreeMap<SharePartitionKey, Led>,
@@ -67,7 +67,8 @@ pub struct Shares {
 }
 
 impl Shares {
-    /// The node does not lead a partition any more, or in another epoch: what members did elsewhere is read anew.
+    /// Stops a partition's share partitions after a leader or epoch change, so that their state is read
+    /// again.
     pub fn leave(&mut self, key: Key) {
         for (_, led) in self.led.iter_mut().filter(|(of, _)| (of.topic_id, of.partition) == key) {
             led.partition.end(ErrorCode::NotLeaderOrFollower);
@@ -88,7 +89,7 @@ impl World {
         self.nodes[node].process.as_mut()?.shares.led.get_mut(of)
     }
 
-    /// A group wants to read partitions that the share coordinator has not heard of yet.
+    /// Initializes share partitions that the share coordinator does not know yet.
     pub(super) fn begin_shares(&mut self, node: usize, request: &ShareRequest, begin: &Begin) {
         let ShareRequest::Heartbeat(heartbeat) = request else { return };
         for (topic_id, partition, start_offset) in &begin.partitions {
@@ -108,7 +109,7 @@ impl World {
         self.go_on_asking(node);
     }
 
-    /// Asks what is to be asked by now.
+    /// Sends the requests that are due.
     fn go_on_asking(&mut self, node: usize) {
         let (now, incarnation) = (self.now, self.nodes[node].incarnation);
         let count = self.nodes[node].process.as_ref().map_or(0, |process| process.shares.questions.len());
@@ -131,7 +132,7 @@ impl World {
         }
     }
 
-    /// A share coordinator has answered, or there was none.
+    /// Handles a share coordinator's response, or the request's failure.
     pub(super) fn told_of_state(&mut self, node: usize, number: u64, answer: NodeResponse) {
         let now = self.now;
         let Some(process) = &mut self.nodes[node].process else { return };
@@ -156,7 +157,7 @@ impl World {
         }
     }
 
-    /// Tells the group's coordinator, which was here.
+    /// Reports an initialization to the group coordinator on this node.
     fn share_is_known(&mut self, node: usize, of: SharePartitionKey, is_known: bool) {
         let index = ottla_groups::partition_for(&of.group_id, self.plan.offsets_partitions);
         let at = vec![(of.topic_id, of.partition)];
@@ -171,13 +172,13 @@ impl World {
         let Some(led) = self.led(node, of).filter(|led| led.number == number) else { return };
         match stored {
             Ok(stored) => {
-                // A group that nothing was handed out to begins with the oldest record.
+                // A group without stored state starts at the earliest record.
                 let start = stored.start_offset.max(0);
                 led.partition.begin(start, &stored);
                 let epoch = led.partition.leader_epoch();
                 self.note(format_args!("{} hands out {of} from {start} on, in {epoch}", node + 1));
             }
-            // The next member that asks is told, and the one after it has it read again.
+            // The next fetch gets the error, and the one after it reads the state again.
             Err(error) => led.partition.end(told_to_member(error)),
         }
         self.settle_share(node, of);
@@ -207,7 +208,7 @@ impl World {
         }
     }
 
-    /// Tells those who wait at partitions that the node does not lead any more.
+    /// Fails the pending requests of stopped share partitions, and removes them.
     pub(super) fn leave_shares(&mut self, node: usize) {
         let Some(process) = &self.nodes[node].process else { return };
         let ended = process.shares.led.iter().filter(|(_, led)| led.partition.ended().is_some());
@@ -218,14 +219,14 @@ impl World {
         }
     }
 
-    /// Does what follows from a call.
+    /// Processes a share partition's effects.
     fn settle_share(&mut self, node: usize, of: &SharePartitionKey) {
         while let Some(led) = self.led(node, of) {
             let (number, leader_epoch) = (led.number, led.partition.leader_epoch());
             match led.partition.next_effect() {
                 None => return,
                 Some(LedEffect::Available) => {}
-                // The queue takes everything at once.
+                // The simulated dead-letter queue accepts everything immediately.
                 Some(LedEffect::DeadLetter(letters)) => led.partition.dead_lettered(&[letters]),
                 Some(LedEffect::Store(request)) => {
                     self.ask_state(node, of.clone(), request, Then::Written(number));
@@ -240,7 +241,7 @@ impl World {
         }
     }
 
-    /// A member asks for records.
+    /// Handles a ShareFetch request.
     pub(super) fn share_fetch(
         &mut self,
         node: usize,
@@ -271,7 +272,7 @@ impl World {
         let look = |offset| self.look(node, key, offset, most);
         let taken = led.partition.take(now, member, wanted, &settings, look);
         let taken = taken.map(|taken| taken.map_or(Vec::new(), |taken| taken.acquired));
-        // Otherwise the process is gone.
+        // The process may have died.
         let Some(process) = &mut self.nodes[node].process else { return };
         if let Ok(acquired) = &taken {
             let by = (led.partition.leader_epoch(), led.number);
@@ -284,7 +285,7 @@ impl World {
         self.settle_share(node, of);
     }
 
-    /// What the log has for members from an offset on.
+    /// Reads the log for a share fetch.
     fn look(
         &mut self,
         node: usize,
@@ -305,7 +306,7 @@ impl World {
         })
     }
 
-    /// A member says what came of its records.
+    /// Handles a ShareAcknowledge request.
     pub(super) fn share_acknowledge(
         &mut self,
         node: usize,
@@ -324,7 +325,7 @@ impl World {
         self.settle_share(node, of);
     }
 
-    /// A member reads no more: what it has is for others.
+    /// Releases the records of a member that left.
     pub(super) fn share_leave(&mut self, node: usize, group: &str, member: &str) {
         let settings = self.share_settings();
         let Some(process) = &mut self.nodes[node].process else { return };
@@ -339,7 +340,7 @@ impl World {
         }
     }
 
-    /// Takes back what members have had for too long, and goes on asking share coordinators.
+    /// Expires acquisition locks and retries share coordinator requests.
     pub(super) fn tick_shares(&mut self, node: usize) {
         let (now, settings) = (self.now, self.share_settings());
         let Some(process) = &mut self.nodes[node].process else { return };

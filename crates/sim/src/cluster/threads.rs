@@ -1,5 +1,5 @@
-//! Threads of a Kafka Streams application, the members of a streams group (KIP-1071). They live as those of consumer groups do
-//! (`consumers`), and say it in another message. Each partition of the topic is a task with state.
+//! The heartbeats of Kafka Streams threads, the members of a streams group (KIP-1071). Their lifecycle is in
+//! `consumers`. Each partition of the topic is a stateful task.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +11,9 @@ use ottla_protocol::messages::streams_group_heartbeat_request::{
 use super::plan::Plan;
 use super::world::{CHANGELOG, TOPIC};
 
-/// The only part of the application's topology.
+/// The id of the only subtopology.
 const PART: &str = "0";
-/// How many offsets the state of a task has.
+/// The end offset of each task's changelog.
 const CHANGELOG_END: i64 = 40_000;
 
 fn topology(plan: &Plan) -> Topology {
@@ -33,17 +33,17 @@ fn tasks(partitions: Vec<i32>) -> Vec<TaskIds> {
     if all.partitions.is_empty() { Vec::new() } else { vec![all] }
 }
 
-/// What a thread knows of its tasks beside those that it is active for.
+/// A thread's inactive tasks.
 #[derive(Debug, Default)]
 pub struct Copies {
-    /// Tasks that it has copies of.
+    /// The standby and warm-up tasks.
     pub all: BTreeSet<i32>,
-    /// Those of them that it warms up for, and how far it is with each.
+    /// The warm-up tasks, with their restored offsets.
     warming: BTreeMap<i32, i64>,
 }
 
 impl Copies {
-    /// It has these from now on. Whether they are others than before.
+    /// Replaces the tasks. Returns true if they changed.
     pub fn follow(&mut self, all: BTreeSet<i32>, warmups: &BTreeSet<i32>) -> bool {
         let changes = self.all != all || !self.warming.keys().eq(warmups);
         let so_far = |task: &i32| (*task, self.warming.get(task).copied().unwrap_or(0));
@@ -51,13 +51,14 @@ impl Copies {
         changes
     }
 
-    /// Time passes, in which it reads changelogs.
+    /// Advances the restoration of the warm-up tasks.
     pub fn restore(&mut self) {
         self.warming.values_mut().for_each(|offset| *offset = CHANGELOG_END.min(*offset + CHANGELOG_END / 4));
     }
 }
 
-/// What a thread says of itself beside its ids: its process, how far it has warmed up, and with `active` all tasks that it has.
+/// Builds a heartbeat without group and member ids. It has the warm-up offsets and, if `active` is given, all
+/// tasks.
 pub fn heartbeat(
     plan: &Plan,
     process: &str,

@@ -1,4 +1,4 @@
-//! The metadata of the cluster as the groups of a node see it.
+//! The group coordinator's view of the cluster metadata.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use ottla_groups::consumer::{Topic, Topics, topic_hash};
 use ottla_metadata::Image;
 use uuid::Uuid;
 
-/// One image of it. Nodes have no racks, groups no settings of their own.
+/// A metadata image without racks or group configs.
 #[derive(Debug)]
 pub struct GroupMetadata(pub Image);
 

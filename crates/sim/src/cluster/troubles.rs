@@ -1,4 +1,4 @@
-//! Trouble: one kind after the other, as the plan has it.
+//! Fault injection for the cluster simulation.
 
 use ottla_controller::{snapshot_id, write_snapshot};
 use ottla_log::fs::Fault as DiskFault;
@@ -13,7 +13,7 @@ use super::plan::Trouble;
 use super::world::{Event, World};
 
 impl World {
-    /// One piece of trouble, and the next one later.
+    /// Injects one fault and schedules the next.
     pub(super) fn trouble(&mut self) {
         if !self.troubled || self.plan.troubles.is_empty() {
             return;
@@ -24,7 +24,7 @@ impl World {
         let node = self.random.index(self.nodes.len());
         let other = self.random.index(self.nodes.len());
         let up = self.nodes[node].process.is_some();
-        self.note(format_args!("trouble: {kind:?} {} {}", node + 1, other + 1));
+        self.note(format_args!("fault: {kind:?} {} {}", node + 1, other + 1));
         match kind {
             Trouble::Kill if up => self.down(node),
             Trouble::PowerCut => {
@@ -92,11 +92,11 @@ impl World {
         }
     }
 
-    /// Ends all trouble: everybody up, nothing lost, nothing slow.
+    /// Removes all faults and starts every stopped node.
     pub fn heal(&mut self) {
         self.troubled = false;
         self.network.heal();
-        self.note(format_args!("trouble ends"));
+        self.note(format_args!("fault injection ends"));
         for index in 0..self.nodes.len() {
             let node = &mut self.nodes[index];
             (node.sync_ms, node.held_until) = (0, self.now);
@@ -112,7 +112,7 @@ impl World {
         self.nodes[node].strike(call, fault);
     }
 
-    /// Most partitions end by themselves.
+    /// Usually schedules the end of the network partition.
     fn calm(&mut self, within: i64) {
         if self.random.chance(700) {
             let after = self.random.between(200, within);
@@ -120,7 +120,7 @@ impl World {
         }
     }
 
-    /// A node is told to stop.
+    /// Starts a node's controlled shutdown.
     fn leave(&mut self, node: usize) {
         let now = self.now;
         let Some(process) = &mut self.nodes[node].process else { return };
@@ -158,7 +158,7 @@ impl World {
             brokers.swap(at, self.random.index(at + 1));
         }
         brokers.truncate(self.plan.replicas as usize);
-        // Now and then it is cancelled.
+        // Sometimes cancel the reassignment instead.
         let replicas = (!self.random.chance(200)).then_some(brokers);
         let topics = self.plan.topics();
         let of_coordinators = self.plan.groups > 0 && self.random.chance(700);
@@ -176,7 +176,7 @@ impl World {
         self.administer(Ask::Reassign(request));
     }
 
-    /// Asks whoever is the active controller.
+    /// Sends an admin request to the active controller, if there is one.
     pub(super) fn administer(&mut self, ask: Ask) {
         let active = (0..self.nodes.len())
             .find(|index| self.nodes[*index].process.as_ref().is_some_and(|it| it.is_active()));

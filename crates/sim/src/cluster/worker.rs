@@ -1,5 +1,4 @@
-//! The process behind a worker's transactional id: what it knows, what it asks, and what it makes of the answers, as clients of
-//! the protocol before KIP-890 and after it do.
+//! The state machine of one transactional worker process, as a client from before or after KIP-890.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,15 +14,15 @@ use super::ask::Key;
 use super::members::group_name;
 use super::world::TOPIC;
 
-/// What a worker does next.
+/// A worker's next step.
 #[derive(Debug, Clone)]
 pub enum Step {
-    /// Takes its transactional id over; or, if it has an id already, asks for the next epoch of it.
+    /// InitProducerId: takes over the transactional id, or bumps the epoch if it has a producer id.
     Begin,
-    /// Asks where to read on.
+    /// Fetches the committed offset.
     Offsets,
     Read,
-    /// Lets a partition take part (before transaction version 2).
+    /// AddPartitionsToTxn (before transaction version 2).
     Join(TopicPartition),
     Write {
         partition: i32,
@@ -39,9 +38,9 @@ pub enum Step {
 /// A process.
 #[derive(Debug)]
 pub struct Worker {
-    /// The partition that it reads, which names its transactional id, too.
+    /// The input partition, which also determines the transactional id.
     pub line: i32,
-    /// Whether it knows of transaction version 2.
+    /// Whether it supports transaction version 2.
     pub is_new: bool,
     pub id: i64,
     pub epoch: i16,
@@ -51,31 +50,31 @@ pub struct Worker {
     /// The number of the transaction under way.
     pub transaction: u64,
     pub steps: VecDeque<Step>,
-    /// The question on its way, and whom.
+    /// The id and destination of the request in flight.
     pub asking: Option<(u64, usize)>,
-    /// Only its newest turn counts.
+    /// The number of its latest turn; earlier ones are ignored.
     pub turn: u64,
-    /// The transaction was given up with writes left: which sequences were used is not known.
+    /// Whether the transaction was aborted with writes outstanding, so that its sequences are unknown.
     pub is_unsure: bool,
-    /// The newest leader epochs it was told of.
+    /// The highest leader epochs seen.
     pub known: BTreeMap<Key, i32>,
-    /// It has ended, or was told that another one has its place.
+    /// Whether it has stopped or was fenced.
     pub is_gone: bool,
     /// Transactions committed.
     pub committed: u64,
 }
 
-/// What an answer means.
+/// The action that a response calls for.
 pub enum Means {
     Done,
     Again,
     /// The transaction can only be aborted.
     Abort,
-    /// Somebody else is this producer now.
+    /// Another process owns the transactional id.
     Fenced,
 }
 
-/// Nothing for what nobody is told as long as no record is lost.
+/// Classifies an error. Returns `None` for errors that can occur only after data loss.
 pub fn means(step: &Step, error: ErrorCode) -> Option<Means> {
     use ErrorCode::*;
     let ends = matches!(step, Step::Begin | Step::End { .. } | Step::Join(_));
@@ -95,7 +94,7 @@ pub fn means(step: &Step, error: ErrorCode) -> Option<Means> {
         | UnstableOffsetCommit
         | KafkaStorageError => Means::Again,
         TransactionAbortable => Means::Abort,
-        // Also from a coordinator that does not know yet that it is none any more.
+        // A stale coordinator can also return these.
         ProducerFenced | InvalidProducerEpoch | InvalidTxnState | InvalidProducerIdMapping => match ends {
             true => Means::Fenced,
             false => Means::Abort,
@@ -106,7 +105,7 @@ pub fn means(step: &Step, error: ErrorCode) -> Option<Means> {
 }
 
 impl Worker {
-    /// One that is about to take its transactional id over.
+    /// Creates a worker that is about to take over its transactional id.
     pub fn new(line: i32, is_new: bool) -> Worker {
         Worker {
             line,
@@ -130,18 +129,18 @@ impl Worker {
         format!("worker-{}", self.line)
     }
 
-    /// Who it is by now.
+    /// Returns its current producer identity.
     pub fn producer(&self) -> Producer {
         Producer { transactional_id: self.transactional_id(), id: self.id, epoch: self.epoch }
     }
 
-    /// Whether a question of before transaction version 2 comes after it was given up. The last one of a process that has
-    /// ended was not.
+    /// Returns true if a request from before transaction version 2 arrives after it timed out. The last
+    /// request of a stopped process never times out.
     pub fn is_late(&self, number: u64) -> bool {
         !self.is_new && self.asking.is_none_or(|(asked, _)| asked != number)
     }
 
-    /// The question of a step to the transaction coordinator.
+    /// Returns the transaction coordinator request of a step.
     pub fn to_coordinator(&self, transaction_ms: i64, step: &Step) -> Request {
         let transactional_id = self.transactional_id();
         match step {
@@ -166,11 +165,11 @@ impl Worker {
                 },
                 client_version: if self.is_new { 2 } else { 0 },
             },
-            other => panic!("SIM: {other:?} is no question for a coordinator of transactions"),
+            other => panic!("SIM: {other:?} is not a transaction coordinator request"),
         }
     }
 
-    /// How far it has read, for its transaction.
+    /// Returns the TxnOffsetCommit request for its position.
     pub fn commit(&self) -> GroupRequest {
         let partition = TxnOffsetCommitRequestPartition {
             partition_index: self.line,
@@ -195,7 +194,7 @@ impl Worker {
         GroupRequest::TxnOffsetCommit { request, guard: None }
     }
 
-    /// The producer has another epoch from now on.
+    /// Sets the producer id and epoch; a change resets the sequences.
     pub fn is_now(&mut self, id: i64, epoch: i16) {
         if (id, epoch) != (self.id, self.epoch) {
             (self.id, self.epoch) = (id, epoch);
@@ -203,7 +202,7 @@ impl Worker {
         }
     }
 
-    /// The transaction is given up; old clients need another epoch when they do not know what was written.
+    /// Restarts after an abort. An old client needs a new epoch if its sequences are unknown.
     pub fn aborted(&mut self) {
         self.steps.clear();
         if !self.is_new && std::mem::take(&mut self.is_unsure) {
@@ -214,20 +213,20 @@ impl Worker {
 }
 
 fn known(code: i16) -> ErrorCode {
-    ErrorCode::from_i16(code).expect("SIM: an error that is known")
+    ErrorCode::from_i16(code).expect("SIM: a known error code")
 }
 
-/// What an answer says first.
+/// Returns the error of a transaction coordinator's response.
 pub fn error_of(response: &Response) -> ErrorCode {
     match response {
         Response::InitProducerId(body) => known(body.error_code),
         Response::EndTxn(body) => known(body.error_code),
         Response::AddPartitions(error) => *error,
-        other => panic!("SIM: nobody asked for {other:?}"),
+        other => panic!("SIM: unexpected response {other:?}"),
     }
 }
 
-/// The same of a group coordinator.
+/// Returns the first error in a group coordinator's response.
 pub fn error_of_group(response: &GroupResponse) -> ErrorCode {
     let first = |mut codes: Vec<i16>| {
         codes.retain(|code| *code != 0);
@@ -242,6 +241,6 @@ pub fn error_of_group(response: &GroupResponse) -> ErrorCode {
             let partitions = body.topics.iter().flat_map(|topic| &topic.partitions);
             first(partitions.map(|it| it.error_code).collect())
         }
-        other => panic!("SIM: nobody asked for {other:?}"),
+        other => panic!("SIM: unexpected response {other:?}"),
     }
 }

@@ -1,6 +1,8 @@
-//! Workers: each reads a partition, writes what it makes of the records, commits how far it has read, and ends the
-//! transaction that all of it belongs to. A partition's worker has a transactional id; the process behind it is replaced now
-//! and then, and the old one does not always know.
+//! Transactional workers. Each reads a partition, writes output records and commits its offset in one
+//! transaction.
+//!
+//! Each partition's worker has a transactional id. Its process is replaced at times, and the old process may
+//! keep running as a zombie.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,11 +16,11 @@ use super::members::group_name;
 use super::worker::{Means, Step, Worker, error_of, error_of_group, means};
 use super::world::{Event, OFFSETS, OUTPUT, World};
 
-/// How long an answer is waited for.
+/// The request timeout.
 const PATIENCE_MS: i64 = 3_500;
 
 impl World {
-    /// Workers as the plan has them, and who reads what they write.
+    /// Creates the workers of the plan and the reader of their output.
     pub(super) fn begin_workers(&mut self) {
         if !self.plan.has_transactions() {
             return;
@@ -42,13 +44,13 @@ impl World {
         self.post(after, Event::Worker { worker, turn });
     }
 
-    /// A worker's turn.
+    /// Runs a worker's next step.
     pub(super) fn worker_turn(&mut self, worker: usize, turn: u64) {
         let me = &mut self.workers[worker];
         if me.is_gone || me.turn != turn {
             return;
         }
-        // No answer: it asks again.
+        // A request that timed out is retried.
         let asked = me.asking.take();
         if self.troubled && self.random.chance(self.plan.churn) && self.replace(worker) {
             let me = &mut self.workers[worker];
@@ -119,16 +121,16 @@ impl World {
         Some(leader as usize - 1)
     }
 
-    /// Another process takes a worker's place, or it is late itself; false if nothing happened.
+    /// Replaces or pauses a worker's process. Always returns true.
     fn replace(&mut self, worker: usize) -> bool {
         let line = self.workers[worker].line;
         match self.random.index(4) {
-            // It ends, and another one begins.
+            // It crashes and a new process starts.
             0 | 1 => {
                 self.workers[worker].is_gone = true;
                 self.begin_worker(line, 4_000);
             }
-            // It goes on, and learns later that it has been replaced.
+            // It keeps running as a zombie until it is fenced.
             2 => {
                 self.begin_worker(line, 100);
                 let after = self.random.between(1, 3_000);
@@ -139,11 +141,11 @@ impl World {
                 self.worker_next(worker, after);
             }
         }
-        self.note(format_args!("worker {worker} is replaced or late"));
+        self.note(format_args!("worker {worker} is replaced or paused"));
         true
     }
 
-    /// An answer to a worker.
+    /// Handles a response to a worker.
     pub(super) fn worker_told(&mut self, worker: usize, number: u64, answer: NodeResponse) {
         let me = &mut self.workers[worker];
         if me.is_gone || me.asking.take_if(|(asked, _)| *asked == number).is_none() {
@@ -165,7 +167,7 @@ impl World {
         let mut after = 1;
         let means = means(&step, error).or(self.rules.has_lost_something().then_some(Means::Fenced));
         let Some(means) = means else {
-            panic!("invariant 25 broken: worker {worker} is told {error:?}");
+            panic!("invariant 25 broken: worker {worker} received {error:?}");
         };
         match means {
             Means::Done => after = self.worker_did(worker, step, answer),
@@ -179,15 +181,15 @@ impl World {
         self.worker_next(worker, after);
     }
 
-    /// Whether a worker that joins no group was told its offsets by a coordinator that has been replaced and does not know it
-    /// yet. Nothing in the protocol tells it; with Apache Kafka it would do work twice, too.
+    /// Returns true if a worker, which joins no group, fetched its offsets from a stale coordinator. The
+    /// protocol cannot detect this; with Apache Kafka the worker would also process records twice.
     fn asked_former_coordinator(&self, worker: usize) -> bool {
         let Some(key) = self.offsets.map(|id| (id, self.coordinator_of(0))) else { return false };
         let known = self.workers[worker].known.get(&key);
         self.rules.registered(key).is_some_and(|it| known.is_none_or(|known| *known < it.leader_epoch))
     }
 
-    /// Its newest process begins anew; any other one ends.
+    /// Stops a fenced process, and starts a new one if it was the partition's latest.
     fn worker_fenced(&mut self, worker: usize) {
         let line = self.workers[worker].line;
         self.note(format_args!("worker {worker} is fenced"));
@@ -197,7 +199,7 @@ impl World {
         }
     }
 
-    /// A step is done; gives the pause before the next.
+    /// Completes a step and returns the pause before the next.
     fn worker_did(&mut self, worker: usize, step: Step, answer: NodeResponse) -> i64 {
         let me = &mut self.workers[worker];
         me.steps.pop_front();
@@ -236,7 +238,8 @@ impl World {
         1
     }
 
-    /// The steps of the next transaction: some of the records that were read become as many.
+    /// Plans the next transaction, which turns some of the records that were read into one output record
+    /// each.
     fn plan_transaction(&mut self, worker: usize, read: &[(i64, String)]) {
         self.numbers += 1;
         let (transaction, line) = (self.numbers, self.workers[worker].line);
@@ -274,7 +277,7 @@ impl World {
         me.position = taken.last().map_or(me.position, |(offset, _)| offset + 1);
     }
 
-    /// Connections to a node broke: whoever waits there need not wait.
+    /// Fails the workers' in-flight requests to a node whose connections closed.
     pub(super) fn workers_lose(&mut self, node: usize) {
         for worker in 0..self.workers.len() {
             if let Some((id, to)) = self.workers[worker].asking
@@ -288,13 +291,13 @@ impl World {
         }
     }
 
-    /// No more work: who is in the middle of a transaction ends it, or leaves it to its timeout. That goes by the wall clock,
-    /// so not where clocks have jumped.
+    /// Stops some workers, leaving their open transactions to time out. The timeout uses the wall clock, so
+    /// this is skipped if clocks have jumped.
     pub(super) fn dismiss_workers(&mut self) {
         let clocks_agree = self.nodes.iter().all(|node| node.skew_ms == 0);
         for worker in 0..self.workers.len() {
             if clocks_agree && self.random.chance(500) {
-                self.note(format_args!("worker {worker} ends without a word"));
+                self.note(format_args!("worker {worker} crashes"));
                 self.workers[worker].is_gone = true;
             }
         }

@@ -1,4 +1,4 @@
-//! The events of a run, one after the other on one thread.
+//! The event loop of the cluster simulation, which runs on one thread.
 
 use std::collections::BTreeMap;
 use std::fmt::Arguments;
@@ -34,27 +34,27 @@ use crate::random::Random;
 use crate::trace::Trace;
 use crate::words;
 
-/// The topic of a run.
+/// The topic that producers write to.
 pub const TOPIC: &str = "orders";
-/// Where consumer groups are written.
+/// The group coordinator's topic.
 pub const OFFSETS: &str = "__consumer_offsets";
-/// What workers make of the topic, in transactions.
+/// The output topic of the transactional workers.
 pub const OUTPUT: &str = "parcels";
-/// Where transactions are written.
+/// The transaction coordinator's topic.
 pub const STATES: &str = "__transaction_state";
-/// Where share groups' state is written.
+/// The share coordinator's topic.
 pub const SHARES: &str = "__share_group_state";
-/// Where the state of streams groups' tasks is written. Their coordinator has it made.
+/// The changelog topic of the streams groups, created at their coordinator's request.
 pub const CHANGELOG: &str = "totals-changelog";
-/// How often a process looks at the clock.
+/// The interval at which a process runs its timers.
 const TICK_MS: i64 = 40;
-/// How often the simulator looks at everything.
+/// The interval between audits of all replicas.
 const AUDIT_MS: i64 = 250;
 
-/// Something that is going to happen.
+/// A scheduled event.
 #[derive(Debug)]
 pub enum Event {
-    /// A request of the quorum arrives.
+    /// A Raft request arrives.
     Request {
         from: usize,
         incarnation: u64,
@@ -62,31 +62,31 @@ pub enum Event {
         to: usize,
         request: Request,
     },
-    /// Its answer arrives, or the news that there will be none.
+    /// A Raft response arrives; `None` means that the request failed.
     Response {
         to: usize,
         incarnation: u64,
         correlation: u64,
         response: Option<Response>,
     },
-    /// The quorum of a process asked to be woken.
+    /// A Raft timer fires.
     Wake {
         node: usize,
         incarnation: u64,
         at: i64,
     },
-    /// A process looks at the clock.
+    /// A process runs its timers.
     Tick {
         node: usize,
         incarnation: u64,
     },
-    /// A question arrives.
+    /// A request from a client or broker arrives.
     Ask {
         route: Route,
         to: usize,
         ask: Ask,
     },
-    /// An answer arrives.
+    /// A response to a client or broker arrives.
     Answer {
         route: Route,
         answer: NodeResponse,
@@ -96,50 +96,51 @@ pub enum Event {
         node: usize,
         peer: usize,
     },
-    /// A client's turn.
+    /// A producer takes its next step.
     Write {
         client: usize,
     },
-    /// A member's turn; only the newest counts.
+    /// A classic group member takes its next step. Superseded turns are ignored.
     Member {
         member: usize,
         turn: u64,
     },
-    /// A coordinator reads the next piece of its log.
+    /// A coordinator loads the next chunk of its log.
     Load {
         node: usize,
         incarnation: u64,
         key: Key,
         seat: u64,
     },
-    /// The assignment of a group has been computed beside its coordinator.
+    /// An offloaded group assignment completes.
     Assigned {
         node: usize,
         incarnation: u64,
         key: Key,
         assign: Assign,
     },
-    /// A node sees that a client has ended its connection.
+    /// A node notices that a client closed its connection.
     HungUp {
         node: usize,
         incarnation: u64,
         all: Vec<Heard>,
     },
-    /// A worker's turn; only the newest counts.
+    /// A transactional worker takes its next step. Superseded turns are ignored.
     Worker {
         worker: usize,
         turn: u64,
     },
-    /// The turn of a member of a newer group, or of somebody whose rights are checked; only the newest counts.
+    /// A consumer, streams or share group member, or a principal, takes its next step. Superseded turns are
+    /// ignored.
     Turn {
         of: Party,
         turn: u64,
     },
-    /// Rights are given or taken away.
+    /// ACLs are created or deleted.
     Rights,
-    /// The reader's turn.
+    /// The `read_committed` consumer polls.
     Poll,
-    /// The topics are asked for until they are there.
+    /// CreateTopics is sent, and repeated until the topics exist.
     Create,
     Audit,
     Trouble,
@@ -149,14 +150,14 @@ pub enum Event {
     },
 }
 
-/// Who waits for an answer of the quorum.
+/// The sender of a Raft request that awaits its response.
 pub(super) struct Ticket {
     pub(super) from: usize,
     pub(super) incarnation: u64,
     pub(super) correlation: u64,
 }
 
-/// One run.
+/// The state of one run of the cluster simulation.
 pub struct World {
     pub(super) now: i64,
     pub(super) nodes: Vec<Node>,
@@ -165,9 +166,9 @@ pub struct World {
     pub(super) rules: Rules,
     pub(super) random: Random,
     pub(super) trace: Trace,
-    /// Clients write.
+    /// Whether clients still write.
     pub(super) writing: bool,
-    /// Trouble goes on.
+    /// Whether faults are still injected.
     pub(super) troubled: bool,
     pub(super) topic: Option<Uuid>,
     pub(super) offsets: Option<Uuid>,
@@ -190,7 +191,8 @@ pub struct World {
 }
 
 impl World {
-    /// A cluster from a seed, every node about to start. `keep` is how much of the trace is to be read.
+    /// Creates a cluster from a seed, with every node scheduled to start. `keep` is the number of trace lines
+    /// to retain.
     pub fn new(seed: u64, kind: Kind, keep: usize, change: impl FnOnce(&mut Plan)) -> World {
         let mut random = Plan::random(seed, kind);
         let mut plan = Plan::draw(&mut random, kind);
@@ -248,13 +250,13 @@ impl World {
         self.trace.note(self.now, line);
     }
 
-    /// Lets something happen later.
+    /// Schedules an event `after` milliseconds from now.
     pub(super) fn post(&mut self, after: i64, event: Event) {
         self.sequence += 1;
         self.queue.push(self.now + after.max(0), self.sequence, event);
     }
 
-    /// Lets time pass until `until`.
+    /// Processes events up to the time `until`.
     pub fn run_until(&mut self, until: i64) {
         while let Some((at, event)) = self.queue.pop(until) {
             self.now = at;
@@ -264,7 +266,7 @@ impl World {
     }
 
     fn happen(&mut self, event: Event) {
-        // A process that is stopped, or waits for its disk, finds what arrived when it goes on.
+        // Events for a process that is paused or blocked on its disk are deferred until it resumes.
         let held = match &event {
             Event::Request { to, .. } | Event::Response { to, .. } | Event::Ask { to, .. } => Some(*to),
             Event::Wake { node, .. }
@@ -294,7 +296,7 @@ impl World {
                 }
             }
             Event::Wake { node, incarnation, at } => {
-                // It may have asked for another time since.
+                // The timer may have been rescheduled.
                 let asked = self.nodes[node].process.as_ref().is_some_and(|it| it.wake == at);
                 if asked && self.runs(node, incarnation) {
                     if let Some(process) = &mut self.nodes[node].process {
@@ -343,7 +345,7 @@ impl World {
                 Party::Consumer(consumer) => self.consumer_turn(consumer, turn),
                 Party::Sharer(sharer) => self.sharer_turn(sharer, turn),
                 Party::Person(person) => self.person_turn(person, turn),
-                other => panic!("SIM: {other} has turns of its own"),
+                other => panic!("SIM: {other} uses a different turn event"),
             },
             Event::Rights => self.change_rights(),
             Event::Poll => self.poll(),
@@ -367,7 +369,7 @@ impl World {
             }
             Event::Trouble => self.trouble(),
             Event::Unblock => {
-                self.note(format_args!("links are joined"));
+                self.note(format_args!("network links are restored"));
                 self.network.unblock();
             }
             Event::Start { node } => self.start(node),
@@ -405,10 +407,10 @@ impl World {
         self.step(to, |replica, time| replica.request(time, "CONTROLLER", request, Box::new(reply)));
     }
 
-    /// Sends a question; gives its number.
+    /// Sends a request and returns its id.
     pub(super) fn send(&mut self, party: Party, to: usize, ask: Ask, purpose: Purpose) -> u64 {
         self.sequence += 1;
-        // What is asked of a coordinator, or for one, goes over one connection: it arrives once, if at all.
+        // Requests to or from a coordinator use one connection, so they arrive at most once.
         let is_member = matches!(party, Party::Member(_) | Party::Consumer(_) | Party::Sharer(_));
         let once = is_member
             || matches!(party, Party::Worker(_))
@@ -421,7 +423,7 @@ impl World {
         route.id
     }
 
-    /// Where somebody is on the network: clients are beside all nodes.
+    /// Returns a party's network address. Clients are numbered after the nodes.
     pub(super) fn place(&self, party: Party) -> usize {
         match party {
             Party::Node { index, .. } => index,
@@ -448,7 +450,7 @@ impl World {
         }
     }
 
-    /// Starts a node that is down. A disk that fails at that moment leaves it down for a while.
+    /// Starts a stopped node. If its disk fails during startup, the start is retried later.
     pub(super) fn start(&mut self, node: usize) {
         if self.nodes[node].process.is_some() {
             return;
@@ -458,7 +460,7 @@ impl World {
         self.note(format_args!("{} starts: {}", node + 1, if started.is_ok() { "up" } else { "failed" }));
         if let Err(error) = started {
             let reason = self.nodes[node].has_reason_to_stop();
-            assert!(reason, "invariant 38 broken: node {} does not start again: {error:#}", node + 1);
+            assert!(reason, "invariant 38 broken: node {} failed to restart: {error:#}", node + 1);
             let seed = self.random.bits();
             self.nodes[node].kill(seed);
             return self.post(500, Event::Start { node });
@@ -469,7 +471,8 @@ impl World {
         self.step(node, |_, _| {});
     }
 
-    /// The process is gone; it comes back later. Whoever has a connection to it notices.
+    /// Kills a node's process and schedules its restart. Unless it lost power, its peers see their
+    /// connections close.
     pub(super) fn down(&mut self, node: usize) {
         let seed = self.random.bits();
         let had_power = self.nodes[node].disk.is_on();
@@ -492,7 +495,7 @@ impl World {
         }
     }
 
-    /// The disk of a process failed, which stops it.
+    /// Stops a process whose disk failed.
     pub(super) fn failed(&mut self, node: usize, why: &str) {
         self.note(format_args!("{} stops: {why}", node + 1));
         let reason = self.nodes[node].has_reason_to_stop();
@@ -518,7 +521,7 @@ impl World {
         self.step(node, |replica, time| replica.peer_refused(time, id));
     }
 
-    /// One step of a node's quorum, and of everything that follows from it.
+    /// Applies an action to a node's Raft replica and processes all its effects.
     pub(super) fn step(&mut self, node: usize, act: impl FnOnce(&mut Quorum, Time)) {
         self.try_step(node, |replica, time| {
             act(replica, time);
@@ -526,7 +529,7 @@ impl World {
         });
     }
 
-    /// [`World::step`] for what may fail.
+    /// Like [`World::step`], for a fallible action.
     pub(super) fn try_step(
         &mut self,
         node: usize,
@@ -562,7 +565,7 @@ impl World {
         }
     }
 
-    /// Does something to a quorum and carries its effects out; false if the process is gone.
+    /// Applies an action to the Raft replica and processes its effects. Returns false if the process is down.
     fn settle(
         &mut self,
         node: usize,
@@ -584,19 +587,19 @@ impl World {
         }
     }
 
-    /// A node that was told to stop is through with it.
+    /// Completes a node's controlled shutdown.
     fn leave_for_good(&mut self, node: usize) {
         let closed = self.nodes[node].close(self.now);
-        self.note(format_args!("{} has left", node + 1));
+        self.note(format_args!("{} has shut down", node + 1));
         if let Err(error) = closed {
             let reason = self.nodes[node].has_reason_to_stop();
-            assert!(reason, "invariant 39 broken: node {} does not close: {error:#}", node + 1);
+            assert!(reason, "invariant 39 broken: node {} failed to shut down: {error:#}", node + 1);
         }
         self.down(node);
     }
 
-    /// Does something to a partition, and tells what came of it. Nothing if the partition is not here, or the disk
-    /// failed.
+    /// Applies an action to a partition and processes the results. Returns `None` if the node does not host
+    /// the partition or its disk failed.
     pub(super) fn with<R>(
         &mut self,
         node: usize,
@@ -644,7 +647,7 @@ impl World {
         self.post(300, Event::Create);
     }
 
-    /// An older leader committed something: whoever leads now must have it.
+    /// If a stale leader committed records, checks that the current leader has them.
     pub(super) fn compare_with_newest(&mut self, key: Key) {
         let Some(epoch) = self.rules.suspect(key) else { return };
         for node in self.nodes.iter().filter(|node| node.has_power()) {
@@ -657,7 +660,8 @@ impl World {
         }
     }
 
-    /// Looks at everything: members of ISR and ELR have what is committed, and what replicas take for committed is.
+    /// Checks that ISR and ELR members have all committed records, and that records below a replica's high
+    /// watermark are committed. Unless `all` is set, the second check covers one random node.
     pub fn audit(&mut self, all: bool) {
         self.probe();
         let chosen = self.random.index(self.nodes.len());
@@ -674,7 +678,7 @@ impl World {
         }
     }
 
-    /// Whether every partition has its leader and all its replicas in sync, with nothing left to copy.
+    /// Returns true if every partition has a leader and all its replicas are in sync and caught up.
     pub fn is_whole(&self) -> bool {
         let up = |node: &Node| node.process.as_ref().is_some_and(|it| it.life.serving || !it.life.is_broker);
         let is_whole = |(name, partitions): (&str, i32)| {
@@ -702,12 +706,12 @@ impl World {
             .all(|end| end.is_some_and(|(end, committed)| end == committed && Some((end, end)) == ends[0]))
     }
 
-    /// Lives through the trouble of the plan.
+    /// Runs the fault injection phase.
     pub fn suffer(&mut self) {
         self.run_until(self.plan.trouble_ms);
     }
 
-    /// Clients have written all they want.
+    /// Stops the clients' writes.
     pub fn rest(&mut self) {
         self.writing = false;
         self.dismiss_workers();
@@ -718,22 +722,22 @@ impl World {
         self.now
     }
 
-    /// What happened.
+    /// Returns the trace of the run.
     pub fn trace(&self) -> &Trace {
         &self.trace
     }
 
-    /// Produces with acks=all that were acknowledged.
+    /// Returns the number of acknowledged `acks=all` writes and offset commits.
     pub fn acknowledgements(&self) -> u64 {
         self.rules.acknowledgements()
     }
 
-    /// Acknowledged to clients so far.
+    /// Returns the number of acknowledged writes of each producer.
     pub fn acknowledged_to_clients(&self) -> Vec<u64> {
         self.producers.iter().map(|it| it.acknowledged).collect()
     }
 
-    /// The cluster in a few words.
+    /// Describes the cluster's state, for failure messages.
     pub fn summary(&self) -> String {
         let mut out = String::new();
         for node in &self.nodes {

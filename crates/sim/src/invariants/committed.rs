@@ -1,4 +1,5 @@
-//! 5 and 6: what is committed once is committed for ever, the same everywhere, and every later leader has it.
+//! Invariants 5 and 6: a committed batch never changes, is the same on every node, and is in the log of every
+//! later leader.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +25,7 @@ pub struct History {
 }
 
 impl History {
-    /// Notes a batch that a node was given; true when nobody was given it before.
+    /// Records a batch delivered to a node. Returns true if this is its first delivery on any node.
     pub fn extend(&mut self, node: usize, batch: &Committed, after: State) -> bool {
         let base = batch.base_offset;
         if base == self.end {
@@ -33,9 +34,15 @@ impl History {
             self.entries.insert(base, Entry { batch: batch.clone(), after, first: node });
             return true;
         }
-        hold!(5, base < self.end, "node {} is given {base}; nobody committed {}", node + 1, self.end);
+        hold!(
+            5,
+            base < self.end,
+            "node {} received offset {base}, but no node committed offset {}",
+            node + 1,
+            self.end
+        );
         let Some(known) = self.entries.get(&base) else {
-            panic!("invariant 5 broken: node {} is given a batch at {base}, inside another", node + 1);
+            panic!("invariant 5 broken: node {} received a batch at {base}, inside another batch", node + 1);
         };
         let theirs = &known.batch;
         let same = theirs.last_offset == batch.last_offset
@@ -45,7 +52,7 @@ impl History {
         hold!(
             5,
             same,
-            "nodes {} and {} were given different batches at {base}: {:?} and {:?}",
+            "nodes {} and {} received different batches at {base}: {:?} and {:?}",
             known.first + 1,
             node + 1,
             (theirs.last_offset, theirs.epoch, theirs.values.len(), known.after),
@@ -54,7 +61,7 @@ impl History {
         false
     }
 
-    /// A node begins to lead: its log must hold all of this.
+    /// Checks that a new leader's log contains all committed batches.
     pub fn is_held_by_leader(&self, index: usize, node: &Node) {
         let (log, end) = (node.log(), self.end);
         let held = end == 0
@@ -62,7 +69,7 @@ impl History {
         hold!(
             6,
             held,
-            "node {} leads epoch {} with a log that ends at {} ({:?}); committed are {end} offsets up to epoch {}",
+            "node {} leads epoch {} with log end offset {} ({:?}), but the log is committed up to offset {end} in epoch {}",
             index + 1,
             node.epoch(),
             log.end(),
@@ -71,12 +78,13 @@ impl History {
         );
     }
 
-    /// Everything before this is committed somewhere.
+    /// Returns the highest committed end offset on any node.
     pub fn end(&self) -> i64 {
         self.end
     }
 
-    /// What a machine is after everything before this offset; `None` inside a batch.
+    /// Returns the state after applying everything before this offset, or `None` if the offset is inside a
+    /// batch.
     pub fn state_at(&self, end_offset: i64) -> Option<State> {
         if end_offset == 0 {
             return Some(State::default());

@@ -1,15 +1,15 @@
-//! 1: at most one leader per epoch.
+//! Invariant 1: at most one leader per epoch.
 
 use std::collections::BTreeMap;
 
 use super::hold;
 
-/// Who led which epoch.
+/// The leader of each epoch.
 #[derive(Debug, Default)]
 pub struct Leaders(BTreeMap<i32, usize>);
 
 impl Leaders {
-    /// Notes a leader; true when its lead is news.
+    /// Records a leader. Returns true the first time its epoch is seen.
     pub fn leads(&mut self, node: usize, epoch: i32) -> bool {
         match self.0.insert(epoch, node) {
             None => true,

@@ -1,4 +1,4 @@
-//! What must hold at every moment, one file each. A broken one ends the run with its number in
+//! The invariants of the quorum simulation, one per file. A violation ends the run and reports its number in
 //! `docs/INVARIANTS.md`.
 
 mod committed;
@@ -16,7 +16,7 @@ use crate::durable::Durable;
 use crate::machine::State;
 use crate::proposals::Outcome;
 
-/// Ends the run.
+/// Panics with the invariant's number unless the condition holds.
 macro_rules! hold {
     ($number:literal, $holds:expr, $($words:tt)+) => {
         if !$holds {
@@ -26,7 +26,7 @@ macro_rules! hold {
 }
 pub(crate) use hold;
 
-/// Everything the simulator remembers of a run to judge it.
+/// The history of a run that the invariants are checked against.
 #[derive(Debug, Default)]
 pub struct Invariants {
     leaders: leaders::Leaders,
@@ -37,12 +37,12 @@ pub struct Invariants {
 }
 
 impl Invariants {
-    /// A process begins: what only memory holds may start over.
+    /// Records a process start, which may reset in-memory state.
     pub fn started(&mut self, node: usize) {
         self.watermarks.started(node);
     }
 
-    /// After every step of a node. `log_ends` are the durable ends of all logs, asked for only when needed.
+    /// Checks a node after each step. `log_ends` lazily returns a node's durable log end offset.
     pub fn look(&mut self, index: usize, node: &Node, log_ends: &dyn Fn(i32) -> i64) {
         self.votes.epoch_is(index, node.epoch());
         if node.is_leader() && self.leaders.leads(index, node.epoch()) {
@@ -51,39 +51,39 @@ impl Invariants {
         self.watermarks.look(index, node, log_ends);
     }
 
-    /// A vote was granted and the answer has left.
+    /// Checks a granted vote whose response has been sent.
     pub fn vote_granted(&mut self, voter: usize, candidate: ReplicaKey, epoch: i32, durable: &Durable) {
         self.votes.granted(voter, candidate, epoch, durable);
     }
 
-    /// A node says that it has everything before this offset, and would count for it.
+    /// Checks that a fetch offset, which counts toward the high watermark, is durable.
     pub fn promised(&self, node: usize, offset: i64, durable: &Durable) {
         promises::is_kept(node, offset, durable);
     }
 
-    /// A node was given a committed batch.
+    /// Checks a committed batch delivered to a node.
     pub fn committed(&mut self, node: usize, batch: &Committed, state: State) {
         if self.committed.extend(node, batch, state) {
             self.proposals.committed(batch);
         }
     }
 
-    /// A node started over from a snapshot.
+    /// Checks a snapshot that a node loaded.
     pub fn loaded(&self, node: usize, end_offset: i64, state: State) {
         snapshots::equals_history(&self.committed, node, end_offset, state);
     }
 
-    /// A proposer was told something.
+    /// Checks the outcome reported to a proposer.
     pub fn proposed(&mut self, number: u64, outcome: &Outcome) {
         self.proposals.told(number, outcome, &self.committed);
     }
 
-    /// Everything before this is committed somewhere.
+    /// Returns the highest committed end offset on any node.
     pub fn committed_end(&self) -> i64 {
         self.committed.end()
     }
 
-    /// What every node must have become by now.
+    /// Returns the state that every node must reach.
     pub fn final_state(&self) -> State {
         self.committed.state_at(self.committed.end()).unwrap_or_default()
     }

@@ -1,5 +1,5 @@
-//! What a proposer was told is so: an acknowledged proposal is in the log, once, where it was said to be; a
-//! refused one never is.
+//! Invariant 18: an acknowledged proposal is in the log exactly once, at the reported offset. A rejected
+//! proposal is never in the log.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,14 @@ use crate::proposals::{Outcome, number_of};
 /// Proposals by number.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// Where a proposal was committed.
+    /// The offset of each committed proposal.
     found: BTreeMap<u64, i64>,
     refused: BTreeMap<u64, ()>,
     acknowledged: u64,
 }
 
 impl Ledger {
-    /// A batch was committed that was not before.
+    /// Records a newly committed batch.
     pub fn committed(&mut self, batch: &Committed) {
         let Some(number) = batch.values.first().and_then(|value| number_of(value)) else { return };
         let base = batch.base_offset;
@@ -27,10 +27,10 @@ impl Ledger {
             panic!("invariant 18 broken: proposal {number} is committed at {first} and again at {base}");
         }
         let refused = self.refused.contains_key(&number);
-        hold!(18, !refused, "proposal {number} was refused and is committed at {base}");
+        hold!(18, !refused, "proposal {number} was rejected but is committed at {base}");
     }
 
-    /// A proposer got its answer.
+    /// Checks the outcome reported to a proposer.
     pub fn told(&mut self, number: u64, outcome: &Outcome, history: &History) {
         match outcome {
             Outcome::Acknowledged(proposed) => {
@@ -41,18 +41,22 @@ impl Ledger {
                         && batch.epoch == proposed.epoch
                         && batch.values.iter().all(|value| number_of(value) == Some(number))
                 });
-                hold!(18, there, "proposal {number} is acknowledged at {proposed:?}; there is {batch:?}");
+                hold!(
+                    18,
+                    there,
+                    "proposal {number} was acknowledged at {proposed:?}, but the log has {batch:?}"
+                );
             }
             Outcome::Refused => {
                 let found = self.found.get(&number);
-                hold!(18, found.is_none(), "proposal {number} is refused and committed at {found:?}");
+                hold!(18, found.is_none(), "proposal {number} was rejected but is committed at {found:?}");
                 self.refused.insert(number, ());
             }
             Outcome::Unknown => {}
         }
     }
 
-    /// How many were acknowledged.
+    /// Returns the number of acknowledged proposals.
     pub fn acknowledged(&self) -> u64 {
         self.acknowledged
     }

@@ -1,10 +1,10 @@
-//! 7: a snapshot is what the log before it would have given.
+//! Invariant 7: a snapshot equals the result of replaying the log up to its end offset.
 
 use super::committed::History;
 use super::hold;
 use crate::machine::State;
 
-/// A node begins from a snapshot that ends here and holds this.
+/// Checks a snapshot that a node loads.
 pub fn equals_history(history: &History, node: usize, end_offset: i64, state: State) {
     let expected = history.state_at(end_offset);
     hold!(

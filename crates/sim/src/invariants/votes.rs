@@ -1,5 +1,5 @@
-//! 2: epochs never fall, a node votes once in an epoch, and a vote is on disk before anybody hears of it;
-//! crashes change none of it.
+//! Invariant 2: epochs never decrease, a node votes once per epoch, and a vote is durable before it is sent,
+//! even across crashes.
 
 use std::collections::BTreeMap;
 
@@ -16,14 +16,14 @@ pub struct Votes {
 }
 
 impl Votes {
-    /// A node is in this epoch, and so is its disk.
+    /// Checks that a node's epoch has not decreased.
     pub fn epoch_is(&mut self, node: usize, epoch: i32) {
         let known = self.epochs.entry(node).or_insert(epoch);
         hold!(2, epoch >= *known, "node {} fell from epoch {known} to {epoch}", node + 1);
         *known = epoch;
     }
 
-    /// A node told a candidate (which may be itself) that it has its vote.
+    /// Checks a vote for a candidate, which may be the voter itself.
     pub fn granted(&mut self, voter: usize, candidate: ReplicaKey, epoch: i32, durable: &Durable) {
         let first = *self.votes.entry((voter, epoch)).or_insert(candidate);
         let same = first.id == candidate.id;
@@ -36,7 +36,7 @@ impl Votes {
         hold!(
             2,
             written,
-            "node {} voted for {candidate:?} in epoch {epoch} while its disk says {stored:?}",
+            "node {} voted for {candidate:?} in epoch {epoch} but its disk has {stored:?}",
             voter + 1
         );
     }

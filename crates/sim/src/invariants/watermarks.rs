@@ -1,5 +1,5 @@
-//! 3 and 4: the high watermark of a process never falls, and a leader's stands on what a majority of the voters
-//! of that moment has on disk.
+//! Invariants 3 and 4: a process's high watermark never decreases, and a leader's is durable on a majority of
+//! the current voters.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +12,12 @@ use super::hold;
 pub struct Watermarks(BTreeMap<usize, i64>);
 
 impl Watermarks {
-    /// A process knows no watermark yet.
+    /// Forgets the high watermark of a restarted node.
     pub fn started(&mut self, node: usize) {
         self.0.remove(&node);
     }
 
-    /// Compares with what was known; `log_end` is the durable end of a voter's log.
+    /// Checks a node's high watermark. `log_end` returns a voter's durable log end offset.
     pub fn look(&mut self, index: usize, node: &Node, log_end: &dyn Fn(i32) -> i64) {
         let Some(now) = node.high_watermark() else { return };
         let before = self.0.insert(index, now);

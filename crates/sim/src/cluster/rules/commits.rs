@@ -1,5 +1,5 @@
-//! 34: a committed offset is neither lost nor moved back, none is acknowledged or shown that is not committed, and what
-//! one coordinator has acknowledged every later one shows.
+//! Invariant 34: a committed offset is never lost or moved back, only replicated commits are acknowledged or
+//! returned, and later coordinators return what an earlier one acknowledged.
 
 use std::collections::BTreeMap;
 
@@ -14,13 +14,13 @@ type GroupPartition = (String, i32);
 pub struct Commits {
     /// In the order of the log.
     logged: BTreeMap<GroupPartition, Vec<Commit>>,
-    /// Where the newest commit stands that a coordinator of an epoch has acknowledged.
+    /// The log offset of the latest commit acknowledged in each coordinator epoch.
     acknowledged: BTreeMap<GroupPartition, BTreeMap<i32, i64>>,
 }
 
 impl Commits {
-    /// A commit is in the log for good. Members only commit what lies behind what they were shown, one commit at a time.
-    /// What one has given up, because no answer came, may still arrive after its next: nobody else's may.
+    /// Records a replicated commit. Members commit only forward from the fetched offset, one commit at a
+    /// time. An offset may move back only when a member's timed-out commit arrives after its own next one.
     pub fn logged(&mut self, commit: Commit) {
         let place = (commit.group.clone(), commit.partition);
         let before = self.logged.entry(place).or_default();
@@ -42,7 +42,7 @@ impl Commits {
         self.logged.get(place)?.iter().rev().find(|commit| commit.number == number)
     }
 
-    /// A member was told that its commit is stored, by a coordinator of this epoch. Gives where the record stands.
+    /// Checks a commit acknowledged by a coordinator of this epoch. Returns its log offset.
     pub fn acknowledged(&mut self, epoch: i32, group: &str, partition: i32, number: u64) -> i64 {
         let place = (group.to_owned(), partition);
         let found = self.find(&place, number).map(|commit| commit.at);
@@ -53,14 +53,14 @@ impl Commits {
         at
     }
 
-    /// A coordinator of this epoch shows this offset; -1 for none.
+    /// Checks an offset (-1 for none) returned by a coordinator of this epoch.
     pub fn shown(&self, epoch: i32, group: &str, partition: i32, offset: i64, number: u64) {
         let place = (group.to_owned(), partition);
         let at = match offset {
             -1 => None,
             _ => {
                 let found = self.find(&place, number).map(|commit| commit.at);
-                hold!(34, found.is_some(), "{offset} of {place:?} is shown, and not committed");
+                hold!(34, found.is_some(), "{offset} of {place:?} was returned but is not committed");
                 found
             }
         };
@@ -69,7 +69,7 @@ impl Commits {
         hold!(
             34,
             at >= least,
-            "the coordinator in {epoch} shows {offset} of {place:?}, from {at:?}; acknowledged was {least:?}"
+            "the coordinator in epoch {epoch} returned {offset} of {place:?} from log offset {at:?}, but {least:?} was acknowledged"
         );
     }
 }

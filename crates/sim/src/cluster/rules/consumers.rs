@@ -1,6 +1,8 @@
-//! 33, 34 and 49, for groups whose coordinator says who has what (KIP-848, KIP-1071): at any point of the log a partition has one owner,
-//! who may still have to give it up, and a process has a task once; members are told what is stored; nobody else's commit counts; and no
-//! group's epoch falls.
+//! Invariants 33, 34 and 49, for consumer and streams groups (KIP-848, KIP-1071).
+//!
+//! At every log offset a partition has one owner, who may still be revoking it, and a process has each task
+//! once. Members receive only stored assignments, only owners commit offsets, and a group's epoch never
+//! decreases.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,16 +16,16 @@ use super::ledger::Commit;
 
 type Partitions = BTreeSet<i32>;
 
-/// What a member has: what it reads, and the tasks that it has copies of.
+/// A member's active partitions, then its standby and warm-up tasks.
 pub type Has = [Partitions; 2];
 
-/// What a member was told.
+/// The contents of a heartbeat response.
 #[derive(Debug)]
 pub struct Told {
     pub member: String,
     pub epoch: i32,
     pub has: Option<Has>,
-    /// Those of its copies that are warm-up tasks.
+    /// The warm-up tasks among its inactive tasks.
     pub warmups: Partitions,
 }
 
@@ -59,21 +61,21 @@ impl From<&StreamsGroupHeartbeatResponse> for Told {
     }
 }
 
-/// What a record says, in whichever protocol.
+/// A group record, independent of the group type.
 #[derive(Debug)]
 pub enum News {
     Epoch(Option<i32>),
-    /// Whether a member is a part of a process, and of which.
+    /// The process that a member belongs to, or `None` if the member was removed.
     Process(String, Option<String>),
     Has(String, Option<Stored>),
 }
 
-/// What a member has as it is stored.
+/// A member's stored assignment.
 #[derive(Debug, Default)]
 pub struct Stored {
     epoch: i32,
     assigned: Has,
-    /// What it has still to give up.
+    /// The partitions pending revocation.
     revoking: Has,
 }
 
@@ -120,19 +122,19 @@ impl News {
     }
 }
 
-/// The groups of a partition of `__consumer_offsets`, as its log says.
+/// The groups of one `__consumer_offsets` partition, according to its log.
 #[derive(Debug, Default)]
 pub struct Consumers {
     epochs: BTreeMap<String, i32>,
     processes: BTreeMap<(String, String), String>,
-    /// What members have by now, also what they have still to give up.
+    /// Each member's partitions, including those pending revocation.
     has: BTreeMap<(String, String), Has>,
-    /// All that members were ever given, and in which epoch.
+    /// Every assignment that each member has had, with its epoch.
     given: BTreeMap<(String, String), Vec<(i32, Has)>>,
 }
 
 impl Consumers {
-    /// A record of a group is in the log for good.
+    /// Applies a committed group record.
     pub fn logged(&mut self, group: String, news: News) {
         match news {
             News::Epoch(Some(epoch)) => {
@@ -168,12 +170,12 @@ impl Consumers {
         self.has.insert(place, has);
     }
 
-    /// Whether somebody is a member by now.
+    /// Returns true if the group currently has this member.
     pub fn has_member(&self, group: &str, member: &str) -> bool {
         self.has.contains_key(&(group.to_owned(), member.to_owned()))
     }
 
-    /// A member was told its epoch, and perhaps what it has.
+    /// Checks that the epoch and assignment sent to a member were stored.
     pub fn told(&self, group: &str, told: &Told) {
         let Told { member, epoch, has, .. } = told;
         if *epoch < 0 {
@@ -182,10 +184,10 @@ impl Consumers {
         let given = self.given.get(&(group.to_owned(), member.clone()));
         let is_it = |(of, given): &(i32, Has)| of == epoch && has.as_ref().is_none_or(|told| told == given);
         let known = given.is_some_and(|given| given.iter().any(is_it));
-        hold!(33, known, "{member} of {group} is told of epoch {epoch} and {has:?}, stored is {given:?}");
+        hold!(33, known, "{member} of {group} received epoch {epoch} and {has:?}, but the log has {given:?}");
     }
 
-    /// An offset is committed: by who has the partition at this point of the log.
+    /// Checks that an offset commit came from the partition's owner at this point in the log.
     pub fn committed(&self, commit: &Commit) {
         if !self.epochs.contains_key(&commit.group) {
             return;
@@ -194,6 +196,6 @@ impl Consumers {
         let has = self.has.iter().any(|((group, member), has)| {
             *group == commit.group && member.starts_with(&whose) && has[0].contains(&commit.partition)
         });
-        hold!(34, has, "{commit:?} is of nobody who has the partition: {:?}", self.has);
+        hold!(34, has, "{commit:?} is not from the partition's owner: {:?}", self.has);
     }
 }

@@ -1,4 +1,4 @@
-//! 46: what a controller has decided is in its log, and what it answers is committed.
+//! Invariant 46: a controller's decisions are in its log, and its responses reflect committed state.
 
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
@@ -6,7 +6,7 @@ use ottla_protocol::ErrorCode;
 use super::hold;
 use crate::cluster::ask::NodeResponse;
 
-/// A controller that decides expects its next record where its log ends.
+/// Checks that an active controller's next offset is its log end offset.
 pub fn decided(node: usize, next_offset: i64, log_end: i64) {
     hold!(
         46,
@@ -16,13 +16,17 @@ pub fn decided(node: usize, next_offset: i64, log_end: i64) {
     );
 }
 
-/// A controller answers; `newest` is what is committed.
+/// Checks a controller's response against the committed image `newest`.
 pub fn answered(answer: &NodeResponse, newest: &Image) {
     match answer {
         NodeResponse::Registered(it) if it.error_code == 0 => {
             let committed = newest.provenance.offset;
             let epoch = it.broker_epoch;
-            hold!(46, epoch <= committed, "a broker is told of epoch {epoch}, committed is {committed}");
+            hold!(
+                46,
+                epoch <= committed,
+                "a broker received epoch {epoch}, but the committed offset is {committed}"
+            );
         }
         NodeResponse::Altered(it) => {
             for topic in &it.topics {
@@ -30,7 +34,11 @@ pub fn answered(answer: &NodeResponse, newest: &Image) {
                     let (index, told) = (data.partition_index, data.partition_epoch);
                     let known = newest.topics.by_id(topic.topic_id).and_then(|it| it.partition(index));
                     let is_there = known.is_none_or(|it| told <= it.partition_epoch);
-                    hold!(46, is_there, "a leader is told of version {told} of -{index}: {known:?}");
+                    hold!(
+                        46,
+                        is_there,
+                        "a leader received uncommitted partition epoch {told} of -{index}: {known:?}"
+                    );
                 }
             }
         }

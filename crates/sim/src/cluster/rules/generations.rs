@@ -1,5 +1,5 @@
-//! 33 and 36: the generations of a group grow, from one coordinator to the next, too; within one, nobody's assignment
-//! changes, whatever a static member is called by now.
+//! Invariants 33 and 36: a group's generation never decreases, even across coordinators. Assignments do not
+//! change within a generation, even if a static member gets a new member id.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::ledger::Generation;
 pub struct Generations(BTreeMap<String, Vec<Generation>>);
 
 impl Generations {
-    /// A generation is in the log for good.
+    /// Records a committed generation.
     pub fn logged(&mut self, generation: Generation) {
         let before = self.0.entry(generation.group.clone()).or_default();
         if let Some(last) = before.last() {
@@ -28,20 +28,20 @@ impl Generations {
         self.0.remove(group);
     }
 
-    /// The generation that was the last to be stored before an offset of the log; -1 for none.
+    /// Returns the last generation stored before a log offset, or -1.
     pub fn before(&self, group: &str, at: i64) -> i32 {
         let mut stored = self.0.get(group).into_iter().flatten().filter(|it| it.at < at);
         stored.next_back().map_or(-1, |it| it.number)
     }
 
-    /// Somebody was told its share of a generation: so it is stored.
+    /// Checks that an assignment sent to a member was stored.
     pub fn told(&self, group: &str, number: i32, identity: &str, share: &[u8]) {
         let mut stored = self.0.get(group).into_iter().flatten().filter(|it| it.number == number);
         let known = stored.any(|it| it.shares.get(identity).is_some_and(|stored| stored == share));
         hold!(
             33,
             known,
-            "{identity} is told of generation {number} of {group} what is not stored: {share:?}"
+            "{identity} received an assignment for generation {number} of {group} that is not stored: {share:?}"
         );
     }
 }

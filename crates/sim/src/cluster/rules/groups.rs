@@ -1,5 +1,5 @@
-//! One partition of `__consumer_offsets`: its committed log, and what its coordinators say. An unclean election may have
-//! taken records away: then nothing is said of its groups any more.
+//! Checks the group coordinators' responses against the committed log of one `__consumer_offsets` partition.
+//! The checks stop after an unclean election, which may have lost records.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use ottla_protocol::ErrorCode;
 use super::ledger::{self, Commit, Line};
 use super::{commits, consumers, generations, owners};
 
-/// What is known of the groups of a partition.
+/// The committed state of a partition's groups.
 #[derive(Debug, Default)]
 pub struct Book {
     commits: commits::Commits,
@@ -24,7 +24,7 @@ pub struct Book {
 }
 
 impl Book {
-    /// This much more is committed.
+    /// Applies the newly committed records between two offsets.
     pub fn committed(&mut self, log: &Log, from: i64, to: i64) {
         for line in ledger::lines(log, from, to) {
             match line {
@@ -50,7 +50,7 @@ impl Book {
         }
     }
 
-    /// A coordinator of this epoch answers. Gives how many commits it acknowledges.
+    /// Checks a coordinator's response. Returns the number of offset commits that it acknowledges.
     pub fn answered(&mut self, epoch: i32, request: &Request, response: &Response) -> u64 {
         match (request, response) {
             (Request::OffsetCommit(request), Response::OffsetCommit(response)) => {
@@ -66,7 +66,7 @@ impl Book {
                     super::hold!(
                         34,
                         newest <= old,
-                        "a commit of generation {old} of {group} is taken after {newest} was stored"
+                        "a commit of generation {old} of {group} was accepted after {newest} was stored"
                     );
                     acknowledged += 1;
                 }

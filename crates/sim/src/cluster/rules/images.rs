@@ -1,4 +1,5 @@
-//! 11: every node's image at one offset is the same, whether it came from records or from a snapshot.
+//! Invariant 11: all nodes have the same metadata image at an offset, whether built from records or from a
+//! snapshot.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use ottla_metadata::{Delta, Image, Loader};
 
 use super::hold;
 
-/// The committed metadata, as records alone give it.
+/// The committed metadata images, built from records only.
 #[derive(Default)]
 pub struct Images {
     loader: Loader,
@@ -15,7 +16,7 @@ pub struct Images {
 }
 
 impl Images {
-    /// A batch was committed; what it changes, if nobody had it before.
+    /// Applies a committed batch and returns its deltas, or nothing if it was applied before.
     pub fn batch(&mut self, batch: &MetadataBatch) -> Vec<Delta> {
         if batch.base_offset != self.loader.last_offset() + 1 {
             return Vec::new();
@@ -34,20 +35,20 @@ impl Images {
         deltas
     }
 
-    /// A node shows this image.
+    /// Checks an image that a node published.
     pub fn shown(&self, node: usize, image: &Image) {
         let offset = image.provenance.offset;
         if let Some(known) = self.at.get(&offset) {
-            hold!(11, known == image, "node {} shows another image at {offset}", node + 1);
+            hold!(11, known == image, "node {} has a different image at {offset}", node + 1);
         }
     }
 
-    /// What was committed up to an offset.
+    /// Returns the committed image at an offset.
     pub fn until(&self, offset: i64) -> Option<&Image> {
         self.at.range(..=offset).next_back().map(|(_, image)| image)
     }
 
-    /// The newest.
+    /// Returns the latest committed image.
     pub fn newest(&self) -> &Image {
         self.loader.image()
     }

@@ -1,5 +1,5 @@
-//! 40: whoever reads a compacted replica finds the newest committed value of every key, at its offset, and nothing that was
-//! aborted; a deletion stays readable for its time.
+//! Invariant 40: a compacted replica has the latest committed value of every key at its original offset, and
+//! exposes no aborted record. Tombstones stay readable for `delete.retention.ms`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use ottla_records::Record;
 use super::{hold, ledger};
 use crate::cluster::reader;
 
-/// What became of a record.
+/// The transaction status of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
     /// Its transaction has not ended.
@@ -21,7 +21,7 @@ enum Fate {
 #[derive(Debug)]
 struct Line {
     key: Vec<u8>,
-    /// Nothing deletes the key.
+    /// `None` for a tombstone.
     value: Option<Vec<u8>>,
     fate: Fate,
 }
@@ -38,12 +38,12 @@ pub struct Keys {
     lines: BTreeMap<i64, Line>,
     /// Records of transactions that have not ended, by producer.
     open: BTreeMap<i64, Vec<i64>>,
-    /// The first compaction that met each deletion, by the wall clock of its node.
+    /// The start of the first compaction that saw each tombstone, on its node's wall clock.
     met: BTreeMap<i64, i64>,
 }
 
 impl Keys {
-    /// This much more of a leader's log is committed.
+    /// Applies the newly committed records of a leader's log.
     pub fn committed(&mut self, log: &Log, from: i64, to: i64) {
         ledger::each_record(log, from, to, |header, record| {
             if let Some(commit) = ledger::end_of_transaction(header, record) {
@@ -70,13 +70,13 @@ impl Keys {
         self.open.values().flatten().min().copied().unwrap_or(i64::MAX)
     }
 
-    /// Who reads this log knows of every key at least what was committed last below `to`, or will find something newer when it
-    /// reads on. Where deletions go while a replica is away (`may_miss`) it goes on with what they deleted.
+    /// Checks that this log has, for every key, the last value committed below `to` or a newer one. With
+    /// `may_miss`, tombstones can expire while a replica is offline, so it may keep deleted values.
     ///
-    /// Gives the deletions that he sees.
+    /// Returns the offsets of the visible tombstones.
     pub fn are_in(&self, log: &Log, to: i64, may_miss: bool, whose: &str) -> BTreeSet<i64> {
         let mut deletions = BTreeSet::new();
-        // A log that was just opened may show transactions before others know that they have ended.
+        // A newly opened log may expose transactions before their end is known elsewhere.
         let to = to.min(log.last_stable_offset()).min(self.first_open());
         let mut found = BTreeMap::new();
         each_visible(log, |record| {
@@ -85,7 +85,7 @@ impl Keys {
             let is_it = line.is_some_and(|line| {
                 line.fate == Fate::Committed && line.key == key && line.value.as_deref() == record.value
             });
-            hold!(40, is_it || record.offset >= to, "{whose} shows {record:?}, written was {line:?}");
+            hold!(40, is_it || record.offset >= to, "{whose} returns {record:?}, but {line:?} was written");
             match found.get_mut(key) {
                 Some(newest) => *newest = record.offset,
                 None => drop(found.insert(key.to_vec(), record.offset)),
@@ -104,8 +104,9 @@ impl Keys {
                 Some(seen) => seen >= offset,
                 None => self.lines.range(offset..).any(|(_, line)| line.deletes(key)),
             };
-            // It fetched from a log where that was outdated already; or a restart has set its high watermark back. Nodes may know
-            // of the end of a transaction that is not committed yet.
+            // The replica may have fetched from a log in which the record was already compacted away, or a
+            // restart may have lowered its high watermark. Nodes may also have seen a transaction marker that
+            // is not committed yet.
             let mut later = self.lines.range(log.last_stable_offset().max(to)..);
             let is_missed = may_miss && self.lines[&offset].value.is_none();
             let fits =
@@ -122,7 +123,7 @@ impl Keys {
         deletions
     }
 
-    /// Deletions that can be read in a log.
+    /// Returns the offsets of the visible tombstones in a log.
     pub fn deletions(&self, log: &Log) -> BTreeSet<i64> {
         let mut found = BTreeSet::new();
         if self.lines.values().any(|line| line.value.is_none()) {
@@ -135,7 +136,7 @@ impl Keys {
         found
     }
 
-    /// A compaction that began at this time will meet these deletions.
+    /// Records that a compaction which started at `since_ms` will see these tombstones.
     pub fn meets(&mut self, deletions: &BTreeSet<i64>, since_ms: i64) {
         for offset in deletions {
             let met = self.met.entry(*offset).or_insert(since_ms);
@@ -143,8 +144,8 @@ impl Keys {
         }
     }
 
-    /// A compaction that began at this time has come to something: what had been there before is gone only if it may.
-    /// `there` are the deletions that are left.
+    /// Checks that a compaction which started at `since_ms` removed only expired or superseded tombstones.
+    /// `there` holds the remaining ones.
     pub fn went(
         &self,
         (before, there): (&BTreeSet<i64>, &BTreeSet<i64>),
@@ -162,14 +163,14 @@ impl Keys {
             hold!(
                 40,
                 is_outdated || since_ms >= due_ms,
-                "the deletion of {key:?} at {offset} is gone {} ms before its time",
+                "the tombstone of {key:?} at {offset} was removed {} ms too early",
                 due_ms - since_ms
             );
         }
     }
 }
 
-/// Shows what a client is shown that reads committed records from the log's beginning to their end.
+/// Visits the records that a `read_committed` consumer sees in the whole log.
 fn each_visible(log: &Log, mut see: impl FnMut(&Record<'_>)) {
     let mut at = log.log_start();
     loop {

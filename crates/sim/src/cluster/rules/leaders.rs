@@ -1,11 +1,11 @@
-//! A partition has one leader in an epoch.
+//! Invariant 1: a partition has one leader per leader epoch.
 
 use std::collections::BTreeMap;
 
 use super::hold;
 use crate::cluster::ask::Key;
 
-/// Who led.
+/// The leader of each partition and epoch.
 #[derive(Debug, Default)]
 pub struct Leaders(BTreeMap<(Key, i32), usize>);
 

@@ -1,4 +1,4 @@
-//! What the committed log of a coordinators' or a workers' partition says, record by record.
+//! Decodes the committed records of the coordinators' and workers' partitions.
 
 use std::collections::BTreeMap;
 
@@ -21,24 +21,24 @@ pub struct Commit {
     pub group: String,
     pub partition: i32,
     pub offset: i64,
-    /// Number of the request that brought it.
+    /// The number of the request that committed it.
     pub number: u64,
     /// The client that sent it.
     pub by: u64,
-    /// Where the record stands.
+    /// The record's offset.
     pub at: i64,
-    /// The producer in whose transaction it is: it counts when that commits.
+    /// The producer id of a transactional commit, which takes effect when the transaction commits.
     pub producer: Option<i64>,
 }
 
-/// A generation of a group: who has what in it.
+/// A generation of a classic group, with its assignments.
 #[derive(Debug, Clone)]
 pub struct Generation {
     pub group: String,
     pub number: i32,
     /// Assignments, by instance id, or by member id where there is none.
     pub shares: BTreeMap<String, Bytes>,
-    /// Where the record stands.
+    /// The record's offset.
     pub at: i64,
 }
 
@@ -47,12 +47,12 @@ pub struct Generation {
 pub enum Line {
     Commit(Commit),
     Generation(Generation),
-    /// Something about a group whose coordinator says who has what.
+    /// A record of a consumer or streams group.
     OfConsumers {
         group: String,
         news: News,
     },
-    /// The group, or one of its offsets, is no more.
+    /// A tombstone for the group or one of its offsets.
     Gone {
         group: String,
         partition: Option<i32>,
@@ -64,7 +64,7 @@ pub enum Line {
     },
 }
 
-/// What a member writes beside the offsets of a commit: the request's number, and its own.
+/// Returns the metadata string of an offset commit: the request's number and the member's.
 pub fn metadata(number: u64, by: usize) -> String {
     format!("#{number}/{by}")
 }
@@ -79,7 +79,7 @@ fn parse(metadata: &str) -> Option<(u64, u64)> {
     Some((number.parse().ok()?, by.parse().ok()?))
 }
 
-/// Shows every record in a log from `from` to `to`, both at the border of a batch, with the header of its batch.
+/// Visits each record, with its batch header, between two offsets that are batch boundaries.
 pub fn each_record(log: &Log, from: i64, to: i64, mut see: impl FnMut(&BatchHeader, &Record<'_>)) {
     let (mut at, mut decompressor) = (from, Decompressor::new());
     while at < to {
@@ -93,14 +93,14 @@ pub fn each_record(log: &Log, from: i64, to: i64, mut see: impl FnMut(&BatchHead
                 continue;
             }
             at = header.next_offset();
-            for record in decompressor.records(&batch, 1 << 20).expect("SIM: a batch of ours") {
-                see(&header, &record.expect("SIM: a record of ours"));
+            for record in decompressor.records(&batch, 1 << 20).expect("SIM: a valid batch") {
+                see(&header, &record.expect("SIM: a valid record"));
             }
         }
     }
 }
 
-/// Whether a record ends its producer's transaction, and how.
+/// For a transaction marker, returns whether it is a commit.
 pub fn end_of_transaction(header: &BatchHeader, record: &Record<'_>) -> Option<bool> {
     match ControlRecord::parse(record) {
         Ok(ControlRecord::EndTransaction { commit, .. }) if header.is_control() => Some(commit),
@@ -108,7 +108,7 @@ pub fn end_of_transaction(header: &BatchHeader, record: &Record<'_>) -> Option<b
     }
 }
 
-/// What coordinators of groups have written.
+/// Decodes the group coordinator's records between two offsets.
 pub fn lines(log: &Log, from: i64, to: i64) -> Vec<Line> {
     let mut found = Vec::new();
     each_record(log, from, to, |header, record| {
@@ -129,21 +129,21 @@ fn line(key: &[u8], value: Option<&[u8]>, at: i64, producer: Option<i64>) -> Opt
     let body = value.map(|value| (i16::from_be_bytes([value[0], value[1]]), &value[2..]));
     match kind {
         1 => {
-            let key = OffsetCommitKey::decode(&key[2..], 0).expect("SIM: a key of ours");
+            let key = OffsetCommitKey::decode(&key[2..], 0).expect("SIM: a valid key");
             let (group, partition) = (key.group, key.partition);
             let Some((version, value)) = body else {
                 return Some(Line::Gone { group, partition: Some(partition) });
             };
-            let value = OffsetCommitValue::decode(value, version).expect("SIM: a value of ours");
-            let (number, by) = parse(&value.metadata).expect("SIM: a commit of ours");
+            let value = OffsetCommitValue::decode(value, version).expect("SIM: a valid value");
+            let (number, by) = parse(&value.metadata).expect("SIM: a valid commit");
             Some(Line::Commit(Commit { group, partition, offset: value.offset, number, by, at, producer }))
         }
         2 => {
-            let key = GroupMetadataKey::decode(&key[2..], 0).expect("SIM: a key of ours");
+            let key = GroupMetadataKey::decode(&key[2..], 0).expect("SIM: a valid key");
             let Some((version, value)) = body else {
                 return Some(Line::Gone { group: key.group, partition: None });
             };
-            let value = GroupMetadataValue::decode(value, version).expect("SIM: a value of ours");
+            let value = GroupMetadataValue::decode(value, version).expect("SIM: a valid value");
             let share =
                 |member: ottla_protocol::coordinator_records::group_metadata_value::MemberMetadata| {
                     (member.group_instance_id.unwrap_or(member.member_id), member.assignment)
@@ -152,12 +152,12 @@ fn line(key: &[u8], value: Option<&[u8]>, at: i64, producer: Option<i64>) -> Opt
             Some(Line::Generation(Generation { group: key.group, number: value.generation, shares, at }))
         }
         3..=8 => {
-            let (group, change) = Change::parse(key, value).expect("SIM: a record of ours")?;
+            let (group, change) = Change::parse(key, value).expect("SIM: a valid record")?;
             Some(Line::OfConsumers { group, news: News::of_consumers(change)? })
         }
         17..=23 => {
             let parsed = modern::Change::<streams::Streams>::parse(key, value);
-            let (group, change) = parsed.expect("SIM: a record of ours")?;
+            let (group, change) = parsed.expect("SIM: a valid record")?;
             Some(Line::OfConsumers { group, news: News::of_streams(change)? })
         }
         _ => None,

@@ -1,4 +1,5 @@
-//! 12 and 14: who is in the ISR or the ELR has everything that is committed; what a replica takes for committed is.
+//! Invariants 12 and 14: ISR and ELR members have all committed records, and every record below a replica's
+//! high watermark is committed.
 
 use ottla_metadata::image::Partition as Registered;
 
@@ -6,7 +7,7 @@ use super::hold;
 use super::records::Chapter;
 use crate::cluster::partition::Partition;
 
-/// A broker whose present life is registered.
+/// Checks a replica on a broker whose current incarnation is registered.
 pub fn has_everything(id: i32, partition: &Partition, registered: &Registered, chapter: &Chapter) {
     let member = registered.isr.contains(&id) || registered.elr().contains(&id);
     if !member || chapter.is_open() {
@@ -16,7 +17,7 @@ pub fn has_everything(id: i32, partition: &Partition, registered: &Registered, c
     hold!(
         14,
         end >= chapter.end(),
-        "{id} is in ISR {:?} or ELR {:?} of {} and ends at {end}, committed is {}",
+        "{id} is in ISR {:?} or ELR {:?} of {} but ends at {end}, below the committed offset {}",
         registered.isr,
         registered.elr(),
         partition.key.1,
@@ -24,14 +25,18 @@ pub fn has_everything(id: i32, partition: &Partition, registered: &Registered, c
     );
 }
 
-/// A replica's log below its own high watermark is the committed one.
+/// Checks that a replica's log below its high watermark equals the committed log.
 pub fn is_prefix(id: i32, partition: &Partition, chapter: &Chapter) {
     let high_watermark = partition.log().high_watermark();
     if chapter.had_unclean_election() {
         return;
     }
     let known = chapter.end();
-    hold!(12, high_watermark <= known, "{id} takes {high_watermark} for committed, {known} is");
+    hold!(
+        12,
+        high_watermark <= known,
+        "{id} has high watermark {high_watermark}, above the committed offset {known}"
+    );
     if partition.is_compared {
         chapter.same(partition.log(), high_watermark, 12);
     }

@@ -1,4 +1,4 @@
-//! What must hold in a whole cluster, one file each. A broken one ends the run with its number in
+//! The invariants of the cluster simulation, one per file. A violation ends the run and reports its number in
 //! `docs/INVARIANTS.md`.
 
 mod commits;
@@ -38,18 +38,18 @@ use super::world::{OFFSETS, OUTPUT, SHARES, STATES, TOPIC};
 pub(super) use crate::invariants::hold;
 use records::Chapter;
 
-/// What a reader of committed records was given.
+/// The records returned to a `read_committed` consumer.
 pub struct Given<'a> {
-    /// Between these offsets.
+    /// The offset range of the fetch.
     pub range: (i64, i64),
     pub records: &'a [(i64, String)],
-    /// Whether the ends of the transactions in there are replicated.
+    /// Whether the transaction markers in the range are replicated.
     pub all_replicated: bool,
-    /// Whether what is out of date may be missing.
+    /// Whether superseded records may be missing.
     pub is_compacted: bool,
 }
 
-/// Everything that is remembered of a run to judge it.
+/// The history of a run that the invariants are checked against.
 pub struct Rules {
     images: images::Images,
     registrations: registrations::Registrations,
@@ -57,7 +57,7 @@ pub struct Rules {
     watermarks: watermarks::Watermarks,
     chapters: BTreeMap<Key, Chapter>,
     books: BTreeMap<Key, groups::Book>,
-    /// Of partitions that are compacted.
+    /// For compacted partitions only.
     keys: BTreeMap<Key, keys::Keys>,
     /// `delete.retention.ms`
     tombstone_ms: i64,
@@ -83,12 +83,12 @@ impl Rules {
         }
     }
 
-    /// A process begins: what only memory holds may start over.
+    /// Records a process start, which may reset in-memory state.
     pub fn started(&mut self, node: usize) {
         self.watermarks.started(node);
     }
 
-    /// A node was given a committed batch. Gives what it changes, if it is the first.
+    /// Records a committed metadata batch. Returns its deltas the first time it is delivered.
     pub fn batch(&mut self, batch: &MetadataBatch) -> Vec<Delta> {
         let deltas = self.images.batch(batch);
         for delta in &deltas {
@@ -104,22 +104,23 @@ impl Rules {
         deltas
     }
 
-    /// A controller is active: where it expects its next record, and where its log ends.
+    /// Checks an active controller's next offset against its log end offset.
     pub fn decided(&self, node: usize, next_offset: i64, log_end: i64) {
         controllers::decided(node, next_offset, log_end);
     }
 
-    /// A controller answers what was asked of it.
+    /// Checks a controller's response.
     pub fn controller_answers(&self, answer: &NodeResponse) {
         controllers::answered(answer, self.images.newest());
     }
 
-    /// A node works by this image from now on.
+    /// Checks an image that a node published.
     pub fn shown(&mut self, node: usize, image: &Image) {
         self.images.shown(node, image);
     }
 
-    /// A partition of a node may have changed. `trusted` is a broker whose present life the controller knows.
+    /// Checks a replica that may have changed. `trusted` means that the broker's current incarnation is
+    /// registered.
     pub fn look(&mut self, node: usize, partition: &mut Partition, trusted: bool) {
         let chapter = self.chapters.entry(partition.key).or_default();
         chapter.is_compacted = partition.replica.is_compacted();
@@ -160,13 +161,13 @@ impl Rules {
         }
     }
 
-    /// A client was told that its records with this number lie here, for good.
+    /// Checks a write that was acknowledged at offset `base`.
     pub fn acknowledged(&mut self, key: Key, epoch: i32, base: i64, number: u64) {
         self.acknowledged += 1;
         self.chapters.entry(key).or_default().acknowledged(epoch, base, number);
     }
 
-    /// The coordinator of a partition of `__consumer_offsets` answers in this epoch.
+    /// Checks a response from the group coordinator of a `__consumer_offsets` partition.
     pub fn coordinator_answers(&mut self, key: Key, epoch: i32, request: &Request, response: &Response) {
         let lost = self.chapters.get(&key).is_some_and(Chapter::had_unclean_election);
         if !lost {
@@ -175,7 +176,7 @@ impl Rules {
         }
     }
 
-    /// The coordinator of a partition of `__consumer_offsets` has told a member of a consumer or streams group what it has.
+    /// Checks a heartbeat response to a member of a consumer or streams group.
     pub fn consumer_told(&mut self, key: Key, group: &str, told: &consumers::Told) {
         let lost = self.chapters.get(&key).is_some_and(Chapter::had_unclean_election);
         if let Some(book) = self.books.get(&key).filter(|_| !lost) {
@@ -183,60 +184,63 @@ impl Rules {
         }
     }
 
-    /// Whether somebody is a member of a consumer or streams group by what is committed. Nobody is where that may be lost.
+    /// Returns true if the committed log has this consumer or streams group member. Always false after an
+    /// unclean election.
     pub fn is_consumer(&self, group: &str, member: &str) -> bool {
         let lost = |key| self.chapters.get(key).is_some_and(Chapter::had_unclean_election);
         self.books.iter().any(|(key, book)| book.consumers.has_member(group, member) && !lost(key))
     }
 
-    /// A node that knows the metadata up to an offset has let somebody do something to the clients' topic, or not.
+    /// Checks an authorization decision on the clients' topic, made with the metadata up to `offset`.
     pub fn lets(&self, offset: i64, who: rights::Who<'_>, deed: Deed, everyone: bool, is_let: bool) {
         if let Some(image) = self.images.until(offset) {
             rights::lets(image, TOPIC, who, deed, everyone, is_let);
         }
     }
 
-    /// A worker asks for its transaction to be committed.
+    /// Records that a worker requested a transaction commit.
     pub fn commit_asked(&mut self, transaction: u64) {
         self.transactions.commit_asked(transaction);
     }
 
-    /// A worker was told that its transaction has ended so.
+    /// Checks the transaction outcome reported to a worker.
     pub fn transaction_ended(&mut self, transaction: u64, commit: bool) {
         self.transactions.told(transaction, commit);
     }
 
-    /// A reader of committed records was given what is between two offsets, by the leader of an epoch.
+    /// Checks the records that the leader of `epoch` returned to a `read_committed` consumer.
     pub fn read_committed(&mut self, key: Key, epoch: i32, given: &Given<'_>) {
         self.transactions.read(key, epoch, given);
     }
 
-    /// Whether every transaction has ended everywhere, and every record that was read was worked on once.
+    /// Returns true if every transaction has completed everywhere, and every consumed record was processed
+    /// exactly once.
     pub fn transactions_are_over(&self) -> bool {
         self.transactions.are_over()
     }
 
-    /// Whether an election may have lost records: then transactions may be torn, and nothing is said of them.
+    /// Returns true if an unclean election may have lost records. Transactions may then be incomplete and are
+    /// not checked.
     pub fn has_lost_something(&self) -> bool {
         self.transactions.are_forgotten()
     }
 
-    /// The offset behind everything that is committed in a partition.
+    /// Returns the committed end offset of a partition.
     pub fn committed_end(&self, key: Key) -> i64 {
         self.chapters.get(&key).map_or(0, Chapter::end)
     }
 
-    /// A client was told that its sequence does not follow.
+    /// Checks a sequence error returned to a producer.
     pub fn sequence_refused(&self, key: Key, error: ErrorCode) {
         sequences::refused(self.chapters.get(&key), error);
     }
 
-    /// The epoch of the newest leader, if an older one has committed something since it began.
+    /// Returns the latest leader's epoch if a stale leader has committed records since it started.
     pub fn suspect(&mut self, key: Key) -> Option<i32> {
         self.chapters.get_mut(&key)?.suspect.take()
     }
 
-    /// This log has everything that is committed.
+    /// Checks that this log has all committed records.
     pub fn complete(&self, partition: &Partition) {
         if let Some(chapter) = self.chapters.get(&partition.key) {
             chapter.complete(partition.log());
@@ -244,12 +248,12 @@ impl Rules {
         self.keys_are_in(partition, i64::MAX, "a leader");
     }
 
-    /// A partition was opened. What a checkpoint says is compacted was committed.
+    /// Checks a newly opened partition: everything below its cleaner checkpoint must be committed.
     pub fn opened(&self, partition: &Partition) {
-        self.keys_are_in(partition, partition.log().first_dirty(), "who opens a log");
+        self.keys_are_in(partition, partition.log().first_dirty(), "a newly opened log");
     }
 
-    /// The keys of a partition that is compacted, if no election may have lost any.
+    /// Returns the keys of a compacted partition, unless it had an unclean election.
     fn keys(&self, key: Key) -> Option<&keys::Keys> {
         let is_lost = self.chapters.get(&key).is_some_and(Chapter::had_unclean_election);
         self.keys.get(&key).filter(|_| !is_lost)
@@ -262,7 +266,7 @@ impl Rules {
         keys.map(seen).unwrap_or_default()
     }
 
-    /// A log is about to be compacted on, by a compaction that began at this time. Gives the deletions in it.
+    /// Records the start of a compaction and returns the tombstones in the log.
     pub fn compaction_begins(&mut self, partition: &Partition, since_ms: i64) -> BTreeSet<i64> {
         let Some(keys) = self.keys.get_mut(&partition.key) else { return BTreeSet::new() };
         let deletions = keys.deletions(partition.log());
@@ -270,7 +274,7 @@ impl Rules {
         deletions
     }
 
-    /// That was done.
+    /// Checks a log after compaction.
     pub fn compacted(&self, node: usize, partition: &Partition, before: &BTreeSet<i64>, since_ms: i64) {
         let there = self.keys_are_in(partition, i64::MAX, &format!("node {}", node + 1));
         if let Some(keys) = self.keys(partition.key) {
@@ -278,7 +282,7 @@ impl Rules {
         }
     }
 
-    /// A replica that may be a member of ISR or ELR.
+    /// Checks a replica that may be in the ISR or ELR.
     pub fn member(&self, id: i32, partition: &Partition, registered: bool) {
         let (Some(chapter), Some(known)) =
             (self.chapters.get(&partition.key), self.registered(partition.key))
@@ -290,7 +294,7 @@ impl Rules {
         }
     }
 
-    /// What a replica takes for committed is.
+    /// Checks that the records below a replica's high watermark are committed.
     pub fn prefix(&self, id: i32, partition: &Partition) {
         if let Some(chapter) = self.chapters.get(&partition.key) {
             members::is_prefix(id, partition, chapter);
@@ -300,7 +304,7 @@ impl Rules {
         }
     }
 
-    /// A partition as it is registered by now.
+    /// Returns a partition's current registration.
     pub fn registered(&self, key: Key) -> Option<&Registered> {
         self.images.newest().topics.by_id(key.0)?.partition(key.1)
     }
@@ -310,17 +314,17 @@ impl Rules {
         self.images.newest().topics.id_of(name)
     }
 
-    /// The process that is registered for a broker.
+    /// Returns a broker's registered incarnation id.
     pub fn incarnation_of(&self, id: i32) -> Option<Uuid> {
         self.images.newest().broker(id).map(|it| it.incarnation_id)
     }
 
-    /// How many produces with acks=all were acknowledged.
+    /// Returns the number of acknowledged `acks=all` writes and offset commits.
     pub fn acknowledgements(&self) -> u64 {
         self.acknowledged
     }
 
-    /// The registrations in a few words.
+    /// Describes the registrations, for failure messages.
     pub fn summary(&self) -> String {
         let mut out = String::new();
         for (key, chapter) in &self.chapters {

@@ -1,15 +1,15 @@
-//! 33: in one generation of a group a partition has at most one owner among those who were told what they own.
+//! Invariant 33: within one generation of a group, a partition is assigned to at most one member.
 
 use std::collections::BTreeMap;
 
 use super::hold;
 
-/// Who was told to own a partition, by group and generation.
+/// The owner of each partition, by group and generation.
 #[derive(Debug, Default)]
 pub struct Owners(BTreeMap<(String, i32, u8), String>);
 
 impl Owners {
-    /// Somebody is told its partitions.
+    /// Checks the assignment sent to a member.
     pub fn told(&mut self, group: &str, generation: i32, identity: &str, partitions: &[u8]) {
         for partition in partitions {
             let place = (group.to_owned(), generation, *partition);

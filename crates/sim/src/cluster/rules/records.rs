@@ -1,5 +1,6 @@
-//! 12, 13, 17, 18, 20: what is committed in a partition stays so, at its offset, with its bytes; whoever is elected
-//! cleanly has it; nobody acknowledges anything else. An unclean election says where it took something away.
+//! Invariants 12, 13, 17, 18 and 20: committed records keep their offsets and bytes, cleanly elected leaders
+//! have them, and only committed records are acknowledged. After an unclean election, the new leader's log
+//! determines what was lost.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,7 @@ pub struct Record {
     pub base: i64,
     pub next: i64,
     pub epoch: i32,
-    /// Number of the write that brought it.
+    /// The number of the write that produced it.
     pub number: u64,
     /// Id, epoch, first and last sequence.
     pub producer: (i64, i16, i32, i32),
@@ -22,32 +23,32 @@ pub struct Record {
 }
 
 impl Record {
-    /// What compaction leaves as it is.
+    /// Returns the fields that compaction preserves.
     fn place(&self) -> (i64, i64, i32, (i64, i16, i32, i32)) {
         (self.base, self.next, self.epoch, self.producer)
     }
 }
 
-/// All that is committed in one partition.
+/// The committed records of one partition.
 #[derive(Debug, Default)]
 pub struct Chapter {
     records: BTreeMap<i64, Record>,
-    /// The same batches as they lie in logs, and where each begins, with its first offset.
+    /// The batches as stored in a log. `begins` has each batch's position and base offset.
     bytes: Vec<u8>,
     begins: Vec<(usize, i64)>,
     end: i64,
     sequences: super::sequences::Sequences,
-    /// An unclean election whose leader has not begun yet.
+    /// The epoch of an unclean election whose leader has not started yet.
     open: Option<i32>,
     /// The epoch of the last unclean election; 0 for none.
     unclean: i32,
-    /// The newest epoch that a leader began.
+    /// The highest epoch in which a leader has started.
     newest: i32,
-    /// Producer ids and epochs may have been given out twice: who wrote what is not certain any more.
+    /// Producer ids and epochs may have been reused, so writes cannot be attributed.
     pub producers_are_unsure: bool,
     /// Set when an older leader committed something.
     pub suspect: Option<i32>,
-    /// Logs lack what is out of date; of what was lost in an election nothing can be said then.
+    /// Compaction removes records, so the losses of an unclean election cannot be determined.
     pub is_compacted: bool,
 }
 
@@ -58,7 +59,7 @@ pub fn read(log: &Log, from: i64, to: i64) -> Vec<Record> {
     found
 }
 
-/// Shows them one after the other, with their bytes.
+/// Visits the batches between two offsets, with their bytes.
 fn each(log: &Log, from: i64, to: i64, mut see: impl FnMut(Record, &[u8])) {
     let mut at = from.max(log.log_start());
     while at < to {
@@ -92,21 +93,21 @@ fn each(log: &Log, from: i64, to: i64, mut see: impl FnMut(Record, &[u8])) {
     }
 }
 
-/// What stands between the hash sign and the dot at the beginning of the first record's value.
+/// Parses the write's number, between `#` and `.` at the start of the first record's value.
 fn number(body: &[u8]) -> u64 {
-    // Lengths before the value are even as they are stored: none of them is a hash sign.
+    // The lengths before the value are zigzag-encoded and even, so none of them equals `#`.
     let value = body.splitn(2, |byte| *byte == b'#').nth(1).unwrap_or_default();
     let digits = value.split(|byte| *byte == b'.').next().unwrap_or_default();
     std::str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok()).unwrap_or(0)
 }
 
 impl Chapter {
-    /// The offset behind everything.
+    /// Returns the committed end offset.
     pub fn end(&self) -> i64 {
         self.end
     }
 
-    /// Whether what is committed is about to be settled anew.
+    /// Returns true while the losses of an unclean election are unknown.
     pub fn is_open(&self) -> bool {
         self.open.is_some()
     }
@@ -122,10 +123,10 @@ impl Chapter {
         self.unclean = epoch;
     }
 
-    /// The leader of an epoch begins.
+    /// Checks the log of a new leader.
     pub fn begins(&mut self, epoch: i32, log: &Log) {
         if epoch < self.unclean || epoch < self.newest {
-            // It learns late that it was elected, and others went on without it.
+            // This leader learned of its election late and has already been replaced.
             return;
         }
         self.newest = epoch;
@@ -136,7 +137,7 @@ impl Chapter {
         }
     }
 
-    /// What an uncleanly elected leader has is what there is.
+    /// Truncates the history to the log of an uncleanly elected leader.
     fn settle_anew(&mut self, log: &Log) {
         self.open = None;
         let has: BTreeMap<i64, Record> =
@@ -156,23 +157,29 @@ impl Chapter {
         }
     }
 
-    /// This log has everything that is committed.
+    /// Checks that this log has all committed records.
     pub fn complete(&self, log: &Log) {
         if self.is_open() {
             return;
         }
-        hold!(13, log.log_end() >= self.end, "a log ends at {}, committed is {}", log.log_end(), self.end);
+        hold!(
+            13,
+            log.log_end() >= self.end,
+            "a log ends at {}, below the committed offset {}",
+            log.log_end(),
+            self.end
+        );
         self.same(log, self.end, 13);
     }
 
-    /// A log says up to `to` what is committed.
+    /// Checks that a log equals the committed records up to `to`.
     pub fn same(&self, log: &Log, to: i64, rule: u32) {
         if self.is_compacted {
-            // Which records are left is another rule's to say.
+            // Invariant 40 checks which records remain.
             for batch in read(log, 0, to) {
                 let written = self.records.get(&batch.base);
                 let fits = written.is_some_and(|it| it.place() == batch.place());
-                assert!(fits, "invariant {rule} broken: committed is {written:?}, a log has {batch:?}");
+                assert!(fits, "invariant {rule} broken: {written:?} was committed, but a log has {batch:?}");
             }
             return;
         }
@@ -184,12 +191,12 @@ impl Chapter {
             let other = has.next();
             assert!(
                 other.as_ref() == Some(record),
-                "invariant {rule} broken: committed is {record:?}, a log has {other:?}"
+                "invariant {rule} broken: {record:?} was committed, but a log has {other:?}"
             );
         }
     }
 
-    /// Whether a log has up to `to` the very bytes that are committed. If not, it is read batch by batch.
+    /// The fast path of the comparison: returns true if a log has exactly the committed bytes up to `to`.
     fn has_bytes(&self, log: &Log, to: i64) -> bool {
         let end = self.begins.partition_point(|(_, base)| *base < to);
         let end = self.begins.get(end).map_or(self.bytes.len(), |(begin, _)| *begin);
@@ -208,10 +215,10 @@ impl Chapter {
         true
     }
 
-    /// The leader of an epoch says that everything below this is committed.
+    /// Records a leader's new high watermark.
     pub fn committed(&mut self, epoch: i32, high_watermark: i64, log: &Log) {
         if epoch < self.unclean {
-            // It does not know yet that others went on without it.
+            // This leader does not know yet that it was replaced.
             return;
         }
         if self.is_open() && self.is_compacted {
@@ -241,12 +248,16 @@ impl Chapter {
         }
     }
 
-    /// A client was told that its records lie here.
+    /// Checks a write that was acknowledged at offset `base`.
     pub fn acknowledged(&self, epoch: i32, base: i64, number: u64) {
         if epoch < self.unclean || self.is_open() || self.producers_are_unsure {
             return;
         }
         let found = self.records.get(&base).map(|record| record.number);
-        hold!(18, found == Some(number), "{number} is acknowledged at {base}, committed there is {found:?}");
+        hold!(
+            18,
+            found == Some(number),
+            "write {number} was acknowledged at {base}, but {found:?} is committed there"
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! 38: recovery leaves a prefix of the log. It may drop segments at the end, but never keeps one after a segment that lost its
-//! tail.
+//! Invariant 38: recovery leaves a prefix of the log. It may drop segments at the end, but never keeps one
+//! after a segment that lost its tail.
 
 use ottla_log::Log;
 

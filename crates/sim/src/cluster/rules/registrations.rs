@@ -1,5 +1,6 @@
-//! 15 and 16, and what a partition's epochs must do: they never fall, the leader epoch grows with each leader, ISR and
-//! ELR are disjoint parts of the replicas, the leader is in the ISR, and no fenced broker is.
+//! Invariants 15 and 16, on partition registrations: epochs never decrease, each new leader has a higher
+//! leader epoch, ISR and ELR are disjoint subsets of the replicas, the leader is in the ISR, and no fenced
+//! broker is.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use ottla_metadata::image::{Image, LeaderRecovery, Partition};
 use super::hold;
 use crate::cluster::ask::Key;
 
-/// Who was registered as leader.
+/// The registered leader of each partition and epoch.
 pub struct Registrations {
     elr: bool,
     unclean: bool,
@@ -21,7 +22,8 @@ impl Registrations {
         Registrations { elr, unclean, leaders: BTreeMap::new() }
     }
 
-    /// A committed change; the partitions that got a leader which may lack records, and its epoch.
+    /// Checks a committed delta. Returns the partitions that had an unclean election, with the new leader
+    /// epoch.
     pub fn changed(&mut self, delta: &Delta) -> Vec<(Key, i32)> {
         let mut unclean = Vec::new();
         for change in delta.partition_changes() {
@@ -37,21 +39,21 @@ impl Registrations {
                 && before.leader_epoch <= after.leader_epoch
                 && (before.leader == after.leader || before.leader_epoch < after.leader_epoch);
             hold!(16, grows, "epochs of partition {} do not grow: {before:?}, {after:?}", key.1);
-            // The wish of a leader that brings somebody into the ISR may end a reassignment, and so elect the new one.
+            // An ISR expansion can complete a reassignment, which may elect the replica that just joined.
             let ends = before.is_reassigning() && !after.is_reassigning();
             let joined = ends || after.isr.iter().any(|id| before.isr.contains(id));
             let joined = joined && before.has_leader() && after.recovery == LeaderRecovery::Recovered;
             let may_lead =
                 joined || before.isr.contains(&after.leader) || before.elr().contains(&after.leader);
             if after.has_leader() && before.leader_epoch != after.leader_epoch && !may_lead {
-                // Who was eligible has just come back after an unclean stop.
+                // The eligible replica has just returned from an unclean shutdown.
                 let gone = |id: &i32| delta.changes().brokers.contains(id);
                 let last = before.isr.iter().chain(before.elr()).all(gone);
                 let last = last && before.last_known_elr().contains(&after.leader);
                 hold!(
                     13,
                     last || self.unclean,
-                    "an unclean election that nobody allowed: {before:?}, {after:?}"
+                    "unclean election although it is disabled: {before:?}, {after:?}"
                 );
                 unclean.push((key, after.leader_epoch));
             }
@@ -59,7 +61,7 @@ impl Registrations {
                 hold!(
                     15,
                     !after.elr().is_empty() || before.isr.is_empty() || !after.last_known_elr().is_empty(),
-                    "nobody is left who may lead: {before:?}, {after:?}"
+                    "no eligible leader is left: {before:?}, {after:?}"
                 );
             }
         }
@@ -87,10 +89,15 @@ impl Registrations {
         hold!(16, lives, "a fenced broker leads partition {at}: {partition:?}");
     }
 
-    /// A node takes itself for the leader of an epoch: so does the controller.
+    /// Checks that a node acting as leader was elected for that epoch.
     pub fn leads(&self, key: Key, epoch: i32, node: usize) {
         let known = self.leaders.get(&(key, epoch)).copied();
         let id = node as i32 + 1;
-        hold!(1, known == Some(id), "{id} leads partition {} in epoch {epoch}, elected was {known:?}", key.1);
+        hold!(
+            1,
+            known == Some(id),
+            "{id} leads partition {} in epoch {epoch}, but {known:?} was elected",
+            key.1
+        );
     }
 }

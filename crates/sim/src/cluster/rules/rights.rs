@@ -1,5 +1,5 @@
-//! 48: nobody reads or writes what the entries of access control do not allow at the offset of the metadata by which he is
-//! judged; and whoever may, can. The entries are read here one by one, as they stand in the committed log.
+//! Invariant 48: a read or write is authorized exactly if the ACLs at the node's metadata offset allow it.
+//! This model evaluates the committed ACLs one by one.
 
 use ottla_metadata::Image;
 use ottla_protocol::metadata_records::AccessControlEntryRecord as Entry;
@@ -7,10 +7,10 @@ use ottla_protocol::metadata_records::AccessControlEntryRecord as Entry;
 use super::hold;
 use crate::cluster::people::Deed;
 
-/// Somebody and where he is.
+/// A principal and its host.
 pub type Who<'a> = (&'a str, &'a str);
 
-/// Whether he may, by these entries.
+/// Returns true if the ACLs allow the operation.
 fn may(image: &Image, topic: &str, (principal, host): Who<'_>, deed: Deed, everyone: bool) -> bool {
     let is_about = |entry: &&Entry| {
         let name = entry.resource_name.as_str();
@@ -30,9 +30,9 @@ fn may(image: &Image, topic: &str, (principal, host): Who<'_>, deed: Deed, every
     is_allowed && !is_denied
 }
 
-/// A node has let somebody, or not; `image` is what was committed at the offset that it knows.
+/// Checks a node's decision against `image`, the committed metadata at the node's offset.
 pub fn lets(image: &Image, topic: &str, who: Who<'_>, deed: Deed, everyone: bool, is_let: bool) {
     let may = may(image, topic, who, deed, everyone);
     let entries: Vec<_> = image.acls.values().collect();
-    hold!(48, may == is_let, "{who:?} may {deed:?}: {may}, he was let: {is_let}; {entries:?}");
+    hold!(48, may == is_let, "{who:?} {deed:?}: expected allowed={may}, got {is_let}; {entries:?}");
 }

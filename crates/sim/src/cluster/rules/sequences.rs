@@ -1,4 +1,5 @@
-//! 24 and 25: a producer's records are there once and in order, and it is never told that they do not follow.
+//! Invariants 24 and 25: a producer's records are stored once and in order, and it never gets an out-of-order
+//! sequence error.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use ottla_protocol::ErrorCode;
 use super::hold;
 use super::records::{Chapter, Record};
 
-/// The last sequences of all producers, and where each write lies.
+/// The last sequence of each producer, and the offset of each write.
 #[derive(Debug, Default)]
 pub struct Sequences {
     /// By producer id and epoch.
@@ -16,12 +17,12 @@ pub struct Sequences {
 }
 
 impl Sequences {
-    /// Records were lost: what is left counts.
+    /// Resets the state after records were lost.
     pub fn forget(&mut self) {
         *self = Sequences::default();
     }
 
-    /// A record that is left.
+    /// Adds a record without checking it.
     pub fn restore(&mut self, record: &Record) {
         let (id, epoch, _, last) = record.producer;
         if id >= 0 && record.number > 0 {
@@ -30,7 +31,7 @@ impl Sequences {
         }
     }
 
-    /// A record is committed. What coordinators write has no number, and nobody counts it.
+    /// Checks a committed record. Coordinators' records have no write number and are skipped.
     pub fn committed(&mut self, record: &Record) {
         let (id, epoch, first, _) = record.producer;
         if id < 0 || record.number == 0 {
@@ -45,8 +46,8 @@ impl Sequences {
     }
 }
 
-/// A producer was told that its sequence does not follow: that needs a lost record.
+/// Checks that a sequence error can be explained by an unclean election.
 pub fn refused(chapter: Option<&Chapter>, error: ErrorCode) {
     let lost = chapter.is_some_and(Chapter::had_unclean_election);
-    hold!(25, lost, "an idempotent producer is told {error:?} and no election was unclean");
+    hold!(25, lost, "an idempotent producer received {error:?} without an unclean election");
 }

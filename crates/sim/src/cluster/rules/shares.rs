@@ -1,6 +1,10 @@
-//! 37: within its lock a record has one holder; delivery counts never fall, of one leader's word nor in the log; what a member
-//! was told is over never comes again; nothing is over that nobody was done with; and what is handed out for the first time comes
-//! in the order of the log.
+//! Invariant 37, for share groups:
+//!
+//! * A record has one holder while its lock lasts.
+//! * Delivery counts never decrease, on one leader or in the log.
+//! * A record whose completion was acknowledged is never delivered again.
+//! * A record completes only if a member accepted or rejected it, or it reached the delivery limit.
+//! * First deliveries are in log order.
 
 use std::collections::BTreeMap;
 
@@ -15,38 +19,38 @@ use ottla_share::{Acquired, DeliveryState, Settings, SharePartitionKey, StateBat
 use super::{hold, ledger};
 use crate::cluster::shares::Words;
 
-/// Types of acknowledgement: the record is done with, or nobody is to have it.
+/// The acknowledge types that complete a record: ACCEPT and REJECT.
 const ENDS: [i8; 2] = [1, 3];
-/// The member wants to have it for longer.
+/// The RENEW acknowledge type.
 const RENEWS: i8 = 4;
 
 #[derive(Debug, Default)]
 struct Known {
-    /// Who has it, by which machine's word, until when.
+    /// The share partition instance that granted the lock, the member, and the lock's expiry.
     holder: Option<(u64, String, i64)>,
-    /// How often that machine has handed it out.
+    /// The instance that last delivered the record, and its delivery count.
     count: (u64, i16),
-    /// How often anybody has.
+    /// The highest delivery count on any instance.
     most: i16,
-    /// A member has said that it is done with it.
+    /// Whether a member has accepted or rejected it.
     is_done: bool,
-    /// In this leader epoch a member was told that its end is stored.
+    /// The earliest leader epoch in which its completion was confirmed to a member.
     over: Option<i32>,
-    /// What is stored of it.
+    /// The stored delivery count, and whether it is stored as complete.
     stored: (i16, bool),
 }
 
-/// A partition as a group reads it.
+/// The history of one share partition.
 #[derive(Debug, Default)]
 struct Page {
     records: BTreeMap<i64, Known>,
-    /// All before it are over, as is stored.
+    /// The stored start offset; all earlier records are complete.
     start: i64,
-    /// What each machine has last handed out for the first time.
+    /// The offset of each instance's latest first delivery.
     newest: BTreeMap<u64, i64>,
 }
 
-/// All of them.
+/// The history of all share partitions.
 #[derive(Debug, Default)]
 pub struct Shares {
     pages: BTreeMap<SharePartitionKey, Page>,
@@ -54,7 +58,7 @@ pub struct Shares {
     limit: i16,
     /// `share.record.lock.duration.ms`
     lock_ms: i64,
-    /// An election may have lost records: nothing is said of any more.
+    /// Set after an unclean election, which disables the checks.
     is_forgotten: bool,
 }
 
@@ -63,7 +67,7 @@ impl Shares {
         Shares { pages: BTreeMap::new(), limit, lock_ms, is_forgotten: false }
     }
 
-    /// An election may have lost records.
+    /// Disables the checks, because an election may have lost records.
     pub fn forget(&mut self) {
         (self.pages, self.is_forgotten) = (BTreeMap::new(), true);
     }
@@ -75,12 +79,12 @@ impl Shares {
         self.pages.get_mut(of).expect("SIM: it is there")
     }
 
-    /// Whether nothing is known any more.
+    /// Returns true if the checks are disabled.
     pub fn are_forgotten(&self) -> bool {
         self.is_forgotten
     }
 
-    /// A machine of a leader gives a member records.
+    /// Checks the records that a share partition instance delivers to a member.
     pub fn given(
         &mut self,
         of: &SharePartitionKey,
@@ -96,28 +100,32 @@ impl Shares {
         for range in acquired {
             if range.delivery_count == 1 {
                 let before = self.page(of).newest.insert(machine, range.last).unwrap_or(-1);
-                hold!(37, before < range.first, "{} of {of} is first given after {before}", range.first);
+                hold!(37, before < range.first, "{} of {of} was first delivered after {before}", range.first);
             }
             for offset in range.first..=range.last {
                 let known = self.page(of).records.entry(offset).or_default();
-                // Who does not know yet that others lead hands out what he knows.
+                // A stale leader delivers according to its own state.
                 let is_over = known.over.is_some_and(|by| by <= epoch);
-                hold!(37, !is_over, "{offset} of {of} is over and given to {member} in {epoch}: {known:?}");
+                hold!(
+                    37,
+                    !is_over,
+                    "{offset} of {of} is complete but was delivered to {member} in {epoch}: {known:?}"
+                );
                 if let Some((by, holder, until)) = &known.holder {
                     let is_free = *by != machine || *until <= now;
                     hold!(
                         37,
                         is_free,
-                        "{offset} of {of} is given to {member}, {holder} has it until {until}"
+                        "{offset} of {of} was delivered to {member}, but {holder} holds it until {until}"
                     );
                 }
                 let (by, before) = known.count;
                 let grows = by != machine || before < range.delivery_count;
-                hold!(37, grows, "{offset} of {of} is given for the {}th time after {before}", {
+                hold!(37, grows, "{offset} of {of} has delivery count {} after {before}", {
                     range.delivery_count
                 });
                 let fits = range.delivery_count <= settings.delivery_limit;
-                hold!(37, fits, "{offset} of {of} is given {} times", range.delivery_count);
+                hold!(37, fits, "{offset} of {of} was delivered {} times", range.delivery_count);
                 known.count = (machine, range.delivery_count);
                 known.most = known.most.max(range.delivery_count);
                 known.holder = Some((machine, member.to_owned(), now + settings.lock_ms));
@@ -125,14 +133,14 @@ impl Shares {
         }
     }
 
-    /// A member is about to say something of its records.
+    /// Records the acknowledgements that a member is about to send.
     pub fn said(&mut self, of: &SharePartitionKey, words: &Words) {
         for (offset, kind) in each(words) {
             self.page(of).records.entry(offset).or_default().is_done |= ENDS.contains(&kind);
         }
     }
 
-    /// It was told that this counts.
+    /// Records that the acknowledgements succeeded.
     pub fn heard(&mut self, of: &SharePartitionKey, epoch: i32, machine: u64, words: &Words) {
         let until_ms = words.said_ms + self.lock_ms;
         for (offset, kind) in each(words) {
@@ -153,14 +161,14 @@ impl Shares {
         }
     }
 
-    /// A member is gone: others may have its records.
+    /// Releases the locks of a member that left.
     pub fn released(&mut self, of: &SharePartitionKey, machine: u64, member: &str) {
         for known in self.page(of).records.values_mut() {
             known.holder.take_if(|(by, holder, _)| *by == machine && holder == member);
         }
     }
 
-    /// This much more of a partition of `__share_group_state` is committed.
+    /// Applies the newly committed records of a `__share_group_state` partition.
     pub fn committed(&mut self, log: &Log, from: i64, to: i64) {
         if self.is_forgotten {
             return;
@@ -170,15 +178,15 @@ impl Shares {
             let Some(value) = record.value else { return };
             let version = i16::from_be_bytes([value[0], value[1]]);
             if key[..2] == [0, 0] {
-                let key = ShareSnapshotKey::decode(&key[2..], 0).expect("SIM: a key of ours");
-                let value = ShareSnapshotValue::decode(&value[2..], version).expect("SIM: a value of ours");
+                let key = ShareSnapshotKey::decode(&key[2..], 0).expect("SIM: a valid key");
+                let value = ShareSnapshotValue::decode(&value[2..], version).expect("SIM: a valid value");
                 let ShareSnapshotKey { group_id, topic_id, partition } = key;
                 let of = SharePartitionKey { group_id, topic_id, partition };
                 let batches: Vec<StateBatch> = value.state_batches.iter().map(Into::into).collect();
                 self.stored(&of, value.start_offset, &batches, true);
             } else {
-                let key = ShareUpdateKey::decode(&key[2..], 0).expect("SIM: a key of ours");
-                let value = ShareUpdateValue::decode(&value[2..], version).expect("SIM: a value of ours");
+                let key = ShareUpdateKey::decode(&key[2..], 0).expect("SIM: a valid key");
+                let value = ShareUpdateValue::decode(&value[2..], version).expect("SIM: a valid value");
                 let ShareUpdateKey { group_id, topic_id, partition } = key;
                 let of = SharePartitionKey { group_id, topic_id, partition };
                 let batches: Vec<StateBatch> = value.state_batches.iter().map(Into::into).collect();
@@ -190,7 +198,7 @@ impl Shares {
     fn stored(&mut self, of: &SharePartitionKey, start: i64, batches: &[StateBatch], is_all: bool) {
         let limit = self.limit;
         let page = self.page(of);
-        // -1: it is where it was, or has not begun.
+        // -1 means unchanged, or not initialized.
         let start = if start < 0 && !is_all { page.start } else { start.max(0) };
         hold!(37, page.start <= start, "{of} goes back from {} to {start}", page.start);
         let mut said: BTreeMap<i64, (i16, bool)> = BTreeMap::new();
@@ -206,13 +214,17 @@ impl Shares {
         for (offset, (count, is_over)) in &said {
             let known = page.records.entry(*offset).or_default();
             let (before, was_over) = known.stored;
-            hold!(37, before <= *count, "{offset} of {of} was handed out {before} times, and then {count}");
-            hold!(37, !was_over || *is_over, "{offset} of {of} was over, and is not any more");
+            hold!(
+                37,
+                before <= *count,
+                "the delivery count of {offset} of {of} fell from {before} to {count}"
+            );
+            hold!(37, !was_over || *is_over, "{offset} of {of} was complete and is available again");
             let may_end = known.is_done || known.most >= limit;
             hold!(
                 37,
                 !is_over || may_end,
-                "{offset} of {of} is over, and nobody was done with it: {known:?}"
+                "{offset} of {of} is complete, but no member accepted or rejected it: {known:?}"
             );
             known.stored = (if *count == i16::MAX { before } else { *count }, *is_over);
         }
@@ -220,11 +232,11 @@ impl Shares {
         if is_all {
             let forgotten =
                 page.records.range(page.start..).find(|(at, it)| it.stored.0 > 0 && !said.contains_key(at));
-            hold!(37, forgotten.is_none(), "a snapshot of {of} knows nothing of {forgotten:?}");
+            hold!(37, forgotten.is_none(), "a snapshot of {of} is missing {forgotten:?}");
         }
     }
 
-    /// Whether every record of a partition up to here is over for a group.
+    /// Returns true if every record before `end` is complete.
     pub fn are_over(&self, of: &SharePartitionKey, end: i64) -> bool {
         let Some(page) = self.pages.get(of) else { return end == 0 || self.is_forgotten };
         self.is_forgotten
@@ -232,7 +244,7 @@ impl Shares {
     }
 }
 
-/// Every record that somebody speaks of, with what he says.
+/// Returns each acknowledged offset with its acknowledge type.
 fn each(words: &Words) -> impl Iterator<Item = (i64, i8)> {
     words.ranges.iter().flat_map(|range| {
         let last = range.types.len() - 1;

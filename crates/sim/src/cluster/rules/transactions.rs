@@ -1,6 +1,6 @@
-//! 27 to 29: output and offsets of a transaction stand or fall together, in all its partitions; each record that workers read
-//! becomes one committed record, in order; who reads committed records sees all of them and no others; and no transaction
-//! begins again before what was read.
+//! Invariants 27 to 29: a transaction's output and offsets are atomic across partitions; each input record
+//! produces one committed record, in order; `read_committed` consumers see exactly the committed records; and
+//! no open transaction starts below an offset that was already read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,48 +12,48 @@ use crate::cluster::world::OFFSETS;
 /// A record that a transaction wrote.
 #[derive(Debug, Clone)]
 enum Piece {
-    /// What became of the record at `from` of a worker's partition.
+    /// The output for offset `from` of the input partition `line`.
     Output { line: i32, from: i64, at: i64 },
-    /// A worker's partition is done up to here.
+    /// An offset commit for the input partition `line`.
     Offset { line: i32, next: i64 },
 }
 
-/// What the committed logs say of transactions, and what was said of them.
+/// The transactions in the committed logs, and the outcomes reported to clients.
 #[derive(Debug, Default)]
 pub struct Transactions {
-    /// Open ones, by partition and producer: their number, and what they wrote there.
+    /// The number and records of each open transaction, by partition and producer id.
     open: BTreeMap<(Key, i64), (u64, Vec<Piece>)>,
-    /// How each ended.
+    /// Whether each completed transaction committed.
     ended: BTreeMap<u64, bool>,
-    /// Those whose workers have asked for a commit.
+    /// The transactions whose commit was requested.
     asked: BTreeSet<u64>,
-    /// What workers were told.
+    /// The outcomes reported to workers.
     told: BTreeMap<u64, bool>,
-    /// Which transaction has worked on a record, by a worker's partition and its offset.
+    /// The transaction that processed each input record, by partition and offset.
     worked: BTreeMap<(i32, i64), u64>,
-    /// How far each worker's partition is done, and by which transaction.
+    /// The committed offset of each input partition, and its transaction.
     offsets: BTreeMap<i32, (i64, u64)>,
-    /// Records that are there to be read, with the place they came from.
+    /// The committed output records, each with its input partition and offset.
     visible: BTreeMap<(Key, i64), (i32, i64)>,
-    /// How far a reader got, in which epoch.
+    /// The highest leader epoch and offset that the reader has reached.
     read: BTreeMap<Key, (i32, i64)>,
-    /// The last record of a worker's partition that a reader saw in a partition.
+    /// The last input offset seen, by output and input partition.
     seen: BTreeMap<(Key, i32), i64>,
     is_forgotten: bool,
 }
 
 impl Transactions {
-    /// An election may have lost records.
+    /// Disables the checks, because an election may have lost records.
     pub fn forget(&mut self) {
         *self = Transactions { is_forgotten: true, ..Transactions::default() };
     }
 
-    /// Whether nothing is known any more.
+    /// Returns true if the checks are disabled.
     pub fn are_forgotten(&self) -> bool {
         self.is_forgotten
     }
 
-    /// This much more of a partition is committed.
+    /// Applies the newly committed records of a partition.
     pub fn committed(&mut self, partition: &Partition, from: i64, to: i64) {
         if self.is_forgotten {
             return;
@@ -98,7 +98,11 @@ impl Transactions {
         let Some((transaction, pieces)) = self.open.remove(&(key, producer)) else { return };
         let before = *self.ended.entry(transaction).or_insert(commit);
         hold!(27, before == commit, "{transaction} is torn: -{} has commit: {commit}", key.1);
-        hold!(27, !commit || self.asked.contains(&transaction), "nobody asked to commit {transaction}");
+        hold!(
+            27,
+            !commit || self.asked.contains(&transaction),
+            "{transaction} committed without a commit request"
+        );
         self.agree(transaction);
         for piece in pieces.into_iter().filter(|_| commit) {
             match piece {
@@ -108,7 +112,7 @@ impl Transactions {
                     self.visible.insert((key, at), (line, from));
                 }
                 Piece::Offset { line, next } => {
-                    // One that got no answer is sent again.
+                    // A timed-out commit is retried.
                     let (before, by) = self.offsets.insert(line, (next, transaction)).unwrap_or((0, 0));
                     let moves = before < next || (before, by) == (next, transaction);
                     hold!(27, moves, "{transaction} moves {line} from {before} to {next}");
@@ -117,12 +121,12 @@ impl Transactions {
         }
     }
 
-    /// A worker wants its transaction committed.
+    /// Records that a worker requested a commit.
     pub fn commit_asked(&mut self, transaction: u64) {
         self.asked.insert(transaction);
     }
 
-    /// A worker was told how its transaction has ended.
+    /// Checks the outcome reported to a worker.
     pub fn told(&mut self, transaction: u64, commit: bool) {
         self.told.insert(transaction, commit);
         if !self.is_forgotten {
@@ -132,11 +136,15 @@ impl Transactions {
 
     fn agree(&self, transaction: u64) {
         if let (Some(ended), Some(told)) = (self.ended.get(&transaction), self.told.get(&transaction)) {
-            hold!(27, ended == told, "{transaction} ended with commit: {ended}, its worker was told {told}");
+            hold!(
+                27,
+                ended == told,
+                "{transaction} ended with commit: {ended}, but its worker received {told}"
+            );
         }
     }
 
-    /// Somebody was given committed records.
+    /// Checks the records returned to a `read_committed` consumer.
     pub fn read(&mut self, key: Key, epoch: i32, answer: &Given<'_>) {
         if self.is_forgotten {
             return;
@@ -152,7 +160,7 @@ impl Transactions {
             there.retain(|(offset, _)| given.contains(offset));
         }
         let committed: Vec<i64> = there.iter().map(|(offset, _)| *offset).collect();
-        hold!(28, given == committed, "of -{} {given:?} are read, committed are {committed:?}", key.1);
+        hold!(28, given == committed, "read {given:?} from -{}, but {committed:?} are committed", key.1);
         for (at, (line, place)) in there {
             let before = self.seen.insert((key, line), place).unwrap_or(-1);
             hold!(27, before < place, "{place} of {line} is read after {before}, at {at} of -{}", key.1);
@@ -163,7 +171,8 @@ impl Transactions {
         }
     }
 
-    /// Whether a record belongs to a transaction whose end is not committed here yet. Who reads it is told that it commits.
+    /// Returns true if the record's transaction marker is not committed here yet. Exposing the record implies
+    /// that the transaction commits.
     fn told_by_reading(&mut self, key: Key, offset: i64) -> bool {
         let is_it = |piece: &Piece| matches!(piece, Piece::Output { at, .. } if *at == offset);
         let mut open = self.open.range((key, i64::MIN)..=(key, i64::MAX));
@@ -173,14 +182,14 @@ impl Transactions {
         hold!(
             28,
             self.asked.contains(&transaction),
-            "{offset} of -{} is read, nobody asked to commit it",
+            "{offset} of -{} was read without a commit request",
             key.1
         );
         self.told(transaction, true);
         true
     }
 
-    /// A leader may have no transaction open that begins before what was read.
+    /// Checks that a leader has no open transaction below an offset that was already read.
     pub fn look(&self, partition: &Partition) {
         let Some((epoch, read)) = self.read.get(&partition.key) else { return };
         if partition.replica.leader().is_none() || partition.replica.leader_epoch() < *epoch {
@@ -191,7 +200,8 @@ impl Transactions {
         hold!(28, holds, "a transaction is open at {open:?} of -{}, read was up to {read}", partition.key.1);
     }
 
-    /// Whether every transaction has ended everywhere, and every record up to the committed offsets was worked on.
+    /// Returns true if every transaction has completed everywhere, and every record below the committed
+    /// offsets was processed.
     pub fn are_over(&self) -> bool {
         let is_done = |(line, (next, _)): (&i32, &(i64, u64))| {
             let worked = self.worked.range((*line, 0)..(*line, i64::MAX)).count() as i64;
@@ -201,7 +211,7 @@ impl Transactions {
         self.open.is_empty() && self.offsets.iter().all(is_done)
     }
 
-    /// In a few words.
+    /// Describes the transactions, for failure messages.
     pub fn summary(&self) -> String {
         format!("\n  transactions: open {:?}, offsets {:?}", self.open, self.offsets)
     }

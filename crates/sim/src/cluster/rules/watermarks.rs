@@ -1,5 +1,5 @@
-//! 19 and 23: the high watermark of a replica stays within its log and does not fall, and nothing below it is cut off,
-//! unless an election took records away.
+//! Invariants 19 and 23: a replica's high watermark stays within its log and never decreases, and the log is
+//! never truncated below it, except after an unclean election.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use super::records::Chapter;
 use crate::cluster::ask::Key;
 use crate::cluster::partition::Partition;
 
-/// What a process knows of a partition's high watermark.
+/// A partition's high watermark in one process.
 #[derive(Debug, Clone, Copy)]
 struct Known {
-    /// As its life began: what the checkpoint said. After a power cut the file may be newer than the log beside it.
+    /// The checkpointed value at startup. After a power loss the checkpoint may be newer than the log.
     began: i64,
     now: i64,
 }
@@ -21,15 +21,15 @@ struct Known {
 pub struct Watermarks(BTreeMap<(usize, Key), Known>);
 
 impl Watermarks {
-    /// A process knows no watermark yet.
+    /// Forgets the high watermarks of a restarted node.
     pub fn started(&mut self, node: usize) {
         self.0.retain(|(index, _), _| *index != node);
     }
 
-    /// A partition of a process.
+    /// Checks a replica's high watermark.
     pub fn look(&mut self, node: usize, partition: &Partition, chapter: &Chapter) {
         let (now, end) = (partition.log().high_watermark(), partition.log().log_end());
-        hold!(19, now <= end, "node {} has {now} committed of {end}", node + 1);
+        hold!(19, now <= end, "node {} has high watermark {now}, above its log end offset {end}", node + 1);
         let known = self.0.entry((node, partition.key)).or_insert(Known { began: now, now });
         let before = std::mem::replace(&mut known.now, now);
         // A replica that moved away and came back begins with an empty log.
@@ -37,11 +37,11 @@ impl Watermarks {
         hold!(19, !fell, "the high watermark of node {} fell from {before} to {now}", node + 1);
     }
 
-    /// A follower had to cut off what it took for committed. What it only had from its checkpoint does not count: the
-    /// leader has not told it in this life. Whether anything committed went is another rule's to say.
+    /// Checks a follower's truncation below its high watermark. It is allowed if the high watermark came only
+    /// from the checkpoint, not from a leader. Other invariants check that no committed record is lost.
     pub fn lost(&self, chapter: &Chapter, node: usize, key: Key, records: i64) {
         let told = self.0.get(&(node, key)).is_some_and(|known| known.now > known.began);
         let allowed = records == 0 || !told || chapter.had_unclean_election();
-        hold!(23, allowed, "node {} cuts off {records} records below its high watermark", node + 1);
+        hold!(23, allowed, "node {} truncated {records} records below its high watermark", node + 1);
     }
 }
