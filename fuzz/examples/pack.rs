@@ -1,4 +1,5 @@
-//! Makes an input of the target `log_files` from a partition's directory: `cargo run --example pack DIRECTORY FLAGS > input`.
+//! Builds an input for the `log_files` target from a partition directory: `cargo run --example pack DIRECTORY
+//! FLAGS > input`.
 
 use std::io::Write as _;
 
@@ -12,7 +13,7 @@ fn main() {
     let mut names: Vec<_> = std::fs::read_dir(directory).expect("the directory").flatten().collect();
     names.sort_by_key(std::fs::DirEntry::file_name);
     for entry in names {
-        let name = entry.file_name().into_string().expect("a name of Kafka's is ASCII");
+        let name = entry.file_name().into_string().expect("Kafka's file names are ASCII");
         let base: u16 = name.split('.').next().and_then(|digits| digits.parse().ok()).unwrap_or(0);
         for kind in 0..pack::KINDS.len() {
             if pack::path(kind, base).trim_start_matches("t-0/") == name {
@@ -21,5 +22,5 @@ fn main() {
             }
         }
     }
-    std::io::stdout().write_all(&out).expect("standard output takes it");
+    std::io::stdout().write_all(&out).expect("failed to write to standard output");
 }

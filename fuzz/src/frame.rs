@@ -1,20 +1,22 @@
-//! A frame from a socket: the head, then the body of whatever request the head names. And any other message by number.
+//! Fuzzes protocol decoding: a request frame (header, then body), or any message selected by its registry
+//! index.
 
 use std::fmt;
 
 use ottla_protocol::frame::RequestHead;
 use ottla_protocol::registry::{Entry, MESSAGES};
 
-/// Takes text and keeps nothing.
-struct Nowhere;
+/// A writer that discards its input.
+struct Discard;
 
-impl fmt::Write for Nowhere {
+impl fmt::Write for Discard {
     fn write_str(&mut self, _: &str) -> fmt::Result {
         Ok(())
     }
 }
 
-/// A first byte of 0: a frame. Of 1: a message's number in the registry (two bytes), its version, its bytes.
+/// If the first byte is 0, the rest is a request frame. If it is 1, a registry index (two bytes), a version
+/// and the message follow.
 pub fn frame(input: &[u8]) {
     match input {
         [0, frame @ ..] => {
@@ -33,14 +35,14 @@ pub fn frame(input: &[u8]) {
 fn message(entry: &Entry, version: i16, bytes: &[u8]) {
     let owned = (entry.recode)(bytes, version);
     if let Ok(again) = &owned {
-        let third = (entry.recode)(again, version).expect("what was encoded can be decoded");
+        let third = (entry.recode)(again, version).expect("an encoded message must decode");
         assert_eq!(*again, third, "{} v{version}: encoding is stable", entry.name);
     }
     if let Some(view) = entry.view {
-        let viewed = view(bytes, version, &mut Nowhere);
-        // The owned form has a budget that a view does not need.
+        let viewed = view(bytes, version, &mut Discard);
+        // Only this direction holds: the owned form has an allocation limit that a view does not need.
         if owned.is_ok() {
-            viewed.expect("what is a message has a view");
+            viewed.expect("a message that decodes must also decode as a view");
         }
     }
 }

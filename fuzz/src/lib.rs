@@ -1,7 +1,7 @@
-//! What the fuzz targets do with their bytes: what a node would do with the same bytes from a socket or a disk.
+//! Fuzz targets. Each processes its input as a node would process the same bytes from a socket or a disk.
 //!
-//! None of it may panic, and what it accepts must hold together: what was read can be written and read again, what
-//! was opened can be closed and opened again.
+//! No target may panic, and accepted input must round-trip: decoded data can be encoded and decoded again,
+//! and an opened log can be closed and reopened.
 
 mod frame;
 mod log_files;
@@ -17,7 +17,7 @@ pub use properties::properties;
 pub use records::records;
 pub use snapshot::snapshot;
 
-/// The most that compressed bytes may become.
+/// The limit on decompressed size.
 const DECOMPRESSED_BYTES: usize = 1 << 20;
 
 /// 14 November 2023, in milliseconds since 1970.

@@ -1,5 +1,5 @@
-//! A log directory in which every file may be anything: opened after a clean and an unclean stop, read, appended to,
-//! closed and opened again.
+//! Fuzzes log recovery: opens a log directory with arbitrary files after a clean or unclean shutdown, then
+//! reads, appends, closes and reopens the log.
 
 use std::io::IoSlice;
 use std::path::Path;
@@ -21,7 +21,8 @@ use crate::{NOW_MS, pack};
 
 const DIRECTORY: &str = "/data";
 
-/// The first byte: bit 0 a clean stop, bit 1 checksums of segments are put right. Then files, as [`pack::files`].
+/// The first byte holds flags: bit 0 for a clean shutdown, bit 1 to repair the checksums in segments. Files
+/// follow, in the format of [`pack::files`].
 pub fn log_files(input: &[u8]) {
     let [flags, files @ ..] = input else { return };
     let (clean, sealed) = (flags & 1 != 0, flags & 2 != 0);
@@ -60,14 +61,14 @@ pub fn log_files(input: &[u8]) {
     if log.topic_id().is_none() && log.set_topic_id(Uuid::from_u128(7)).is_err() {
         return;
     }
-    use_it(&mut log);
+    exercise(&mut log);
     let (start, end) = (log.log_start(), log.log_end());
     if log.close().is_err() {
         return;
     }
     let again = OpenOptions { clean: true, recovery_point: end, log_start: start, ..options };
     let (log, _) = Log::open(&dir, &partition, &again).expect("a log that was closed can be opened");
-    assert_eq!((log.log_start(), log.log_end()), (start, end), "a log that was closed is as it was");
+    assert_eq!((log.log_start(), log.log_end()), (start, end), "reopening a closed log must keep its offsets");
 }
 
 fn open_directory(disk: &SimDisk) -> LogDir {
@@ -80,8 +81,9 @@ fn open_directory(disk: &SimDisk) -> LogDir {
     LogDir::open(Path::new(DIRECTORY), options).expect("the directory is there")
 }
 
-/// What a broker does with a log. Files that were trusted may turn out to be anything, so everything may fail.
-fn use_it(log: &mut Log) {
+/// Uses the log as a broker would. Files that recovery did not validate may be corrupt, so any call may
+/// return an error.
+fn exercise(log: &mut Log) {
     let mut decompressor = Decompressor::new();
     for up_to in [ReadUpTo::LogEnd, ReadUpTo::HighWatermark, ReadUpTo::LastStableOffset] {
         read(log, up_to);
@@ -104,7 +106,7 @@ fn use_it(log: &mut Log) {
         assert_eq!((appended.first_offset, log.log_end()), (end, end + 1));
         let fetched = log.read(end, 1 << 16, true, ReadUpTo::LogEnd).expect("what was appended can be read");
         let bytes = fetched.slice.to_vec().expect("what was appended can be read");
-        let batch = BatchIter::verified(&bytes).last().expect("a batch").expect("what was appended is sound");
+        let batch = BatchIter::verified(&bytes).last().expect("a batch").expect("an appended batch must be valid");
         assert_eq!(batch.base_offset, end);
     }
     let _ = log.flush(NOW_MS);
@@ -114,7 +116,7 @@ fn use_it(log: &mut Log) {
 
 fn read(log: &Log, up_to: ReadUpTo) {
     let mut at = log.log_start();
-    // A file that is not what its index says could lead in a circle; a broker's client would give up as well.
+    // A segment that disagrees with its index could make this loop forever; a real client would give up too.
     for _ in 0..1000 {
         let Ok(fetched) = log.read(at, 4096, true, up_to) else { return };
         let Ok(bytes) = fetched.slice.to_vec() else { return };

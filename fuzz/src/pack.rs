@@ -1,6 +1,6 @@
-//! Several files in one input: `kind, u16 base offset, u16 length, bytes` each.
+//! Packs several files into one fuzz input, each as `kind, u16 base offset, u16 length, bytes`.
 
-/// The files of a partition and of its log directory, in the order of their numbers. `{}` is the base offset.
+/// The files of a partition and its log directory, indexed by kind. `{}` is the base offset.
 pub const KINDS: [&str; 16] = [
     "t-0/{}.log",
     "t-0/{}.index",
@@ -20,13 +20,13 @@ pub const KINDS: [&str; 16] = [
     "t-0/{}.log.deleted",
 ];
 
-/// Kind, base offset and bytes of every file; what is cut off is as long as it is.
+/// Returns the kind, base offset and contents of each file. A truncated last file gets the remaining bytes.
 pub fn files(mut input: &[u8]) -> impl Iterator<Item = (usize, u16, &[u8])> {
     std::iter::from_fn(move || {
         let [kind, base_high, base_low, size_high, size_low, rest @ ..] = input else { return None };
         let size = usize::from(u16::from_be_bytes([*size_high, *size_low])).min(rest.len());
-        let (bytes, behind) = rest.split_at(size);
-        input = behind;
+        let (bytes, tail) = rest.split_at(size);
+        input = tail;
         Some((usize::from(*kind) % KINDS.len(), u16::from_be_bytes([*base_high, *base_low]), bytes))
     })
 }
@@ -36,7 +36,7 @@ pub fn path(kind: usize, base: u16) -> String {
     KINDS[kind].replace("{}", &format!("{base:020}"))
 }
 
-/// One file, as [`files`] reads it; `None` when it is longer than can be said.
+/// Encodes one file for [`files`]. Returns `None` if its length does not fit in a `u16`.
 pub fn file(kind: usize, base: u16, bytes: &[u8]) -> Option<Vec<u8>> {
     let size = u16::try_from(bytes.len()).ok()?;
     let mut out = vec![kind as u8];

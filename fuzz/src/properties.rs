@@ -1,8 +1,8 @@
-//! A configuration file that somebody wrote.
+//! Fuzzes the parsing of configuration files.
 
 use ottla_config::{NodeConfig, Properties, properties::write_entry};
 
-/// The bytes as a `.properties` file, and as a node's configuration.
+/// Parses the input as a `.properties` file, and as a node's configuration.
 pub fn properties(input: &[u8]) {
     if let Ok(properties) = Properties::parse("fuzz", input) {
         for entry in properties.entries() {

@@ -1,11 +1,11 @@
-//! Record batches: from a segment, from a producer, compressed, and the values of control records.
+//! Fuzzes record batches (from a segment, from a producer, compressed) and control record values.
 
 use ottla_records::{Compressor, Decompressor, fuzz};
 
 use crate::DECOMPRESSED_BYTES;
 use crate::seal::seal;
 
-/// The first byte says whether checksums are put right (bit 7) and what the rest is taken for.
+/// The first byte selects whether checksums are repaired (bit 7) and how the rest is interpreted.
 pub fn records(input: &[u8]) {
     let [kind, bytes @ ..] = input else { return };
     let mut bytes = bytes.to_vec();

@@ -1,4 +1,4 @@
-//! Puts right what a mutation cannot hit: the checksums of batches.
+//! Repairs batch checksums, which random mutation would almost never get right.
 
 use ottla_records::crc::crc32c;
 
@@ -8,7 +8,7 @@ const CRC_AT: usize = 17;
 const BODY_AT: usize = 21;
 const HEADER_BYTES: usize = 61;
 
-/// Gives every batch of magic 2 at the front of `bytes` the CRC that its bytes have.
+/// Recomputes the CRC of each magic 2 batch at the start of `bytes`.
 pub fn seal(bytes: &mut [u8]) {
     let mut rest = bytes;
     while rest.len() >= HEADER_BYTES && rest[MAGIC_AT] == 2 {
@@ -20,9 +20,9 @@ pub fn seal(bytes: &mut [u8]) {
         if size < HEADER_BYTES || size > rest.len() {
             return;
         }
-        let (batch, behind) = rest.split_at_mut(size);
+        let (batch, tail) = rest.split_at_mut(size);
         let crc = crc32c(&batch[BODY_AT..]);
         batch[CRC_AT..BODY_AT].copy_from_slice(&crc.to_be_bytes());
-        rest = behind;
+        rest = tail;
     }
 }

@@ -1,4 +1,4 @@
-//! What a controller reads when it starts: a metadata snapshot, the records in it, the state of the quorum.
+//! Fuzzes the files that a controller reads at startup: a metadata snapshot, its records and `quorum-state`.
 
 use std::io::IoSlice;
 use std::path::Path;
@@ -10,8 +10,8 @@ use ottla_quorum::{SnapshotReader, state_file};
 
 use crate::seal::seal;
 
-/// The first byte: 0 a snapshot file, 1 one whose checksums are put right, 2 metadata records (`u16 length, bytes`
-/// each), 3 a quorum-state file.
+/// The first byte selects the input: 0 a snapshot file, 1 a snapshot file with repaired checksums, 2 metadata
+/// records (each `u16 length, bytes`), 3 a `quorum-state` file.
 pub fn snapshot(input: &[u8]) {
     match input {
         [0, file @ ..] => snapshot_file(file),
@@ -47,13 +47,13 @@ fn split(mut values: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let [high, low, rest @ ..] = values else { return None };
         let size = usize::from(u16::from_be_bytes([*high, *low])).min(rest.len());
-        let (value, behind) = rest.split_at(size);
-        values = behind;
+        let (value, tail) = rest.split_at(size);
+        values = tail;
         Some(value)
     })
 }
 
-/// Builds an image, and from what a snapshot of it would hold, the same image again.
+/// Builds a metadata image from the records, and checks that the records of its snapshot can be encoded.
 fn image<'a>(values: impl Iterator<Item = &'a [u8]>) {
     let mut reader = snapshot::Reader::default();
     for value in values {

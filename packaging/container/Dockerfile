@@ -1,4 +1,4 @@
-# An image that takes the place of apache/kafka: the same variables, the same paths, the same ports.
+# A drop-in replacement for the apache/kafka image, with the same variables, paths and ports.
 #
 #   cargo xtask dist
 #   docker build -t ottla -f packaging/container/Dockerfile target/dist
@@ -19,6 +19,6 @@ USER appuser
 ENV PATH=/opt/kafka/bin:$PATH
 EXPOSE 9092
 VOLUME ["/etc/kafka/secrets", "/var/lib/kafka/data", "/mnt/shared/config"]
-# A cluster in which another node is missing is no reason to restart this one.
+# Another node being down must not cause this one to be restarted.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD /opt/kafka/bin/ottla health >/dev/null; test $? -le 1
 CMD ["/etc/kafka/docker/run"]

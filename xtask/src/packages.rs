@@ -1,5 +1,7 @@
-//! The crates as a registry and a git server give them away: outside this checkout each library is checked on its own, the examples
-//! are built and run, and so are the programs of the READMEs that need nothing but an empty directory, twice.
+//! Tests the crates as users get them, from a package or a git URL, outside this checkout.
+//!
+//! Each library is checked on its own, and the examples are built and run. README programs that need only an
+//! empty directory are run twice.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,25 +15,26 @@ use ottla_harness::tally::Tally;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const EXAMPLES: [&str; 2] = ["embedded-log", "replicated-state"];
-/// What serves this project alone is neither given away nor documented for others.
+/// Crates that are neither published nor documented for users.
 pub const UNPUBLISHED: [&str; 4] = ["ottla-harness", "ottla-sim", "ottla-system-tests", "xtask"];
-/// Crates whose READMEs' programs are only built: they want a configuration, a cluster, the program or input, or never end.
+/// Crates whose README programs are built but not run: they need a configuration, a cluster, the binary or
+/// input, or never exit.
 const ONLY_BUILT: [&str; 5] = ["broker", "client", "local-cluster", "ops", "record-tools"];
-/// Crates that are taken from a git URL too: the files are the same, so a few will do.
+/// Crates that are also tested as git dependencies. The files are the same, so a sample is enough.
 const FROM_GIT: [&str; 5] = ["log", "quorum", "raft", "raft-grpc", "records"];
 /// Crates that need no C compiler.
 const PURE_RUST: [&str; 3] = ["raft", "replication", "metadata"];
-/// What the programs use beside our crates.
-const FRONT_PAGES_USE: &str = r#"
+/// The third-party dependencies of the README programs.
+const README_DEPENDENCIES: &str = r#"
 anyhow.workspace = true
 bytes.workspace = true
 tempfile.workspace = true
 tokio = { workspace = true, features = ["rt-multi-thread"] }
 uuid.workspace = true
 "#;
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Packs every crate that is given away; [`run`] builds them.
+/// Packages every published crate; [`run`] builds them.
 pub fn pack() -> Result<()> {
     let mut cargo = process::cargo();
     cargo.args(["package", "--quiet", "--workspace", "--no-verify", "--allow-dirty"]);
@@ -39,7 +42,7 @@ pub fn pack() -> Result<()> {
     process::stream(&mut cargo)
 }
 
-/// Leaves out what is not given away.
+/// Excludes the unpublished crates from a Cargo command.
 pub fn exclude_unpublished(cargo: &mut Command) {
     for own in UNPUBLISHED {
         cargo.args(["--exclude", own]);
@@ -48,7 +51,7 @@ pub fn exclude_unpublished(cargo: &mut Command) {
 
 pub fn run() -> Result<()> {
     let mut tally = Tally::new("packages");
-    // The same place each time: what was built there is built.
+    // A fixed path lets Cargo reuse earlier builds.
     let place = std::env::temp_dir().join("ottla-packages");
     if place.exists() {
         fs::remove_dir_all(&place)?;
@@ -58,7 +61,7 @@ pub fn run() -> Result<()> {
         pack()?;
         unpack(&crates)
     });
-    let packaged = Outside {
+    let packaged = ExternalWorkspace {
         place: place.join("from-packages"),
         source: String::new(),
         patches: patches(&crates)?,
@@ -69,31 +72,32 @@ pub fn run() -> Result<()> {
     tally.check("a program in Python proposes and reads, by the package's .proto", || in_python(&crates));
     let head = process::checked(
         Command::new("git").args(["rev-parse", "HEAD"]).current_dir(process::root()),
-        PATIENCE,
+        TIMEOUT,
     )?;
     let source = format!(r#", git = "file://{}", rev = "{}""#, process::root().display(), head.trim());
     let libraries = FROM_GIT.map(str::to_owned).to_vec();
-    let from_git = Outside { place: place.join("from-git"), source, patches: String::new(), libraries };
+    let from_git =
+        ExternalWorkspace { place: place.join("from-git"), source, patches: String::new(), libraries };
     from_git.check("a git URL", &mut tally);
     fs::remove_dir_all(&place)?;
     tally.close()
 }
 
-/// With `replicated-state` as it was built last.
+/// Runs the Python gRPC client against the most recent build of `replicated-state`.
 fn in_python(crates: &Path) -> Result<()> {
-    let judge = process::root().join("crates/system-tests/programs/grpc");
+    let programs = process::root().join("crates/system-tests/programs/grpc");
     let python = Need::Python.find().with_context(|| Need::Python.how())?;
     let python = ottla_harness::install::python_environment(
         "python-protoc",
         &python,
-        &judge.join("requirements-protoc.txt"),
+        &programs.join("requirements-protoc.txt"),
     )?;
     let mut command = Command::new(python);
     command
         .arg("-B")
-        .arg(judge.join("state_machine.py"))
+        .arg(programs.join("state_machine.py"))
         .arg(process::target().join("debug/replicated-state"));
-    process::checked(command.arg(crates.join(format!("ottla-raft-grpc-{VERSION}/proto"))), PATIENCE).map(drop)
+    process::checked(command.arg(crates.join(format!("ottla-raft-grpc-{VERSION}/proto"))), TIMEOUT).map(drop)
 }
 
 fn unpack(to: &Path) -> Result<()> {
@@ -102,14 +106,15 @@ fn unpack(to: &Path) -> Result<()> {
     for entry in fs::read_dir(process::target().join("package"))? {
         let entry = entry?;
         if entry.file_name().to_str().is_some_and(|name| name.starts_with("ottla-") && name.ends_with(&end)) {
-            // With the time of now: a package's files all have one time, by which cargo would take them for unchanged.
-            process::checked(Command::new("tar").arg("-xmzf").arg(entry.path()).arg("-C").arg(to), PATIENCE)?;
+            // `-m` sets fresh modification times. Packages have a fixed one, so Cargo would not notice
+            // changes.
+            process::checked(Command::new("tar").arg("-xmzf").arg(entry.path()).arg("-C").arg(to), TIMEOUT)?;
         }
     }
     Ok(())
 }
 
-/// The libraries that are given away, by their directories.
+/// Returns the directory names of the published library crates.
 pub fn libraries(tree: &Path) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(tree.join("crates"))? {
@@ -125,7 +130,7 @@ pub fn libraries(tree: &Path) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// The programs of a README as rustdoc makes them: with their hidden lines, and a `main` around those that have none.
+/// Extracts a README's programs as rustdoc does: hidden lines are included, and `main` is added if missing.
 fn programs_of(page: &str) -> Vec<String> {
     let blocks =
         page.split("\n```rust").skip(1).filter_map(|rest| rest.split_once('\n')?.1.split("\n```").next());
@@ -139,35 +144,36 @@ fn programs_of(page: &str) -> Vec<String> {
     blocks.map(program).collect()
 }
 
-/// The programs of a crate's README, each with a name.
-fn front_page(name: &str) -> Result<Vec<(String, String)>> {
+/// Returns the name and source of each program in a crate's README.
+fn readme_programs(name: &str) -> Result<Vec<(String, String)>> {
     let page = fs::read_to_string(process::root().join("crates").join(name).join("README.md"))?;
     Ok((1..).zip(programs_of(&page)).map(|(n, program)| (format!("readme-{name}-{n}"), program)).collect())
 }
 
-/// Stands in for the registry, which does not have them.
+/// Returns a `[patch.crates-io]` section that points to the unpacked crates, which the registry does not
+/// have.
 fn patches(crates: &Path) -> Result<String> {
     let mut text = "\n[patch.crates-io]\n".to_owned();
     for entry in fs::read_dir(crates)? {
         let path = entry?.path();
         let name = path.file_name().and_then(|name| name.to_str()?.strip_suffix(&format!("-{VERSION}")));
-        let name = name.with_context(|| format!("{} is no crate of this version", path.display()))?;
+        let name = name.with_context(|| format!("{} is not a crate of this version", path.display()))?;
         text.push_str(&format!("{name} = {{ path = \"{}\" }}\n", path.display()));
     }
     Ok(text)
 }
 
-/// Programs of somebody else's.
-struct Outside {
+/// A workspace outside this checkout that depends on the Ottla crates.
+struct ExternalWorkspace {
     place: PathBuf,
-    /// Where our crates come from, as it stands behind their version.
+    /// The keys that follow the version in each Ottla dependency and select its source.
     source: String,
     patches: String,
-    /// Those of our crates that they use.
+    /// The Ottla crates that the workspace uses.
     libraries: Vec<String>,
 }
 
-impl Outside {
+impl ExternalWorkspace {
     fn check(&self, from: &str, tally: &mut Tally) {
         tally.check(&format!("from {from}: the examples and the programs of the READMEs are built"), || {
             self.write()?;
@@ -179,11 +185,11 @@ impl Outside {
         }
         tally.check(&format!("from {from}: embedded-log is killed, and loses nothing"), || {
             let arguments = ["test", "--quiet", "--workspace", "--exclude", "uses-*", "--test", "killed"];
-            process::checked(self.cargo().args(arguments), PATIENCE).map(drop)
+            process::checked(self.cargo().args(arguments), TIMEOUT).map(drop)
         });
         for name in self.libraries.iter().filter(|name| !ONLY_BUILT.contains(&name.as_str())) {
-            // One that cannot be read has failed above.
-            for (program, _) in front_page(name).unwrap_or_default() {
+            // An unreadable README has already failed the build check.
+            for (program, _) in readme_programs(name).unwrap_or_default() {
                 tally.check(&format!("from {from}: {program} runs, and once more"), || {
                     self.run(&program, &program)?;
                     self.run(&program, &program)
@@ -192,7 +198,7 @@ impl Outside {
         }
     }
 
-    /// Each library as the only one that a program uses: no other turns a feature on for it.
+    /// Checks each library as a program's only dependency, so that no other crate enables features for it.
     fn check_each_alone(&self, tally: &mut Tally) {
         for name in &self.libraries {
             tally.check(&format!("ottla-{name} is enough on its own"), || {
@@ -211,9 +217,9 @@ impl Outside {
                     "--package",
                     &format!("uses-{name}"),
                 ]);
-                let tree = process::checked(&mut cargo, PATIENCE)?;
+                let tree = process::checked(&mut cargo, TIMEOUT)?;
                 let has = |wanted: &str| tree.lines().any(|line| line.split(' ').next() == Some(wanted));
-                ensure!(has(&format!("ottla-{name}")) && !has("cc"), "it is built from\n{tree}");
+                ensure!(has(&format!("ottla-{name}")) && !has("cc"), "unexpected dependency tree:\n{tree}");
                 Ok(())
             });
         }
@@ -230,7 +236,7 @@ impl Outside {
         let directory = self.place.join("run").join(directory);
         fs::create_dir_all(&directory)?;
         let program = process::target().join("debug").join(program);
-        process::checked(Command::new(program).current_dir(directory), PATIENCE).map(drop)
+        process::checked(Command::new(program).current_dir(directory), TIMEOUT).map(drop)
     }
 
     fn write(&self) -> Result<()> {
@@ -240,15 +246,15 @@ impl Outside {
             self.place.join("Cargo.toml"),
             self.manifest(&fs::read_to_string(root.join("Cargo.toml"))?)?,
         )?;
-        // The same compiler, and the same versions of everybody else's crates: they are built already.
+        // Use the same toolchain and dependency versions, which are already built.
         for name in ["rust-toolchain.toml", "Cargo.lock"] {
             fs::copy(root.join(name), self.place.join(name))?;
         }
         for example in EXAMPLES {
             let from = root.join("examples").join(example);
-            process::checked(Command::new("cp").arg("-r").arg(from).arg(&self.place), PATIENCE)?;
+            process::checked(Command::new("cp").arg("-r").arg(from).arg(&self.place), TIMEOUT)?;
         }
-        let mut all = FRONT_PAGES_USE.to_owned();
+        let mut all = README_DEPENDENCIES.to_owned();
         let programs = self.place.join("front-pages/src/bin");
         fs::create_dir_all(&programs)?;
         for name in &self.libraries {
@@ -257,7 +263,7 @@ impl Outside {
             self.write_package(&user, &dependency)?;
             fs::write(self.place.join(user).join("src/lib.rs"), "")?;
             all.push_str(&dependency);
-            for (name, program) in front_page(name)? {
+            for (name, program) in readme_programs(name)? {
                 fs::write(programs.join(format!("{name}.rs")), program)?;
             }
         }
@@ -271,7 +277,8 @@ impl Outside {
         Ok(fs::write(directory.join("Cargo.toml"), format!("{head}\n[dependencies]\n{dependencies}"))?)
     }
 
-    /// The workspace's manifest, with the examples alone and our crates from elsewhere.
+    /// Adapts the root manifest: only the external programs are members, and the Ottla crates come from
+    /// `source`.
     fn manifest(&self, own: &str) -> Result<String> {
         let end = own.find("\n[profile.").context("the manifest has profiles")?;
         let mut text = String::new();
@@ -287,12 +294,12 @@ impl Outside {
                         [EXAMPLES[0], EXAMPLES[1], "front-pages", "uses-*"]
                     ));
                 }
-                // Those that are not given away.
+                // Drop the unpublished crates.
                 None if line.starts_with("default-members") || line.contains("path = ") => {}
                 None => text.push_str(&format!("{line}\n")),
             }
         }
-        ensure!(text.contains("ottla-log"), "the manifest names no crate of ours");
+        ensure!(text.contains("ottla-log"), "the manifest lists no Ottla crate");
         Ok(text + &self.patches)
     }
 }

@@ -1,7 +1,8 @@
-//! What a program used of the released crates keeps compiling: `cargo semver-checks` between the released commit and this checkout.
+//! Checks the API compatibility promise by running `cargo semver-checks` between each release and this
+//! checkout.
 //!
-//! The tool compares what rustdoc writes about two versions of a crate. That is made here, for all crates of a tree at once: the
-//! tool itself would build everything once more for each of them.
+//! The tool compares the rustdoc JSON of two versions of a crate. This module generates the JSON for all
+//! crates of a tree in one build, because the tool would rebuild everything for each crate.
 
 mod exhaustive;
 mod kept;
@@ -23,9 +24,9 @@ use names::Names;
 /// The commits whose public API is promised, each with its accepted differences.
 const RELEASES: [(&str, &[Kept]); 2] =
     [("3255317872583f083b90ef19c95e4de044e3ba4f", KEPT), ("14cc7824040ebd6192cffd5e020c0e1d021d11f4", &[])];
-/// What the tool asks rustdoc for.
+/// The rustdoc flags that `cargo semver-checks` uses.
 const DESCRIBE: &str = "-Z unstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow";
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 pub fn run() -> Result<()> {
     let work = process::target().join("promise");
@@ -33,7 +34,7 @@ pub fn run() -> Result<()> {
     describe(&process::root(), &packages::libraries(&process::root())?, &current)?;
     let names = Names::new(&current);
     let compiler =
-        process::checked(Command::new("rustc").arg("--version").current_dir(process::root()), PATIENCE)?;
+        process::checked(Command::new("rustc").arg("--version").current_dir(process::root()), TIMEOUT)?;
     let mut tally = Tally::new("promise");
     for (commit, kept) in RELEASES {
         let release = &commit[..7];
@@ -62,7 +63,7 @@ fn check_out(commit: &str, to: &Path) -> Result<()> {
         git.args(arguments).current_dir(process::root());
         git
     };
-    if !process::capture(&mut git(&["cat-file", "-e", commit]), PATIENCE)?.status.success() {
+    if !process::capture(&mut git(&["cat-file", "-e", commit]), TIMEOUT)?.status.success() {
         bail!(
             "this checkout lacks the released commit {commit}; next: git fetch --unshallow, or git fetch origin {commit}"
         );
@@ -72,20 +73,20 @@ fn check_out(commit: &str, to: &Path) -> Result<()> {
     }
     fs::create_dir_all(to)?;
     let archive = to.with_extension("tar");
-    let file = archive.to_str().context("a path that is text")?;
-    process::checked(&mut git(&["archive", "--output", file, commit]), PATIENCE)?;
-    process::checked(Command::new("tar").arg("-xmf").arg(&archive).arg("-C").arg(to), PATIENCE)?;
-    // The same versions of everybody else's crates: what differs is ours, and they are built once.
+    let file = archive.to_str().context("the path is not UTF-8")?;
+    process::checked(&mut git(&["archive", "--output", file, commit]), TIMEOUT)?;
+    process::checked(Command::new("tar").arg("-xmf").arg(&archive).arg("-C").arg(to), TIMEOUT)?;
+    // Use the same dependency versions, so that only Ottla's code differs and dependencies are built once.
     fs::copy(process::root().join("Cargo.lock"), to.join("Cargo.lock"))?;
     Ok(())
 }
 
-/// The file about a crate.
+/// Returns the path of a crate's rustdoc JSON.
 fn description(of: &str, at: &Path) -> PathBuf {
     at.join(format!("ottla_{}.json", of.replace('-', "_")))
 }
 
-/// Has rustdoc write a file about each crate of a tree.
+/// Generates the rustdoc JSON of each crate in a tree.
 fn describe(tree: &Path, crates: &[String], to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     let built = process::target().join("promise").join("build");
@@ -94,7 +95,7 @@ fn describe(tree: &Path, crates: &[String], to: &Path) -> Result<()> {
     for name in crates {
         cargo.args(["--package", &format!("ottla-{name}")]);
     }
-    // Such files are not a part of stable Rust yet; the tool takes them from the stable compiler in this way, too.
+    // Rustdoc JSON is unstable; `cargo semver-checks` gets it from the stable compiler in the same way.
     cargo.env("CARGO_TARGET_DIR", &built).env("RUSTC_BOOTSTRAP", "1").env("RUSTDOCFLAGS", DESCRIBE);
     process::stream(&mut cargo)?;
     for name in crates {
@@ -108,26 +109,26 @@ fn compare(name: &str, before: &Path, now: &Path, names: &Names, kept: &[Kept]) 
     tool.args(["semver-checks", "--release-type", "minor", "--color", "never", "--package"]);
     tool.arg(format!("ottla-{name}")).arg("--baseline-rustdoc").arg(description(name, before));
     tool.arg("--current-rustdoc").arg(description(name, now));
-    let output = process::capture(&mut tool, PATIENCE)?;
+    let output = process::capture(&mut tool, TIMEOUT)?;
     let found = breaks(&output.stdout);
     ensure!(
         output.status.success() || !found.is_empty(),
-        "the tool failed ({}){}",
+        "cargo-semver-checks failed ({}){}",
         output.status,
         output.tail()
     );
     let mut complaints = Vec::new();
     for it in &found {
-        let is_elsewhere = it.missing().is_some_and(|path| names.lead_to(&path));
-        if !is_elsewhere && !kept.iter().any(|kept| kept.of == name && kept.covers(&it.lint, &it.what)) {
-            complaints.push(format!("{}: {}", it.lint, it.what));
+        let is_elsewhere = it.missing().is_some_and(|path| names.resolves(&path));
+        if !is_elsewhere && !kept.iter().any(|kept| kept.of == name && kept.covers(&it.lint, &it.message)) {
+            complaints.push(format!("{}: {}", it.lint, it.message));
         }
     }
     for kept in kept.iter().filter(|kept| kept.of == name) {
-        let is_there = |item: &&str| found.iter().any(|it| kept.is_about(item, &it.lint, &it.what));
+        let is_there = |item: &&str| found.iter().any(|it| kept.is_about(item, &it.lint, &it.message));
         for item in kept.items.iter().filter(|item| !is_there(item)) {
             complaints.push(format!(
-                "kept.rs: {}: {item}: the tool says nothing of it any more ({})",
+                "kept.rs: {}: {item}: no longer reported; remove this exception ({})",
                 kept.lint, kept.why
             ));
         }
@@ -136,25 +137,25 @@ fn compare(name: &str, before: &Path, now: &Path, names: &Names, kept: &[Kept]) 
     Ok(())
 }
 
-/// Something that may keep a program from compiling.
+/// A breaking change that `cargo semver-checks` reported.
 #[derive(Debug, PartialEq, Eq)]
 struct Break {
-    /// The tool's name for such things; `cargo semver-checks --explain NAME` says more.
+    /// The lint's name; see `cargo semver-checks --explain NAME`.
     lint: String,
-    what: String,
+    message: String,
 }
 
 impl Break {
-    /// The path of an item that the tool does not find.
+    /// Returns the item's path if it was reported as missing.
     fn missing(&self) -> Option<String> {
         if !self.lint.ends_with("_missing") {
             return None;
         }
         // `struct ottla_log::Log, previously in ...`, or `NAME in file crates/log/src/dir/mod.rs:7`
         let Some((name, file)) =
-            self.what.split_once(" in file crates/").filter(|(name, _)| !name.contains(' '))
+            self.message.split_once(" in file crates/").filter(|(name, _)| !name.contains(' '))
         else {
-            return self.what.split([' ', ',']).nth(1).map(str::to_owned);
+            return self.message.split([' ', ',']).nth(1).map(str::to_owned);
         };
         let (of, module) = file.split_once("/src/")?;
         let modules = module.split_once(".rs:")?.0.split('/').filter(|part| !["lib", "mod"].contains(part));
@@ -163,17 +164,17 @@ impl Break {
     }
 }
 
-/// What the tool complains about.
-fn breaks(said: &str) -> Vec<Break> {
+/// Parses the failures from the output of `cargo semver-checks`.
+fn breaks(output: &str) -> Vec<Break> {
     let (mut all, mut lint, mut is_list) = (Vec::new(), None, false);
-    for line in said.lines() {
+    for line in output.lines() {
         if let Some(head) = line.strip_prefix("--- ") {
             is_list = false;
             lint = head.strip_prefix("failure ").and_then(|rest| rest.split(':').next());
         } else if line == "Failed in:" {
             is_list = true;
-        } else if let (true, Some(lint), Some(what)) = (is_list, lint, line.strip_prefix("  ")) {
-            all.push(Break { lint: lint.to_owned(), what: what.to_owned() });
+        } else if let (true, Some(lint), Some(message)) = (is_list, lint, line.strip_prefix("  ")) {
+            all.push(Break { lint: lint.to_owned(), message: message.to_owned() });
         }
     }
     all
@@ -183,7 +184,7 @@ fn breaks(said: &str) -> Vec<Break> {
 mod tests {
     use super::*;
 
-    const SAID: &str = "
+    const OUTPUT: &str = "
 --- failure function_missing: pub fn removed or renamed ---
 
 Description:
@@ -204,8 +205,8 @@ Failed in:
 ";
 
     #[test]
-    fn what_the_tool_says_is_read() {
-        let found = breaks(SAID);
+    fn tool_output_is_parsed() {
+        let found = breaks(OUTPUT);
         let paths: Vec<_> = found.iter().map(Break::missing).collect();
         let path = |text: &str| Some(text.to_owned());
         assert_eq!(paths, [path("ottla_log::dir::open"), path("ottla_local_cluster::text::TEXT_LEN")]);
@@ -213,7 +214,7 @@ Failed in:
     }
 
     #[test]
-    fn what_is_kept_is_kept_item_by_item() {
+    fn exceptions_match_single_items() {
         let kept = KEPT
             .iter()
             .find(|kept| kept.items.contains(&"variant ApiKey:UnregisterController"))

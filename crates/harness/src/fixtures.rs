@@ -1,4 +1,5 @@
-//! The packages of `fixtures/`, which start a cluster in tests of other languages, as they are given away: with our program in them.
+//! Builds the packages in `fixtures/`, which start a cluster in tests written in other languages. Each
+//! package bundles the `ottla` binary.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,14 +14,15 @@ use crate::process;
 
 const LIMIT: Duration = Duration::from_secs(300);
 
-/// Where the sources of a language lie.
+/// Returns the source directory of a language's fixture.
 pub fn sources(language: &str) -> PathBuf {
     process::root().join("fixtures").join(language)
 }
 
-/// A Python with the wheel for this machine, and with what judges it.
+/// Returns a Python interpreter with the host's wheel and its test dependencies installed.
 pub fn python_with_wheel(program: &Path) -> Result<PathBuf> {
-    let found = Need::Python.find().with_context(|| format!("lacking: {}", Need::Python.how()))?;
+    let found =
+        Need::Python.find().with_context(|| format!("missing prerequisite: {}", Need::Python.how()))?;
     let list = sources("python").join("requirements.txt");
     let python = install::python_environment("python-fixtures", &found, &list)?;
     let wheel = wheel(program, &format!("linux_{}", std::env::consts::ARCH), &process::scratch("wheel")?)?;
@@ -30,15 +32,16 @@ pub fn python_with_wheel(program: &Path) -> Result<PathBuf> {
     Ok(python)
 }
 
-/// The wheel, for the platforms that `tag` names.
+/// Builds the wheel for the platform tag `tag` in the directory `to`.
 pub fn wheel(program: &Path, tag: &str, to: &Path) -> Result<PathBuf> {
-    let found = Need::Python.find().with_context(|| format!("lacking: {}", Need::Python.how()))?;
+    let found =
+        Need::Python.find().with_context(|| format!("missing prerequisite: {}", Need::Python.how()))?;
     let mut command = Command::new(found);
     command.arg("-B").arg(sources("python").join("wheels.py")).arg(to).arg(program).arg(tag);
     Ok(to.join(process::checked(&mut command, LIMIT)?.trim()))
 }
 
-/// A directory with npm's package, compiled, with our program and what judges it.
+/// Returns a directory with the compiled npm package, the binary and the package's tests.
 pub fn npm_directory(program: &Path) -> Result<PathBuf> {
     let from = sources("node");
     let dir = install::npm_packages("node-fixtures", &from.join("package.json"))?;
@@ -53,7 +56,7 @@ pub fn npm_directory(program: &Path) -> Result<PathBuf> {
         }
     }
     process::checked(Command::new(dir.join("node_modules/.bin/tsc")).current_dir(&dir), LIMIT)?;
-    // Found by its name, as where it is installed.
+    // Lets the tests import the package by name, as if it were installed.
     let own = dir.join("node_modules/ottla-testing");
     if !own.exists() {
         std::os::unix::fs::symlink(&dir, own)?;
@@ -61,7 +64,7 @@ pub fn npm_directory(program: &Path) -> Result<PathBuf> {
     Ok(dir)
 }
 
-/// npm's package as one file.
+/// Packs the npm package into a tarball in the directory `to`.
 pub fn npm_package(program: &Path, to: &Path) -> Result<PathBuf> {
     let dir = npm_directory(program)?;
     let npm = machine::on_path("npm").context("npm is not on the path")?;
@@ -70,10 +73,11 @@ pub fn npm_package(program: &Path, to: &Path) -> Result<PathBuf> {
     Ok(to.join(process::checked(&mut command, LIMIT)?.trim()))
 }
 
-/// Maven on the extension for JUnit, with the program of the directory `program` in the jar; offline, once it has fetched all.
+/// Runs Maven on the JUnit extension, bundling the binary in the directory `program`. Maven runs offline once
+/// the dependencies are downloaded.
 pub fn maven(goal: &[&str], program: &Path) -> Result<PathBuf> {
-    let mvn = Need::Maven.find().with_context(|| format!("lacking: {}", Need::Maven.how()))?;
-    let jdk = machine::jdk().with_context(|| format!("lacking: {}", Need::Jdk.how()))?;
+    let mvn = Need::Maven.find().with_context(|| format!("missing prerequisite: {}", Need::Maven.how()))?;
+    let jdk = machine::jdk().with_context(|| format!("missing prerequisite: {}", Need::Jdk.how()))?;
     let pom = sources("java").join("pom.xml");
     let built = process::target().join("peers/java-fixtures");
     let (recipe, wanted) = (built.with_extension("fetched"), fs::read_to_string(&pom)?);
@@ -82,16 +86,17 @@ pub fn maven(goal: &[&str], program: &Path) -> Result<PathBuf> {
     command.args(["-q", "-B", "-f"]).arg(&pom).args(is_fetched.then_some("-o")).args(goal);
     command.arg(format!("-Dottla.build={}", built.display()));
     command.arg(format!("-Dottla.program={}", program.display())).env("JAVA_HOME", jdk).env_remove("OTTLA");
-    // It starts more than it computes.
+    // These runs are short, so tune the JVM for startup time.
     command.env("MAVEN_OPTS", "-XX:+UseSerialGC -XX:TieredStopAtLevel=1");
     process::checked(&mut command, LIMIT)?;
     fs::write(recipe, wanted)?;
     Ok(built)
 }
 
-/// The extension for JUnit as one file.
+/// Builds the jar of the JUnit extension in the directory `to`.
 pub fn jar(program: &Path, to: &Path) -> Result<PathBuf> {
-    let built = maven(&["package", "-DskipTests"], program.parent().context("a program lies somewhere")?)?;
+    let built =
+        maven(&["package", "-DskipTests"], program.parent().context("the binary has no parent directory")?)?;
     let name = "ottla-testing-0.1.0.jar";
     fs::copy(built.join(name), to.join(name))?;
     Ok(to.join(name))

@@ -1,4 +1,4 @@
-//! The programs of this machine that the judges need, where they are, and how to get the ones that are not.
+//! Locates the prerequisites of the system tests, and explains how to install missing ones.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -7,34 +7,34 @@ use std::time::Duration;
 
 use crate::process;
 
-/// A program that a judge needs and that cargo does not bring.
+/// A prerequisite of a test that Cargo does not provide.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Need {
-    /// A JDK (with its compiler) of 17 or newer.
+    /// JDK 17 or newer, including `javac`.
     Jdk,
-    /// One of 21 or newer, for programs that are released for that.
+    /// JDK 21 or newer, for programs that require it.
     NewerJdk,
     Maven,
-    /// A Python that kafka-python 2.0.2 can be imported on: 3.8 to 3.11.
+    /// Python 3.8 to 3.11, the versions that can import kafka-python 2.0.2.
     OlderPython,
-    /// A Python of 3.10 or newer, for the newest clients.
+    /// Python 3.10 or newer, for the latest clients.
     Python,
-    /// Node.js of 18 or newer, with npm.
+    /// Node.js 18 or newer, with npm.
     Node,
-    /// Go of 1.23 or newer.
+    /// Go 1.23 or newer.
     Go,
-    /// Go of 1.26 or newer, for the newest franz-go.
+    /// Go 1.26 or newer, for the latest franz-go.
     NewerGo,
     Kcat,
     /// Chromium or Chrome.
     Chromium,
     /// A C and C++ compiler with make, for librdkafka's own programs.
     Compiler,
-    /// The right to mount a small file system, for a disk that fills up.
+    /// Permission to mount a small file system, for full-disk tests.
     Mount,
-    /// The right to make network namespaces and a bridge between them, for hosts that are cut off.
+    /// Permission to create network namespaces and a bridge between them, for network partition tests.
     Namespaces,
-    /// The right to create PID and mount namespaces and to mount loop devices.
+    /// Permission to create PID and mount namespaces and to mount loop devices.
     Sandbox,
     /// `mkfs.xfs`, `xfs_io` and a kernel that mounts XFS.
     Xfs,
@@ -45,7 +45,7 @@ pub enum Need {
 }
 
 impl Need {
-    /// Its name and the way to get it, in one line.
+    /// Returns one line with the prerequisite's name and how to install it.
     pub fn how(self) -> &'static str {
         match self {
             Need::Jdk => "a JDK 17 or newer (apt-get install openjdk-17-jdk-headless, or set JAVA_HOME)",
@@ -71,14 +71,15 @@ impl Need {
             Need::Chromium => "Chromium or Chrome (apt-get install chromium)",
             Need::Compiler => "a C and C++ compiler and make (apt-get install build-essential)",
             Need::Namespaces => {
-                "ip (apt-get install iproute2) and the right to make network namespaces (run as root; in a container \
+                "ip (apt-get install iproute2) and permission to create network namespaces (run as root; in a container \
                  with CAP_NET_ADMIN and CAP_SYS_ADMIN)"
             }
-            Need::Mount => "the right to mount a tmpfs, for the check of a full disk (run as root)",
+            Need::Mount => "permission to mount a tmpfs, for the full-disk test (run as root)",
         }
     }
 
-    /// Where it is, if it is there. Small Debian packages are installed on the way when this process may do so.
+    /// Returns the program's path, if it is available. When run as root, installs small missing Debian
+    /// packages first.
     pub fn find(self) -> Option<PathBuf> {
         match self {
             Need::Jdk => jdk().map(|home| home.join("bin/java")),
@@ -106,7 +107,7 @@ impl Need {
     }
 }
 
-/// Those of `needs` that this machine lacks.
+/// Returns the prerequisites in `needs` that are missing.
 pub fn lacking(needs: &[Need]) -> BTreeSet<Need> {
     needs.iter().copied().filter(|need| need.find().is_none()).collect()
 }
@@ -123,12 +124,12 @@ pub fn skip_unless(name: &str, needs: &[Need]) -> bool {
     !missing.is_empty()
 }
 
-/// The home of a JDK of 17 or newer: `JAVA_HOME`, then the one on the path, then the usual places.
+/// Returns the home of a JDK 17 or newer. Searches `JAVA_HOME`, then `PATH`, then the usual directories.
 pub fn jdk() -> Option<PathBuf> {
     jdk_of(17)
 }
 
-/// The home of a JDK of this version or a newer one, as [`jdk`] looks for it.
+/// Like [`jdk`], with `least` as the minimum version.
 pub fn jdk_of(least: u32) -> Option<PathBuf> {
     let mut homes = Vec::new();
     homes.extend(std::env::var_os("JAVA_HOME").map(PathBuf::from));
@@ -153,7 +154,7 @@ fn java_version(home: &Path) -> Option<u32> {
     version.split(['.', '-', '+']).next()?.parse().ok()
 }
 
-/// The newest Python 3 whose minor version `fits`.
+/// Returns the newest Python 3 whose minor version satisfies `fits`.
 fn python(fits: impl Fn(u32) -> bool) -> Option<PathBuf> {
     let mut candidates: Vec<PathBuf> =
         (8..20).rev().filter_map(|m| on_path(&format!("python3.{m}"))).collect();
@@ -195,7 +196,7 @@ fn is_at_least(go: &Path, least: u32) -> bool {
     minor.is_some_and(|minor| minor >= least)
 }
 
-/// `mount`, when it may mount a tmpfs: root of a container may not, everywhere.
+/// Returns the path of `mount` if it can mount a tmpfs. Root in a container often cannot.
 fn mounts_tmpfs() -> Option<PathBuf> {
     let mount = on_path("mount")?;
     let dir = std::env::temp_dir().join(format!("ottla-mount-{}", std::process::id()));
@@ -210,7 +211,8 @@ fn mounts_tmpfs() -> Option<PathBuf> {
     mounted.then_some(mount)
 }
 
-/// `ip`, when it may make a namespace with a cable to a bridge and run a program inside.
+/// Returns the path of `ip` if it can create a namespace, connect it to a bridge with a veth pair and run a
+/// program in it.
 fn makes_namespaces() -> Option<PathBuf> {
     let ip = on_path("ip").or_else(|| install_from("iproute2", "ip"))?;
     let pid = std::process::id() % 10_000;
@@ -240,7 +242,7 @@ fn has_xfs() -> bool {
     listed || process::checked(Command::new("modprobe").args(["--dry-run", "xfs"]), SHORT).is_ok()
 }
 
-/// A program whose package of Debian's has its name.
+/// Installs a program from the Debian package of the same name.
 fn install(name: &str) -> Option<PathBuf> {
     install_from(name, name)
 }
@@ -267,7 +269,7 @@ fn install_from(package: &str, name: &str) -> Option<PathBuf> {
     on_path(name)
 }
 
-/// The file that the shell would run for `name`.
+/// Looks up `name` in `PATH`.
 pub fn on_path(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
     std::env::split_paths(&path).map(|dir| dir.join(name)).find(|file| file.is_file())

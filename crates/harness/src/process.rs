@@ -1,4 +1,5 @@
-//! Other programs: run with a limit, captured or streamed; the paths of this workspace.
+//! Runs child processes with a timeout, capturing or streaming their output, and locates the workspace's
+//! directories.
 
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
@@ -9,13 +10,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-/// The workspace's directory.
+/// Returns the workspace root.
 pub fn root() -> PathBuf {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
-    manifest.ancestors().nth(2).expect("this crate lies in the workspace's `crates`").to_path_buf()
+    manifest.ancestors().nth(2).expect("this crate is in the workspace's `crates` directory").to_path_buf()
 }
 
-/// Where everything that is built, fetched or measured lies.
+/// Returns Cargo's target directory, which also holds downloads and benchmark results.
 pub fn target() -> PathBuf {
     match std::env::var_os("CARGO_TARGET_DIR") {
         Some(dir) => root().join(dir),
@@ -23,7 +24,7 @@ pub fn target() -> PathBuf {
     }
 }
 
-/// An empty directory of a judge's own under `target/system-tests`.
+/// Creates an empty directory for one test suite under `target/system-tests`.
 pub fn scratch(name: &str) -> Result<PathBuf> {
     let dir = target().join("system-tests").join(format!("it-{name}"));
     if dir.exists() {
@@ -33,16 +34,16 @@ pub fn scratch(name: &str) -> Result<PathBuf> {
     Ok(dir)
 }
 
-/// The cargo that runs this command.
+/// Returns a command that runs, in the workspace root, the same Cargo that started this process.
 pub fn cargo() -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root());
-    // Set for this process by the outer cargo; inner ones find their own.
+    // The outer Cargo set these for this process; they must not leak into the inner one.
     command.env_remove("CARGO_MANIFEST_DIR").env_remove("CARGO_PKG_NAME");
     command
 }
 
-/// What a program said and how it ended.
+/// The exit status and output of a process.
 pub struct Output {
     pub status: ExitStatus,
     pub stdout: String,
@@ -50,7 +51,7 @@ pub struct Output {
 }
 
 impl Output {
-    /// The last lines of both streams, for a message about what went wrong.
+    /// Returns the last lines of both streams, for error messages.
     pub fn tail(&self) -> String {
         let mut text = String::new();
         for (name, stream) in [("stdout", &self.stdout), ("stderr", &self.stderr)] {
@@ -64,28 +65,28 @@ impl Output {
     }
 }
 
-/// Runs to the end and captures both streams; a program that takes longer than `limit` is killed.
+/// Runs a command to completion and captures its output. Kills it and fails if it exceeds `limit`.
 pub fn capture(command: &mut Command, limit: Duration) -> Result<Output> {
-    ended(command.stdin(Stdio::null()), "", limit)
+    run_to_completion(command.stdin(Stdio::null()), "", limit)
 }
 
-/// As [`capture`], for a program that reads `input`, or some of it.
+/// Like [`capture`], and writes `input` to the command's standard input.
 pub fn fed(command: &mut Command, input: &str, limit: Duration) -> Result<Output> {
-    ended(command.stdin(Stdio::piped()), input, limit)
+    run_to_completion(command.stdin(Stdio::piped()), input, limit)
 }
 
-fn ended(command: &mut Command, input: &str, limit: Duration) -> Result<Output> {
+fn run_to_completion(command: &mut Command, input: &str, limit: Duration) -> Result<Output> {
     let mut child = command
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .with_context(|| format!("cannot start {}", shown(command)))?;
+        .with_context(|| format!("failed to start {}", shown(command)))?;
     let stdout = drain(child.stdout.take().expect("stdout is a pipe"));
     let stderr = drain(child.stderr.take().expect("stderr is a pipe"));
-    // Who has ended already reads nothing more.
+    // Ignore a broken pipe: the child may have exited without reading everything.
     let _ = child.stdin.take().map(|mut to| to.write_all(input.as_bytes()));
     let status = wait(&mut child, limit)?;
-    // A grandchild may hold the pipes open for longer than its parent lived.
+    // A grandchild may keep the pipes open after the child has exited.
     let text = |stream: mpsc::Receiver<Vec<u8>>| {
         let bytes = stream.recv_timeout(Duration::from_secs(5)).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
@@ -97,12 +98,13 @@ fn ended(command: &mut Command, input: &str, limit: Duration) -> Result<Output> 
             let _ = child.kill();
             let status = child.wait()?;
             let output = Output { status, stdout, stderr };
-            bail!("{} took longer than {} s{}", shown(command), limit.as_secs(), output.tail())
+            bail!("{} timed out after {} s{}", shown(command), limit.as_secs(), output.tail())
         }
     }
 }
 
-/// As [`capture`], but a program that fails is an error that carries its last lines. Returns its standard output.
+/// Like [`capture`], but returns only standard output. A non-zero exit status is an error that includes the
+/// last lines of output.
 pub fn checked(command: &mut Command, limit: Duration) -> Result<String> {
     let output = capture(command, limit)?;
     if !output.status.success() {
@@ -111,16 +113,16 @@ pub fn checked(command: &mut Command, limit: Duration) -> Result<String> {
     Ok(output.stdout)
 }
 
-/// Runs with the caller's streams; a program that fails is an error.
+/// Runs a command with inherited standard streams. A non-zero exit status is an error.
 pub fn stream(command: &mut Command) -> Result<()> {
-    let status = command.status().with_context(|| format!("cannot start {}", shown(command)))?;
+    let status = command.status().with_context(|| format!("failed to start {}", shown(command)))?;
     if !status.success() {
         bail!("{} failed ({status})", shown(command));
     }
     Ok(())
 }
 
-/// Waits for the end of `child`, but not longer than `limit`.
+/// Waits for `child` to exit. Returns `None` if it is still running after `limit`.
 pub fn wait(child: &mut Child, limit: Duration) -> Result<Option<ExitStatus>> {
     let start = Instant::now();
     loop {
@@ -134,13 +136,13 @@ pub fn wait(child: &mut Child, limit: Duration) -> Result<Option<ExitStatus>> {
     }
 }
 
-/// Sends a signal (`TERM`, `KILL`, `0` to ask whether it is there); false when there is no such process.
+/// Sends a signal (`TERM`, `KILL`, or `0` to test for existence). Returns false if there is no such process.
 pub fn signal(pid: u32, name: &str) -> bool {
     let script = format!("kill -{name} {pid}");
     Command::new("sh").args(["-c", &script]).stderr(Stdio::null()).status().is_ok_and(|s| s.success())
 }
 
-/// The command as one would type it.
+/// Formats a command line for messages.
 pub fn shown(command: &Command) -> String {
     let program = Path::new(command.get_program());
     let mut text = program.file_name().unwrap_or_default().to_string_lossy().into_owned();

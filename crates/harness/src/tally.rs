@@ -1,4 +1,4 @@
-//! What passed and what failed, printed as it happens and counted at the end.
+//! Prints the result of each check as it finishes, and the totals at the end.
 
 use std::time::{Duration, Instant};
 
@@ -9,14 +9,14 @@ pub fn totals(output: &str) -> (usize, usize) {
     output.lines().filter_map(closing).fold((0, 0), |sum, line| (sum.0 + line.0, sum.1 + line.1))
 }
 
-/// The figures of a line that [`Tally::close`] printed.
+/// Parses the counts from a line that [`Tally::close`] printed.
 fn closing(line: &str) -> Option<(usize, usize)> {
     let (passed, rest) = line.split_once(" passed, ")?;
     let (failed, _) = rest.split_once(" failed (")?;
     Some((passed.rsplit_once(": ")?.1.parse().ok()?, failed.parse().ok()?))
 }
 
-/// The checks of one judge.
+/// The results of one test suite.
 pub struct Tally {
     suite: &'static str,
     start: Instant,
@@ -31,13 +31,13 @@ impl Tally {
         Tally { suite, start: Instant::now(), passed: 0, failed: Vec::new(), only: None }
     }
 
-    /// Leaves out every check of [`Tally::check`] that has not this word in its name.
+    /// Makes [`Tally::check`] skip checks whose name does not contain `word`.
     pub fn only(mut self, word: Option<&str>) -> Tally {
         self.only = word.map(str::to_owned);
         self
     }
 
-    /// The word that the checks' names must have, if any.
+    /// Returns the name filter, if any.
     pub fn word(&self) -> Option<&str> {
         self.only.as_deref()
     }
@@ -71,7 +71,7 @@ impl Tally {
         }
     }
 
-    /// Counts what another program checked and printed.
+    /// Adds checks that another program ran and printed.
     pub fn count(&mut self, passed: usize) {
         self.passed += passed;
     }
@@ -85,7 +85,7 @@ impl Tally {
         &self.failed
     }
 
-    /// The closing line; an error when anything failed, or when nothing was checked at all.
+    /// Prints the totals. Fails if any check failed or none ran.
     pub fn close(self) -> Result<()> {
         for name in &self.failed {
             println!("failed: {name}");

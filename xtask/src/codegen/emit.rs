@@ -1,4 +1,4 @@
-//! Writes the Rust of one message: its structs, owned and (for requests) borrowed.
+//! Generates the Rust code of one message: its owned structs and, for requests, borrowed views.
 
 use std::fmt::Write as _;
 
@@ -9,14 +9,14 @@ use super::names;
 use super::schema::{Field, Message, OPEN, Struct, Type, Versions};
 use super::skip;
 
-/// Which form of a struct is written.
+/// The form of a struct to generate.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Form {
     Owned,
     View,
 }
 
-/// The whole file of `message`; `response` is the name of the response's type for a request.
+/// Returns the source file of `message`. For a request, `response` is the name of the response type.
 pub fn message(message: &Message, response: Option<&str>) -> Result<String> {
     let mut out = String::new();
     let key = message.key.map_or(String::new(), |k| format!(" (key {k})"));
@@ -234,7 +234,7 @@ fn int(text: &str) -> Result<i64> {
     })
 }
 
-/// Whether Rust's own `Default` gives the schema's default.
+/// Returns true if Rust's `Default` equals the schema's default.
 fn zero_default(f: &Field) -> bool {
     match (&f.ty, f.default.as_deref()) {
         (_, Some("null")) => is_nullable(f),
@@ -278,7 +278,8 @@ fn default(f: &Field, form: Form) -> Result<String> {
     Ok(if is_nullable(f) { format!("Some({inner})") } else { inner })
 }
 
-/// A condition on the version `v` under which `inside` holds, given that `outside` does; `None` for always.
+/// Returns a condition on the version variable `v` that selects `inside` within `outside`, or `None` if it is
+/// always true.
 pub fn condition(inside: Versions, outside: Versions, v: &str) -> Option<String> {
     let low = (inside.min > outside.min).then(|| format!("{v} >= {}", inside.min));
     let high = (inside.max < outside.max).then(|| format!("{v} <= {}", inside.max));
@@ -313,8 +314,8 @@ fn is_default(f: &Field) -> Result<String> {
     })
 }
 
-/// Whether records pass through the message. Its writing is compiled where it is used, so that it is optimised there even
-/// where this crate is not (`profile.release.package` of the workspace).
+/// Returns true for the messages on the produce and fetch path. Their code is marked `#[inline]`, so that it
+/// is optimized with its caller even in a profile that does not optimize the protocol crate.
 fn carries_records(message: &Message) -> bool {
     ["ProduceRequest", "ProduceResponse", "FetchRequest", "FetchResponse"].contains(&&*message.name)
 }
@@ -439,7 +440,7 @@ fn method(ty: &Type) -> Result<&'static str> {
         Type::I64 => "i64",
         Type::F64 => "f64",
         Type::Uuid => "uuid",
-        other => bail!("{other:?} has no method of its own"),
+        other => bail!("{other:?} is not a primitive type"),
     })
 }
 
@@ -448,7 +449,7 @@ fn read_fields(out: &mut String, message: &Message, s: &Struct, form: Form) -> R
         Form::Owned => ("read_fields", "'_"),
         Form::View => ("read", "'a"),
     };
-    // An element's reading has one caller, the list's loop, and is better written there.
+    // An element's reader has one caller, the list's loop, and is faster when inlined there.
     let inline = if form == Form::View || s.name != message.name || carries_records(message) {
         "#[inline] "
     } else {
@@ -502,7 +503,7 @@ fn read_fields(out: &mut String, message: &Message, s: &Struct, form: Form) -> R
     Ok(())
 }
 
-/// A field's local variable; `v` and `r` are taken.
+/// Returns the name of a field's local variable, avoiding `v` and `r`.
 fn local(f: &Field) -> String {
     match names::of(f).as_str() {
         "v" => "v_".to_owned(),

@@ -1,10 +1,10 @@
-//! What can be computed of a struct from the schema alone: its smallest size, whether it borrows.
+//! Computes properties of a struct from the schema: its minimum size and whether its view borrows.
 
 use anyhow::Result;
 
 use super::schema::{Field, Message, Struct, Type, Versions};
 
-/// The fewest bytes a value of `ty` takes in `version`.
+/// Returns the minimum encoded size of `ty` in `version`.
 fn smallest_of(message: &Message, ty: &Type, nullable: bool, version: i16) -> Result<usize> {
     let flexible = message.flexible.has(version);
     Ok(match ty {
@@ -34,7 +34,7 @@ fn smallest_in(message: &Message, of: &Struct, version: i16) -> Result<usize> {
     Ok(sum)
 }
 
-/// The fewest bytes that `of` takes in any version in which some field holds it.
+/// Returns the minimum encoded size of `of` over all versions that use it.
 pub fn smallest(message: &Message, of: &Struct) -> Result<usize> {
     let holders = message
         .structs
@@ -53,7 +53,7 @@ pub fn smallest(message: &Message, of: &Struct) -> Result<usize> {
     Ok(if least == usize::MAX { 1 } else { least.max(1) })
 }
 
-/// The bytes of `of`, where they are as many in every value and version.
+/// Returns the encoded size of `of`, if it is the same for all values and versions.
 pub fn fixed(message: &Message, of: &Struct) -> Result<Option<usize>> {
     let variable = |f: &Field| {
         matches!(f.ty, Type::Str | Type::Bytes | Type::Records | Type::Array(_) | Type::Struct(_))
@@ -73,7 +73,7 @@ fn holds(ty: &Type, name: &str) -> bool {
     }
 }
 
-/// Whether a view of the type has to borrow from the bytes it was read from.
+/// Returns true if a view of the type borrows from the input buffer.
 pub fn borrows(message: &Message, ty: &Type) -> Result<bool> {
     Ok(match ty {
         Type::Str | Type::Bytes | Type::Records | Type::Array(_) => true,

@@ -1,4 +1,4 @@
-//! `cargo xtask codegen [--check]`: the protocol crate's messages from its compact schema.
+//! `cargo xtask codegen [--check]`: generates the protocol crate's messages from the schema.
 
 mod emit;
 mod layout;
@@ -20,7 +20,7 @@ fn protocol() -> PathBuf {
     process::root().join("crates/protocol")
 }
 
-/// Writes the generated sources, or with `check` fails when they are not what is there.
+/// Writes the generated sources. With `check`, writes nothing and fails if they are out of date.
 pub fn run(check: bool) -> Result<()> {
     let families = schema::load()?;
     let mut files: BTreeMap<PathBuf, String> = BTreeMap::new();
@@ -89,7 +89,7 @@ pub fn run(check: bool) -> Result<()> {
     Ok(())
 }
 
-/// rustfmt, with the repository's settings.
+/// Runs rustfmt with the repository's settings.
 fn format(text: &str) -> Result<String> {
     let mut child = Command::new("rustfmt")
         .args(["--edition", "2024", "--config-path"])
@@ -103,6 +103,6 @@ fn format(text: &str) -> Result<String> {
     let feed = std::thread::spawn(move || stdin.write_all(input.as_bytes()));
     let output = child.wait_with_output()?;
     feed.join().map_err(|_| anyhow::anyhow!("feeding rustfmt panicked"))??;
-    ensure!(output.status.success(), "rustfmt refused:\n{text}");
+    ensure!(output.status.success(), "rustfmt failed on this input:\n{text}");
     Ok(String::from_utf8(output.stdout)?)
 }

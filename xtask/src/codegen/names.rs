@@ -1,4 +1,4 @@
-//! How the schema's names become Rust's.
+//! Converts schema names to Rust names.
 
 use super::schema::Field;
 

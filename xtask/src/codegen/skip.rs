@@ -1,4 +1,5 @@
-//! Writes how a struct is passed over: its fixed fields as one run, lengths and texts checked, nothing built.
+//! Generates the code that skips a struct without decoding it. Lengths and strings are validated, and
+//! consecutive fixed-size fields are skipped together.
 
 use std::fmt::Write as _;
 
@@ -8,7 +9,7 @@ use super::emit::{Form, condition, inner_type, is_nullable};
 use super::layout;
 use super::schema::{Field, Message, OPEN, Struct, Type};
 
-/// The `Listed` of `s` in the form that lists hold: its view where it borrows, else the owned struct.
+/// Writes the `Listed` impl for `s`: on its view if it borrows, otherwise on the owned struct.
 pub fn listed(out: &mut String, message: &Message, s: &Struct) -> Result<()> {
     let borrows = layout::borrows(message, &Type::Struct(s.name.clone()))?;
     let name = if borrows { format!("{}View<'a>", s.name) } else { s.name.clone() };
@@ -46,7 +47,7 @@ fn width(ty: &Type) -> Option<usize> {
     })
 }
 
-/// One bounds check for fields of known sizes that follow each other.
+/// Writes one bounds check for a run of fixed-size fields.
 fn fixed(out: &mut String, run: &mut Vec<(usize, Option<String>)>) -> Result<()> {
     let always: usize = run.iter().filter(|(_, c)| c.is_none()).map(|(size, _)| size).sum();
     let mut sum: Vec<String> = (always > 0).then(|| always.to_string()).into_iter().collect();
@@ -63,7 +64,7 @@ fn fixed(out: &mut String, run: &mut Vec<(usize, Option<String>)>) -> Result<()>
     Ok(())
 }
 
-/// An expression that passes over the field and tells whether it could.
+/// Returns an expression that skips the field and evaluates to true on success.
 fn value(message: &Message, f: &Field) -> Result<String> {
     let nullable = if !is_nullable(f) {
         "false".to_owned()

@@ -1,5 +1,6 @@
-//! A Debian package of the release tree: an `ar` archive of two tar archives. Below `/opt/ottla` the tree as it is, the
-//! commands on the path, a configuration in `/etc/ottla`, the units, the user `ottla`.
+//! Builds the Debian package, an `ar` archive of two tar archives. It installs the release tree in
+//! `/opt/ottla`, links in `/usr/bin`, a configuration in `/etc/ottla`, the systemd units and the user
+//! `ottla`.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -9,14 +10,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::{copy, copy_dir, time_of_sources, tree, version};
+use super::{copy, copy_dir, source_date_epoch, tree, version};
 use ottla_harness::process;
 
-const LIMIT: Duration = Duration::from_secs(120);
-/// The node of the package keeps its data here; the unit's StateDirectory is above it.
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// The packaged node's `log.dirs`, inside the unit's `StateDirectory`.
 const DATA: &str = "/var/lib/ottla/data";
 
-/// Packs what [`super::lay_out`] laid out.
+/// Packages the release tree, which must already exist, and returns the package's path.
 pub fn build() -> Result<PathBuf> {
     let dist = ottla_harness::dist::directory();
     let (stage, architecture) = (dist.join("deb"), architecture()?);
@@ -36,17 +37,17 @@ pub fn build() -> Result<PathBuf> {
         ("control.tar.gz", fs::read(stage.join("control.tar.gz"))?),
         ("data.tar.gz", fs::read(stage.join("data.tar.gz"))?),
     ];
-    fs::write(&package, archive(&members, time_of_sources()?))?;
+    fs::write(&package, archive(&members, source_date_epoch()?))?;
     fs::remove_dir_all(&stage)?;
     Ok(package)
 }
 
-/// Everything that the package puts on the disk.
+/// Creates the files that the package installs.
 fn lay_out(data: &Path) -> Result<()> {
     let packaging = process::root().join("packaging");
     let home = data.join("opt/ottla");
     fs::create_dir_all(&home)?;
-    process::checked(Command::new("cp").arg("-a").arg(tree().join(".")).arg(&home), LIMIT)?;
+    process::checked(Command::new("cp").arg("-a").arg(tree().join(".")).arg(&home), TIMEOUT)?;
     let bin = data.join("usr/bin");
     fs::create_dir_all(&bin)?;
     for command in fs::read_dir(tree().join("bin"))? {
@@ -56,7 +57,7 @@ fn lay_out(data: &Path) -> Result<()> {
 
     let stock = fs::read_to_string(tree().join("config/server.properties"))?;
     let own = stock.replace("log.dirs=/tmp/kraft-combined-logs", &format!("log.dirs={DATA}"));
-    ensure!(own != stock, "config/server.properties has another log.dirs than the package expects");
+    ensure!(own != stock, "config/server.properties does not have the expected log.dirs line");
     fs::create_dir_all(data.join("etc/ottla"))?;
     fs::write(data.join("etc/ottla/server.properties"), own)?;
 
@@ -75,19 +76,19 @@ fn lay_out(data: &Path) -> Result<()> {
         fs::read_to_string(process::root().join("LICENSE"))?
     );
     fs::write(doc.join("copyright"), licence)?;
-    // Completions and man pages lie where shells and man look for them.
+    // Install shell completions and man pages in the standard locations.
     copy_dir(&tree().join("share"), &data.join("usr/share"), 0o644)
 }
 
-/// The fields and scripts of the package, and the sums of its files.
+/// Writes the package's control file, maintainer scripts and checksums.
 fn describe(data: &Path, control: &Path, architecture: &str) -> Result<()> {
     let packaging = process::root().join("packaging/debian");
     for script in ["postinst", "prerm", "postrm"] {
         copy(&packaging.join(script), &control.join(script), 0o755)?;
     }
     fs::write(control.join("conffiles"), "/etc/logrotate.d/ottla\n/etc/ottla/server.properties\n")?;
-    let kib = process::checked(Command::new("du").args(["-sk"]).arg(data), LIMIT)?;
-    let kib = kib.split_whitespace().next().context("du counts")?.to_owned();
+    let kib = process::checked(Command::new("du").args(["-sk"]).arg(data), TIMEOUT)?;
+    let kib = kib.split_whitespace().next().context("du printed no size")?.to_owned();
     let libraries = match newest_glibc(&fs::read(tree().join("bin/ottla"))?) {
         Some(minor) => format!("Depends: libc6 (>= 2.{minor}), passwd\n"),
         None => "Depends: passwd\n".to_owned(),
@@ -106,11 +107,11 @@ fn describe(data: &Path, control: &Path, architecture: &str) -> Result<()> {
     )?;
     let mut find = Command::new("sh");
     find.args(["-c", "find . -type f | LC_ALL=C sort | sed 's,^\\./,,' | xargs -d '\\n' md5sum"]);
-    fs::write(control.join("md5sums"), process::checked(find.current_dir(data), LIMIT)?)?;
+    fs::write(control.join("md5sums"), process::checked(find.current_dir(data), TIMEOUT)?)?;
     Ok(())
 }
 
-/// `PART.tar.gz` beside the directory, the same from the same sources.
+/// Creates a reproducible `PART.tar.gz` next to the directory.
 fn pack(part: &Path) -> Result<()> {
     let mut tar = Command::new("tar");
     tar.arg("-C").arg(part).args([
@@ -120,14 +121,15 @@ fn pack(part: &Path) -> Result<()> {
         "--group=0",
         "--numeric-owner",
     ]);
-    tar.arg(format!("--mtime=@{}", time_of_sources()?)).args(["--mode=u+rw,go+r-w", "-cf"]);
+    tar.arg(format!("--mtime=@{}", source_date_epoch()?)).args(["--mode=u+rw,go+r-w", "-cf"]);
     tar.arg(part.with_extension("tar")).arg(".");
-    process::checked(&mut tar, LIMIT).context("packing takes GNU tar")?;
+    process::checked(&mut tar, TIMEOUT).context("failed to create the archive (GNU tar is required)")?;
     let mut gzip = Command::new("gzip");
-    process::checked(gzip.args(["-9", "-n", "-f"]).arg(part.with_extension("tar")), LIMIT).map(drop)
+    process::checked(gzip.args(["-9", "-n", "-f"]).arg(part.with_extension("tar")), TIMEOUT).map(drop)
 }
 
-/// An `ar` archive: a word, then members of 60 bytes of text each before their bytes, which begin at even places.
+/// Returns an `ar` archive: the magic string, then each member as a 60-byte text header and its contents,
+/// padded to an even length.
 fn archive(members: &[(&str, Vec<u8>)], time: u64) -> Vec<u8> {
     let mut out = b"!<arch>\n".to_vec();
     for (name, bytes) in members {
@@ -150,7 +152,8 @@ fn architecture() -> Result<&'static str> {
     })
 }
 
-/// The newest version of the C library that the program's symbols ask for: 34 for `GLIBC_2.34`. None: a static program.
+/// Returns the newest glibc minor version that the binary's symbols require (34 for `GLIBC_2.34`), or `None`
+/// for a static binary.
 fn newest_glibc(program: &[u8]) -> Option<u32> {
     let word = b"GLIBC_2.";
     let places = (0..program.len().saturating_sub(word.len())).filter(|at| program[*at..].starts_with(word));

@@ -1,4 +1,4 @@
-//! Our program without shared libraries: linked with musl, so that neither the C library of the machine nor its age matters.
+//! Static linking with musl, so that the binary does not depend on the host's C library.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use ottla_harness::machine;
 use ottla_harness::process;
 
-/// The target for it, once this machine can build for that.
+/// Returns the musl target triple, after checking that this machine can build for it.
 pub fn target() -> Result<String> {
     let target = format!("{}-unknown-linux-musl", std::env::consts::ARCH);
     ensure!(
@@ -20,7 +20,7 @@ pub fn target() -> Result<String> {
     Ok(target)
 }
 
-/// Rust's own library for `target`; rustup fetches it where it is missing.
+/// Installs Rust's standard library for `target` with rustup, if it is missing.
 fn has_library(target: &str) -> Result<()> {
     let limit = Duration::from_secs(300);
     let place = process::checked(

@@ -1,6 +1,8 @@
-//! `cargo xtask dist`: the release tree in Kafka's shape at `target/dist/ottla/`, and the same as a `.tgz` that comes out
-//! byte for byte the same from the same sources; with `--deb` as a Debian package too. Sums lie beside them, and signatures
-//! where a key is named; with `--fixtures` the packages that start a cluster in tests of other languages. What is given away is linked statically (`--static`): it runs on any Linux of its processor.
+//! `cargo xtask dist`: creates the release tree, with Kafka's layout, in `target/dist/ottla/`, and a
+//! reproducible `.tgz` of it with checksums.
+//!
+//! Options add a Debian package, signatures and the test fixtures for other languages. Releases are linked
+//! statically (`--static`), so that they run on any Linux of the same architecture.
 
 pub mod deb;
 mod linked;
@@ -30,7 +32,7 @@ usage: cargo xtask dist [--static] [--deb] [--fixtures] [--sign KEY] | --tree
   --ordered   deprecated; accepted and ignored
 ";
 
-/// What is made beside the `.tgz`, and how.
+/// The options of `cargo xtask dist`.
 #[derive(Default)]
 struct Release {
     is_static: bool,
@@ -40,7 +42,7 @@ struct Release {
 }
 
 impl Release {
-    /// What the words after `dist` ask for.
+    /// Parses the arguments after `dist`.
     fn parse(words: &[&str]) -> Result<Release> {
         let mut release = Release::default();
         let mut words = words.iter();
@@ -58,7 +60,7 @@ impl Release {
     }
 }
 
-/// Builds, lays out and packs.
+/// Builds the binary, the release tree and the packages.
 fn run(release: &Release) -> Result<()> {
     let target = release.is_static.then(linked::target).transpose()?;
     lay_out_with(&build::binary(target.as_deref())?)?;
@@ -80,11 +82,11 @@ fn run(release: &Release) -> Result<()> {
     packages.iter().try_for_each(|file| signer.sign(file))
 }
 
-/// The packages for tests in other languages, with the program of the tree in them.
+/// Builds the test fixtures for other languages, bundling the release tree's binary.
 fn fixtures_for(is_static: bool) -> Result<[PathBuf; 3]> {
     let (program, dist) = (tree().join("bin/ottla"), directory());
     let machine = std::env::consts::ARCH;
-    // Without shared libraries it runs beside every C library there is.
+    // A static binary runs on both glibc and musl systems.
     let platforms = match is_static {
         true => format!("manylinux_2_17_{machine}.musllinux_1_1_{machine}"),
         false => format!("linux_{machine}"),
@@ -96,7 +98,7 @@ fn fixtures_for(is_static: bool) -> Result<[PathBuf; 3]> {
     ])
 }
 
-/// Takes away what was packed before: a signature or a sum of then would lie beside a package of now.
+/// Removes earlier packages, so that no stale signature or checksum is left next to a new one.
 fn clear() -> Result<()> {
     for entry in fs::read_dir(directory())?.flatten() {
         if entry.file_type()?.is_file() {
@@ -106,7 +108,7 @@ fn clear() -> Result<()> {
     Ok(())
 }
 
-/// `NAME.sha512` beside each package, and `SHA256SUMS` of all.
+/// Writes `NAME.sha512` for each package, and `SHA256SUMS` for all of them.
 pub fn sums(packages: &[PathBuf]) -> Result<()> {
     let dist = directory();
     let sum = |program: &str, files: &[PathBuf]| {
@@ -114,14 +116,14 @@ pub fn sums(packages: &[PathBuf]) -> Result<()> {
         process::checked(Command::new(program).args(names).current_dir(&dist), Duration::from_secs(600))
     };
     for package in packages {
-        let text =
-            sum("sha512sum", std::slice::from_ref(package)).context("sums take sha512sum, of coreutils")?;
+        let text = sum("sha512sum", std::slice::from_ref(package))
+            .context("failed to run sha512sum (from coreutils)")?;
         fs::write(format!("{}.sha512", package.display()), text)?;
     }
     Ok(fs::write(dist.join("SHA256SUMS"), sum("sha256sum", packages)?)?)
 }
 
-/// The command, with the words after `dist`.
+/// Runs the command with the arguments after `dist`.
 pub fn command(words: &[&str]) -> Result<()> {
     match words {
         ["--tree"] => lay_out_with(&build::binary(None)?),
@@ -129,7 +131,7 @@ pub fn command(words: &[&str]) -> Result<()> {
     }
 }
 
-/// Lays the tree out anew.
+/// Recreates the release tree with the given binary.
 fn lay_out_with(program: &Path) -> Result<()> {
     let (root, tree) = (process::root(), tree());
     if tree.exists() {
@@ -157,13 +159,13 @@ fn lay_out_with(program: &Path) -> Result<()> {
         Some(strip) => {
             process::checked(Command::new(strip).arg(&binary), Duration::from_secs(600))?;
         }
-        None => eprintln!("dist: the program keeps its symbols (lacking: strip, in binutils)"),
+        None => eprintln!("warning: the binary is not stripped, because `strip` (from binutils) is missing"),
     }
-    handbook(&binary, &tree.join("share"))
+    completions_and_man_pages(&binary, &tree.join("share"))
 }
 
-/// Words for shells and manual pages, as the program itself gives them, where shells and man look below `share`.
-fn handbook(binary: &Path, share: &Path) -> Result<()> {
+/// Writes the shell completions and man pages, which the binary generates, under `share`.
+fn completions_and_man_pages(binary: &Path, share: &Path) -> Result<()> {
     let limit = Duration::from_secs(600);
     for (shell, file) in [
         ("bash", "bash-completion/completions/ottla"),
@@ -178,7 +180,7 @@ fn handbook(binary: &Path, share: &Path) -> Result<()> {
     process::checked(Command::new(binary).args(["man", "--dir"]).arg(share.join("man")), limit).map(drop)
 }
 
-/// Every `kafka-x.sh` has the name `kafka-x` too, as packages of Kafka have it.
+/// Links `kafka-x` to each `kafka-x.sh`, as Kafka's packages do.
 fn link_without_suffix(bin: &Path) -> Result<()> {
     for entry in fs::read_dir(bin)? {
         let name = entry?.file_name();
@@ -190,7 +192,7 @@ fn link_without_suffix(bin: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The `.tgz` of the tree.
+/// Creates the `.tgz` of the release tree.
 pub fn pack() -> Result<PathBuf> {
     let version = version()?;
     let dist = directory();
@@ -204,16 +206,17 @@ pub fn pack() -> Result<PathBuf> {
         "--group=0",
         "--numeric-owner",
     ]);
-    command.arg(format!("--mtime=@{}", time_of_sources()?)).arg(format!("--transform=s,^ottla,{name},"));
+    command.arg(format!("--mtime=@{}", source_date_epoch()?)).arg(format!("--transform=s,^ottla,{name},"));
     command.args(["--mode=u+rw,go+r-w", "-cf"]).arg(&tar).arg("ottla");
-    process::checked(&mut command, Duration::from_secs(600)).context("packing takes GNU tar")?;
+    process::checked(&mut command, Duration::from_secs(600))
+        .context("failed to create the archive (GNU tar is required)")?;
     process::checked(Command::new("gzip").args(["-9", "-n", "-f"]).arg(&tar), Duration::from_secs(600))?;
     fs::rename(dist.join(format!("{name}.tar.gz")), &archive)?;
     Ok(archive)
 }
 
-/// The time of the last commit: what is packed from the same sources has the same times.
-fn time_of_sources() -> Result<u64> {
+/// Returns `SOURCE_DATE_EPOCH` or the time of the last commit, so that archives are reproducible.
+fn source_date_epoch() -> Result<u64> {
     if let Ok(epoch) = std::env::var("SOURCE_DATE_EPOCH") {
         return epoch.trim().parse().context("SOURCE_DATE_EPOCH");
     }

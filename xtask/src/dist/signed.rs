@@ -1,4 +1,4 @@
-//! Signatures beside what is given away, as Apache Kafka's releases have them: `NAME.asc`, checked with `gpg --verify`.
+//! Signs release files as Apache Kafka does: a detached `NAME.asc`, which `gpg --verify` checks.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,15 +8,15 @@ use anyhow::{Context, Result};
 
 use ottla_harness::process;
 
-const LIMIT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A key of gpg's.
+/// A GnuPG signing key.
 pub struct Signer {
     key: String,
 }
 
 impl Signer {
-    /// A key that this user's gpg keeps (`GNUPGHOME`), by its id or mail address.
+    /// Selects a key from the user's keyring (`GNUPGHOME`) by id or email address.
     pub fn of(key: &str) -> Signer {
         Signer { key: key.to_owned() }
     }
@@ -27,7 +27,7 @@ impl Signer {
         let mut gpg = Command::new("gpg");
         gpg.args(["--batch", "--yes", "--pinentry-mode", "loopback"]);
         gpg.args(["--local-user", &self.key, "--armor", "--output", &signature, "--detach-sign"]).arg(file);
-        process::checked(&mut gpg, LIMIT).with_context(|| format!("signing with the key {}", self.key))?;
+        process::checked(&mut gpg, TIMEOUT).with_context(|| format!("signing with the key {}", self.key))?;
         Ok(())
     }
 }

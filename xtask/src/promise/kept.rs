@@ -1,12 +1,12 @@
-//! What the tool complains about, and stays: item by item, with the reason.
+//! The accepted findings of `cargo semver-checks`, listed item by item with the reason.
 
-/// Complaints of one kind about a crate.
+/// The accepted findings of one lint in one crate.
 pub struct Kept {
     pub of: &'static str,
-    /// The tool's name for them.
+    /// The lint's name.
     pub lint: &'static str,
     pub why: &'static str,
-    /// How the complaints begin.
+    /// The prefix of each finding.
     pub items: &'static [&'static str],
 }
 
@@ -24,11 +24,10 @@ impl Kept {
 const FIELD: &str = "constructible_struct_adds_field";
 const VARIANT: &str = "enum_variant_added";
 const METHOD: &str = "inherent_method_missing";
-const BY_DEREF: &str = "it is a method of ottla_coordinator::Keeper by now, to which this one dereferences";
-const OF_KAFKA: &str =
-    "Apache Kafka 4.4 has it; a message is made with `..Default::default()`, as the crate's README says";
+const BY_DEREF: &str = "the method is on ottla_coordinator::ShardDriver, to which this type dereferences";
+const OF_KAFKA: &str = "added by Apache Kafka 4.4; messages are built with `..Default::default()`, as the crate's README requires";
 const NEW_IN_KAFKA: &str =
-    "Apache Kafka 4.4 has it, and an answer or a record that carries it has to have a name";
+    "added by Apache Kafka 4.4; responses and records that carry the value need a variant for it";
 
 pub const KEPT: &[Kept] = &[
     Kept {

@@ -1,4 +1,5 @@
-//! Names that lead into another crate (`pub use`). The tool reads one crate at a time, and takes what is reached by them for removed.
+//! Resolves re-exports (`pub use`) across crates. `cargo semver-checks` reads one crate at a time and reports
+//! such items as removed.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -8,7 +9,7 @@ use std::rc::Rc;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// What rustdoc wrote about a crate, as far as names go.
+/// The parts of a crate's rustdoc JSON that name resolution needs.
 #[derive(Deserialize)]
 struct Crate {
     root: u32,
@@ -47,10 +48,10 @@ struct Definition {
     path: Vec<String>,
 }
 
-/// An item: its crate, and its number there.
+/// An item's crate and its id in that crate.
 type ItemRef = (Rc<Crate>, u32);
 
-/// The names of a workspace's crates.
+/// Resolves public paths in the crates of a workspace.
 pub struct Names {
     described_in: PathBuf,
     read: RefCell<HashMap<String, Option<Rc<Crate>>>>,
@@ -61,8 +62,8 @@ impl Names {
         Names { described_in: described_in.to_owned(), read: RefCell::default() }
     }
 
-    /// Whether a program that names `path` (`ottla_log::Log`) gets something.
-    pub fn lead_to(&self, path: &str) -> bool {
+    /// Returns true if `path` (for example `ottla_log::Log`) names a public item.
+    pub fn resolves(&self, path: &str) -> bool {
         let mut names = path.split("::");
         let root = names.next().and_then(|name| self.root(name));
         names.fold(root, |at, name| self.public(&at?, name)).is_some()
@@ -98,7 +99,7 @@ impl Names {
         None
     }
 
-    /// What an import is of: an item of the same crate, or one that is defined elsewhere.
+    /// Returns the target of an import, in the same crate or another.
     fn target(&self, of: &Rc<Crate>, id: u32) -> Option<ItemRef> {
         if of.index.contains_key(&id) {
             return Some((of.clone(), id));

@@ -1,9 +1,10 @@
-//! What every Rust file is like: a head, a length, no stubs, and only the rooms that may touch files, memory or time do.
+//! Checks every Rust file: it has a module doc, a bounded length and no stubs, and uses files, unsafe code or
+//! the clock only where that is allowed.
 
 use super::{Finding, Source};
 
-/// No file is longer, except what a generator wrote.
-const LONGEST: usize = 800;
+/// The maximum number of lines in a hand-written file.
+const MAX_LINES: usize = 800;
 const GENERATED: &[&str] = &[
     "/messages/",
     "/metadata_records/",
@@ -12,7 +13,7 @@ const GENERATED: &[&str] = &[
     "/consumer_protocol/",
 ];
 
-/// Rooms whose sources may name `std::fs`.
+/// Crates that may use `std::fs`.
 const FILES: &[&str] = &[
     "platform",
     "log",
@@ -27,7 +28,7 @@ const FILES: &[&str] = &[
     "testing",
 ];
 
-/// Rooms that are pure: time, threads, sockets and chance come to them as arguments.
+/// Sans-I/O crates: the caller provides time, threads, sockets and randomness.
 const PURE: &[&str] = &[
     "protocol",
     "raft",
@@ -44,12 +45,12 @@ const PURE: &[&str] = &[
 const IMPURE: &[&str] =
     &["Instant::now", "SystemTime::now", "std::net", "std::thread", "new_v4(", "std::env", "std::process"];
 
-// Spelt in two halves, so that this file does not find itself.
+// Split in two, so that this file does not match itself.
 const STUBS: &[&str] = &[concat!("todo", "!("), concat!("unimplemented", "!("), concat!("dbg", "!(")];
 const IGNORED: &str = concat!("#[", "ignore]");
-const WAITS: &str = concat!("#[", "ignore =");
+const IGNORED_WITH_REASON: &str = concat!("#[", "ignore =");
 
-/// Where every test that waits for something is listed, by its file and its name.
+/// The document that must list every ignored test by file and name.
 const LIST: &str = "docs/TESTING.md";
 const UNSAFE: &[&str] = &[
     concat!("unsafe", " {"),
@@ -59,7 +60,7 @@ const UNSAFE: &[&str] = &[
     concat!("allow(", "unsafe_code)"),
 ];
 
-/// Every file that breaks a rule.
+/// Returns every violation.
 pub fn check(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
     let list = sources.iter().find(|s| s.path == LIST).and_then(|s| s.text.as_deref()).unwrap_or_default();
@@ -76,25 +77,25 @@ pub fn check(sources: &[Source]) -> Vec<Finding> {
 }
 
 fn rust(path: &str, text: &str, findings: &mut Vec<Finding>) {
-    let mut find = |line: Option<usize>, what: String| {
+    let mut find = |line: Option<usize>, message: String| {
         let place = line.map_or_else(|| path.to_owned(), |n| format!("{path}:{}", n + 1));
-        findings.push(Finding { place, what });
+        findings.push(Finding { place, message });
     };
     // A crate's front page is its README.
     if !text.starts_with("//! ") && !text.starts_with("#![doc = include_str!(\"../README.md\")]") {
-        find(None, "begins with a `//!` head that says what the file does".into());
+        find(None, "must begin with a `//!` comment that describes the file".into());
     }
     let length = text.lines().count();
     let generated =
         GENERATED.iter().any(|dir| path.contains(dir)) || text.lines().next().is_some_and(is_generated);
-    if length > LONGEST && !generated {
-        find(None, format!("{length} lines, more than {LONGEST}: divide it along its own seams"));
+    if length > MAX_LINES && !generated {
+        find(None, format!("{length} lines, more than {MAX_LINES}: split the file"));
     }
-    let room = path.strip_prefix("crates/").and_then(|p| p.split('/').next());
-    // What a crate is compared with stands in a program of its own.
-    let is_beside = ["/tests/", "/comparison/"].iter().any(|dir| path.contains(dir));
-    let is_source = path.contains("/src/") && !path.ends_with("/tests.rs") && !is_beside;
-    let map = room == Some("log") && path.contains("map");
+    let crate_name = path.strip_prefix("crates/").and_then(|p| p.split('/').next());
+    // Benchmarks against other libraries are separate programs.
+    let is_test_code = ["/tests/", "/comparison/"].iter().any(|dir| path.contains(dir));
+    let is_source = path.contains("/src/") && !path.ends_with("/tests.rs") && !is_test_code;
+    let map = crate_name == Some("log") && path.contains("map");
     let tests_from = first_test_line(text);
     for (number, line) in text.lines().enumerate() {
         let code = line.split("//").next().unwrap_or_default();
@@ -102,34 +103,39 @@ fn rust(path: &str, text: &str, findings: &mut Vec<Finding>) {
             find(Some(number), format!("`{stub}`: finish it"));
         }
         if code.contains(IGNORED) {
-            find(Some(number), format!("an ignored test says why: `{WAITS} \"...\"]`"));
+            find(
+                Some(number),
+                format!("an ignored test must give a reason: `{IGNORED_WITH_REASON} \"...\"]`"),
+            );
         }
-        // A test may count allocations, which takes an allocator of its own.
+        // Tests may count allocations, which needs a custom allocator.
         if !map && !path.contains("/tests/") && UNSAFE.iter().any(|u| code.contains(u)) {
-            find(Some(number), "unsafe code lives only in the log's map module".into());
+            find(Some(number), "unsafe code is allowed only in the log's map module".into());
         }
-        let Some(room) = room.filter(|_| is_source && number < tests_from) else { continue };
-        if !FILES.contains(&room) && names_files(code) {
-            find(Some(number), format!("{room} touches no files: only {} do", FILES.join(", ")));
+        let Some(crate_name) = crate_name.filter(|_| is_source && number < tests_from) else { continue };
+        if !FILES.contains(&crate_name) && names_files(code) {
+            find(Some(number), format!("{crate_name} may not access files: only {} may", FILES.join(", ")));
         }
-        if PURE.contains(&room)
+        if PURE.contains(&crate_name)
             && let Some(word) = IMPURE.iter().find(|w| code.contains(**w))
         {
-            find(Some(number), format!("{room} is pure, `{word}` comes in as an argument"));
+            find(Some(number), format!("{crate_name} is sans-I/O and may not use `{word}`: pass it in"));
         }
     }
 }
 
-/// A test that waits for something stands on the list.
+/// Checks that every ignored test is listed in [`LIST`].
 fn listed(path: &str, text: &str, list: &str, findings: &mut Vec<Finding>) {
     let lines: Vec<&str> = text.lines().collect();
-    for (number, _) in lines.iter().enumerate().filter(|(_, line)| line.trim_start().starts_with(WAITS)) {
+    for (number, _) in
+        lines.iter().enumerate().filter(|(_, line)| line.trim_start().starts_with(IGNORED_WITH_REASON))
+    {
         let name = lines[number..].iter().find_map(|line| line.split("fn ").nth(1)?.split('(').next());
         let Some(name) = name else { continue };
         let entry = format!("`{path}`: `{name}`");
         if !list.contains(&entry) {
-            let what = format!("an ignored test that is not in {LIST}: list it as {entry}");
-            findings.push(Finding::new(format!("{path}:{}", number + 1), what));
+            let message = format!("an ignored test that is not in {LIST}: list it as {entry}");
+            findings.push(Finding::new(format!("{path}:{}", number + 1), message));
         }
     }
 }
@@ -142,7 +148,7 @@ fn names_files(code: &str) -> bool {
     code.contains("std::fs") || code.contains("std::{fs") || code.contains("tokio::fs")
 }
 
-/// The line where a file's own tests begin; they may do what they like.
+/// Returns the first line of a file's test module, which is exempt from the I/O rules.
 pub(super) fn first_test_line(text: &str) -> usize {
     let mut lines = text.lines().enumerate().peekable();
     while let Some((number, line)) = lines.next() {
@@ -169,7 +175,7 @@ mod tests {
     fn heads_lengths_and_stubs() {
         assert_eq!(faults("crates/log/src/a.rs", "//! Head.\nfn f() {}\n"), 0);
         assert_eq!(faults("crates/log/src/a.rs", "fn f() {}\n"), 1);
-        let long = format!("//! Head.\n{}", "\n".repeat(LONGEST));
+        let long = format!("//! Head.\n{}", "\n".repeat(MAX_LINES));
         assert_eq!(faults("crates/log/src/a.rs", &long), 1);
         assert_eq!(faults("crates/protocol/src/messages/a.rs", &long), 0);
         for stub in STUBS {
@@ -180,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn files_memory_and_time_have_their_rooms() {
+    fn files_unsafe_code_and_clocks_are_restricted() {
         let text = "//! Head.\nuse std::fs::File;\n";
         assert_eq!(faults("crates/log/src/a.rs", text), 0);
         assert_eq!(faults("crates/broker/src/a.rs", text), 1);
@@ -197,8 +203,8 @@ mod tests {
     }
 
     #[test]
-    fn a_test_that_waits_stands_on_the_list() {
-        let text = format!("{WAITS} \"needs a JDK\"]\nfn judged() {{\n");
+    fn ignored_tests_must_be_listed() {
+        let text = format!("{IGNORED_WITH_REASON} \"needs a JDK\"]\nfn judged() {{\n");
         let found = |list: &str| {
             let mut findings = Vec::new();
             listed("crates/x/tests/y.rs", &text, list, &mut findings);

@@ -1,8 +1,8 @@
-//! No file names a registry's host or a path of the machine that it was written on.
+//! Checks that no file contains a package registry's host or a path of a developer's machine.
 
 use super::{Finding, Source};
 
-// Spelt in halves, so that this file does not find itself.
+// Split in two, so that this file does not match itself.
 const HOSTS: &[&str] = &[
     concat!("index.", "crates.io"),
     concat!("static.", "crates.io"),
@@ -21,7 +21,7 @@ const PATHS: &[&str] = &[
     concat!("/opt/", "wheels"),
 ];
 
-/// Every line that names one.
+/// Returns every line that contains one.
 pub fn check(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for source in sources {
@@ -29,8 +29,8 @@ pub fn check(sources: &[Source]) -> Vec<Finding> {
         for (number, line) in text.lines().enumerate() {
             for word in HOSTS.iter().chain(PATHS) {
                 if mentions(line, word) {
-                    let what = format!("names `{word}`: take it out");
-                    findings.push(Finding::new(format!("{}:{}", source.path, number + 1), what));
+                    let message = format!("contains `{word}`: remove it");
+                    findings.push(Finding::new(format!("{}:{}", source.path, number + 1), message));
                 }
             }
         }
@@ -38,7 +38,7 @@ pub fn check(sources: &[Source]) -> Vec<Finding> {
     findings
 }
 
-/// A path counts only where it begins, not inside of a longer one.
+/// A path matches only at its start, not inside a longer path.
 fn mentions(line: &str, word: &str) -> bool {
     line.match_indices(word).any(|(at, _)| {
         !word.starts_with('/')

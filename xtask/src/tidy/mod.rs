@@ -1,7 +1,8 @@
-//! `cargo xtask tidy`: the project's rules that no compiler checks. Every finding names its place and what to do.
+//! `cargo xtask tidy`: checks the project rules that the compiler cannot. Each finding gives its location and
+//! the fix.
 
-mod arrows;
 mod files;
+mod layers;
 mod leaks;
 mod modules;
 
@@ -13,19 +14,19 @@ use anyhow::{Context, Result, bail};
 
 use ottla_harness::process;
 
-/// One thing that is not as it should be.
+/// A violation of a rule.
 struct Finding {
     place: String,
-    what: String,
+    message: String,
 }
 
 impl Finding {
-    fn new(place: impl Into<String>, what: impl Into<String>) -> Finding {
-        Finding { place: place.into(), what: what.into() }
+    fn new(place: impl Into<String>, message: impl Into<String>) -> Finding {
+        Finding { place: place.into(), message: message.into() }
     }
 }
 
-/// A file of the tree: its path from the root, and its text when it is text.
+/// A repository file: its path from the root, and its contents if they are UTF-8.
 struct Source {
     path: String,
     text: Option<String>,
@@ -33,16 +34,16 @@ struct Source {
 
 /// Checks everything; prints all findings before it fails.
 pub fn run() -> Result<()> {
-    let metadata = arrows::metadata()?;
+    let metadata = layers::metadata()?;
     let sources = sources()?;
-    let mut findings = arrows::check(&metadata)?;
-    let crates = arrows::names(&metadata)?;
-    findings.extend(arrows::manifests(&sources, &crates));
+    let mut findings = layers::check(&metadata)?;
+    let crates = layers::names(&metadata)?;
+    findings.extend(layers::manifests(&sources, &crates));
     findings.extend(files::check(&sources));
     findings.extend(modules::check(&sources));
     findings.extend(leaks::check(&sources));
     for finding in &findings {
-        println!("{}: {}", finding.place, finding.what);
+        println!("{}: {}", finding.place, finding.message);
     }
     if !findings.is_empty() {
         bail!("tidy: {} findings", findings.len());
@@ -51,16 +52,16 @@ pub fn run() -> Result<()> {
     Ok(())
 }
 
-/// Every file that is in the repository or would be with the next `git add`.
+/// Returns the tracked files, and the untracked files that are not ignored.
 fn sources() -> Result<Vec<Source>> {
     let mut git = Command::new("git");
     git.current_dir(process::root()).args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"]);
-    let list = process::checked(&mut git, Duration::from_secs(60))
-        .context("tidy reads the list of files from git")?;
+    let list =
+        process::checked(&mut git, Duration::from_secs(60)).context("failed to list the files with git")?;
     let mut sources = Vec::new();
     for path in list.split('\0').filter(|p| !p.is_empty()) {
         let file: PathBuf = process::root().join(path);
-        // Deleted and not yet committed, or a link.
+        // The file was deleted but the deletion is not committed, or it is a link.
         let Ok(bytes) = std::fs::read(&file) else { continue };
         sources.push(Source { path: path.to_owned(), text: String::from_utf8(bytes).ok() });
     }

@@ -1,16 +1,17 @@
-//! Which module of a crate may use which: an order inside the crate, as `arrows` has one between the crates.
+//! Checks the dependencies between the modules of a crate, as `layers` does between crates.
 
 use super::files::first_test_line;
 use super::{Finding, Source};
 
-/// A module at the root of a crate, and those that it may use. They stand before it in their table: so there is no circle.
+/// A top-level module and the modules that it may use. Those must come earlier in the table, which rules out
+/// cycles.
 type Module = (&'static str, &'static [&'static str]);
 
-/// The crates whose modules have an order.
+/// The crates whose modules are ordered.
 const CRATES: &[(&str, &[Module])] = &[("crates/broker", BROKER), ("crates/system-tests", SYSTEM_TESTS)];
 
-/// From what every part of a node stands on, by what it holds and whom it asks, to what clients meet and what puts it all
-/// together. `docs/ARCHITECTURE.md` says what each is.
+/// The broker's modules, from the foundations through state and cluster communication to request handling and
+/// node assembly. `docs/ARCHITECTURE.md` describes each.
 const BROKER: &[Module] = &[
     ("start_error", &[]),
     ("lifecycle", &[]),
@@ -137,7 +138,7 @@ const ALL_BUT_NODE: &[&str] = &[
     "telemetry",
 ];
 
-/// First what the judges stand on, then the judges, who do not use one another.
+/// The support modules first, then the test suites.
 const SYSTEM_TESTS: &[Module] = &[
     ("process", &[]),
     ("build", &[]),
@@ -160,15 +161,15 @@ const SYSTEM_TESTS: &[Module] = &[
     ("share_members", &["peers", "programs"]),
     ("clients", &["install", "machine", "peers", "process"]),
     ("fixtures", &[]),
-    ("bench", GROUND),
-    ("chaos", GROUND),
-    ("compat", GROUND),
-    ("docs", GROUND),
-    ("it", GROUND),
+    ("bench", SUPPORT),
+    ("chaos", SUPPORT),
+    ("compat", SUPPORT),
+    ("docs", SUPPORT),
+    ("it", SUPPORT),
     ("fuzz", &["compat", "machine", "process", "schema", "tally"]),
 ];
 
-const GROUND: &[&str] = &[
+const SUPPORT: &[&str] = &[
     "batch",
     "build",
     "certificates",
@@ -192,11 +193,11 @@ const GROUND: &[&str] = &[
     "word_count",
 ];
 
-/// Every use of a module that its user's row does not have.
+/// Returns every use of a module that the table does not allow.
 pub fn check(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (dir, table) in CRATES {
-        findings.extend(circles(table).into_iter().map(|what| Finding::new(*dir, what)));
+        findings.extend(cycles(table).into_iter().map(|message| Finding::new(*dir, message)));
         let root = format!("{dir}/src/");
         for source in sources {
             let Some(path) = source.path.strip_prefix(&root).and_then(|path| path.strip_suffix(".rs")) else {
@@ -205,37 +206,38 @@ pub fn check(sources: &[Source]) -> Vec<Finding> {
             let text = source.text.as_deref().unwrap_or_default();
             let faults = file(table, path, text);
             findings.extend(
-                faults.into_iter().map(|(line, what)| Finding::new(format!("{}:{line}", source.path), what)),
+                faults
+                    .into_iter()
+                    .map(|(line, message)| Finding::new(format!("{}:{line}", source.path), message)),
             );
         }
     }
     findings
 }
 
-/// Rows that name a module which does not stand before them.
-fn circles(table: &[Module]) -> Vec<String> {
+/// Returns the rows that use a module which does not come before them.
+fn cycles(table: &[Module]) -> Vec<String> {
     let mut found = Vec::new();
     for (at, (name, uses)) in table.iter().enumerate() {
         for used in uses.iter().filter(|used| !table[..at].iter().any(|(before, _)| before == *used)) {
-            found.push(format!(
-                "`{name}` may use `{used}`, which does not stand before it: that closes a circle"
-            ));
+            found
+                .push(format!("`{name}` lists `{used}`, which does not come before it: this allows a cycle"));
         }
     }
     found
 }
 
-/// What one file uses and may not, by line. `path` begins at the crate's root and has no suffix.
+/// Returns the forbidden uses in one file, by line. `path` is relative to `src` and has no extension.
 fn file(table: &[Module], path: &str, text: &str) -> Vec<(usize, String)> {
     let mut place: Vec<&str> = path.split('/').filter(|part| *part != "mod").collect();
-    // The root puts the modules together; tests do what they like.
+    // The crate root and tests may use any module.
     if matches!(place[..], ["lib" | "main"]) || place.contains(&"tests") {
         return Vec::new();
     }
     place.retain(|part| !part.is_empty());
     let Some(own) = place.first() else { return Vec::new() };
     let Some((_, allowed)) = table.iter().find(|(name, _)| name == own) else {
-        return vec![(1, format!("the module `{own}` has no row in xtask/src/tidy/modules.rs: give it one"))];
+        return vec![(1, format!("the module `{own}` has no row in xtask/src/tidy/modules.rs: add one"))];
     };
     let mut found = Vec::new();
     for (line, used) in uses(text, place.len()) {
@@ -248,7 +250,7 @@ fn file(table: &[Module], path: &str, text: &str) -> Vec<(usize, String)> {
     found
 }
 
-/// The names at the crate's root that a file `depth` modules below it uses, with their lines.
+/// Returns the top-level names, with line numbers, that a file `depth` modules below the crate root uses.
 fn uses(text: &str, depth: usize) -> Vec<(usize, String)> {
     let code: Vec<&str> = text
         .lines()
@@ -269,7 +271,7 @@ fn uses(text: &str, depth: usize) -> Vec<(usize, String)> {
     found
 }
 
-/// `a` of `a::b`; `a` and `c` of `{a::{b, d}, c}`.
+/// Returns the first segment of each path: `a` for `a::b`; `a` and `c` for `{a::{b, d}, c}`.
 fn first_names(path: &str) -> Vec<String> {
     let name = |text: &str| -> String {
         text.trim_start().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect()
@@ -300,17 +302,17 @@ mod tests {
     const TABLE: &[Module] = &[("low", &[]), ("middle", &["low"]), ("high", &["low", "middle"])];
 
     #[test]
-    fn the_tables_have_no_circle_and_one_is_found() {
+    fn tables_are_acyclic_and_cycles_are_detected() {
         for (dir, table) in CRATES {
-            assert_eq!(circles(table), Vec::<String>::new(), "{dir}");
+            assert_eq!(cycles(table), Vec::<String>::new(), "{dir}");
         }
-        assert_eq!(circles(&[("it", &["compat"]), ("compat", &["it"])]).len(), 1);
-        assert_eq!(circles(&[("a", &["c"]), ("b", &["a"]), ("c", &["b"])]).len(), 1);
-        assert_eq!(circles(&[("a", &["a"])]).len(), 1);
+        assert_eq!(cycles(&[("it", &["compat"]), ("compat", &["it"])]).len(), 1);
+        assert_eq!(cycles(&[("a", &["c"]), ("b", &["a"]), ("c", &["b"])]).len(), 1);
+        assert_eq!(cycles(&[("a", &["a"])]).len(), 1);
     }
 
     #[test]
-    fn whichever_file_closes_a_circle_is_named_with_its_line() {
+    fn forbidden_use_is_reported_with_its_line() {
         assert!(file(TABLE, "middle", "//! Head.\nuse crate::low::Thing;\n").is_empty());
         let found = file(TABLE, "low/deep", "//! Head.\nuse crate::middle::Thing;\n");
         assert_eq!(found.len(), 1);

@@ -1,4 +1,4 @@
-//! The protocol's schema (`crates/protocol/schema`): what code is generated from, and what the judges of that code read.
+//! Loads the protocol schema (`crates/protocol/schema`) for the code generator and the compatibility tests.
 
 mod text;
 
@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use crate::process;
 pub use text::*;
 
-/// The schema's files and the module that each becomes.
+/// The schema's files and the module generated from each.
 const FAMILIES: [(&str, &str); 5] = [
     ("rpc", "messages"),
     ("metadata.schema", "metadata_records"),
@@ -18,7 +18,7 @@ const FAMILIES: [(&str, &str); 5] = [
     ("consumer_protocol.schema", "consumer_protocol"),
 ];
 
-/// Every message, by family, in the order of files and lines.
+/// Returns all messages, grouped by module, in file and line order.
 pub fn load() -> Result<Vec<(&'static str, Vec<Message>)>> {
     FAMILIES
         .iter()

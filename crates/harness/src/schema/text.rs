@@ -4,7 +4,7 @@ use std::fmt;
 
 use anyhow::{Context, Result, anyhow, bail};
 
-/// The versions `min..=max` of a message in which something holds; `max` is [`OPEN`] for `A+`.
+/// An inclusive range of message versions. `max` is [`OPEN`] for `A+`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
     pub min: i16,
@@ -28,7 +28,7 @@ impl Versions {
         if let Some((min, max)) = text.split_once('-') {
             return Ok(Versions { min: min.parse()?, max: max.parse()? });
         }
-        let only = text.parse().with_context(|| format!("'{text}' is no version range"))?;
+        let only = text.parse().with_context(|| format!("'{text}' is not a version range"))?;
         Ok(Versions { min: only, max: only })
     }
 
@@ -100,7 +100,7 @@ impl Type {
 #[derive(Clone, Debug)]
 pub struct Field {
     pub name: String,
-    /// Its name in Rust, where Kafka has renamed it since.
+    /// The Rust name, if Kafka has renamed the field.
     #[allow(dead_code)]
     pub named: Option<String>,
     pub ty: Type,
@@ -108,15 +108,16 @@ pub struct Field {
     /// The versions in which the field may be null ([`Versions::NONE`] when never).
     pub nullable: Versions,
     pub tag: Option<u32>,
-    /// The versions in which the field rides in the tagged block.
+    /// The versions in which the field is a tagged field.
     pub tagged: Versions,
     pub default: Option<String>,
     pub ignorable: bool,
-    /// Part of the array's key (told by the schema, used by the comparison with Kafka's own schemas).
+    /// Whether the field is part of the array's key (Kafka's `mapKey`). Used only to compare with Kafka's
+    /// schemas.
     #[allow(dead_code)]
     pub map_key: bool,
     pub inflexible: bool,
-    /// Only the borrowed form has it; the owned one writes its default.
+    /// Whether only the borrowed form has the field. The owned form writes the default.
     pub view: bool,
 }
 
@@ -136,7 +137,7 @@ pub struct Message {
     pub listeners: Vec<String>,
     pub unstable: bool,
     pub fields: Vec<Field>,
-    /// Every struct of the message, in the order in which the text names them.
+    /// All structs of the message, in schema order.
     pub structs: Vec<Struct>,
 }
 

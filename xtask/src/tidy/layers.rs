@@ -1,4 +1,4 @@
-//! Which crate may depend on which: the floors of `docs/ARCHITECTURE.md`, checked against `cargo metadata`.
+//! Checks the dependencies in `cargo metadata` against the layers in `docs/ARCHITECTURE.md`.
 
 use std::time::Duration;
 
@@ -8,49 +8,49 @@ use serde_json::Value;
 use super::{Finding, Source};
 use ottla_harness::process;
 
-/// A crate of the workspace: its floor, and the crates on lower floors that it may use (`None`: all of them).
-struct Room {
+/// A workspace crate, its layer, and the crates in lower layers that it may use (`None`: all of them).
+struct CrateRule {
     name: &'static str,
-    floor: u8,
+    layer: u8,
     uses: Option<&'static [&'static str]>,
 }
 
-const fn room(name: &'static str, floor: u8, uses: Option<&'static [&'static str]>) -> Room {
-    Room { name, floor, uses }
+const fn rule(name: &'static str, layer: u8, uses: Option<&'static [&'static str]>) -> CrateRule {
+    CrateRule { name, layer, uses }
 }
 
-/// What all floors stand on: ids and the like.
-const GROUND: &str = "ottla-base";
+/// Ids and other basic types, which every layer may use.
+const BASE: &str = "ottla-base";
 
 /// The calls that differ between operating systems. Only the crates in [`PLATFORM_USERS`] may depend on it.
 const PLATFORM: &str = "ottla-platform";
 const PLATFORM_USERS: &[&str] =
     &["ottla-log", "ottla-broker", "ottla-tools", "ottla-server", "ottla-testing", LOCAL_CLUSTER];
 
-const ROOMS: &[Room] = &[
-    room(GROUND, 0, Some(&[])),
-    room(PLATFORM, 0, Some(&[])),
-    room("ottla-pattern", 0, Some(&[])),
-    room("ottla-records", 0, Some(&[])),
-    room("ottla-protocol", 0, Some(&[])),
-    room("ottla-log", 1, Some(&["ottla-records"])),
-    room("ottla-raft", 1, Some(&[])),
-    room("ottla-coordinator", 1, Some(&["ottla-protocol", "ottla-records"])),
-    room("ottla-groups", 2, Some(&["ottla-coordinator", "ottla-pattern", "ottla-protocol", "ottla-records"])),
-    room("ottla-transactions", 2, Some(&["ottla-coordinator", "ottla-protocol", "ottla-records"])),
-    room("ottla-share", 2, Some(&["ottla-coordinator", "ottla-protocol", "ottla-records"])),
-    room("ottla-metadata", 1, Some(&["ottla-protocol"])),
-    room("ottla-config", 1, Some(&["ottla-pattern"])),
-    room("ottla-security", 1, Some(&["ottla-pattern", "ottla-protocol"])),
-    room("ottla-replication", 1, Some(&[])),
-    room("ottla-quorum", 2, Some(&["ottla-raft", "ottla-log", "ottla-records"])),
-    room(
+const RULES: &[CrateRule] = &[
+    rule(BASE, 0, Some(&[])),
+    rule(PLATFORM, 0, Some(&[])),
+    rule("ottla-pattern", 0, Some(&[])),
+    rule("ottla-records", 0, Some(&[])),
+    rule("ottla-protocol", 0, Some(&[])),
+    rule("ottla-log", 1, Some(&["ottla-records"])),
+    rule("ottla-raft", 1, Some(&[])),
+    rule("ottla-coordinator", 1, Some(&["ottla-protocol", "ottla-records"])),
+    rule("ottla-groups", 2, Some(&["ottla-coordinator", "ottla-pattern", "ottla-protocol", "ottla-records"])),
+    rule("ottla-transactions", 2, Some(&["ottla-coordinator", "ottla-protocol", "ottla-records"])),
+    rule("ottla-share", 2, Some(&["ottla-coordinator", "ottla-protocol", "ottla-records"])),
+    rule("ottla-metadata", 1, Some(&["ottla-protocol"])),
+    rule("ottla-config", 1, Some(&["ottla-pattern"])),
+    rule("ottla-security", 1, Some(&["ottla-pattern", "ottla-protocol"])),
+    rule("ottla-replication", 1, Some(&[])),
+    rule("ottla-quorum", 2, Some(&["ottla-raft", "ottla-log", "ottla-records"])),
+    rule(
         "ottla-replica",
         2,
         Some(&["ottla-config", "ottla-log", "ottla-protocol", "ottla-records", "ottla-replication"]),
     ),
-    room("ottla-client", 2, Some(&["ottla-config", "ottla-protocol", "ottla-records", "ottla-security"])),
-    room(
+    rule("ottla-client", 2, Some(&["ottla-config", "ottla-protocol", "ottla-records", "ottla-security"])),
+    rule(
         "ottla-controller",
         3,
         Some(&[
@@ -62,9 +62,9 @@ const ROOMS: &[Room] = &[
             "ottla-replication",
         ]),
     ),
-    room("ottla-raft-grpc", 3, Some(&["ottla-quorum", "ottla-raft", "ottla-log"])),
-    room("ottla-broker", 4, None),
-    room(
+    rule("ottla-raft-grpc", 3, Some(&["ottla-quorum", "ottla-raft", "ottla-log"])),
+    rule("ottla-broker", 4, None),
+    rule(
         "ottla-record-tools",
         3,
         Some(&[
@@ -76,26 +76,26 @@ const ROOMS: &[Room] = &[
             "ottla-security",
         ]),
     ),
-    room("ottla-tools", 4, None),
-    room("ottla-ops", 4, Some(&["ottla-client", "ottla-protocol", "ottla-records"])),
-    room("ottla-server", 5, None),
-    room("ottla-testing", 5, None),
+    rule("ottla-tools", 4, None),
+    rule("ottla-ops", 4, Some(&["ottla-client", "ottla-protocol", "ottla-records"])),
+    rule("ottla-server", 5, None),
+    rule("ottla-testing", 5, None),
 ];
 
-/// Packages beside the floors: nothing on the floors depends on them.
-const BESIDE: &[&str] = &["xtask", "ottla-sim", HARNESS, SYSTEM_TESTS, LOCAL_CLUSTER];
+/// Packages outside the layers. Except for [`LOCAL_CLUSTER`], no layered crate may depend on them.
+const UNLAYERED: &[&str] = &["xtask", "ottla-sim", HARNESS, SYSTEM_TESTS, LOCAL_CLUSTER];
 
 /// Code shared by `xtask` and the system tests.
 const HARNESS: &str = "ottla-harness";
 
-/// What judges the program as a user meets it: `cargo xtask` calls it, and it knows no crate of the floors.
+/// The black-box tests of the binary. `cargo xtask` runs them, and they link no layered crate.
 const SYSTEM_TESTS: &str = "ottla-system-tests";
 
-/// Stands beside them too; `ottla dev` is three processes that it keeps, and examples show such clusters.
+/// Also outside the layers. It supervises the processes of `ottla dev`, and the examples use it too.
 const LOCAL_CLUSTER: &str = "ottla-local-cluster";
 
-/// External crates that only some rooms may name outside of their tests.
-const KEPT_TO: &[(&str, &[&str])] = &[
+/// Third-party crates that only the listed crates may use outside tests.
+const RESTRICTED: &[(&str, &[&str])] = &[
     (
         "tokio",
         &[
@@ -117,7 +117,7 @@ const KEPT_TO: &[(&str, &[&str])] = &[
     ("rustls", &["ottla-security"]),
 ];
 
-/// `cargo metadata` of the workspace, without what it depends on.
+/// Returns the workspace's `cargo metadata`, without dependencies.
 pub fn metadata() -> Result<Value> {
     let mut cargo = process::cargo();
     cargo.args(["metadata", "--no-deps", "--format-version", "1", "--offline"]);
@@ -134,80 +134,84 @@ pub fn names(metadata: &Value) -> Result<Vec<String>> {
     Ok(packages(metadata)?.iter().filter_map(|p| p["name"].as_str().map(str::to_owned)).collect())
 }
 
-/// Every arrow that is not allowed.
+/// Returns every forbidden dependency.
 pub fn check(metadata: &Value) -> Result<Vec<Finding>> {
     let names = names(metadata)?;
     let mut findings = Vec::new();
     for package in packages(metadata)? {
         let name = package["name"].as_str().context("a package has a name")?;
         let example = package["manifest_path"].as_str().is_some_and(|p| p.contains("/examples/"));
-        if !example && !BESIDE.contains(&name) && !ROOMS.iter().any(|r| r.name == name) {
-            findings.push(Finding::new(name, "has no floor: give it one in xtask/src/tidy/arrows.rs"));
+        if !example && !UNLAYERED.contains(&name) && !RULES.iter().any(|r| r.name == name) {
+            findings.push(Finding::new(name, "has no layer: add it to xtask/src/tidy/layers.rs"));
         }
         for dependency in package["dependencies"].as_array().into_iter().flatten() {
             let to = dependency["name"].as_str().context("a dependency has a name")?;
             let kind = dependency["kind"].as_str().unwrap_or("normal");
             let fault = if names.iter().any(|n| n == to) {
-                inside(name, to, kind, example)
+                check_internal(name, to, kind, example)
             } else {
-                outside(name, to, kind, example)
+                check_external(name, to, kind, example)
             };
-            findings.extend(fault.map(|what| Finding::new(name, what)));
+            findings.extend(fault.map(|message| Finding::new(name, message)));
         }
     }
     Ok(findings)
 }
 
-/// An arrow between two of our crates.
-fn inside(from: &str, to: &str, kind: &str, example: bool) -> Option<String> {
-    let arrow = format!("{kind} dependency on {to}");
+/// Checks a dependency between two workspace crates.
+fn check_internal(from: &str, to: &str, kind: &str, example: bool) -> Option<String> {
+    let dependency = format!("{kind} dependency on {to}");
     if to == PLATFORM {
         let allowed = PLATFORM_USERS.contains(&from);
-        return (!allowed).then(|| format!("{arrow}: only {} may use it", PLATFORM_USERS.join(", ")));
+        return (!allowed).then(|| format!("{dependency}: only {} may use it", PLATFORM_USERS.join(", ")));
     }
-    // The simulator runs the machines of the floors; the others know only what a user sees.
-    if from == "ottla-sim" && ROOMS.iter().any(|room| room.name == to && room.floor <= 3) {
+    // The simulator runs the state machines of the lower layers; the other test packages see only what a user
+    // sees.
+    if from == "ottla-sim" && RULES.iter().any(|rule| rule.name == to && rule.layer <= 3) {
         return None;
     }
     if matches!((from, to), ("xtask" | SYSTEM_TESTS, HARNESS) | (SYSTEM_TESTS, LOCAL_CLUSTER)) {
         return None;
     }
-    if BESIDE.contains(&from) {
-        return Some(format!("{arrow}: it depends on none of our crates"));
+    if UNLAYERED.contains(&from) {
+        return Some(format!("{dependency}: this package may not depend on other workspace crates"));
     }
     if to == LOCAL_CLUSTER && (example || matches!(from, "ottla-server" | "ottla-testing")) {
         return None;
     }
-    let Some(target) = ROOMS.iter().find(|r| r.name == to) else {
-        return Some(format!("{arrow}: nothing depends on what stands beside the floors"));
+    let Some(target) = RULES.iter().find(|r| r.name == to) else {
+        return Some(format!("{dependency}: packages outside the layers may not be dependencies"));
     };
-    let Some(source) = ROOMS.iter().find(|r| r.name == from) else {
-        return (!example).then(|| format!("{arrow}: its own floor is unknown"));
+    let Some(source) = RULES.iter().find(|r| r.name == from) else {
+        return (!example).then(|| format!("{dependency}: this package has no layer"));
     };
-    if to == GROUND && from != GROUND {
+    if to == BASE && from != BASE {
         return None;
     }
-    if target.floor >= source.floor {
-        return Some(format!("{arrow}: floor {} may not look at floor {}", source.floor, target.floor));
+    if target.layer >= source.layer {
+        return Some(format!(
+            "{dependency}: layer {} may not depend on layer {}",
+            source.layer, target.layer
+        ));
     }
     match source.uses {
-        // What only the tests use may be anything lower.
+        // Tests may use any crate of a lower layer.
         Some(uses) if kind == "normal" && !uses.contains(&to) => Some(format!(
-            "{arrow}: it may use only {}",
+            "{dependency}: it may use only {}",
             if uses.is_empty() { "nothing".into() } else { uses.join(", ") }
         )),
         _ => None,
     }
 }
 
-/// An arrow to a crate of others.
-fn outside(from: &str, to: &str, kind: &str, example: bool) -> Option<String> {
-    let (_, rooms) = KEPT_TO.iter().find(|(name, _)| *name == to)?;
-    let allowed = kind == "dev" || example || rooms.contains(&from);
-    (!allowed).then(|| format!("{kind} dependency on {to}: only {} may name it", rooms.join(", ")))
+/// Checks a dependency on a third-party crate.
+fn check_external(from: &str, to: &str, kind: &str, example: bool) -> Option<String> {
+    let (_, users) = RESTRICTED.iter().find(|(name, _)| *name == to)?;
+    let allowed = kind == "dev" || example || users.contains(&from);
+    (!allowed).then(|| format!("{kind} dependency on {to}: only {} may use it", users.join(", ")))
 }
 
-/// What every manifest of a crate says.
+/// Checks the keys that every crate's manifest must have.
 pub fn manifests(sources: &[Source], crates: &[String]) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut seen = 0;
@@ -219,14 +223,14 @@ pub fn manifests(sources: &[Source], crates: &[String]) -> Vec<Finding> {
         seen += 1;
         for line in ["version.workspace = true", "edition.workspace = true", "license.workspace = true"] {
             if !text.contains(line) {
-                findings.push(Finding::new(&source.path, format!("says `{line}`")));
+                findings.push(Finding::new(&source.path, format!("must contain `{line}`")));
             }
         }
         if !text.contains("[lints]\nworkspace = true") {
-            findings.push(Finding::new(&source.path, "takes the workspace's lints"));
+            findings.push(Finding::new(&source.path, "must inherit the workspace's lints"));
         }
         if !text.lines().any(|l| l.starts_with("description = \"")) {
-            findings.push(Finding::new(&source.path, "has a description"));
+            findings.push(Finding::new(&source.path, "must have a description"));
         }
     }
     if seen < crates.len() {
@@ -248,18 +252,18 @@ mod tests {
 
     fn faults(from: &str, dependencies: Value) -> Vec<String> {
         let mut packages: Vec<Value> =
-            ROOMS.iter().filter(|r| r.name != from).map(|r| package(r.name, serde_json::json!([]))).collect();
+            RULES.iter().filter(|r| r.name != from).map(|r| package(r.name, serde_json::json!([]))).collect();
         packages.push(package(LOCAL_CLUSTER, serde_json::json!([])));
         if from != "xtask" {
             packages.push(package("xtask", serde_json::json!([])));
         }
         packages.push(package(from, dependencies));
         let findings = check(&serde_json::json!({ "packages": packages })).expect("well formed");
-        findings.into_iter().map(|f| f.what).collect()
+        findings.into_iter().map(|f| f.message).collect()
     }
 
     #[test]
-    fn arrows_point_down_and_only_where_the_table_says() {
+    fn only_listed_dependencies_on_lower_layers_are_allowed() {
         use serde_json::json;
         assert!(faults("ottla-log", json!([{"name": "ottla-records", "kind": null}])).is_empty());
         assert_eq!(faults("ottla-log", json!([{"name": "ottla-protocol", "kind": null}])).len(), 1);
@@ -280,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn some_crates_of_others_are_kept_to_some_rooms() {
+    fn some_external_crates_are_restricted() {
         use serde_json::json;
         assert_eq!(faults("ottla-quorum", json!([{"name": "tokio", "kind": null}])).len(), 1);
         assert!(faults("ottla-quorum", json!([{"name": "anyhow", "kind": "dev"}])).is_empty());
