@@ -29,7 +29,9 @@ impl Durable {
     pub fn election(disk: &SimDisk) -> Durable {
         let path = PARTITION.join(state_file::FILE_NAME);
         let bytes = disk.durable(&path, <[u8]>::to_vec);
-        Durable::Election(bytes.and_then(|bytes| state_file::parse(&String::from_utf8_lossy(&bytes)).ok()))
+        Durable::Election(
+            bytes.and_then(|bytes| state_file::parse_line(&String::from_utf8_lossy(&bytes)).ok()),
+        )
     }
 
     /// Reads the durable log end offset.

@@ -137,7 +137,7 @@ impl Host {
         let log_dir = LogDir::open(Path::new(DIRECTORY), options)?;
         let clean = log_dir.clean_shutdown()?.is_some();
         // Remove the marker as the server does, because the process may crash from here on.
-        log_dir.forget_clean_shutdown()?;
+        log_dir.remove_clean_shutdown_marker()?;
         let config = ReplicaConfig {
             log_dir: log_dir.clone(),
             clean,
@@ -169,7 +169,7 @@ impl Host {
 
     /// Cancels all disk faults.
     pub fn forgive_disk(&mut self) {
-        self.disk.forgive();
+        self.disk.clear_faults();
         self.struck = None;
     }
 

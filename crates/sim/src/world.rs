@@ -266,7 +266,7 @@ impl World {
         let (time, syncs) = (host.time(self.now), host.disk.syncs());
         host.disk.set_time(time.wall);
         let Some(replica) = &mut host.replica else { return };
-        let done = act(replica, time).and_then(|()| replica.settle(time));
+        let done = act(replica, time).and_then(|()| replica.process_effects(time));
         let took = host.sync_ms * (host.disk.syncs() - syncs) as i64;
         host.held_until = host.held_until.max(self.now + took);
         if let Err(error) = done {

@@ -1,7 +1,7 @@
 //! Log compaction, run in steps as in the broker, so that any event can occur between two steps.
 
 use ottla_log::{CheckpointKind, Error, FlushWork, Flushed};
-use ottla_replica::{Cleaning, Holder, Replica, Turn};
+use ottla_replica::{Cleaning, CleaningStep, Replica, ReplicaOwner};
 
 use super::ask::Key;
 use super::node::{Process, Under};
@@ -11,13 +11,13 @@ use super::world::{OFFSETS, STATES, World};
 const COORDINATORS_BYTES: u32 = 400;
 
 /// Gives the cleaner access to a partition of a process.
-struct Held<'a> {
+struct CompactedReplica<'a> {
     process: &'a mut Process,
     key: Key,
     wall_ms: i64,
 }
 
-impl Holder for Held<'_> {
+impl ReplicaOwner for CompactedReplica<'_> {
     fn lend<R>(&mut self, act: impl FnOnce(&mut Replica) -> R) -> Option<R> {
         self.process.partitions.get_mut(&self.key).map(|partition| act(&mut partition.replica))
     }
@@ -67,15 +67,15 @@ impl World {
         let deletions = deletions.unwrap_or_else(|| self.rules.compaction_begins(partition, under.since_ms));
         let before: Vec<(i64, u32)> = partition.log().segments().collect();
         let mut compactor = std::mem::replace(&mut process.compactor, ottla_log::Compactor::new(0, 0.9, 0));
-        let mut held = Held { process, key, wall_ms: time.wall };
-        let turn = under.cleaning.turn(&mut held, &mut compactor, &mut |_| !is_ended);
+        let mut held = CompactedReplica { process, key, wall_ms: time.wall };
+        let turn = under.cleaning.step(&mut held, &mut compactor, &mut |_| !is_ended);
         process.compactor = compactor;
         let done = process.dir.check().and_then(|()| {
             turn.map_err(|error| error.to_string()).or_else(|why| {
                 // A read failed, so the log is unchanged.
                 let reason = self.nodes[node].has_reason_to_stop();
                 assert!(reason, "invariant 40 broken: node {} cannot compact -{}: {why}", node + 1, key.1);
-                Ok(Turn::Stopped)
+                Ok(CleaningStep::Stopped)
             })
         });
         under.rests_until =
@@ -91,13 +91,15 @@ impl World {
         let partition = process.partitions.get(&key);
         under.is_changed |= partition.is_some_and(|it| !it.log().segments().eq(before.iter().copied()));
         // Intermediate states are covered by the periodic audit.
-        if let Some(partition) = partition.filter(|_| under.is_changed && !matches!(turn, Turn::GoesOn)) {
+        if let Some(partition) =
+            partition.filter(|_| under.is_changed && !matches!(turn, CleaningStep::GoesOn))
+        {
             self.rules.compacted(node, partition, &deletions, under.since_ms);
         }
         under.deletions = Some(deletions);
         match turn {
-            Turn::GoesOn => process.cleaning = Some(under),
-            Turn::Done(done) => {
+            CleaningStep::GoesOn => process.cleaning = Some(under),
+            CleaningStep::Done(done) => {
                 let (from, to) = done.dirty;
                 let (kept, read) = (done.counts.records_kept, done.counts.records_read);
                 self.note(format_args!(
@@ -106,7 +108,7 @@ impl World {
                     key.1
                 ));
             }
-            Turn::Stopped => {}
+            CleaningStep::Stopped => {}
         }
         self.tell(node, key);
     }

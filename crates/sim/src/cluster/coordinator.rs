@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_coordinator::{CoordinatorShard, Journal, Keeper, Moment, TransactionCheck};
+use ottla_coordinator::{CoordinatorShard, Journal, Moment, ShardDriver, TransactionCheck};
 use ottla_groups::consumer::{ConsumerConfig, VisibleTopics};
 use ottla_groups::share::{ShareConfig, ShareRequest};
 use ottla_groups::streams::StreamsConfig;
-use ottla_groups::{Assign, Client, Errand, GroupResponse, Settings};
+use ottla_groups::{Assign, BackgroundTask, Client, GroupResponse, Settings};
 use ottla_log::VerificationGuard;
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
@@ -27,9 +27,9 @@ const HEARTBEAT_MS: i32 = 400;
 
 /// A coordinator shard of any kind, with its driver.
 pub enum Coordinator {
-    Groups(Box<Keeper<ottla_groups::Shard>>),
-    Transactions(Box<Keeper<ottla_transactions::Shard>>),
-    Shares(Box<Keeper<ottla_share::Shard>>),
+    Groups(Box<ShardDriver<ottla_groups::Shard>>),
+    Transactions(Box<ShardDriver<ottla_transactions::Shard>>),
+    Shares(Box<ShardDriver<ottla_share::Shard>>),
 }
 
 /// Evaluates an expression with the driver of any coordinator.
@@ -152,7 +152,7 @@ impl Coordinator {
                 write_timeout_ms: 2_000,
                 ..ottla_transactions::Config::default()
             };
-            return Coordinator::Transactions(Box::new(Keeper::new(config, epoch)));
+            return Coordinator::Transactions(Box::new(ShardDriver::new(config, epoch)));
         }
         if topic == SHARES {
             let config = ottla_share::Config {
@@ -160,9 +160,9 @@ impl Coordinator {
                 write_timeout_ms: 2_000,
                 ..ottla_share::Config::default()
             };
-            return Coordinator::Shares(Box::new(Keeper::new(config, epoch)));
+            return Coordinator::Shares(Box::new(ShardDriver::new(config, epoch)));
         }
-        Coordinator::Groups(Box::new(Keeper::new(settings(plan, image), epoch)))
+        Coordinator::Groups(Box::new(ShardDriver::new(settings(plan, image), epoch)))
     }
 
     /// Applies a new metadata image in which the topics `changed` differ.
@@ -176,12 +176,12 @@ impl Coordinator {
         with!(self, keeper => keeper.leader_epoch())
     }
 
-    pub fn lead_on(&mut self, epoch: i32) {
-        with!(self, keeper => keeper.lead_on(epoch));
+    pub fn set_leader_epoch(&mut self, epoch: i32) {
+        with!(self, keeper => keeper.set_leader_epoch(epoch));
     }
 
     pub fn waits(&self) -> bool {
-        with!(self, keeper => keeper.waits())
+        with!(self, keeper => keeper.awaits_high_watermark())
     }
 
     pub fn next_deadline(&self) -> Option<i64> {
@@ -253,8 +253,8 @@ impl Coordinator {
             Coordinator::Groups(keeper) => {
                 let answer = |token, response| Said::Group { token, response };
                 settle(keeper, journal, now, answer, |errand| match errand {
-                    Errand::Assign(assign) => Said::Assign(assign),
-                    Errand::Resolve(resolve) => panic!("SIM: no group here asks for {resolve:?}"),
+                    BackgroundTask::Assign(assign) => Said::Assign(assign),
+                    BackgroundTask::Resolve(resolve) => panic!("SIM: no group here asks for {resolve:?}"),
                 })
             }
             Coordinator::Shares(keeper) => {
@@ -272,18 +272,18 @@ impl Coordinator {
 }
 
 fn settle<S: CoordinatorShard>(
-    keeper: &mut Keeper<S>,
+    keeper: &mut ShardDriver<S>,
     journal: Option<&mut PartitionJournal<'_, '_>>,
     now: Moment,
     answer: impl Fn(u64, S::Response) -> Said,
     errand: impl Fn(S::Errand) -> Said,
 ) -> Vec<Said> {
     let mut all = Vec::new();
-    keeper.settle(journal.map(|journal| journal as &mut dyn Journal), now, &mut |said| {
+    keeper.process_effects(journal.map(|journal| journal as &mut dyn Journal), now, &mut |said| {
         all.push(match said {
-            ottla_coordinator::Said::Reply { token, response } => answer(token, response),
-            ottla_coordinator::Said::Errand(what) => errand(what),
-            ottla_coordinator::Said::Notice(notice) => Said::Notice(notice.to_string()),
+            ottla_coordinator::ShardOutput::Reply { token, response } => answer(token, response),
+            ottla_coordinator::ShardOutput::Errand(what) => errand(what),
+            ottla_coordinator::ShardOutput::Notice(notice) => Said::Notice(notice.to_string()),
         });
     });
     all

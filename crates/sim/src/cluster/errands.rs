@@ -11,7 +11,9 @@ use ottla_protocol::messages::txn_offset_commit_response::{
 };
 use ottla_records::BatchHeader;
 use ottla_records::ids::NO_SEQUENCE;
-use ottla_transactions::{LedBy, Markers, Producer, Response, Support, TopicPartition, told_of_marker};
+use ottla_transactions::{
+    Markers, PartitionLeader, Producer, Response, Support, TopicPartition, marker_error,
+};
 
 use super::ask::{Ask, InTransaction, Key, NodeResponse, Party, Purpose, Route};
 use super::world::{OFFSETS, SHARES, STATES, World};
@@ -81,7 +83,7 @@ impl World {
         match self.leader_by_image(node, STATES, index) {
             None => self.done(node, errand, Err(ErrorCode::CoordinatorNotAvailable)),
             Some(leader) => {
-                let request = Box::new(support.question(producer, vec![at]));
+                let request = Box::new(support.verification_request(producer, vec![at]));
                 self.send_out(node, leader, Ask::Transaction { index, request }, errand);
             }
         }
@@ -97,10 +99,10 @@ impl World {
         };
         let Some(process) = &self.nodes[node].process else { return };
         let routes = markers.routes(|at| match process.image.partition(&at.topic, at.partition) {
-            None => LedBy::Deleted,
+            None => PartitionLeader::Deleted,
             Some(_) => self
                 .leader_by_image(node, &at.topic, at.partition)
-                .map_or(LedBy::Nobody, |leader| LedBy::Broker(leader as i32 + 1)),
+                .map_or(PartitionLeader::Nobody, |leader| PartitionLeader::Broker(leader as i32 + 1)),
         });
         let errand = |at| Errand::Mark {
             seat,
@@ -174,11 +176,11 @@ impl World {
                 other => panic!("SIM: unexpected response {other:?}"),
             },
             NodeResponse::Group(response) => match *response {
-                GroupResponse::EndTransaction(error) => told_of_marker(error),
+                GroupResponse::EndTransaction(error) => marker_error(error),
                 other => panic!("SIM: unexpected response {other:?}"),
             },
             NodeResponse::Produced(written) => written.err().unwrap_or(ErrorCode::None),
-            NodeResponse::NotCoordinator => told_of_marker(ErrorCode::NotCoordinator),
+            NodeResponse::NotCoordinator => marker_error(ErrorCode::NotCoordinator),
             _ => ErrorCode::NetworkException,
         };
         self.done(node, errand, if said == ErrorCode::None { Ok(()) } else { Err(said) });
@@ -199,7 +201,7 @@ impl World {
                         return self.serve(node, route, ask);
                     }
                     (Ask::Produce { .. }, Err(error)) => {
-                        NodeResponse::Produced(Err(support.told_to_producer(error)))
+                        NodeResponse::Produced(Err(support.produce_error(error)))
                     }
                     (Ask::Group { request, .. }, outcome) => {
                         let GroupRequest::TxnOffsetCommit { request, guard } = &mut **request else { return };
@@ -207,7 +209,7 @@ impl World {
                             *guard = Some(number);
                             return self.serve(node, route, ask);
                         };
-                        let error = support.told_to_committer(error);
+                        let error = support.txn_offset_commit_error(error);
                         let partition = |index| TxnOffsetCommitResponsePartition {
                             partition_index: index,
                             error_code: error.code(),

@@ -49,7 +49,7 @@ impl World {
             }
             Said::Event(event) => self.learn(node, &event),
             Said::Refused { epoch, why } => {
-                self.with_controller(node, |controller| controller.refused(epoch, &why));
+                self.with_controller(node, |controller| controller.append_failed(epoch, &why));
             }
         }
     }
@@ -235,12 +235,12 @@ fn discard(
     let is_there = match process.partitions.remove(&(topic_id, index)) {
         Some(mut partition) => {
             let log = partition.replica.end().expect("SIM: it is open");
-            let is_there = log.put_aside(&doomed)?;
+            let is_there = log.rename_for_deletion(&doomed)?;
             process.checkpoints.borrow_mut().lower(topic, index, 0, 0)?;
             is_there
         }
         None if process.unopened.holds(topic, index) => {
-            process.unopened.put_aside(topic, index);
+            process.unopened.mark_renamed(topic, index);
             process.dir.rename_partition(&partition, &doomed)?;
             true
         }

@@ -11,8 +11,8 @@ use ottla_protocol::messages::broker_registration_request::Listener;
 use ottla_protocol::messages::{
     AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest,
 };
-use ottla_replica::{Fetched, Question, Replica, alter_partition, altered_partitions};
-use ottla_replication::leader::{self, Refusal};
+use ottla_replica::{Fetched, FollowerRequest, Replica, alter_partition, altered_partitions};
+use ottla_replication::leader::{self, AlterIsrError};
 use uuid::Uuid;
 
 use super::ask::{Ask, Key, NodeResponse, Party, Purpose};
@@ -222,9 +222,9 @@ impl World {
         if let Some((_, _, late)) = process.proposing.take_if(|(_, since, _)| now - *since > PATIENCE_MS) {
             for (key, proposal) in late {
                 self.with(node, key, |partition, around| {
-                    partition.replica.answered(
+                    partition.replica.handle_alter_partition_response(
                         &proposal,
-                        leader::AlterPartitionAnswer::Refused(Refusal::Other),
+                        leader::AlterPartitionResult::Refused(AlterIsrError::Other),
                         around,
                     );
                 });
@@ -256,10 +256,12 @@ impl World {
             _ => BTreeMap::new(),
         };
         for (key, proposal) in proposals {
-            let answer =
-                answers.get(&key).cloned().unwrap_or(leader::AlterPartitionAnswer::Refused(Refusal::Other));
+            let answer = answers
+                .get(&key)
+                .cloned()
+                .unwrap_or(leader::AlterPartitionResult::Refused(AlterIsrError::Other));
             self.with(node, key, |partition, around| {
-                partition.replica.answered(&proposal, answer, around);
+                partition.replica.handle_alter_partition_response(&proposal, answer, around);
             });
         }
     }
@@ -280,16 +282,18 @@ impl World {
             return;
         }
         let asked = self.with(node, key, |partition, around| {
-            let question = partition.replica.question(around);
+            let question = partition.replica.next_request(around);
             partition.replica.follower().map(|follower| (follower.leader(), question))
         });
         let Some(Some((leader, question))) = asked else { return };
         let (ask, purpose) = match question {
-            Question::Fetch(fetch) => {
+            FollowerRequest::Fetch(fetch) => {
                 (Ask::Fetch { key, replica: id, broker_epoch, fetch }, Purpose::Fetch { key, asked: fetch })
             }
-            Question::Offset(query) => (Ask::Offset { key, query }, Purpose::Offset { key, asked: query }),
-            Question::Wait { .. } | Question::Nothing => return,
+            FollowerRequest::Offset(query) => {
+                (Ask::Offset { key, query }, Purpose::Offset { key, asked: query })
+            }
+            FollowerRequest::Wait { .. } | FollowerRequest::Nothing => return,
         };
         let number = self.send(Party::Node { index: node, incarnation }, leader as usize - 1, ask, purpose);
         let process = self.nodes[node].process.as_mut();
@@ -321,7 +325,7 @@ impl World {
                 let reached = matches!(answer, NodeResponse::Offset(_));
                 self.answered_follower(node, key, number, reached, |replica, around| {
                     let NodeResponse::Offset(answer) = answer else { return };
-                    replica.offset_answered(&asked, answer, around);
+                    replica.handle_list_offsets_response(&asked, answer, around);
                 });
             }
             Purpose::Errand => self.told_of_errand(node, number, answer),

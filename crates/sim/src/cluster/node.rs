@@ -186,7 +186,7 @@ impl Node {
         let lie_here = lie_here.filter(|it| it.kind == DirKind::Current && is_ours(&it.topic));
         let (checkpoints, unopened) =
             CheckpointFiles::read(&dir, lie_here.map(|it| (it.topic.into(), it.partition)))?;
-        dir.forget_clean_shutdown()?;
+        dir.remove_clean_shutdown_marker()?;
         let config = ReplicaConfig {
             log_dir: dir.clone(),
             clean: shutdown.is_some(),
@@ -254,7 +254,7 @@ impl Node {
 
     /// Cancels all disk faults.
     pub fn forgive_disk(&mut self) {
-        self.disk.forgive();
+        self.disk.clear_faults();
         self.struck = None;
     }
 
@@ -291,7 +291,7 @@ impl Node {
         if let Some((recovery_points, high_watermarks)) = process.closed {
             process.dir.sync_closed_logs()?;
             let mut checkpoints = process.checkpoints.into_inner();
-            let cuts = checkpoints.cuts();
+            let cuts = checkpoints.truncations();
             checkpoints.write(CheckpointKind::RecoveryPoint, recovery_points, cuts)?;
             checkpoints.write(CheckpointKind::HighWatermark, high_watermarks, cuts)?;
         }
@@ -323,7 +323,7 @@ impl Process {
             let offset = Checkpoints::of(partition.log()).of_kind(kind);
             entries.extend(offset.map(|offset| partition.entry(offset)));
         }
-        (kind, entries, self.checkpoints.borrow().cuts())
+        (kind, entries, self.checkpoints.borrow().truncations())
     }
 
     /// Writes a checkpoint, unless a log was truncated since its entries were collected.

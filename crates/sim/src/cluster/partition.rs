@@ -8,7 +8,10 @@ use ottla_config::topic::Cleanup;
 use ottla_config::{TopicConfig, TopicRules};
 use ottla_log::{CheckpointEntry, CheckpointKind, Error, FlushWork, Log, VerificationGuard};
 use ottla_protocol::ErrorCode;
-use ottla_replica::{AppendRefusal, Asker, CheckpointFiles, Effects, Host, Moment, Reader, Replica, Tools};
+use ottla_replica::{
+    AppendRejection, CheckpointFiles, CompressionBuffers, Effects, Host, OffsetSpec, Reader, Replica,
+    Requester,
+};
 use ottla_replication::follower::{Failure, Fetch, LeaderOffset, OffsetQuery, State};
 use ottla_replication::{Broker, BrokerId, Brokers};
 
@@ -165,7 +168,7 @@ impl Partition {
     /// Takes the replica's effects, and queues events for the checker in [`Partition::news`].
     pub fn take_effects(&mut self, checkpoints: &CheckpointFiles) -> Effects {
         let effects = self.replica.take_effects();
-        let says = |kind| checkpoints.says(kind, &self.topic, self.key.1).unwrap_or(0);
+        let says = |kind| checkpoints.offset(kind, &self.topic, self.key.1).unwrap_or(0);
         let (vouched, durable) = (says(CheckpointKind::RecoveryPoint), self.log().recovery_point());
         assert!(
             vouched <= durable,
@@ -225,15 +228,15 @@ impl Partition {
     ) -> Result<Written, ErrorCode> {
         let (wall_ms, guard) = (around.wall_ms, guard.map(VerificationGuard::from_number));
         let rules = self.replica.admit(all)?;
-        let appended = rules.accept(records, wall_ms, &mut Tools::default(), |accepted| {
+        let appended = rules.accept(records, wall_ms, &mut CompressionBuffers::default(), |accepted| {
             self.replica.append(accepted, wall_ms, guard, around)
         });
         let appended = appended.map_err(|refusal| match refusal {
-            AppendRefusal::Code(code) | AppendRefusal::Sequence(code, _) => code,
-            AppendRefusal::Rejected(why) => {
+            AppendRejection::Code(code) | AppendRejection::Sequence(code, _) => code,
+            AppendRejection::Rejected(why) => {
                 panic!("SIM: a simulated producer's batch was rejected: {why:?}")
             }
-            AppendRefusal::Storage(_) | AppendRefusal::Full(_) => ErrorCode::KafkaStorageError,
+            AppendRejection::Storage(_) | AppendRejection::Full(_) => ErrorCode::KafkaStorageError,
         })?;
         let (base, required) = (appended.base_offset, appended.next_offset);
         Ok(if !all || appended.committed { Written::Now { base } } else { Written::Waits { base, required } })
@@ -284,10 +287,10 @@ impl Partition {
     /// Returns the log's start or end offset.
     pub fn end_of(&mut self, query: &OffsetQuery) -> Result<i64, ErrorCode> {
         let moment = match query.which {
-            LeaderOffset::Latest => Moment::Latest,
-            LeaderOffset::Earliest => Moment::Earliest,
+            LeaderOffset::Latest => OffsetSpec::Latest,
+            LeaderOffset::Earliest => OffsetSpec::Earliest,
         };
-        let found = self.replica.offset_of(moment, Asker::Broker, query.leader_epoch)?;
+        let found = self.replica.offset_of(moment, Requester::Broker, query.leader_epoch)?;
         Ok(found.map_or(-1, |found| found.offset))
     }
 

@@ -16,7 +16,7 @@ use ottla_protocol::wire::Message;
 use ottla_protocol::{ApiKey, ErrorCode, Listener};
 use ottla_records::{BatchBuilder, NewRecord};
 use ottla_security::authorizer::{Access, Authorizer};
-use ottla_security::guard::{self, Asked, Topics, Verdict};
+use ottla_security::guard::{self, AuthorizationResult, RequestContext, Topics};
 use ottla_security::{Principal, SuperUsers};
 use uuid::Uuid;
 
@@ -60,9 +60,9 @@ impl fmt::Display for Person {
 }
 
 /// The topics that a node knows.
-struct Seen(Image);
+struct KnownTopics(Image);
 
-impl Topics for Seen {
+impl Topics for KnownTopics {
     fn name(&self, id: Uuid) -> Option<String> {
         self.0.topics.by_id(id).map(|topic| topic.name.to_string())
     }
@@ -193,10 +193,10 @@ impl World {
             host: host.clone(),
             api,
         };
-        let topics: Arc<dyn Topics> = Arc::new(Seen(process.image.clone()));
-        let asked = Asked { api, version, body: &body, listener: Listener::Broker, topics: &topics };
+        let topics: Arc<dyn Topics> = Arc::new(KnownTopics(process.image.clone()));
+        let asked = RequestContext { api, version, body: &body, listener: Listener::Broker, topics: &topics };
         let verdict = guard::check(asked, &access).expect("SIM: a valid request");
-        let is_let = !matches!(verdict, Verdict::Denied(_) | Verdict::Closed);
+        let is_let = !matches!(verdict, AuthorizationResult::Denied(_) | AuthorizationResult::Closed);
         let offset = process.image.provenance.offset;
         self.rules.lets(offset, (principal.as_str(), host), deed, self.plan.everyone, is_let);
         let who = self.people[person].to_string();

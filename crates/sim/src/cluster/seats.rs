@@ -51,7 +51,7 @@ impl World {
     /// Starts loading a shard, or updates its epoch, when the node becomes leader of its partition.
     pub(super) fn take_seat(&mut self, node: usize, key: Key, epoch: i32) {
         if let Some(seat) = self.seat(node, key) {
-            seat.coordinator.lead_on(epoch);
+            seat.coordinator.set_leader_epoch(epoch);
             return self.settle_seat(node, key);
         }
         let number = self.random.bits();
@@ -153,7 +153,7 @@ impl World {
         if let Coordinator::Transactions(keeper) = &mut seat.coordinator
             && keeper.shard().lacks_producer_id()
         {
-            keeper.shard_mut().stock(next_id);
+            keeper.shard_mut().add_producer_id(next_id);
             stocked = true;
         }
         seat.coordinator.handle(now, &name, token, asked, fresh);

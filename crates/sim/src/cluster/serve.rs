@@ -1,6 +1,6 @@
 //! Request handling: dispatches each request to the controller, a coordinator or a partition.
 
-use ottla_controller::Turn;
+use ottla_controller::DecisionContext;
 use ottla_coordinator::TransactionCheck;
 use ottla_metadata::Decision;
 use ottla_metadata::decide::{CreateContext, RegistrationContext};
@@ -172,7 +172,7 @@ impl World {
         }
         let kraft_version = process.replica.node().kraft_version();
         let mut refused = None;
-        self.with_controller(node, |controller| match controller.turn(now) {
+        self.with_controller(node, |controller| match controller.begin_decision(now) {
             Some(turn) => {
                 if let Some(decision) = decide(turn, kraft_version, ask) {
                     controller.append(decision.map(|answer| Some((route, answer))));
@@ -256,8 +256,8 @@ impl World {
 }
 
 /// Returns the active controller's decision, or `None` if this is not a controller request.
-fn decide(turn: Turn<'_>, kraft_version: i16, ask: Ask) -> Option<Decision<NodeResponse>> {
-    let Turn { controller, random, next_offset, now_ms, .. } = turn;
+fn decide(turn: DecisionContext<'_>, kraft_version: i16, ask: Ask) -> Option<Decision<NodeResponse>> {
+    let DecisionContext { controller, random, next_offset, now_ms, .. } = turn;
     Some(match ask {
         Ask::Register(request) => {
             let context = RegistrationContext {

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use ottla_groups::share::{Begin, ShareRequest};
+use ottla_groups::share::{PartitionsToInitialize, ShareRequest};
 use ottla_protocol::ErrorCode;
 use ottla_records::BatchHeader;
 use ottla_share::{
-    Acknowledged, AcquireMode, LedEffect, LedPartition, LogBatches, LogRead, Request, Response, Settings,
-    SharePartitionKey, Wanted, is_coordinator_away, told_to_member,
+    Acknowledged, AcquireLimits, AcquireMode, LeaderEffect, LeaderSharePartition, LogBatches, LogRead,
+    Request, Response, Settings, SharePartitionKey, is_coordinator_unavailable, member_error,
 };
 
 use super::ask::{Ask, Key, NodeResponse, Party, Purpose, Route};
@@ -34,7 +34,7 @@ pub struct Words {
 struct Led {
     /// Identifies this instance.
     number: u64,
-    partition: LedPartition<(Route, Words)>,
+    partition: LeaderSharePartition<(Route, Words)>,
 }
 
 /// The action to take on a share coordinator's response.
@@ -90,7 +90,12 @@ impl World {
     }
 
     /// Initializes share partitions that the share coordinator does not know yet.
-    pub(super) fn begin_shares(&mut self, node: usize, request: &ShareRequest, begin: &Begin) {
+    pub(super) fn begin_shares(
+        &mut self,
+        node: usize,
+        request: &ShareRequest,
+        begin: &PartitionsToInitialize,
+    ) {
         let ShareRequest::Heartbeat(heartbeat) = request else { return };
         for (topic_id, partition, start_offset) in &begin.partitions {
             let (group_id, topic_id, partition) = (heartbeat.group_id.clone(), *topic_id, *partition);
@@ -144,7 +149,7 @@ impl World {
             NodeResponse::NotCoordinator => Err(ErrorCode::NotCoordinator),
             _ => Err(ErrorCode::NetworkException),
         };
-        let is_away = matches!(outcome, Err(error) if is_coordinator_away(error));
+        let is_away = matches!(outcome, Err(error) if is_coordinator_unavailable(error));
         if is_away && now - questions[at].since_ms < LOOKS_MS {
             (questions[at].asked, questions[at].next_ms) = (None, now + PAUSE_MS);
             return;
@@ -179,7 +184,7 @@ impl World {
                 self.note(format_args!("{} hands out {of} from {start} on, in {epoch}", node + 1));
             }
             // The next fetch gets the error, and the one after it reads the state again.
-            Err(error) => led.partition.end(told_to_member(error)),
+            Err(error) => led.partition.end(member_error(error)),
         }
         self.settle_share(node, of);
     }
@@ -225,13 +230,13 @@ impl World {
             let (number, leader_epoch) = (led.number, led.partition.leader_epoch());
             match led.partition.next_effect() {
                 None => return,
-                Some(LedEffect::Available) => {}
+                Some(LeaderEffect::Available) => {}
                 // The simulated dead-letter queue accepts everything immediately.
-                Some(LedEffect::DeadLetter(letters)) => led.partition.dead_lettered(&[letters]),
-                Some(LedEffect::Store(request)) => {
+                Some(LeaderEffect::DeadLetter(letters)) => led.partition.dead_lettered(&[letters]),
+                Some(LeaderEffect::Store(request)) => {
                     self.ask_state(node, of.clone(), request, Then::Written(number));
                 }
-                Some(LedEffect::Reply { to: (route, words), outcome }) => {
+                Some(LeaderEffect::Reply { to: (route, words), outcome }) => {
                     if outcome.is_ok() {
                         self.rules.shares.heard(of, leader_epoch, number, &words);
                     }
@@ -261,14 +266,14 @@ impl World {
         let number = self.random.bits();
         let Some(process) = &mut self.nodes[node].process else { return };
         let Some(mut led) = process.shares.led.remove(of) else {
-            let partition = LedPartition::new(leader_epoch);
-            let question = partition.question();
+            let partition = LeaderSharePartition::new(leader_epoch);
+            let question = partition.read_request();
             process.shares.led.insert(of.clone(), Led { number, partition });
             self.ask_state(node, of.clone(), question, Then::Begin(number));
             return self.answer(node, route, NodeResponse::Shared(Ok(Vec::new())));
         };
         let (now, settings) = (self.now, self.share_settings());
-        let wanted = Wanted { max_records: most, batch_size: 10, mode: AcquireMode::BatchOptimized };
+        let wanted = AcquireLimits { max_records: most, batch_size: 10, mode: AcquireMode::BatchOptimized };
         let look = |offset| self.look(node, key, offset, most);
         let taken = led.partition.take(now, member, wanted, &settings, look);
         let taken = taken.map(|taken| taken.map_or(Vec::new(), |taken| taken.acquired));

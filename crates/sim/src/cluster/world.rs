@@ -513,7 +513,7 @@ impl World {
         if let Some(epoch) = epoch.filter(|_| process.is_active()) {
             let now = self.now;
             self.with_controller(node, |controller| {
-                let turn = controller.turn(now).expect("SIM: it is active");
+                let turn = controller.begin_decision(now).expect("SIM: it is active");
                 let fenced = turn.controller.fence_lost_broker(id, epoch);
                 controller.append(fenced.map(|_| None));
             });
@@ -575,7 +575,7 @@ impl World {
         let (time, syncs) = (host.time(self.now), host.disk.syncs());
         host.disk.set_time(time.wall);
         let Some(process) = &mut host.process else { return false };
-        let done = act(&mut process.replica, time).and_then(|()| process.replica.settle(time));
+        let done = act(&mut process.replica, time).and_then(|()| process.replica.process_effects(time));
         let took = host.sync_ms * (host.disk.syncs() - syncs) as i64;
         host.held_until = host.held_until.max(self.now + took);
         match done {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_groups::consumer::Change;
-use ottla_groups::modern::{self, Held};
+use ottla_groups::modern::{self, PartitionEpochs};
 use ottla_groups::streams::{Streams, TaskRole};
 use ottla_protocol::messages::{ConsumerGroupHeartbeatResponse, StreamsGroupHeartbeatResponse};
 
@@ -79,14 +79,14 @@ pub struct Stored {
     revoking: Has,
 }
 
-fn partitions<P: Ord>(held: &Held<P>, is_meant: impl Fn(&P) -> bool) -> Partitions {
+fn partitions<P: Ord>(held: &PartitionEpochs<P>, is_meant: impl Fn(&P) -> bool) -> Partitions {
     let of = held.iter().filter(|(place, _)| is_meant(place));
     of.flat_map(|(_, partitions)| partitions.keys().copied()).collect()
 }
 
 impl News {
     pub fn of_consumers(change: Change) -> Option<News> {
-        let has = |held: &Held| [partitions(held, |_| true), Partitions::new()];
+        let has = |held: &PartitionEpochs| [partitions(held, |_| true), Partitions::new()];
         match change {
             Change::Group(value) => Some(News::Epoch(value.map(|value| value.epoch))),
             Change::Current(member, current) => {
@@ -102,7 +102,7 @@ impl News {
     }
 
     pub fn of_streams(change: modern::Change<Streams>) -> Option<News> {
-        let has = |held: &Held<(TaskRole, String)>| {
+        let has = |held: &PartitionEpochs<(TaskRole, String)>| {
             let active = partitions(held, |(role, _)| *role == TaskRole::Active);
             [active, partitions(held, |(role, _)| *role != TaskRole::Active)]
         };
