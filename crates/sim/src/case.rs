@@ -47,7 +47,7 @@ impl fmt::Display for Kind {
 
 /// Reductions of a seed's plan, used to minimize a failing case.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Less {
+pub struct Reduction {
     /// The disabled fault types.
     pub without: Vec<String>,
     /// The time at which fault injection ends, in milliseconds.
@@ -64,25 +64,25 @@ pub struct Case {
     /// The seed.
     pub seed: u64,
     /// The reductions of the seed's plan.
-    pub less: Less,
+    pub reduction: Reduction,
 }
 
-impl Less {
+impl Reduction {
     pub(crate) fn quorum(&self, plan: &mut plan::Plan) {
-        plan.troubles.retain(|kind| !self.without.contains(&format!("{kind:?}")));
-        plan.trouble_ms = plan.trouble_ms.min(self.until_ms.unwrap_or(i64::MAX));
+        plan.faults.retain(|kind| !self.without.contains(&format!("{kind:?}")));
+        plan.fault_phase_ms = plan.fault_phase_ms.min(self.until_ms.unwrap_or(i64::MAX));
         plan.observers = plan.observers.min(self.most.unwrap_or(usize::MAX));
     }
 
     pub(crate) fn cluster(&self, plan: &mut cluster::plan::Plan) {
-        plan.troubles.retain(|kind| !self.without.contains(&format!("{kind:?}")));
-        plan.trouble_ms = plan.trouble_ms.min(self.until_ms.unwrap_or(i64::MAX));
+        plan.faults.retain(|kind| !self.without.contains(&format!("{kind:?}")));
+        plan.fault_phase_ms = plan.fault_phase_ms.min(self.until_ms.unwrap_or(i64::MAX));
         let most = self.most.unwrap_or(usize::MAX);
         plan.producers = plan.producers.min(most);
         for members in [&mut plan.members, &mut plan.consumers, &mut plan.sharers] {
             *members = (*members).min(most.saturating_add(1));
         }
-        plan.people = plan.people.min(most);
+        plan.principals = plan.principals.min(most);
         plan.partitions = plan.partitions.min(most.min(100) as i32);
         let least = if plan.combined { 3usize.saturating_sub(plan.controllers) } else { 3 };
         plan.brokers = plan.brokers.min(least.saturating_add(most.saturating_sub(1)));
@@ -92,7 +92,7 @@ impl Less {
 impl Case {
     /// Creates a case without reductions.
     pub fn new(kind: Kind, seed: u64) -> Case {
-        Case { kind, seed, less: Less::default() }
+        Case { kind, seed, reduction: Reduction::default() }
     }
 
     /// Parses a line of the corpus: kind, seed and reduction options.
@@ -103,9 +103,9 @@ impl Case {
         while let Some(word) = words.next() {
             let value = words.next()?;
             match word {
-                "--without" => case.less.without = value.split(',').map(str::to_owned).collect(),
-                "--until-ms" => case.less.until_ms = Some(value.parse().ok()?),
-                "--most" => case.less.most = Some(value.parse().ok()?),
+                "--without" => case.reduction.without = value.split(',').map(str::to_owned).collect(),
+                "--until-ms" => case.reduction.until_ms = Some(value.parse().ok()?),
+                "--most" => case.reduction.most = Some(value.parse().ok()?),
                 _ => return None,
             }
         }
@@ -114,17 +114,18 @@ impl Case {
 
     /// Returns the cases that are one reduction smaller.
     pub(crate) fn smaller(&self) -> Vec<Case> {
-        let (troubles, trouble_ms) = self.drawn();
-        let with = |change: &dyn Fn(&mut Less)| {
+        let (faults, fault_phase_ms) = self.drawn();
+        let with = |change: &dyn Fn(&mut Reduction)| {
             let mut case = self.clone();
-            change(&mut case.less);
+            change(&mut case.reduction);
             case
         };
-        let mut smaller = vec![with(&|less| less.until_ms = Some(trouble_ms / 2))];
-        smaller.extend((self.less.most != Some(1)).then(|| with(&|less| less.most = Some(1))));
-        smaller.extend(troubles.into_iter().map(|kind| with(&|less| less.without.push(kind.clone()))));
-        smaller.push(with(&|less| less.until_ms = Some(trouble_ms * 7 / 8)));
-        smaller.retain(|case| case.less.until_ms.is_none_or(|until| until > 500));
+        let mut smaller = vec![with(&|reduction| reduction.until_ms = Some(fault_phase_ms / 2))];
+        smaller.extend((self.reduction.most != Some(1)).then(|| with(&|reduction| reduction.most = Some(1))));
+        smaller
+            .extend(faults.into_iter().map(|kind| with(&|reduction| reduction.without.push(kind.clone()))));
+        smaller.push(with(&|reduction| reduction.until_ms = Some(fault_phase_ms * 7 / 8)));
+        smaller.retain(|case| case.reduction.until_ms.is_none_or(|until| until > 500));
         smaller
     }
 
@@ -133,13 +134,13 @@ impl Case {
         match self.kind {
             Kind::Quorum => {
                 let mut plan = plan::Plan::of_seed(self.seed);
-                self.less.quorum(&mut plan);
-                (plan.troubles.iter().map(|kind| format!("{kind:?}")).collect(), plan.trouble_ms)
+                self.reduction.quorum(&mut plan);
+                (plan.faults.iter().map(|kind| format!("{kind:?}")).collect(), plan.fault_phase_ms)
             }
             _ => {
                 let mut plan = cluster::plan::Plan::of_seed(self.seed, self.kind);
-                self.less.cluster(&mut plan);
-                (plan.troubles.iter().map(|kind| format!("{kind:?}")).collect(), plan.trouble_ms)
+                self.reduction.cluster(&mut plan);
+                (plan.faults.iter().map(|kind| format!("{kind:?}")).collect(), plan.fault_phase_ms)
             }
         }
     }
@@ -149,13 +150,13 @@ impl fmt::Display for Case {
     /// Formats the case as command line options.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "--only {} --seed {}", self.kind, self.seed)?;
-        if !self.less.without.is_empty() {
-            write!(f, " --without {}", self.less.without.join(","))?;
+        if !self.reduction.without.is_empty() {
+            write!(f, " --without {}", self.reduction.without.join(","))?;
         }
-        if let Some(until) = self.less.until_ms {
+        if let Some(until) = self.reduction.until_ms {
             write!(f, " --until-ms {until}")?;
         }
-        if let Some(most) = self.less.most {
+        if let Some(most) = self.reduction.most {
             write!(f, " --most {most}")?;
         }
         Ok(())

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::durable::DIRECTORY;
 use crate::machine::{Machine, Outbox, State, Wire};
-use crate::plan::{Plan, Trouble};
+use crate::plan::{FaultKind, Plan};
 
 /// Wall clock at the beginning of every run.
 const EPOCH_MS: i64 = 1_700_000_000_000;
@@ -27,7 +27,7 @@ pub struct Host {
     /// Its disk, which outlives every process.
     pub disk: SimDisk,
     /// The outputs of the process.
-    pub said: Outbox,
+    pub outbox: Outbox,
     /// The process, if it runs.
     pub replica: Option<Replica<Machine, Wire>>,
     log_dir: Option<LogDir>,
@@ -46,7 +46,7 @@ pub struct Host {
     /// The number of address changes.
     pub moves: u16,
     /// The index of the last disk call that was scheduled to fail.
-    struck: Option<u64>,
+    failing_call: Option<u64>,
 }
 
 /// The key of a node.
@@ -77,7 +77,7 @@ impl Host {
         Ok(Host {
             index,
             disk,
-            said: Outbox::default(),
+            outbox: Outbox::default(),
             replica: None,
             log_dir: None,
             snapshot: None,
@@ -87,7 +87,7 @@ impl Host {
             sync_ms: 0,
             skew_ms: 0,
             moves: 0,
-            struck: None,
+            failing_call: None,
         })
     }
 
@@ -113,7 +113,7 @@ impl Host {
         config.endpoints = own.endpoints;
         let voters = 0..plan.voters;
         if plan.dynamic {
-            let port = if plan.troubles.contains(&Trouble::Move) { ALIAS_PORT } else { PORT };
+            let port = if plan.faults.contains(&FaultKind::Move) { ALIAS_PORT } else { PORT };
             config.bootstrap = voters.map(|voter| HostPort::new("node", port + voter as u16)).collect();
         } else {
             let addresses = voters.map(|i| (i as i32 + 1, HostPort::new("node", PORT + i as u16)));
@@ -132,7 +132,7 @@ impl Host {
         self.incarnation += 1;
         self.wake = i64::MAX;
         self.held_until = now;
-        self.said.lock().clear();
+        self.outbox.lock().clear();
         let options = DirOptions { disk: Arc::new(self.disk.clone()), ..DirOptions::default() };
         let log_dir = LogDir::open(Path::new(DIRECTORY), options)?;
         let clean = log_dir.clean_shutdown()?.is_some();
@@ -146,8 +146,8 @@ impl Host {
             retention: Retention { bytes: 0, ms: -1 },
             seed,
         };
-        let machine = Machine::new(self.said.clone());
-        let wire = Wire::new(self.said.clone(), self.disk.clone());
+        let machine = Machine::new(self.outbox.clone());
+        let wire = Wire::new(self.outbox.clone(), self.disk.clone());
         let replica = Replica::open(config, machine, wire, self.time(now))?;
         self.replica = Some(replica);
         self.log_dir = Some(log_dir);
@@ -155,28 +155,28 @@ impl Host {
     }
 
     /// Schedules a disk call to fail, unless a failure is already pending.
-    pub fn strike(&mut self, call: u64, fault: Fault) {
-        if self.struck.is_none_or(|planned| planned < self.disk.calls()) {
-            self.struck = Some(call);
+    pub fn inject_disk_fault(&mut self, call: u64, fault: Fault) {
+        if self.failing_call.is_none_or(|planned| planned < self.disk.calls()) {
+            self.failing_call = Some(call);
             self.disk.fail_at(call, fault);
         }
     }
 
     /// Returns true if an injected disk fault has hit the running process.
-    pub fn disk_was_struck(&self) -> bool {
-        self.struck.is_some_and(|planned| planned < self.disk.calls())
+    pub fn disk_fault_occurred(&self) -> bool {
+        self.failing_call.is_some_and(|planned| planned < self.disk.calls())
     }
 
     /// Cancels all disk faults.
-    pub fn forgive_disk(&mut self) {
+    pub fn clear_disk_faults(&mut self) {
         self.disk.clear_faults();
-        self.struck = None;
+        self.failing_call = None;
     }
 
     /// Kills the process. Unsynced writes survive.
     pub fn kill(&mut self) {
-        if self.disk_was_struck() {
-            self.struck = None;
+        if self.disk_fault_occurred() {
+            self.failing_call = None;
         }
         self.replica = None;
         self.log_dir = None;
@@ -187,7 +187,7 @@ impl Host {
     /// Simulates a power loss, in which unsynced writes may be lost.
     pub fn cut_power(&mut self, seed: u64) {
         self.disk.power_off();
-        self.struck = None;
+        self.failing_call = None;
         self.kill();
         self.disk.power_on(seed);
     }

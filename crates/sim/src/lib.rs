@@ -30,6 +30,7 @@
 pub mod case;
 mod cluster;
 mod durable;
+mod faults;
 mod host;
 mod invariants;
 mod machine;
@@ -41,6 +42,5 @@ mod queue;
 mod random;
 pub mod run;
 mod trace;
-mod troubles;
 mod words;
 mod world;

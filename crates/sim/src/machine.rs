@@ -48,7 +48,7 @@ impl State {
 
 /// An output of a replica during one step.
 #[derive(Debug)]
-pub enum Said {
+pub enum Output {
     /// A request to another node, with the durable state at the time it was sent.
     Request { to: Destination, correlation: u64, request: Request, durable: Option<Durable> },
     /// The response to the request with this ticket.
@@ -64,12 +64,12 @@ pub enum Said {
 }
 
 /// Collects a replica's outputs, in order.
-pub type Outbox = Arc<Mutex<Vec<Said>>>;
+pub type Outbox = Arc<Mutex<Vec<Output>>>;
 
 /// The listener of one node.
 #[derive(Debug)]
 pub struct Machine {
-    said: Outbox,
+    outbox: Outbox,
     state: State,
     /// Offset after the last batch, and that batch's epoch.
     pub applied: (i64, i32),
@@ -77,8 +77,8 @@ pub struct Machine {
 
 impl Machine {
     /// Creates an empty state machine.
-    pub fn new(said: Outbox) -> Machine {
-        Machine { said, state: State::default(), applied: (0, 0) }
+    pub fn new(outbox: Outbox) -> Machine {
+        Machine { outbox, state: State::default(), applied: (0, 0) }
     }
 
     /// Returns the current state.
@@ -101,25 +101,25 @@ impl Listener for Machine {
         let state = first.as_deref().and_then(State::decode);
         self.state = state.expect("SIM: a snapshot of the simulation begins with its state");
         self.applied = (end_offset, epoch);
-        self.said.lock().push(Said::Loaded { end_offset, epoch, state: self.state });
+        self.outbox.lock().push(Output::Loaded { end_offset, epoch, state: self.state });
         Ok(())
     }
 
     fn commit(&mut self, batch: Committed) {
         self.state = self.state.after(&batch.values);
         self.applied = (batch.last_offset + 1, batch.epoch);
-        self.said.lock().push(Said::Committed { batch, state: self.state });
+        self.outbox.lock().push(Output::Committed { batch, state: self.state });
     }
 
     fn leadership(&mut self, leadership: Leadership) {
-        self.said.lock().push(Said::Leadership(leadership));
+        self.outbox.lock().push(Output::Leadership(leadership));
     }
 }
 
 /// The simulated transport of one node.
 #[derive(Debug)]
 pub struct Wire {
-    said: Outbox,
+    outbox: Outbox,
     disk: ottla_log::fs::SimDisk,
     /// The fetch offset that was last found durable.
     promised: i64,
@@ -127,8 +127,8 @@ pub struct Wire {
 
 impl Wire {
     /// Creates a transport that captures the disk's durable state when a vote or fetch is sent.
-    pub fn new(said: Outbox, disk: ottla_log::fs::SimDisk) -> Wire {
-        Wire { said, disk, promised: -1 }
+    pub fn new(outbox: Outbox, disk: ottla_log::fs::SimDisk) -> Wire {
+        Wire { outbox, disk, promised: -1 }
     }
 }
 
@@ -144,6 +144,6 @@ impl Transport for Wire {
             }
             _ => None,
         };
-        self.said.lock().push(Said::Request { to, correlation, request, durable });
+        self.outbox.lock().push(Output::Request { to, correlation, request, durable });
     }
 }

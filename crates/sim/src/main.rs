@@ -4,9 +4,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
-use ottla_sim::case::{Case, Kind, Less};
+use ottla_sim::case::{Case, Kind, Reduction};
 use ottla_sim::mutants::{self, MUTANTS};
-use ottla_sim::run::{self, Order, Summary, Verdict};
+use ottla_sim::run::{self, RunOptions, RunResult, Summary};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -69,9 +69,13 @@ fn main() -> ExitCode {
         },
     };
     let passed = if let Some(seed) = arguments.seed {
-        let less =
-            Less { without: arguments.without.clone(), until_ms: arguments.until_ms, most: arguments.most };
-        let cases = kinds(&arguments).into_iter().map(|kind| Case { kind, seed, less: less.clone() });
+        let reduction = Reduction {
+            without: arguments.without.clone(),
+            until_ms: arguments.until_ms,
+            most: arguments.most,
+        };
+        let cases =
+            kinds(&arguments).into_iter().map(|kind| Case { kind, seed, reduction: reduction.clone() });
         cases.map(|case| replay(&case, chosen, arguments.tail)).filter(|passed| !passed).count() == 0
     } else if arguments.mutants {
         hunt(&arguments)
@@ -85,9 +89,9 @@ fn kinds(arguments: &Arguments) -> Vec<Kind> {
     arguments.only.map_or_else(|| Kind::value_variants().to_vec(), |kind| vec![kind])
 }
 
-fn order(arguments: &Arguments, kinds: Vec<Kind>, mutant: Option<&'static str>) -> Order {
+fn options(arguments: &Arguments, kinds: Vec<Kind>, mutant: Option<&'static str>) -> RunOptions {
     let processors = std::thread::available_parallelism().map_or(1, |count| count.get());
-    Order {
+    RunOptions {
         kinds,
         first: arguments.first,
         seeds: if arguments.minutes.is_some() { u64::MAX } else { arguments.seeds },
@@ -101,16 +105,16 @@ fn order(arguments: &Arguments, kinds: Vec<Kind>, mutant: Option<&'static str>) 
 /// Replays one seed and prints the tail of its trace.
 fn replay(case: &Case, mutant: Option<&'static str>, tail: usize) -> bool {
     mutants::choose(mutant);
-    let verdict = run::case(case, tail);
-    verdict.tail.iter().for_each(|line| println!("{line}"));
-    println!("{case}: {} events, trace {:016x}", verdict.events, verdict.digest);
-    match verdict.failure {
+    let result = run::case(case, tail);
+    result.tail.iter().for_each(|line| println!("{line}"));
+    println!("{case}: {} events, trace {:016x}", result.events, result.digest);
+    match result.failure {
         Some(failure) => {
             println!("FAILED: {failure}");
             false
         }
         None => {
-            println!("passed; {} writes were acknowledged", verdict.acknowledged);
+            println!("passed; {} writes were acknowledged", result.acknowledged);
             true
         }
     }
@@ -118,24 +122,24 @@ fn replay(case: &Case, mutant: Option<&'static str>, tail: usize) -> bool {
 
 fn search(arguments: &Arguments, mutant: Option<&'static str>) -> bool {
     let kinds = kinds(arguments);
-    let order = order(arguments, kinds.clone(), mutant);
+    let options = options(arguments, kinds.clone(), mutant);
     if arguments.first == 0 {
         let cases: Vec<Case> = run::corpus().into_iter().filter(|case| kinds.contains(&case.kind)).collect();
-        if let Some(verdict) = run::known(&cases, mutant, order.threads) {
-            return tell(&verdict, mutant, arguments.tail);
+        if let Some(result) = run::run_cases(&cases, mutant, options.threads) {
+            return report_failure(&result, mutant, arguments.tail);
         }
         println!("{} cases of the corpus passed", cases.len());
     }
-    let summary = run::seeds(order);
+    let summary = run::seeds(options);
     report(&summary);
     match summary.failed.first() {
-        Some(first) => tell(first, mutant, arguments.tail),
+        Some(first) => report_failure(first, mutant, arguments.tail),
         None => true,
     }
 }
 
 /// Reports a failed seed, how to replay it, and a minimized case with the same failure.
-fn tell(failed: &Verdict, mutant: Option<&'static str>, tail: usize) -> bool {
+fn report_failure(failed: &RunResult, mutant: Option<&'static str>, tail: usize) -> bool {
     println!("\n{} fails: {}", failed.case, failed.failure.as_deref().unwrap_or_default());
     let option = mutant.map_or(String::new(), |name| format!(" --mutant {name}"));
     println!("to replay it: cargo xtask sim {}{option}", failed.case);
@@ -167,8 +171,9 @@ fn hunt(arguments: &Arguments) -> bool {
     let kinds = kinds(arguments);
     for mutant in MUTANTS.iter().filter(|mutant| kinds.contains(&mutant.kind)) {
         hunted += 1;
-        let order = Order { seeds: mutant.seeds, ..order(arguments, vec![mutant.kind], Some(mutant.name)) };
-        let summary = run::seeds(order);
+        let options =
+            RunOptions { seeds: mutant.seeds, ..options(arguments, vec![mutant.kind], Some(mutant.name)) };
+        let summary = run::seeds(options);
         match summary.failed.first() {
             Some(first) => {
                 found += 1;

@@ -7,7 +7,7 @@ use crate::random::Random;
 
 /// A fault type. The variant names are the values of `--without`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Trouble {
+pub enum FaultKind {
     /// `kill -9`: the process dies, but unsynced writes survive.
     Kill,
     /// Power loss between two steps.
@@ -46,25 +46,25 @@ pub enum Trouble {
     Move,
 }
 
-const ALL: [Trouble; 18] = [
-    Trouble::Kill,
-    Trouble::PowerCut,
-    Trouble::PowerCutInCall,
-    Trouble::DiskError,
-    Trouble::Isolate,
-    Trouble::OneWay,
-    Trouble::Split,
-    Trouble::Loss,
-    Trouble::Duplicates,
-    Trouble::Delay,
-    Trouble::SlowDisk,
-    Trouble::Pause,
-    Trouble::ClockJump,
-    Trouble::Shutdown,
-    Trouble::Resign,
-    Trouble::Snapshot,
-    Trouble::VoterChange,
-    Trouble::Move,
+const ALL: [FaultKind; 18] = [
+    FaultKind::Kill,
+    FaultKind::PowerCut,
+    FaultKind::PowerCutInCall,
+    FaultKind::DiskError,
+    FaultKind::Isolate,
+    FaultKind::OneWay,
+    FaultKind::Split,
+    FaultKind::Loss,
+    FaultKind::Duplicates,
+    FaultKind::Delay,
+    FaultKind::SlowDisk,
+    FaultKind::Pause,
+    FaultKind::ClockJump,
+    FaultKind::Shutdown,
+    FaultKind::Resign,
+    FaultKind::Snapshot,
+    FaultKind::VoterChange,
+    FaultKind::Move,
 ];
 
 /// The whole plan of a run.
@@ -79,11 +79,11 @@ pub struct Plan {
     /// Whether observers join the voter set automatically.
     pub auto_join: bool,
     /// The length of the fault injection phase, in milliseconds.
-    pub trouble_ms: i64,
+    pub fault_phase_ms: i64,
     /// The maximum interval between faults, in milliseconds.
     pub gap_ms: i64,
     /// The enabled fault types.
-    pub troubles: Vec<Trouble>,
+    pub faults: Vec<FaultKind>,
     /// Longest pause between two proposals, in milliseconds.
     pub propose_ms: i64,
     /// The maximum size of a fetch, in bytes.
@@ -104,16 +104,17 @@ impl Plan {
         let voters = [1, 2, 3, 3, 3, 3, 3, 4, 5, 5][random.index(10)];
         let observers = random.index(3);
         let keep = [250, 500, 800][random.index(3)];
-        let usable = |trouble: &Trouble| dynamic || !matches!(trouble, Trouble::VoterChange | Trouble::Move);
-        let troubles = ALL.into_iter().filter(usable).filter(|_| random.chance(keep)).collect();
+        let usable =
+            |fault: &FaultKind| dynamic || !matches!(fault, FaultKind::VoterChange | FaultKind::Move);
+        let faults = ALL.into_iter().filter(usable).filter(|_| random.chance(keep)).collect();
         Plan {
             voters,
             observers,
             dynamic,
             auto_join: dynamic && random.chance(200),
-            trouble_ms: random.between(5_000, 25_000),
+            fault_phase_ms: random.between(5_000, 25_000),
             gap_ms: random.between(100, 1_500),
-            troubles,
+            faults,
             propose_ms: random.between(20, 400),
             fetch_bytes: [1, 300, 2_000, 1 << 20][random.index(4)],
             segment_bytes: [2_000, 20_000, 1 << 20][random.index(3)],

@@ -30,7 +30,7 @@ const THROUGH_MS: i64 = 150_000;
 
 /// The result of one run.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Verdict {
+pub struct RunResult {
     /// The case that was run.
     pub case: Case,
     /// The failure message, if the run failed.
@@ -67,56 +67,56 @@ fn listen_to_panics() {
 }
 
 /// Runs a seed, keeping this many lines of its trace.
-pub fn case(case: &Case, keep: usize) -> Verdict {
+pub fn case(case: &Case, keep: usize) -> RunResult {
     listen_to_panics();
-    let less = &case.less;
+    let reduction = &case.reduction;
     match case.kind {
         Kind::Quorum => {
-            let mut world = World::new(case.seed, keep, |plan| less.quorum(plan));
-            let failure = judge(|| live(&mut world));
+            let mut world = World::new(case.seed, keep, |plan| reduction.quorum(plan));
+            let failure = catch_failure(|| live(&mut world));
             let acknowledged = world.invariants.acknowledged();
-            let verdict = verdict(case, failure, world.now, &world.trace, acknowledged);
-            forget_if_broken(&verdict, world);
-            verdict
+            let result = result(case, failure, world.now, &world.trace, acknowledged);
+            forget_if_broken(&result, world);
+            result
         }
         _ => {
-            let mut world = Cluster::new(case.seed, case.kind, keep, |plan| less.cluster(plan));
-            let failure = judge(|| live_cluster(&mut world));
-            let verdict = verdict(case, failure, world.now(), world.trace(), world.acknowledgements());
-            forget_if_broken(&verdict, world);
-            verdict
+            let mut world = Cluster::new(case.seed, case.kind, keep, |plan| reduction.cluster(plan));
+            let failure = catch_failure(|| live_cluster(&mut world));
+            let result = result(case, failure, world.now(), world.trace(), world.acknowledgements());
+            forget_if_broken(&result, world);
+            result
         }
     }
 }
 
 /// Runs `live` and returns its panic message, if any.
-fn judge(live: impl FnOnce()) -> Option<String> {
+fn catch_failure(live: impl FnOnce()) -> Option<String> {
     catch_unwind(AssertUnwindSafe(live)).err().map(|_| {
         let text = PANIC.with(|last| last.borrow_mut().take());
         text.unwrap_or_else(|| "panic without a message".to_owned())
     })
 }
 
-fn verdict(
+fn result(
     case: &Case,
     failure: Option<String>,
     simulated_ms: i64,
     trace: &Trace,
     acknowledged: u64,
-) -> Verdict {
+) -> RunResult {
     let (events, digest, tail) = (trace.events(), trace.digest(), trace.tail());
-    Verdict { case: case.clone(), failure, simulated_ms, events, digest, acknowledged, tail }
+    RunResult { case: case.clone(), failure, simulated_ms, events, digest, acknowledged, tail }
 }
 
 /// Leaks the world of a failed run, because destructors cannot be trusted after an interrupted step.
-fn forget_if_broken<W>(verdict: &Verdict, world: W) {
-    if verdict.failure.is_some() {
+fn forget_if_broken<W>(result: &RunResult, world: W) {
+    if result.failure.is_some() {
         std::mem::forget(world);
     }
 }
 
 fn live_cluster(world: &mut Cluster) {
-    world.suffer();
+    world.run_fault_phase();
     world.heal();
     let (healed, before) = (world.now(), world.acknowledged_to_clients());
     while world.acknowledged_to_clients().iter().zip(&before).any(|(now, before)| *now < before + 2) {
@@ -164,7 +164,7 @@ fn live_cluster(world: &mut Cluster) {
 }
 
 fn live(world: &mut World) {
-    world.run_until(world.plan.trouble_ms);
+    world.run_until(world.plan.fault_phase_ms);
     world.heal();
     let (healed, before) = (world.now, world.invariants.acknowledged());
     while world.invariants.acknowledged() == before {
@@ -213,12 +213,12 @@ pub struct Summary {
     /// Elapsed real time.
     pub took: Duration,
     /// The failed runs, sorted by seed.
-    pub failed: Vec<Verdict>,
+    pub failed: Vec<RunResult>,
 }
 
 /// The options for running a range of seeds.
 #[derive(Debug, Clone)]
-pub struct Order {
+pub struct RunOptions {
     /// The simulations to run for each seed.
     pub kinds: Vec<Kind>,
     /// The first seed.
@@ -236,53 +236,53 @@ pub struct Order {
 }
 
 /// Runs seeds from the first one on, until one fails.
-pub fn seeds(order: Order) -> Summary {
+pub fn seeds(options: RunOptions) -> Summary {
     let start = Instant::now();
     let (next, stop) = (AtomicU64::new(0), AtomicU64::new(u64::MAX));
     let summary = Mutex::new(Summary::default());
     let work = || {
-        crate::mutants::choose(order.mutant);
+        crate::mutants::choose(options.mutant);
         loop {
             let number = next.fetch_add(1, Ordering::Relaxed);
-            let late = order.time.is_some_and(|time| start.elapsed() >= time);
+            let late = options.time.is_some_and(|time| start.elapsed() >= time);
             // Seeds below a failed one still finish, so the first reported failure is deterministic.
-            if late || number >= order.seeds || number >= stop.load(Ordering::Relaxed) {
+            if late || number >= options.seeds || number >= stop.load(Ordering::Relaxed) {
                 return;
             }
-            for kind in &order.kinds {
-                let case = Case::new(*kind, order.first + number);
-                let verdict = once_or_twice(&case, order.twice);
+            for kind in &options.kinds {
+                let case = Case::new(*kind, options.first + number);
+                let result = once_or_twice(&case, options.twice);
                 let mut summary = summary.lock();
-                summary.simulated_ms += verdict.simulated_ms;
-                summary.events += verdict.events;
-                summary.acknowledged += verdict.acknowledged;
-                if verdict.failure.is_some() {
+                summary.simulated_ms += result.simulated_ms;
+                summary.events += result.events;
+                summary.acknowledged += result.acknowledged;
+                if result.failure.is_some() {
                     stop.fetch_min(number, Ordering::Relaxed);
-                    summary.failed.push(verdict);
+                    summary.failed.push(result);
                 }
             }
             summary.lock().seeds += 1;
         }
     };
     std::thread::scope(|scope| {
-        (0..order.threads.max(1)).for_each(|_| drop(scope.spawn(work)));
+        (0..options.threads.max(1)).for_each(|_| drop(scope.spawn(work)));
     });
     let mut summary = summary.into_inner();
     summary.took = start.elapsed();
-    summary.failed.sort_by_key(|verdict| (verdict.case.seed, verdict.case.kind));
+    summary.failed.sort_by_key(|result| (result.case.seed, result.case.kind));
     summary
 }
 
-fn once_or_twice(of: &Case, twice: bool) -> Verdict {
-    let mut verdict = case(of, 0);
-    if twice && verdict.failure.is_none() {
+fn once_or_twice(of: &Case, twice: bool) -> RunResult {
+    let mut result = case(of, 0);
+    if twice && result.failure.is_none() {
         let again = case(of, 0);
-        if again != verdict {
-            let digests = (verdict.digest, again.digest);
-            verdict.failure = Some(format!("invariant 44 broken: two traces {digests:x?}"));
+        if again != result {
+            let digests = (result.digest, again.digest);
+            result.failure = Some(format!("invariant 44 broken: two traces {digests:x?}"));
         }
     }
-    verdict
+    result
 }
 
 /// Returns the regression corpus: seeds that have found a bug. They run before all others.
@@ -296,14 +296,14 @@ pub fn corpus() -> Vec<Case> {
 }
 
 /// Runs the cases in parallel and returns the first that fails.
-pub fn known(cases: &[Case], mutant: Option<&'static str>, threads: usize) -> Option<Verdict> {
+pub fn run_cases(cases: &[Case], mutant: Option<&'static str>, threads: usize) -> Option<RunResult> {
     let (next, failed) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     let work = || {
         crate::mutants::choose(mutant);
         while let Some(of) = cases.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let verdict = case(of, 0);
-            if verdict.failure.is_some() {
-                failed.lock().push(verdict);
+            let result = case(of, 0);
+            if result.failure.is_some() {
+                failed.lock().push(result);
             }
         }
     };
@@ -311,20 +311,20 @@ pub fn known(cases: &[Case], mutant: Option<&'static str>, threads: usize) -> Op
         (0..threads.max(1)).for_each(|_| drop(scope.spawn(work)));
     });
     let failed = failed.into_inner();
-    cases.iter().find_map(|of| failed.iter().find(|verdict| verdict.case == *of)).cloned()
+    cases.iter().find_map(|of| failed.iter().find(|result| result.case == *of)).cloned()
 }
 
 /// Shrinks a failing case to fewer fault types, a shorter run and fewer participants, keeping the same broken
 /// invariant.
-pub fn minimise(failed: &Verdict) -> Verdict {
-    let rule = |verdict: &Verdict| {
-        verdict.failure.as_deref().map(|text| text.split(':').next().unwrap_or_default().to_owned())
+pub fn minimise(failed: &RunResult) -> RunResult {
+    let rule = |result: &RunResult| {
+        result.failure.as_deref().map(|text| text.split(':').next().unwrap_or_default().to_owned())
     };
     let mut best = failed.clone();
     loop {
         let smaller = best.case.smaller().into_iter().map(|smaller| case(&smaller, 0));
-        match smaller.into_iter().find(|verdict| rule(verdict) == rule(failed)) {
-            Some(verdict) => best = verdict,
+        match smaller.into_iter().find(|result| rule(result) == rule(failed)) {
+            Some(result) => best = result,
             None => return best,
         }
     }
@@ -337,19 +337,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_found_once_stays_fixed() {
+    fn regression_corpus_passes() {
         for of in corpus() {
-            let verdict = case(&of, 0);
-            assert_eq!(verdict.failure, None, "{of}");
-            assert!(verdict.acknowledged > 0, "{of} did nothing");
+            let result = case(&of, 0);
+            assert_eq!(result.failure, None, "{of}");
+            assert!(result.acknowledged > 0, "{of} did nothing");
         }
     }
 
     #[test]
     fn the_same_seed_gives_the_same_run() {
         let kinds = Kind::value_variants().to_vec();
-        let order = Order { kinds, first: 0, seeds: 1, time: None, twice: true, threads: 1, mutant: None };
-        let summary = seeds(order);
+        let options =
+            RunOptions { kinds, first: 0, seeds: 1, time: None, twice: true, threads: 1, mutant: None };
+        let summary = seeds(options);
         assert_eq!((summary.seeds, summary.failed), (1, Vec::new()));
         let digest = |seed| case(&Case::new(Kind::Cluster, seed), 0).digest;
         assert_ne!(digest(1), digest(2));

@@ -10,7 +10,7 @@ use ottla_raft::{Fault, ReplicaKey, Request, Response, SnapshotId, VersionRange}
 use crate::durable::{self, Durable};
 use crate::host::{ALIAS_PORT, Host, PORT};
 use crate::invariants::Invariants;
-use crate::machine::{Machine, Said, Wire};
+use crate::machine::{Machine, Output, Wire};
 use crate::network::Network;
 use crate::plan::Plan;
 use crate::proposals::{self, Outcome};
@@ -31,7 +31,7 @@ pub enum Event {
     /// A client proposes records.
     Propose,
     /// A fault is injected.
-    Trouble,
+    Fault,
     /// Blocked links are restored.
     Unblock,
     /// A node comes up.
@@ -101,7 +101,7 @@ impl World {
             world.post(after, Event::Start { node });
         }
         world.post(world.plan.propose_ms, Event::Propose);
-        world.post(world.plan.gap_ms, Event::Trouble);
+        world.post(world.plan.gap_ms, Event::Fault);
         world
     }
 
@@ -120,7 +120,7 @@ impl World {
     pub fn run_until(&mut self, until: i64) {
         while let Some((at, event)) = self.queue.pop(until) {
             self.now = at;
-            self.happen(event);
+            self.handle_event(event);
         }
         self.now = until;
     }
@@ -134,12 +134,12 @@ impl World {
             .map(|(_, index)| index)
     }
 
-    fn happen(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         // Events for a process that is paused or blocked on its disk are deferred until it resumes.
         let held = match &event {
             Event::Request { to, .. } | Event::Response { to, .. } => Some(*to),
             Event::Wake { node, .. } | Event::SnapshotWritten { node, .. } => Some(*node),
-            Event::Propose | Event::Trouble | Event::Unblock | Event::Start { .. } => None,
+            Event::Propose | Event::Fault | Event::Unblock | Event::Start { .. } => None,
         };
         if let Some(node) = held
             && self.hosts[node].replica.is_some()
@@ -166,7 +166,7 @@ impl World {
                 }
             }
             Event::Propose => self.propose(),
-            Event::Trouble => self.trouble(),
+            Event::Fault => self.inject_fault(),
             Event::Unblock => {
                 self.note(format_args!("network links are restored"));
                 self.network.unblock();
@@ -212,12 +212,12 @@ impl World {
 
     /// Passes a request to a node. The response is routed by `ticket`, and dropped if the ticket is unknown.
     pub fn ask(&mut self, to: usize, ticket: u64, request: Request) {
-        let (said, disk) = (self.hosts[to].said.clone(), self.hosts[to].disk.clone());
+        let (outbox, disk) = (self.hosts[to].outbox.clone(), self.hosts[to].disk.clone());
         let reply = move |response: Response| {
             // A vote must already be durable when the response is sent.
             let granted = matches!(&response, Response::Vote(vote) if vote.granted);
             let durable = granted.then(|| Durable::election(&disk));
-            said.lock().push(Said::Answer { ticket, response, durable });
+            outbox.lock().push(Output::Answer { ticket, response, durable });
         };
         self.step(to, |replica, time| replica.request(time, "CONTROLLER", request, Box::new(reply)));
     }
@@ -231,10 +231,10 @@ impl World {
         let started = self.hosts[node].start(&self.plan, self.now, seed);
         self.note(format_args!("{} starts: {}", node + 1, if started.is_ok() { "up" } else { "failed" }));
         if let Err(error) = started {
-            let struck = !self.hosts[node].disk.is_on() || self.hosts[node].disk_was_struck();
-            assert!(struck, "invariant 38 broken: node {} failed to restart: {error:#}", node + 1);
+            let explained = !self.hosts[node].disk.is_on() || self.hosts[node].disk_fault_occurred();
+            assert!(explained, "invariant 38 broken: node {} failed to restart: {error:#}", node + 1);
             self.down(node);
-            self.hosts[node].said.lock().clear();
+            self.hosts[node].outbox.lock().clear();
             return self.post(500, Event::Start { node });
         }
         self.invariants.started(node);
@@ -270,10 +270,10 @@ impl World {
         let took = host.sync_ms * (host.disk.syncs() - syncs) as i64;
         host.held_until = host.held_until.max(self.now + took);
         if let Err(error) = done {
-            self.say_all(node, took);
+            self.handle_outputs(node, took);
             self.note(format_args!("{} stops: its disk failed", node + 1));
-            let struck = !self.hosts[node].disk.is_on() || self.hosts[node].disk_was_struck();
-            assert!(struck, "invariant 39 broken: node {} stops without reason: {error}", node + 1);
+            let explained = !self.hosts[node].disk.is_on() || self.hosts[node].disk_fault_occurred();
+            assert!(explained, "invariant 39 broken: node {} stops without reason: {error}", node + 1);
             self.down(node);
             let after = self.random.between(200, 4_000);
             return self.post(after, Event::Start { node });
@@ -283,7 +283,7 @@ impl World {
 
     /// Processes the outputs of a successful step and checks the invariants.
     fn settle(&mut self, node: usize, took: i64) {
-        self.say_all(node, took);
+        self.handle_outputs(node, took);
         let World { hosts, invariants, .. } = self;
         let Some(replica) = &hosts[node].replica else { return };
         let log_end = |id: i32| durable::log_end(&hosts[id as usize - 1].disk);
@@ -315,24 +315,24 @@ impl World {
         let closed = self.hosts[node].close(now);
         self.note(format_args!("{} has shut down", node + 1));
         if let Err(error) = closed {
-            let struck = !self.hosts[node].disk.is_on() || self.hosts[node].disk_was_struck();
-            assert!(struck, "invariant 39 broken: node {} failed to shut down: {error:#}", node + 1);
+            let explained = !self.hosts[node].disk.is_on() || self.hosts[node].disk_fault_occurred();
+            assert!(explained, "invariant 39 broken: node {} failed to shut down: {error:#}", node + 1);
             self.down(node);
         }
         let after = self.random.between(100, 3_000);
         self.post(after, Event::Start { node });
     }
 
-    fn say_all(&mut self, node: usize, took: i64) {
-        let said = std::mem::take(&mut *self.hosts[node].said.lock());
-        for said in said {
-            self.say(node, said, took);
+    fn handle_outputs(&mut self, node: usize, took: i64) {
+        let outputs = std::mem::take(&mut *self.hosts[node].outbox.lock());
+        for output in outputs {
+            self.handle_output(node, output, took);
         }
     }
 
-    fn say(&mut self, node: usize, said: Said, took: i64) {
-        match said {
-            Said::Request { to, correlation, request, durable } => {
+    fn handle_output(&mut self, node: usize, output: Output, took: i64) {
+        match output {
+            Output::Request { to, correlation, request, durable } => {
                 match (&request, durable) {
                     (Request::Vote(vote), Some(durable)) => {
                         self.invariants.vote_granted(node, vote.candidate, vote.epoch, &durable);
@@ -354,7 +354,7 @@ impl World {
                     self.post(took + after, event);
                 }
             }
-            Said::Answer { ticket, response, durable } => {
+            Output::Answer { ticket, response, durable } => {
                 let Some(Ticket { from, incarnation, correlation, vote }) = self.tickets.remove(&ticket)
                 else {
                     return;
@@ -364,16 +364,16 @@ impl World {
                 }
                 self.send_answer(node, from, incarnation, correlation, response, took);
             }
-            Said::Committed { batch, state } => {
+            Output::Committed { batch, state } => {
                 self.note(format_args!("{} applies {} {state:?}", node + 1, batch.base_offset));
                 self.invariants.committed(node, &batch, state);
             }
-            Said::Loaded { end_offset, epoch, state } => {
+            Output::Loaded { end_offset, epoch, state } => {
                 self.note(format_args!("{} loads {end_offset} of {epoch} {state:?}", node + 1));
                 self.invariants.loaded(node, end_offset, state);
             }
-            Said::Leadership(leadership) => self.note(format_args!("{} knows {leadership:?}", node + 1)),
-            Said::Proposed { number, outcome } => {
+            Output::Leadership(leadership) => self.note(format_args!("{} knows {leadership:?}", node + 1)),
+            Output::Proposed { number, outcome } => {
                 self.note(format_args!("{} answers proposal {number}: {outcome:?}", node + 1));
                 self.invariants.proposed(number, &outcome);
             }
@@ -420,9 +420,9 @@ impl World {
         let number = self.proposals;
         let (records, padding) = (1 + self.random.index(3), self.random.index(200));
         let values = proposals::values(number, records, padding);
-        let said = self.hosts[node].said.clone();
+        let outbox = self.hosts[node].outbox.clone();
         let done = move |result| {
-            said.lock().push(Said::Proposed { number, outcome: Outcome::from(result) });
+            outbox.lock().push(Output::Proposed { number, outcome: Outcome::from(result) });
         };
         self.note(format_args!("{} is asked to write {number}", node + 1));
         self.step(node, |replica, time| replica.propose(time, None, values, Box::new(done)));

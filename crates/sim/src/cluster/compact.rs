@@ -3,8 +3,8 @@
 use ottla_log::{CheckpointKind, Error, FlushWork, Flushed};
 use ottla_replica::{Cleaning, CleaningStep, Replica, ReplicaOwner};
 
-use super::ask::Key;
-use super::node::{Process, Under};
+use super::node::{ActiveCompaction, Process};
+use super::rpc::Key;
 use super::world::{OFFSETS, STATES, World};
 
 /// The size at which a coordinator's active segment is rolled for compaction.
@@ -28,7 +28,7 @@ impl ReplicaOwner for CompactedReplica<'_> {
 
     fn write_checkpoint(&mut self, kind: CheckpointKind) {
         // A disk failure takes the log directory offline, which is detected after the step.
-        let _ = self.process.write_checkpoint(self.process.said_to(kind));
+        let _ = self.process.write_checkpoint(self.process.collect_checkpoint(kind));
     }
 
     fn wall_ms(&self) -> i64 {
@@ -53,7 +53,14 @@ impl World {
         let under = process.cleaning.take().or_else(|| {
             let key = dirtiest(process, time.wall)?;
             let (cleaning, since_ms) = (Cleaning::default(), time.wall);
-            Some(Under { key, cleaning, since_ms, deletions: None, is_changed: false, rests_until: 0 })
+            Some(ActiveCompaction {
+                key,
+                cleaning,
+                since_ms,
+                deletions: None,
+                is_changed: false,
+                rests_until: 0,
+            })
         });
         let Some(mut under) = under else { return };
         if under.rests_until > self.now {

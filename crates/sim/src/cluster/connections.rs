@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use ottla_groups::Request;
 use ottla_groups::share::ShareRequest;
 
-use super::ask::{Key, Party};
-use super::coordinator::Asked;
+use super::coordinator::CoordinatorRequest;
+use super::rpc::{Key, Party};
 use super::world::{Event, World};
 
 /// The members seen on each client's connection.
@@ -26,21 +26,23 @@ pub struct Heard {
 }
 
 /// Returns the group and member id of a request that counts as a heartbeat.
-fn sender(asked: &Asked) -> Option<(&String, &String)> {
+fn sender(asked: &CoordinatorRequest) -> Option<(&String, &String)> {
     match asked {
-        Asked::Group(_, Request::JoinGroup { request, .. }) => Some((&request.group_id, &request.member_id)),
-        Asked::Group(_, Request::SyncGroup(it)) => Some((&it.group_id, &it.member_id)),
-        Asked::Group(_, Request::Heartbeat(it)) => Some((&it.group_id, &it.member_id)),
-        Asked::ConsumerGroup(it) => Some((&it.group_id, &it.member_id)),
-        Asked::StreamsGroup(it) => Some((&it.group_id, &it.member_id)),
-        Asked::ShareGroup(ShareRequest::Heartbeat(it)) => Some((&it.group_id, &it.member_id)),
+        CoordinatorRequest::Group(_, Request::JoinGroup { request, .. }) => {
+            Some((&request.group_id, &request.member_id))
+        }
+        CoordinatorRequest::Group(_, Request::SyncGroup(it)) => Some((&it.group_id, &it.member_id)),
+        CoordinatorRequest::Group(_, Request::Heartbeat(it)) => Some((&it.group_id, &it.member_id)),
+        CoordinatorRequest::ConsumerGroup(it) => Some((&it.group_id, &it.member_id)),
+        CoordinatorRequest::StreamsGroup(it) => Some((&it.group_id, &it.member_id)),
+        CoordinatorRequest::ShareGroup(ShareRequest::Heartbeat(it)) => Some((&it.group_id, &it.member_id)),
         _ => None,
     }
 }
 
 impl World {
     /// Records the sender of a coordinator request.
-    pub(super) fn hear(&mut self, node: usize, party: Party, key: Key, asked: &Asked) {
+    pub(super) fn hear(&mut self, node: usize, party: Party, key: Key, asked: &CoordinatorRequest) {
         let Some((group, member)) = sender(asked).filter(|_| self.plan.expels_early) else { return };
         let heard_ms = self.nodes[node].time(self.now).monotonic;
         let Some(process) = &mut self.nodes[node].process else { return };
@@ -73,7 +75,7 @@ impl World {
     pub(super) fn hung_up(&mut self, node: usize, all: Vec<Heard>) {
         for Heard { key, group, member, heard_ms, apart_ms } in all {
             self.note(format_args!("{} has lost the connection of {member} of {group}", node + 1));
-            self.tell_groups(node, key, |shard, now_ms| {
+            self.with_group_shard(node, key, |shard, now_ms| {
                 shard.member_disconnected(now_ms, &group, &member, heard_ms, apart_ms);
             });
         }

@@ -14,28 +14,28 @@ use ottla_protocol::messages::offset_commit_request::{
 };
 use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, StreamsGroupHeartbeatRequest};
 
-use super::ask::{Ask, Key, NodeResponse, Party, Purpose, Route};
 use super::members::group_name;
 use super::plan::Plan;
-use super::rules::consumers::Told;
+use super::rpc::{Key, NodeRequest, NodeResponse, Party, Purpose, Route};
+use super::rules::consumers::HeartbeatResult;
 use super::threads;
 use super::world::{Event, TOPIC, World};
 
 /// The request timeout. It exceeds the maximum network delay, so a request is never delivered after it timed
 /// out.
-const PATIENCE_MS: i64 = 3_500;
+const REQUEST_TIMEOUT_MS: i64 = 3_500;
 /// The version of OffsetCommit and OffsetFetch that carries the member epoch.
 const VERSION: i16 = 9;
 
 /// A client's cached leader of a partition.
 #[derive(Debug, Default)]
-pub struct Known {
+pub struct CachedLeader {
     node: Option<usize>,
     /// The highest leader epoch seen. Metadata with a lower epoch is ignored.
     epoch: i32,
 }
 
-impl Known {
+impl CachedLeader {
     /// Returns the cached leader.
     pub fn at(&self) -> Option<usize> {
         self.node
@@ -63,13 +63,13 @@ pub struct Consumer {
     /// In a streams group, the process that this thread belongs to.
     process: Option<String>,
     copies: threads::Copies,
-    coordinator: Known,
+    coordinator: CachedLeader,
     /// The id and destination of the request in flight.
-    asking: Option<(u64, usize)>,
+    in_flight: Option<(u64, usize)>,
     /// Whether the next request must be a heartbeat.
     has_to_beat: bool,
     /// Whether to send a full heartbeat, as after a lost response.
-    says_all: bool,
+    full_heartbeat: bool,
     /// The number of its latest turn; earlier ones are ignored.
     turn: u64,
     /// Commits acknowledged.
@@ -93,8 +93,8 @@ impl Consumer {
     }
 
     /// Builds a heartbeat for the coordinator of partition `index`.
-    fn heartbeat(&self, plan: &Plan, (index, key): (i32, Key), epoch: i32, tells: bool) -> Ask {
-        let joins = epoch == 0 || (epoch > 0 && self.says_all);
+    fn heartbeat(&self, plan: &Plan, (index, key): (i32, Key), epoch: i32, tells: bool) -> NodeRequest {
+        let joins = epoch == 0 || (epoch > 0 && self.full_heartbeat);
         if let Some(process) = &self.process {
             let active = (joins || tells).then(|| self.positions.keys().copied().collect());
             let request = StreamsGroupHeartbeatRequest {
@@ -103,7 +103,7 @@ impl Consumer {
                 instance_id: self.instance.clone(),
                 ..threads::heartbeat(plan, process, epoch, active, &self.copies)
             };
-            return Ask::StreamsGroup { index, request: Box::new(request) };
+            return NodeRequest::StreamsGroup { index, request: Box::new(request) };
         }
         let owned = TopicPartitions { topic_id: key.0, partitions: self.positions.keys().copied().collect() };
         let owned = if self.positions.is_empty() { Vec::new() } else { vec![owned] };
@@ -117,7 +117,7 @@ impl Consumer {
             topic_partitions: (joins || tells).then_some(owned),
             ..Default::default()
         };
-        Ask::ConsumerGroup { index, request: Box::new(request) }
+        NodeRequest::ConsumerGroup { index, request: Box::new(request) }
     }
 
     fn commit(&self, topic: Key, number: u64, by: usize) -> Request {
@@ -142,8 +142,8 @@ impl Consumer {
     }
 
     /// Applies a heartbeat response. Returns true if the assignment changed.
-    fn follow(&mut self, told: Told) -> bool {
-        (self.epoch, self.says_all) = (told.epoch, false);
+    fn follow(&mut self, told: HeartbeatResult) -> bool {
+        (self.epoch, self.full_heartbeat) = (told.epoch, false);
         self.copies.restore();
         let Some([reads, copies]) = told.has else { return false };
         let before = self.positions.len();
@@ -159,11 +159,11 @@ impl Consumer {
 
 impl World {
     /// Returns the cached leader of a partition, refreshing it from a broker's metadata if necessary.
-    pub(super) fn find(&mut self, known: &mut Known, key: Key) -> Option<usize> {
+    pub(super) fn find(&mut self, known: &mut CachedLeader, key: Key) -> Option<usize> {
         if known.node.is_none() {
-            let (leader, epoch) = self.told_leader(key)?;
+            let (leader, epoch) = self.lookup_leader(key)?;
             if leader >= 0 && epoch >= known.epoch {
-                *known = Known { node: Some(leader as usize - 1), epoch };
+                *known = CachedLeader { node: Some(leader as usize - 1), epoch };
             }
         }
         known.node
@@ -186,10 +186,10 @@ impl World {
                 is_off: true,
                 epoch: 0,
                 positions: BTreeMap::new(),
-                coordinator: Known::default(),
-                asking: None,
+                coordinator: CachedLeader::default(),
+                in_flight: None,
                 has_to_beat: false,
-                says_all: false,
+                full_heartbeat: false,
                 turn: 0,
                 committed: 0,
             });
@@ -209,12 +209,12 @@ impl World {
         if self.consumers[consumer].turn != turn {
             return;
         }
-        if self.consumers[consumer].asking.take().is_some() {
+        if self.consumers[consumer].in_flight.take().is_some() {
             self.consumers[consumer].coordinator.lose();
-            self.consumers[consumer].says_all = true;
+            self.consumers[consumer].full_heartbeat = true;
             self.hang_up(Party::Consumer(consumer));
         }
-        if self.troubled && self.random.chance(self.plan.churn) && self.consumer_strays(consumer) {
+        if self.injecting_faults && self.random.chance(self.plan.churn) && self.consumer_strays(consumer) {
             return self.hang_up(Party::Consumer(consumer));
         }
         if self.consumers[consumer].is_off {
@@ -231,17 +231,17 @@ impl World {
         let (commits, tells) = (self.writing && self.random.chance(500), self.random.chance(500));
         // Occasionally send a full heartbeat anyway: a request that timed out may arrive late, with no client
         // to read its response.
-        let says_all = self.random.chance(100);
+        let full_heartbeat = self.random.chance(100);
         let me = &mut self.consumers[consumer];
-        me.says_all |= says_all;
-        let asks = |request| Ask::Group { index, version: VERSION, request: Box::new(request) };
+        me.full_heartbeat |= full_heartbeat;
+        let asks = |request| NodeRequest::Group { index, version: VERSION, request: Box::new(request) };
         let new: Vec<u8> =
             me.positions.iter().filter(|(_, at)| at.is_none()).map(|(index, _)| *index as u8).collect();
         let key = (index, (topic, 0));
         let ask = if me.epoch == 0 || std::mem::take(&mut me.has_to_beat) {
             me.heartbeat(&self.plan, key, me.epoch, true)
         } else if !new.is_empty() {
-            let mut group = super::seats::fetch(&group_name(me.group), new);
+            let mut group = super::shards::fetch(&group_name(me.group), new);
             (group.member_id, group.member_epoch) = (Some(me.id.clone()), me.epoch);
             asks(Request::OffsetFetch { group, require_stable: false })
         } else if commits && !me.positions.is_empty() {
@@ -252,8 +252,8 @@ impl World {
             me.heartbeat(&self.plan, key, me.epoch, tells)
         };
         let number = self.send(Party::Consumer(consumer), to, ask, Purpose::Nothing);
-        self.consumers[consumer].asking = Some((number, to));
-        self.consumer_next(consumer, PATIENCE_MS);
+        self.consumers[consumer].in_flight = Some((number, to));
+        self.consumer_next(consumer, REQUEST_TIMEOUT_MS);
     }
 
     /// Makes a member crash, leave or pause. Returns false if it did nothing.
@@ -290,19 +290,21 @@ impl World {
     }
 
     /// Handles a response to a member.
-    pub(super) fn consumer_told(&mut self, consumer: usize, number: u64, answer: NodeResponse) {
-        if self.consumers[consumer].asking.take_if(|(asked, _)| *asked == number).is_none() {
+    pub(super) fn handle_consumer_response(&mut self, consumer: usize, number: u64, answer: NodeResponse) {
+        if self.consumers[consumer].in_flight.take_if(|(asked, _)| *asked == number).is_none() {
             return;
         }
         let pause = self.random.between(20, 400);
         let me = &mut self.consumers[consumer];
         let (error, changes) = match &answer {
-            NodeResponse::ConsumerGroup(response) => {
-                (response.error_code, response.error_code == 0 && me.follow(Told::from(&**response)))
-            }
-            NodeResponse::StreamsGroup(response) => {
-                (response.error_code, response.error_code == 0 && me.follow(Told::from(&**response)))
-            }
+            NodeResponse::ConsumerGroup(response) => (
+                response.error_code,
+                response.error_code == 0 && me.follow(HeartbeatResult::from(&**response)),
+            ),
+            NodeResponse::StreamsGroup(response) => (
+                response.error_code,
+                response.error_code == 0 && me.follow(HeartbeatResult::from(&**response)),
+            ),
             NodeResponse::Group(response) => match &**response {
                 Response::OffsetFetch(response) => {
                     for told in response.topics.iter().flat_map(|topic| &topic.partitions) {
@@ -389,7 +391,7 @@ impl World {
     /// Fails the members' in-flight requests to a node whose connections closed.
     pub(super) fn consumers_lose(&mut self, node: usize) {
         for consumer in 0..self.consumers.len() {
-            if let Some((id, to)) = self.consumers[consumer].asking
+            if let Some((id, to)) = self.consumers[consumer].in_flight
                 && to == node
             {
                 let after = self.random.between(1, 20);

@@ -8,9 +8,9 @@ use ottla_metadata::image::config::ConfigMap;
 use ottla_metadata::{Controller, MetadataVersion, Refusal};
 use ottla_quorum::ProposeError;
 
-use super::ask::{NodeResponse, Route};
-use super::outbox::Said;
+use super::outbox::Output;
 use super::plan::Plan;
+use super::rpc::{NodeResponse, Route};
 use super::world::World;
 
 /// The intervals of no-op records, preferred leader elections and unclean elections.
@@ -64,10 +64,10 @@ impl World {
         while let Some(effect) = controller.poll_effect() {
             match effect {
                 Effect::Append { epoch, values } => {
-                    let said = host.said.clone();
+                    let outbox = host.outbox.clone();
                     let done = move |outcome: Result<_, ProposeError>| {
                         if let Err(error) = outcome {
-                            said.lock().push(Said::Refused { epoch, why: error.to_string() });
+                            outbox.lock().push(Output::Refused { epoch, why: error.to_string() });
                         }
                     };
                     process.replica.propose(time, Some(epoch), values, Box::new(done));
@@ -95,7 +95,7 @@ impl World {
     }
 
     /// Runs the controller's periodic tasks that are due.
-    pub(super) fn do_chores(&mut self, node: usize) {
+    pub(super) fn run_periodic_tasks(&mut self, node: usize) {
         let now = self.now;
         let is_due = |world: &World| {
             let process = world.nodes[node].process.as_ref();

@@ -17,7 +17,7 @@ use ottla_share::SharePartitionKey;
 use ottla_transactions::Markers;
 use uuid::Uuid;
 
-use super::partition::{Around, Partition};
+use super::partition::{Partition, ReplicaHost};
 use super::plan::Plan;
 use super::topics::GroupMetadata;
 use super::world::{SHARES, STATES};
@@ -34,18 +34,18 @@ pub enum Coordinator {
 
 /// Evaluates an expression with the driver of any coordinator.
 macro_rules! with {
-    ($coordinator:expr, $keeper:ident => $act:expr) => {
+    ($coordinator:expr, $driver:ident => $act:expr) => {
         match $coordinator {
-            Coordinator::Groups($keeper) => $act,
-            Coordinator::Transactions($keeper) => $act,
-            Coordinator::Shares($keeper) => $act,
+            Coordinator::Groups($driver) => $act,
+            Coordinator::Transactions($driver) => $act,
+            Coordinator::Shares($driver) => $act,
         }
     };
 }
 
 /// A request to a coordinator.
 #[derive(Debug, Clone)]
-pub enum Asked {
+pub enum CoordinatorRequest {
     /// A group request and its API version.
     Group(i16, ottla_groups::Request),
     ConsumerGroup(ConsumerGroupHeartbeatRequest),
@@ -56,7 +56,7 @@ pub enum Asked {
 }
 
 /// An output of a coordinator.
-pub enum Said {
+pub enum CoordinatorOutput {
     Group { token: u64, response: GroupResponse },
     Transaction { token: u64, response: ottla_transactions::Response },
     ShareState { token: u64, response: ottla_share::Response },
@@ -68,7 +68,7 @@ pub enum Said {
 /// Adapts a partition to the coordinator's `Journal`.
 pub struct PartitionJournal<'a, 'b> {
     pub partition: &'a mut Partition,
-    pub around: &'a Around<'b>,
+    pub around: &'a ReplicaHost<'b>,
 }
 
 /// Appends a coordinator's batch, only in `leader_epoch` if one is given. Returns the base offset and the
@@ -78,7 +78,7 @@ pub fn append_own(
     batch: &[u8],
     leader_epoch: Option<i32>,
     check: TransactionCheck,
-    around: &Around<'_>,
+    around: &ReplicaHost<'_>,
 ) -> Result<(i64, i64), ErrorCode> {
     let guard = check.guard.map(VerificationGuard::from_number);
     let check = ottla_replica::TransactionCheck { guard, version: check.version };
@@ -167,123 +167,134 @@ impl Coordinator {
 
     /// Applies a new metadata image in which the topics `changed` differ.
     pub fn configure(&mut self, plan: &Plan, image: &Image, changed: &BTreeSet<Arc<str>>) {
-        if let Coordinator::Groups(keeper) = self {
-            keeper.shard_mut().configure(settings(plan, image), changed);
+        if let Coordinator::Groups(driver) = self {
+            driver.shard_mut().configure(settings(plan, image), changed);
         }
     }
 
     pub fn leader_epoch(&self) -> i32 {
-        with!(self, keeper => keeper.leader_epoch())
+        with!(self, driver => driver.leader_epoch())
     }
 
     pub fn set_leader_epoch(&mut self, epoch: i32) {
-        with!(self, keeper => keeper.set_leader_epoch(epoch));
+        with!(self, driver => driver.set_leader_epoch(epoch));
     }
 
     pub fn waits(&self) -> bool {
-        with!(self, keeper => keeper.awaits_high_watermark())
+        with!(self, driver => driver.awaits_high_watermark())
     }
 
     pub fn next_deadline(&self) -> Option<i64> {
-        with!(self, keeper => keeper.next_deadline())
+        with!(self, driver => driver.next_deadline())
     }
 
     pub fn tick(&mut self, now: Moment) {
-        with!(self, keeper => keeper.tick(now));
+        with!(self, driver => driver.tick(now));
     }
 
     pub fn unload(&mut self, now: Moment) {
-        with!(self, keeper => keeper.unload(now));
+        with!(self, driver => driver.unload(now));
     }
 
     pub fn loaded(&mut self) {
-        with!(self, keeper => keeper.loaded());
+        with!(self, driver => driver.loaded());
     }
 
     /// Returns true for a group coordinator whose loaded records are committed.
     pub fn shows_groups(&self) -> bool {
-        matches!(self, Coordinator::Groups(keeper) if !keeper.awaits_tail())
+        matches!(self, Coordinator::Groups(driver) if !driver.awaits_tail())
     }
 
     /// Replays a chunk of the log and returns the next offset to read.
     pub fn read(&mut self, bytes: &[u8], at: i64) -> i64 {
         let decompressor = &mut Decompressor::new();
-        with!(self, keeper => keeper.read(decompressor, bytes, at).map_err(|error| error.to_string()))
+        with!(self, driver => driver.read(decompressor, bytes, at).map_err(|error| error.to_string()))
             .expect("invariant 34 broken: a coordinator cannot read its log")
             .1
     }
 
     /// Handles a request from the client `name`. `fresh` is the randomness for a new member id.
-    pub fn handle(&mut self, now: Moment, name: &str, token: u64, asked: Asked, fresh: (u64, u64)) {
+    pub fn handle(
+        &mut self,
+        now: Moment,
+        name: &str,
+        token: u64,
+        asked: CoordinatorRequest,
+        fresh: (u64, u64),
+    ) {
         match (self, asked) {
-            (Coordinator::Groups(keeper), Asked::Group(api_version, mut request)) => {
+            (Coordinator::Groups(driver), CoordinatorRequest::Group(api_version, mut request)) => {
                 if let ottla_groups::Request::JoinGroup { fresh: id, .. } = &mut request {
                     *id = Uuid::from_u64_pair(fresh.0, fresh.1);
                 }
                 let client = Client { id: name, host: "/10.0.0.1", api_version };
-                keeper.shard_mut().at(now).handle(now.running_ms, client, token, request);
+                driver.shard_mut().at(now).handle(now.running_ms, client, token, request);
             }
-            (Coordinator::Groups(keeper), Asked::ConsumerGroup(request)) => {
+            (Coordinator::Groups(driver), CoordinatorRequest::ConsumerGroup(request)) => {
                 let client = Client { id: name, host: "/10.0.0.1", api_version: 1 };
-                let (shard, all) = (keeper.shard_mut().at(now), VisibleTopics::default());
+                let (shard, all) = (driver.shard_mut().at(now), VisibleTopics::default());
                 shard.consumer_group_heartbeat(now.running_ms, client, token, &request, all);
             }
-            (Coordinator::Groups(keeper), Asked::StreamsGroup(request)) => {
+            (Coordinator::Groups(driver), CoordinatorRequest::StreamsGroup(request)) => {
                 let client = Client { id: name, host: "/10.0.0.1", api_version: 1 };
-                let shard = keeper.shard_mut().at(now);
+                let shard = driver.shard_mut().at(now);
                 shard.streams_group_heartbeat(now.running_ms, client, token, &request);
             }
-            (Coordinator::Groups(keeper), Asked::ShareGroup(request)) => {
+            (Coordinator::Groups(driver), CoordinatorRequest::ShareGroup(request)) => {
                 let client = Client { id: name, host: "/10.0.0.1", api_version: 1 };
-                keeper.shard_mut().at(now).share_group(now.running_ms, client, token, request);
+                driver.shard_mut().at(now).share_group(now.running_ms, client, token, request);
             }
-            (Coordinator::Shares(keeper), Asked::ShareState(key, request)) => {
-                keeper.shard_mut().handle(now, token, &key, request);
+            (Coordinator::Shares(driver), CoordinatorRequest::ShareState(key, request)) => {
+                driver.shard_mut().handle(now, token, &key, request);
             }
-            (Coordinator::Transactions(keeper), Asked::Transaction(request)) => {
-                keeper.shard_mut().handle(now, token, request);
+            (Coordinator::Transactions(driver), CoordinatorRequest::Transaction(request)) => {
+                driver.shard_mut().handle(now, token, request);
             }
             _ => panic!("SIM: a request was sent to the wrong kind of coordinator"),
         }
     }
 
     /// Processes the pending effects. Without a journal, every append fails.
-    pub fn settle(&mut self, journal: Option<&mut PartitionJournal<'_, '_>>, now: Moment) -> Vec<Said> {
+    pub fn settle(
+        &mut self,
+        journal: Option<&mut PartitionJournal<'_, '_>>,
+        now: Moment,
+    ) -> Vec<CoordinatorOutput> {
         match self {
-            Coordinator::Groups(keeper) => {
-                let answer = |token, response| Said::Group { token, response };
-                settle(keeper, journal, now, answer, |errand| match errand {
-                    BackgroundTask::Assign(assign) => Said::Assign(assign),
+            Coordinator::Groups(driver) => {
+                let answer = |token, response| CoordinatorOutput::Group { token, response };
+                settle(driver, journal, now, answer, |errand| match errand {
+                    BackgroundTask::Assign(assign) => CoordinatorOutput::Assign(assign),
                     BackgroundTask::Resolve(resolve) => panic!("SIM: no group here asks for {resolve:?}"),
                 })
             }
-            Coordinator::Shares(keeper) => {
-                let answer = |token, response| Said::ShareState { token, response };
-                settle(keeper, journal, now, answer, |errand| {
+            Coordinator::Shares(driver) => {
+                let answer = |token, response| CoordinatorOutput::ShareState { token, response };
+                settle(driver, journal, now, answer, |errand| {
                     panic!("SIM: a run is too short for {errand:?}")
                 })
             }
-            Coordinator::Transactions(keeper) => {
-                let answer = |token, response| Said::Transaction { token, response };
-                settle(keeper, journal, now, answer, Said::Mark)
+            Coordinator::Transactions(driver) => {
+                let answer = |token, response| CoordinatorOutput::Transaction { token, response };
+                settle(driver, journal, now, answer, CoordinatorOutput::Mark)
             }
         }
     }
 }
 
 fn settle<S: CoordinatorShard>(
-    keeper: &mut ShardDriver<S>,
+    driver: &mut ShardDriver<S>,
     journal: Option<&mut PartitionJournal<'_, '_>>,
     now: Moment,
-    answer: impl Fn(u64, S::Response) -> Said,
-    errand: impl Fn(S::Errand) -> Said,
-) -> Vec<Said> {
+    answer: impl Fn(u64, S::Response) -> CoordinatorOutput,
+    errand: impl Fn(S::Errand) -> CoordinatorOutput,
+) -> Vec<CoordinatorOutput> {
     let mut all = Vec::new();
-    keeper.process_effects(journal.map(|journal| journal as &mut dyn Journal), now, &mut |said| {
-        all.push(match said {
+    driver.process_effects(journal.map(|journal| journal as &mut dyn Journal), now, &mut |output| {
+        all.push(match output {
             ottla_coordinator::ShardOutput::Reply { token, response } => answer(token, response),
             ottla_coordinator::ShardOutput::Errand(what) => errand(what),
-            ottla_coordinator::ShardOutput::Notice(notice) => Said::Notice(notice.to_string()),
+            ottla_coordinator::ShardOutput::Notice(notice) => CoordinatorOutput::Notice(notice.to_string()),
         });
     });
     all

@@ -1,13 +1,13 @@
 //! A node's background flusher. It runs scheduled flushes after a delay, and not while fsync is stalled.
 
-use super::ask::Key;
+use super::rpc::Key;
 use super::world::World;
 
 impl World {
     /// Whether background fsyncs of a node hang now. Each node alternates between such periods and normal ones.
     pub(super) fn is_fsync_stalled(&self, node: usize) -> bool {
         let period = self.plan.stall_ms;
-        self.troubled && period > 0 && (self.now + node as i64 * period / 2) / period % 3 != 0
+        self.injecting_faults && period > 0 && (self.now + node as i64 * period / 2) / period % 3 != 0
     }
 
     /// Runs the flushes that are queued.

@@ -12,12 +12,12 @@ use ottla_replica::{Opened, Opening, log_config};
 use ottla_replication::Broker;
 use uuid::Uuid;
 
-use super::ask::Key;
-use super::errands::is_coordinated;
 use super::node::{Process, around};
-use super::outbox::Said;
-use super::partition::{News, Partition};
+use super::outbox::Output;
+use super::partition::{Partition, PartitionEvent};
 use super::plan::Plan;
+use super::rpc::Key;
+use super::txn_requests::is_coordinated;
 use super::world::{Event, Ticket, World};
 
 /// `producer.id.expiration.ms`
@@ -25,9 +25,9 @@ const PRODUCER_EXPIRY_MS: i64 = 86_400_000;
 
 impl World {
     /// Handles one output of a node's Raft replica.
-    pub(super) fn heed(&mut self, node: usize, said: Said, took: i64) {
-        match said {
-            Said::Request { to, correlation, request } => {
+    pub(super) fn handle_output(&mut self, node: usize, output: Output, took: i64) {
+        match output {
+            Output::Request { to, correlation, request } => {
                 let target = usize::from(to.at.port - super::node::PORT);
                 let incarnation = self.nodes[node].incarnation;
                 for after in self.network.arrivals(node, target) {
@@ -38,7 +38,7 @@ impl World {
                     );
                 }
             }
-            Said::Answer { ticket, response } => {
+            Output::Answer { ticket, response } => {
                 let Some(Ticket { from, incarnation, correlation }) = self.tickets.remove(&ticket) else {
                     return;
                 };
@@ -47,8 +47,8 @@ impl World {
                     self.post(took + after, Event::Response { to: from, incarnation, correlation, response });
                 }
             }
-            Said::Event(event) => self.learn(node, &event),
-            Said::Refused { epoch, why } => {
+            Output::Event(event) => self.learn(node, &event),
+            Output::Refused { epoch, why } => {
                 self.with_controller(node, |controller| controller.append_failed(epoch, &why));
             }
         }
@@ -128,18 +128,18 @@ impl World {
         };
         process.brokers = image.brokers.values().map(|known| (known.id, broker(known))).collect();
         process.know(image);
-        process.life.look(&process.image, id);
-        self.configure_seats(node, &delta);
+        process.lifecycle.look(&process.image, id);
+        self.configure_shards(node, &delta);
         let super::node::Node { process: Some(process), unflushed, .. } = &mut self.nodes[node] else {
             return;
         };
-        if !process.serves || process.closed.is_some() || !process.life.is_broker {
+        if !process.serves || process.closed.is_some() || !process.lifecycle.is_broker {
             return;
         }
         let me = LocalBroker {
             id,
-            incarnation_id: process.life.incarnation_id,
-            is_leaving: process.life.leaving.is_some(),
+            incarnation_id: process.lifecycle.incarnation_id,
+            is_leaving: process.lifecycle.leaving.is_some(),
         };
         let roles = me.roles(&delta);
         let mut failed = None;
@@ -180,12 +180,12 @@ impl World {
                     let epoch = assignment.leader_epoch;
                     let fresh = partition.replica.leader_epoch() < epoch;
                     partition.replica.lead(assignment, config, &around);
-                    partition.news.push(News::Leads { epoch, fresh });
+                    partition.news.push(PartitionEvent::Leads { epoch, fresh });
                     if fresh {
                         // The high watermark learned from a former leader now counts, even if the checker had
                         // ignored that leader.
                         let high_watermark = partition.log().high_watermark();
-                        partition.news.push(News::Committed { epoch, high_watermark });
+                        partition.news.push(PartitionEvent::Committed { epoch, high_watermark });
                     }
                     partition.is_compared = true;
                     taken.extend((is_new && is_coordinated).then_some((key, epoch)));
@@ -213,13 +213,13 @@ impl World {
         }
         self.leave_shares(node);
         for key in left {
-            self.leave_seat(node, key);
+            self.unload_shard(node, key);
         }
         for key in touched {
             self.tell(node, key);
         }
         for (key, epoch) in taken {
-            self.take_seat(node, key, epoch);
+            self.load_shard(node, key, epoch);
         }
     }
 }
@@ -258,7 +258,7 @@ fn open(
 ) -> Result<Partition, ottla_log::Error> {
     let config = process.config(plan, &local.topic);
     let is_held = process.unopened.holds(&local.topic, local.index);
-    let said = process.unopened.take(&local.topic, local.index);
+    let checkpointed = process.unopened.take(&local.topic, local.index);
     let opening = Opening {
         dir: &process.dir,
         partition: PartitionDir::current(local.topic.as_ref(), local.index),
@@ -266,11 +266,11 @@ fn open(
         config: Arc::new(log_config(&config, PRODUCER_EXPIRY_MS)),
         now_ms: time.wall,
         clean: process.clean,
-        found: is_held.then_some(said),
+        found: is_held.then_some(checkpointed),
         closed: None,
     };
     let Opened::Log(log, _) = opening.open()? else { panic!("SIM: topic names are never reused") };
-    process.checkpoints.borrow_mut().opened(&said, &log, &local.topic, local.index)?;
+    process.checkpoints.borrow_mut().opened(&checkpointed, &log, &local.topic, local.index)?;
     let key = (local.topic_id, local.index);
     let mut partition = Partition::new(local.topic.clone(), key, *log, config);
     partition.is_compared = process.clean;

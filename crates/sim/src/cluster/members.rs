@@ -16,15 +16,15 @@ use ottla_protocol::messages::offset_commit_request::{
 use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use ottla_protocol::messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
 
-use super::ask::{Ask, NodeResponse, Party, Purpose};
 use super::plan::Plan;
+use super::rpc::{NodeRequest, NodeResponse, Party, Purpose};
 use super::world::{Event, TOPIC, World};
 
 /// Partitions that every group reads.
 pub const READ: u8 = 4;
 /// The timeout of requests that do not block. It exceeds the maximum network delay, so a request is never
 /// delivered after it timed out.
-const PATIENCE_MS: i64 = 3_500;
+const REQUEST_TIMEOUT_MS: i64 = 3_500;
 
 /// A member's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,11 +54,11 @@ pub struct Member {
     /// The highest leader epoch seen for the coordinator's partition. Metadata with a lower epoch is ignored.
     known_epoch: i32,
     /// The id and destination of the request in flight.
-    asking: Option<(u64, usize)>,
+    in_flight: Option<(u64, usize)>,
     /// The group's assignment, if this member is the leader.
     to_assign: Vec<SyncGroupRequestAssignment>,
     /// Incremented when the subscription changes.
-    mood: u64,
+    subscription_version: u64,
     /// The number of its latest turn; earlier ones are ignored.
     turn: u64,
     /// Commits acknowledged.
@@ -84,9 +84,9 @@ impl Member {
             positions: BTreeMap::new(),
             coordinator: None,
             known_epoch: -1,
-            asking: None,
+            in_flight: None,
             to_assign: Vec::new(),
-            mood: 0,
+            subscription_version: 0,
             turn: 0,
             committed: 0,
         }
@@ -99,12 +99,12 @@ impl Member {
         self.generation = -1;
         self.share = Bytes::new();
         self.positions.clear();
-        self.asking = None;
+        self.in_flight = None;
         self.to_assign.clear();
     }
 
     fn join(&self, plan: &Plan) -> Request {
-        let metadata = Bytes::from(format!("mood {}", self.mood));
+        let metadata = Bytes::from(format!("mood {}", self.subscription_version));
         let protocol = JoinGroupRequestProtocol { name: "range".to_owned(), metadata };
         let request = JoinGroupRequest {
             group_id: group_name(self.group),
@@ -242,7 +242,7 @@ impl World {
         if me.turn != turn {
             return;
         }
-        if me.asking.take().is_some() {
+        if me.in_flight.take().is_some() {
             // The request timed out, so its outcome and any new assignment are unknown.
             me.coordinator = None;
             if me.stage == Stage::Syncing {
@@ -250,7 +250,7 @@ impl World {
             }
             self.hang_up(Party::Member(member));
         }
-        if self.troubled && self.random.chance(self.plan.churn) && self.stray(member) {
+        if self.injecting_faults && self.random.chance(self.plan.churn) && self.stray(member) {
             return self.hang_up(Party::Member(member));
         }
         if self.members[member].stage == Stage::Off {
@@ -266,7 +266,7 @@ impl World {
             Stage::Joining => (me.version, me.join(&self.plan)),
             Stage::Syncing => (5, me.sync()),
             Stage::Fetching => {
-                let group = super::seats::fetch(&group_name(me.group), me.share.iter().copied());
+                let group = super::shards::fetch(&group_name(me.group), me.share.iter().copied());
                 (8, Request::OffsetFetch { group, require_stable: false })
             }
             Stage::Working if self.writing && commits && !me.positions.is_empty() => {
@@ -276,18 +276,20 @@ impl World {
             }
             Stage::Working => (4, me.heartbeat()),
         };
-        let patience = match me.stage {
-            Stage::Joining | Stage::Syncing => PATIENCE_MS + self.plan.rebalance_ms + self.plan.delay_ms,
-            _ => PATIENCE_MS,
+        let timeout_ms = match me.stage {
+            Stage::Joining | Stage::Syncing => {
+                REQUEST_TIMEOUT_MS + self.plan.rebalance_ms + self.plan.delay_ms
+            }
+            _ => REQUEST_TIMEOUT_MS,
         };
         let asked = self.ask_coordinator(member, coordinator, version, request);
-        self.members[member].asking = Some((asked, coordinator));
-        self.next_turn(member, patience);
+        self.members[member].in_flight = Some((asked, coordinator));
+        self.next_turn(member, timeout_ms);
     }
 
     fn ask_coordinator(&mut self, member: usize, to: usize, version: i16, request: Request) -> u64 {
         let index = self.coordinator_of(self.members[member].group);
-        let ask = Ask::Group { index, version, request: Box::new(request) };
+        let ask = NodeRequest::Group { index, version, request: Box::new(request) };
         self.send(Party::Member(member), to, ask, Purpose::Nothing)
     }
 
@@ -314,7 +316,7 @@ impl World {
             }
             3 => self.random.between(50, 6_000),
             4 if me.stage == Stage::Working => {
-                me.mood += 1;
+                me.subscription_version += 1;
                 me.stage = Stage::Joining;
                 1
             }
@@ -332,7 +334,7 @@ impl World {
             return Some(known);
         }
         let key = (self.offsets?, self.coordinator_of(self.members[member].group));
-        let (leader, epoch) = self.told_leader(key)?;
+        let (leader, epoch) = self.lookup_leader(key)?;
         let me = &mut self.members[member];
         if leader < 0 || epoch < me.known_epoch {
             return None;
@@ -343,8 +345,8 @@ impl World {
     }
 
     /// Handles a response to a member.
-    pub(super) fn member_told(&mut self, member: usize, number: u64, answer: NodeResponse) {
-        if self.members[member].asking.take_if(|(asked, _)| *asked == number).is_none() {
+    pub(super) fn handle_member_response(&mut self, member: usize, number: u64, answer: NodeResponse) {
+        if self.members[member].in_flight.take_if(|(asked, _)| *asked == number).is_none() {
             return;
         }
         let pause = self.random.between(20, 400);
@@ -414,11 +416,11 @@ impl World {
     /// Fails the members' in-flight requests to a node whose connections closed.
     pub(super) fn members_lose(&mut self, node: usize) {
         for member in 0..self.members.len() {
-            if let Some((id, to)) = self.members[member].asking
+            if let Some((id, to)) = self.members[member].in_flight
                 && to == node
             {
                 let after = self.random.between(1, 20);
-                let route = super::ask::Route { party: Party::Member(member), id, purpose: Purpose::Nothing };
+                let route = super::rpc::Route { party: Party::Member(member), id, purpose: Purpose::Nothing };
                 self.post(after, Event::Answer { route, answer: NodeResponse::Refused });
             }
         }
@@ -451,7 +453,7 @@ impl World {
         }
         let of_members =
             |group| self.members.iter().filter(|it| it.group == group).map(|it| it.committed).sum::<u64>();
-        let of = |group| of_members(group) + self.commits_of_consumers(group) + self.words_of_sharers(group);
+        let of = |group| of_members(group) + self.commits_of_consumers(group) + self.acks_of_sharers(group);
         (0..self.plan.groups).map(of).collect()
     }
 }

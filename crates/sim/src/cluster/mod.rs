@@ -28,32 +28,32 @@
 //! | `faults` | crashes, power loss, partitions, replaced disks, reassignments and more |
 //! | `rules/` | the invariants, one per file |
 
-mod ask;
 mod compact;
 mod connections;
 mod consumers;
 mod controller;
 mod coordinator;
-mod errands;
+mod faults;
 mod flush;
 mod follow;
-mod life;
+mod lifecycle;
 mod members;
 mod node;
 mod outbox;
 mod partition;
-mod people;
 pub mod plan;
+mod principals;
 mod producers;
 mod reader;
+mod rpc;
 mod rules;
-mod seats;
 mod serve;
+mod shards;
 mod sharers;
 mod shares;
 mod threads;
 mod topics;
-mod troubles;
+mod txn_requests;
 mod worker;
 mod workers;
 pub mod world;

@@ -19,17 +19,17 @@ use ottla_replication::{Broker, BrokerId};
 use ottla_security::authorizer::Acls;
 use uuid::Uuid;
 
-use super::ask::Key;
 use super::connections::Connections;
 use super::controller::{Reply, controller};
-use super::errands::Errands;
-use super::life::Life;
-use super::outbox::{Outbox, Quorum, Said, Wire};
-use super::partition::{Around, Partition, topic_config};
+use super::lifecycle::BrokerLifecycle;
+use super::outbox::{Outbox, Output, Quorum, Wire};
+use super::partition::{Partition, ReplicaHost, topic_config};
 use super::plan::Plan;
+use super::rpc::Key;
 use super::rules::recovery::Unflushed;
-use super::seats::Seat;
+use super::shards::ShardSlot;
 use super::shares::Shares;
+use super::txn_requests::TxnRequests;
 use super::world::{CHANGELOG, OFFSETS, OUTPUT, SHARES, STATES, TOPIC};
 
 /// Wall clock at the beginning of every run.
@@ -47,11 +47,11 @@ const DIRECTORY: &str = "/d";
 pub type Proposing = (u64, i64, Vec<(Key, Proposal)>);
 
 /// A checkpoint to write: its kind, its entries, and the truncation count when they were collected.
-pub type Saying = (CheckpointKind, Vec<CheckpointEntry>, u64);
+pub type PendingCheckpoint = (CheckpointKind, Vec<CheckpointEntry>, u64);
 
 /// A compaction that is under way.
 #[derive(Debug)]
-pub struct Under {
+pub struct ActiveCompaction {
     pub key: Key,
     pub cleaning: Cleaning,
     /// The wall clock when it began.
@@ -72,7 +72,7 @@ pub struct Node {
     /// The log directory's id, which changes when the disk is replaced.
     pub dir_id: Uuid,
     /// The outputs of the Raft replica.
-    pub said: Outbox,
+    pub outbox: Outbox,
     pub process: Option<Process>,
     /// Incremented at each process start.
     pub incarnation: u64,
@@ -85,7 +85,7 @@ pub struct Node {
     /// Each log's unflushed segments at the last crash, kept until it is reopened.
     pub unflushed: BTreeMap<Key, Unflushed>,
     /// The index of the last disk call that was scheduled to fail.
-    struck: Option<u64>,
+    failing_call: Option<u64>,
 }
 
 /// A process.
@@ -99,19 +99,19 @@ pub struct Process {
     pub loader: MetadataLoader,
     pub image: Image,
     pub brokers: BTreeMap<BrokerId, Broker>,
-    pub life: Life,
+    pub lifecycle: BrokerLifecycle,
     pub partitions: BTreeMap<Key, Partition>,
     /// The configuration of topics that are not compacted, and of those that are.
     configs: [Arc<TopicRules>; 2],
     /// The compaction that is under way.
-    pub cleaning: Option<Under>,
+    pub cleaning: Option<ActiveCompaction>,
     pub compactor: Compactor,
     /// Coordinators, by the partitions that hold their state.
-    pub seats: BTreeMap<Key, Seat>,
+    pub shards: BTreeMap<Key, ShardSlot>,
     /// The group members seen on each connection.
     pub connections: Connections,
     /// The in-flight transaction requests.
-    pub errands: Errands,
+    pub txn_requests: TxnRequests,
     /// The share partitions that it leads.
     pub shares: Shares,
     /// The ACLs of the metadata image.
@@ -122,7 +122,7 @@ pub struct Process {
     pub proposing: Option<Proposing>,
     pub checkpoint_at: i64,
     /// Checkpoints that are collected but not yet written; the logs keep changing meanwhile.
-    pub to_checkpoint: Vec<Saying>,
+    pub to_checkpoint: Vec<PendingCheckpoint>,
     pub checkpoints: RefCell<CheckpointFiles>,
     pub unopened: Unopened,
     pub clean: bool,
@@ -143,14 +143,14 @@ impl Node {
             index,
             disk: empty_disk()?,
             dir_id: Uuid::from_u128(0x2000 + index as u128),
-            said: Outbox::default(),
+            outbox: Outbox::default(),
             process: None,
             incarnation: 0,
             held_until: 0,
             sync_ms: 0,
             skew_ms: 0,
             unflushed: BTreeMap::new(),
-            struck: None,
+            failing_call: None,
         })
     }
 
@@ -178,7 +178,7 @@ impl Node {
     pub fn start(&mut self, plan: &Plan, now: i64, seed: u64) -> anyhow::Result<()> {
         self.incarnation += 1;
         self.held_until = now;
-        self.said.lock().clear();
+        self.outbox.lock().clear();
         let options = DirOptions { disk: Arc::new(self.disk.clone()), ..DirOptions::default() };
         let dir = LogDir::open(Path::new(DIRECTORY), options)?;
         let shutdown = dir.clean_shutdown()?;
@@ -195,10 +195,10 @@ impl Node {
             retention: Retention { bytes: 0, ms: -1 },
             seed,
         };
-        let (backlog, said) = (Arc::new(Backlog::new(BACKLOG_BYTES)), self.said.clone());
+        let (backlog, outbox) = (Arc::new(Backlog::new(BACKLOG_BYTES)), self.outbox.clone());
         let listener =
-            QuorumListener::new(backlog.clone(), move |event| said.lock().push(Said::Event(event)));
-        let replica = Replica::open(config, listener, Wire(self.said.clone()), self.time(now))?;
+            QuorumListener::new(backlog.clone(), move |event| outbox.lock().push(Output::Event(event)));
+        let replica = Replica::open(config, listener, Wire(self.outbox.clone()), self.time(now))?;
         let previous_epoch = shutdown.as_ref().and_then(|it| it.broker_epoch).unwrap_or(-1);
         let incarnation_id = Uuid::from_u128((0xabcd << 96) | u128::from(seed));
         let is_controller = self.index < plan.controllers;
@@ -210,14 +210,14 @@ impl Node {
             loader: MetadataLoader::new(backlog, SNAPSHOTS, now),
             image: Image::default(),
             brokers: BTreeMap::new(),
-            life: Life::new(plan.is_broker(self.index), incarnation_id, previous_epoch, now),
+            lifecycle: BrokerLifecycle::new(plan.is_broker(self.index), incarnation_id, previous_epoch, now),
             partitions: BTreeMap::new(),
             configs: [false, true].map(|compact| topic_config(plan, compact)),
             cleaning: None,
             compactor: Compactor::new(24 * (plan.map_keys + 2), 0.9, 4_096),
-            seats: BTreeMap::new(),
+            shards: BTreeMap::new(),
             connections: Connections::new(),
-            errands: Errands::new(),
+            txn_requests: TxnRequests::new(),
             shares: Shares::default(),
             acls: Arc::default(),
             to_propose: Vec::new(),
@@ -235,9 +235,9 @@ impl Node {
     }
 
     /// Schedules a disk call to fail, unless a failure is already pending.
-    pub fn strike(&mut self, call: u64, fault: Fault) {
-        if self.struck.is_none_or(|planned| planned < self.disk.calls()) {
-            self.struck = Some(call);
+    pub fn inject_disk_fault(&mut self, call: u64, fault: Fault) {
+        if self.failing_call.is_none_or(|planned| planned < self.disk.calls()) {
+            self.failing_call = Some(call);
             self.disk.fail_at(call, fault);
         }
     }
@@ -249,13 +249,13 @@ impl Node {
 
     /// Returns true if a power loss or an injected disk fault explains a stop.
     pub fn has_reason_to_stop(&self) -> bool {
-        !self.has_power() || self.struck.is_some_and(|planned| planned < self.disk.calls())
+        !self.has_power() || self.failing_call.is_some_and(|planned| planned < self.disk.calls())
     }
 
     /// Cancels all disk faults.
-    pub fn forgive_disk(&mut self) {
+    pub fn clear_disk_faults(&mut self) {
         self.disk.clear_faults();
-        self.struck = None;
+        self.failing_call = None;
     }
 
     /// Kills the process. Unsynced writes survive unless the machine lost power.
@@ -263,12 +263,12 @@ impl Node {
         for (key, partition) in self.process.take().iter().flat_map(|process| &process.partitions) {
             self.unflushed.extend(partition.replica.log().map(|log| (*key, Unflushed::of(log))));
         }
-        self.said.lock().clear();
-        if self.struck.is_some_and(|planned| planned < self.disk.calls()) {
-            self.struck = None;
+        self.outbox.lock().clear();
+        if self.failing_call.is_some_and(|planned| planned < self.disk.calls()) {
+            self.failing_call = None;
         }
         if !self.disk.is_on() {
-            self.struck = None;
+            self.failing_call = None;
             self.disk.power_on(seed);
         }
     }
@@ -276,8 +276,8 @@ impl Node {
     /// Replaces the disk with an empty one.
     pub fn swap_disk(&mut self, dir_id: Uuid) {
         self.process = None;
-        self.said.lock().clear();
-        self.struck = None;
+        self.outbox.lock().clear();
+        self.failing_call = None;
         self.disk = empty_disk().expect("SIM: an empty disk can be used");
         self.dir_id = dir_id;
     }
@@ -287,7 +287,7 @@ impl Node {
         let time = self.time(now);
         let process = self.process.take().context("nothing runs")?;
         process.replica.close(time)?;
-        let epoch = if process.life.is_broker { process.life.epoch } else { -1 };
+        let epoch = if process.lifecycle.is_broker { process.lifecycle.epoch } else { -1 };
         if let Some((recovery_points, high_watermarks)) = process.closed {
             process.dir.sync_closed_logs()?;
             let mut checkpoints = process.checkpoints.into_inner();
@@ -317,7 +317,7 @@ impl Process {
     }
 
     /// Collects the entries of a checkpoint, with the current truncation count.
-    pub fn said_to(&self, kind: CheckpointKind) -> Saying {
+    pub fn collect_checkpoint(&self, kind: CheckpointKind) -> PendingCheckpoint {
         let mut entries: Vec<CheckpointEntry> = self.unopened.entries(kind).collect();
         for partition in self.partitions.values() {
             let offset = Checkpoints::of(partition.log()).of_kind(kind);
@@ -327,7 +327,7 @@ impl Process {
     }
 
     /// Writes a checkpoint, unless a log was truncated since its entries were collected.
-    pub fn write_checkpoint(&self, (kind, entries, cuts): Saying) -> Result<(), ottla_log::Error> {
+    pub fn write_checkpoint(&self, (kind, entries, cuts): PendingCheckpoint) -> Result<(), ottla_log::Error> {
         self.checkpoints.borrow_mut().write(kind, entries, cuts).map(drop)
     }
 
@@ -349,8 +349,8 @@ pub fn around<'a>(
     (brokers, checkpoints): (&'a BTreeMap<BrokerId, Broker>, &'a RefCell<CheckpointFiles>),
     partition: &Partition,
     plan: &Plan,
-) -> Around<'a> {
-    Around {
+) -> ReplicaHost<'a> {
+    ReplicaHost {
         own,
         brokers,
         checkpoints,

@@ -12,7 +12,7 @@ pub type Quorum = Replica<QuorumListener, Wire>;
 
 /// An output of a replica during one step.
 #[derive(Debug)]
-pub enum Said {
+pub enum Output {
     Request {
         to: Destination,
         correlation: u64,
@@ -31,7 +31,7 @@ pub enum Said {
 }
 
 /// A replica's outputs, in order.
-pub type Outbox = Arc<Mutex<Vec<Said>>>;
+pub type Outbox = Arc<Mutex<Vec<Output>>>;
 
 /// The simulated transport of one node.
 #[derive(Debug)]
@@ -39,6 +39,6 @@ pub struct Wire(pub Outbox);
 
 impl Transport for Wire {
     fn send(&mut self, to: Destination, correlation: u64, request: Request) {
-        self.0.lock().push(Said::Request { to, correlation, request });
+        self.0.lock().push(Output::Request { to, correlation, request });
     }
 }

@@ -15,14 +15,14 @@ use ottla_replica::{
 use ottla_replication::follower::{Failure, Fetch, LeaderOffset, OffsetQuery, State};
 use ottla_replication::{Broker, BrokerId, Brokers};
 
-use super::ask::{Fetched, Key, Read, Route};
 use super::plan::Plan;
+use super::rpc::{Fetched, Key, Read, Route};
 
 /// `replica.fetch.backoff.ms`
 pub const BACKOFF_MS: i64 = 200;
 
 /// A partition's view of its node.
-pub struct Around<'a> {
+pub struct ReplicaHost<'a> {
     pub own: BrokerId,
     pub brokers: &'a BTreeMap<BrokerId, Broker>,
     pub checkpoints: &'a RefCell<CheckpointFiles>,
@@ -33,13 +33,13 @@ pub struct Around<'a> {
     pub lag_ms: i64,
 }
 
-impl Brokers for Around<'_> {
+impl Brokers for ReplicaHost<'_> {
     fn broker(&self, id: BrokerId) -> Option<Broker> {
         self.brokers.get(&id).copied()
     }
 }
 
-impl Host for Around<'_> {
+impl Host for ReplicaHost<'_> {
     fn id(&self) -> BrokerId {
         self.own
     }
@@ -94,7 +94,7 @@ pub enum Written {
 }
 
 /// A partition event for the invariant checker.
-pub enum News {
+pub enum PartitionEvent {
     /// The replica became leader of an epoch.
     Leads { epoch: i32, fresh: bool },
     /// A leader's high watermark changed.
@@ -109,13 +109,13 @@ pub struct Partition {
     pub key: Key,
     pub replica: Replica,
     /// The id and send time of the request in flight to the leader.
-    pub asking: Option<(u64, i64)>,
+    pub in_flight: Option<(u64, i64)>,
     /// The end of the backoff after the leader was unreachable.
     pub rests_until: i64,
     pub next_poll: i64,
     pub waiting: Vec<Waiting>,
     pub parked: Vec<Parked>,
-    pub news: Vec<News>,
+    pub news: Vec<PartitionEvent>,
     /// The flush of rolled segments that waits for the node's flusher.
     pub flush: Option<FlushWork>,
     high_watermark: i64,
@@ -148,7 +148,7 @@ impl Partition {
             topic,
             key,
             replica: Replica::new(log, config),
-            asking: None,
+            in_flight: None,
             rests_until: 0,
             next_poll: 0,
             waiting: Vec::new(),
@@ -168,32 +168,33 @@ impl Partition {
     /// Takes the replica's effects, and queues events for the checker in [`Partition::news`].
     pub fn take_effects(&mut self, checkpoints: &CheckpointFiles) -> Effects {
         let effects = self.replica.take_effects();
-        let says = |kind| checkpoints.offset(kind, &self.topic, self.key.1).unwrap_or(0);
-        let (vouched, durable) = (says(CheckpointKind::RecoveryPoint), self.log().recovery_point());
+        let checkpoint = |kind| checkpoints.offset(kind, &self.topic, self.key.1).unwrap_or(0);
+        let (recovery_point, durable) =
+            (checkpoint(CheckpointKind::RecoveryPoint), self.log().recovery_point());
         assert!(
-            vouched <= durable,
-            "invariant 38 broken: the checkpointed recovery point is {vouched} for {:?}, but only {durable} is durable",
+            recovery_point <= durable,
+            "invariant 38 broken: the checkpointed recovery point is {recovery_point} for {:?}, but only {durable} is durable",
             self.key
         );
-        let (said, compacted) = (says(CheckpointKind::Cleaner), self.log().first_dirty());
+        let (checkpointed, compacted) = (checkpoint(CheckpointKind::Cleaner), self.log().first_dirty());
         assert!(
-            said <= compacted,
-            "invariant 40 broken: the cleaner checkpoint of {:?} is {said}, but it is compacted only up to {compacted}",
+            checkpointed <= compacted,
+            "invariant 40 broken: the cleaner checkpoint of {:?} is {checkpointed}, but it is compacted only up to {compacted}",
             self.key
         );
         if let Some(high_watermark) = effects.high_watermark {
             let before = std::mem::replace(&mut self.high_watermark, high_watermark);
             let epoch = self.replica.leader_epoch();
             match self.replica.leader() {
-                Some(_) => self.news.push(News::Committed { epoch, high_watermark }),
+                Some(_) => self.news.push(PartitionEvent::Committed { epoch, high_watermark }),
                 None if high_watermark < before => {
-                    self.news.push(News::Lost { records: before - high_watermark });
+                    self.news.push(PartitionEvent::Lost { records: before - high_watermark });
                 }
                 None => {}
             }
         }
         if effects.asks_anew {
-            (self.asking, self.rests_until) = (None, 0);
+            (self.in_flight, self.rests_until) = (None, 0);
         }
         if let Some(follower) = self.replica.follower() {
             let fits = follower.state() != State::Failed(Failure::Unexpected);
@@ -203,7 +204,7 @@ impl Partition {
     }
 
     /// Queues the flush that the replica asks for, and checks that no rolled segment is left without one.
-    pub fn schedule_flush(&mut self, around: &Around<'_>) {
+    pub fn schedule_flush(&mut self, around: &ReplicaHost<'_>) {
         if let Some(work) = self.replica.take_segment_flush(around) {
             assert!(self.flush.replace(work).is_none(), "invariant 50 broken: two flushes of {:?}", self.key);
         }
@@ -224,7 +225,7 @@ impl Partition {
         records: &[u8],
         all: bool,
         guard: Option<u64>,
-        around: &Around<'_>,
+        around: &ReplicaHost<'_>,
     ) -> Result<Written, ErrorCode> {
         let (wall_ms, guard) = (around.wall_ms, guard.map(VerificationGuard::from_number));
         let rules = self.replica.admit(all)?;
@@ -250,7 +251,7 @@ impl Partition {
         fetch: &Fetch,
         counts: bool,
         max_bytes: usize,
-        around: &Around<'_>,
+        around: &ReplicaHost<'_>,
     ) -> Result<(Fetched, bool), ErrorCode> {
         let reader = Reader::Replica { id, broker_epoch, counts };
         let read = self.replica.fetch(fetch, max_bytes, true, reader, around)?;
@@ -270,7 +271,7 @@ impl Partition {
         offset: i64,
         leader_epoch: i32,
         max_bytes: usize,
-        around: &Around<'_>,
+        around: &ReplicaHost<'_>,
     ) -> Result<Read, ErrorCode> {
         let fetch = Fetch { leader_epoch, offset, last_epoch: None, log_start: -1, high_watermark: -1 };
         let reader = Reader::Client { committed: true, from_followers: false };

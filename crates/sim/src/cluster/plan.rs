@@ -8,7 +8,7 @@ use crate::random::Random;
 
 /// A fault type. The variant names are the values of `--without`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Trouble {
+pub enum FaultKind {
     /// `kill -9`: the process dies, but its writes survive in the page cache.
     Kill,
     /// Power loss between two steps; unsynced writes may be lost.
@@ -51,27 +51,27 @@ pub enum Trouble {
     Refusal,
 }
 
-const ALL: [Trouble; 20] = [
-    Trouble::Kill,
-    Trouble::PowerCut,
-    Trouble::PowerCutInCall,
-    Trouble::DiskError,
-    Trouble::DiskSwap,
-    Trouble::Isolate,
-    Trouble::OneWay,
-    Trouble::Split,
-    Trouble::Loss,
-    Trouble::Duplicates,
-    Trouble::Delay,
-    Trouble::SlowDisk,
-    Trouble::Pause,
-    Trouble::ClockJump,
-    Trouble::Shutdown,
-    Trouble::Resign,
-    Trouble::Snapshot,
-    Trouble::Reassign,
-    Trouble::Prefer,
-    Trouble::Refusal,
+const ALL: [FaultKind; 20] = [
+    FaultKind::Kill,
+    FaultKind::PowerCut,
+    FaultKind::PowerCutInCall,
+    FaultKind::DiskError,
+    FaultKind::DiskSwap,
+    FaultKind::Isolate,
+    FaultKind::OneWay,
+    FaultKind::Split,
+    FaultKind::Loss,
+    FaultKind::Duplicates,
+    FaultKind::Delay,
+    FaultKind::SlowDisk,
+    FaultKind::Pause,
+    FaultKind::ClockJump,
+    FaultKind::Shutdown,
+    FaultKind::Resign,
+    FaultKind::Snapshot,
+    FaultKind::Reassign,
+    FaultKind::Prefer,
+    FaultKind::Refusal,
 ];
 
 /// Longer than any run, even with clock jumps.
@@ -116,7 +116,7 @@ pub struct Plan {
     /// `broker.session.timeout.ms`
     pub session_ms: i64,
     /// The length of the fault injection phase, in milliseconds.
-    pub trouble_ms: i64,
+    pub fault_phase_ms: i64,
     /// The maximum interval between faults, in milliseconds.
     pub gap_ms: i64,
     /// The number of groups, or 0.
@@ -160,11 +160,11 @@ pub struct Plan {
     /// `share.delivery.count.limit`
     pub delivery_limit: i16,
     /// The number of clients that are subject to ACLs.
-    pub people: usize,
+    pub principals: usize,
     /// `allow.everyone.if.no.acl.found`
     pub everyone: bool,
     /// The enabled fault types.
-    pub troubles: Vec<Trouble>,
+    pub faults: Vec<FaultKind>,
     /// The compacted topics, if any.
     pub compacted: Vec<&'static str>,
     /// `min.cleanable.dirty.ratio`
@@ -215,7 +215,7 @@ impl Plan {
             Kind::Consumers => plan.add_consumers(random),
             Kind::Streams => plan.add_streams(random),
             Kind::Shares => plan.add_shares(random),
-            Kind::Principals => plan.add_people(random),
+            Kind::Principals => plan.add_principals(random),
         }
         if plan.members > 0 || plan.shows_topics() {
             plan.vary_coordinators(&mut beside);
@@ -302,9 +302,9 @@ impl Plan {
         self.delivery_limit = [3, 5, 10][random.index(3)];
     }
 
-    fn add_people(&mut self, random: &mut Random) {
+    fn add_principals(&mut self, random: &mut Random) {
         self.partitions = 1 + random.index(2) as i32;
-        self.people = 2 + random.index(4);
+        self.principals = 2 + random.index(4);
         self.everyone = random.chance(300);
     }
 
@@ -313,8 +313,8 @@ impl Plan {
         self.unclean = false;
         if self.min_isr == 1 {
             // Records on a single disk are lost with it.
-            let loses = [Trouble::PowerCut, Trouble::PowerCutInCall, Trouble::DiskSwap];
-            self.troubles.retain(|trouble| !loses.contains(trouble));
+            let loses = [FaultKind::PowerCut, FaultKind::PowerCutInCall, FaultKind::DiskSwap];
+            self.faults.retain(|fault| !loses.contains(fault));
         }
     }
 
@@ -341,12 +341,12 @@ impl Plan {
         let brokers = least + random.index(2);
         let replicas = [2, 3, 3, 3][random.index(4)];
         let keep = [150, 300, 600][random.index(3)];
-        let usable = |trouble: &Trouble| match trouble {
-            Trouble::PowerCut | Trouble::PowerCutInCall => elr,
-            Trouble::DiskSwap => elr && brokers > 0,
+        let usable = |fault: &FaultKind| match fault {
+            FaultKind::PowerCut | FaultKind::PowerCutInCall => elr,
+            FaultKind::DiskSwap => elr && brokers > 0,
             _ => true,
         };
-        let troubles = ALL.into_iter().filter(usable).filter(|_| random.chance(keep)).collect();
+        let faults = ALL.into_iter().filter(usable).filter(|_| random.chance(keep)).collect();
         Plan {
             controllers,
             combined,
@@ -363,7 +363,7 @@ impl Plan {
             segment_bytes: [3_000, 20_000, 1 << 20][random.index(3)],
             lag_ms: random.between(500, 3_000),
             session_ms: random.between(1_000, 4_000),
-            trouble_ms: random.between(5_000, 20_000),
+            fault_phase_ms: random.between(5_000, 20_000),
             gap_ms: random.between(200, 2_500),
             groups: 0,
             members: 0,
@@ -385,9 +385,9 @@ impl Plan {
             share_partitions: 0,
             lock_ms: 0,
             delivery_limit: 0,
-            people: 0,
+            principals: 0,
             everyone: false,
-            troubles,
+            faults,
             compacted: Vec::new(),
             dirty_ratio: 0.0,
             most_lag_ms: 0,

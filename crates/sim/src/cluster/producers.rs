@@ -4,13 +4,13 @@
 use ottla_protocol::ErrorCode;
 use ottla_records::{BatchBuilder, NewRecord};
 
-use super::ask::{Ask, Key, NodeResponse, Party, Purpose};
+use super::rpc::{Key, NodeRequest, NodeResponse, Party, Purpose};
 use super::world::{Event, TOPIC, World};
 
 /// The number of distinct keys in a compacted topic.
 const KEYS: usize = 12;
 /// The request timeout.
-const PATIENCE_MS: i64 = 3_000;
+const REQUEST_TIMEOUT_MS: i64 = 3_000;
 
 /// A client.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub struct Producer {
     /// The current write's number and batch.
     batch: Option<(u64, Vec<u8>)>,
     /// The id and send time of the request in flight.
-    asking: Option<(u64, i64)>,
+    in_flight: Option<(u64, i64)>,
     /// The highest leader epoch seen. Metadata with a lower epoch is ignored.
     known_epoch: i32,
     /// The number of acknowledged writes.
@@ -45,7 +45,7 @@ impl World {
                 id,
                 sequence: 0,
                 batch: None,
-                asking: None,
+                in_flight: None,
                 known_epoch: -1,
                 acknowledged: 0,
             });
@@ -64,11 +64,11 @@ impl World {
         if !self.writing {
             return self.post(200, Event::Write { client });
         }
-        if let Some((_, since)) = self.producers[client].asking {
-            if now - since <= PATIENCE_MS {
+        if let Some((_, since)) = self.producers[client].in_flight {
+            if now - since <= REQUEST_TIMEOUT_MS {
                 return;
             }
-            self.producers[client].asking = None;
+            self.producers[client].in_flight = None;
         }
         let key = self.topic.map(|topic| (topic, self.producers[client].partition));
         let leader = key.and_then(|key| self.find_leader(client, key));
@@ -100,17 +100,17 @@ impl World {
         }
         let producer = &self.producers[client];
         let (number, records) = producer.batch.clone().expect("SIM: it was just made");
-        let ask = Ask::Produce { key, acks_all: producer.acks_all, number, records, producer: None };
+        let ask = NodeRequest::Produce { key, acks_all: producer.acks_all, number, records, producer: None };
         let asked = self.send(Party::Client(client), leader, ask, Purpose::Write);
-        self.producers[client].asking = Some((asked, now));
-        self.post(PATIENCE_MS + 1, Event::Write { client });
+        self.producers[client].in_flight = Some((asked, now));
+        self.post(REQUEST_TIMEOUT_MS + 1, Event::Write { client });
     }
 
     /// Returns a partition's leader and leader epoch from the metadata of a random serving broker.
-    pub(super) fn told_leader(&mut self, key: Key) -> Option<(i32, i32)> {
+    pub(super) fn lookup_leader(&mut self, key: Key) -> Option<(i32, i32)> {
         let first = self.random.index(self.nodes.len());
         let order = (0..self.nodes.len()).map(|it| (first + it) % self.nodes.len());
-        let serves = |node: &usize| self.nodes[*node].process.as_ref().is_some_and(|it| it.life.serving);
+        let serves = |node: &usize| self.nodes[*node].process.as_ref().is_some_and(|it| it.lifecycle.serving);
         let asked = order.into_iter().find(serves)?;
         let image = &self.nodes[asked].process.as_ref()?.image;
         let partition = image.topics.by_id(key.0)?.partition(key.1)?;
@@ -118,7 +118,7 @@ impl World {
     }
 
     fn find_leader(&mut self, client: usize, key: Key) -> Option<usize> {
-        let (leader, epoch) = self.told_leader(key)?;
+        let (leader, epoch) = self.lookup_leader(key)?;
         let producer = &mut self.producers[client];
         if leader < 0 || epoch < producer.known_epoch {
             return None;
@@ -129,7 +129,7 @@ impl World {
 
     /// Handles a response to a producer.
     pub(super) fn written(&mut self, client: usize, number: u64, answer: NodeResponse) {
-        if self.producers[client].asking.take_if(|(asked, _)| *asked == number).is_none() {
+        if self.producers[client].in_flight.take_if(|(asked, _)| *asked == number).is_none() {
             return;
         }
         let pause = self.random.between(0, self.plan.write_ms);

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_records::{BatchIter, ControlRecord, Decompressor, Record};
 
-use super::ask::{Ask, NodeResponse, Party, Purpose, Read};
+use super::rpc::{NodeRequest, NodeResponse, Party, Purpose, Read};
 use super::rules::Given;
 use super::world::{Event, World};
 
 /// The request timeout.
-const PATIENCE_MS: i64 = 2_000;
+const REQUEST_TIMEOUT_MS: i64 = 2_000;
 
 /// The consumer's state.
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ pub struct Reader {
     /// For each partition the offset to read next, and the newest leader epoch that it knows of.
     places: BTreeMap<i32, (i64, i32)>,
     /// The id, send time and partition of the request in flight.
-    asking: Option<(u64, i64, i32)>,
+    in_flight: Option<(u64, i64, i32)>,
 }
 
 /// Returns the visible records of a response from offset `from`, and the next offset to fetch.
@@ -76,25 +76,25 @@ impl World {
     /// Fetches from a random partition, unless a request is in flight.
     fn read_on_committed(&mut self) {
         let now = self.now;
-        if self.reader.asking.is_some_and(|(_, since, _)| now - since <= PATIENCE_MS) {
+        if self.reader.in_flight.is_some_and(|(_, since, _)| now - since <= REQUEST_TIMEOUT_MS) {
             return;
         }
         let index = self.random.index(self.plan.output_partitions as usize) as i32;
         let Some(key) = self.output.map(|id| (id, index)) else { return };
-        let Some((leader, epoch)) = self.told_leader(key) else { return };
+        let Some((leader, epoch)) = self.lookup_leader(key) else { return };
         let (from, known) = self.reader.places.entry(index).or_insert((0, -1));
         if leader < 0 || epoch < *known {
             return;
         }
         *known = epoch;
-        let ask = Ask::Read { key, from: *from, epoch };
+        let ask = NodeRequest::Read { key, from: *from, epoch };
         let number = self.send(Party::Reader, leader as usize - 1, ask, Purpose::Nothing);
-        self.reader.asking = Some((number, now, index));
+        self.reader.in_flight = Some((number, now, index));
     }
 
     /// Handles a response to the reader.
-    pub(super) fn reader_told(&mut self, number: u64, answer: NodeResponse) {
-        let Some((.., index)) = self.reader.asking.take_if(|(asked, ..)| *asked == number) else { return };
+    pub(super) fn handle_reader_response(&mut self, number: u64, answer: NodeResponse) {
+        let Some((.., index)) = self.reader.in_flight.take_if(|(asked, ..)| *asked == number) else { return };
         let (Some(key), NodeResponse::Read(Ok(read))) = (self.output.map(|id| (id, index)), answer) else {
             return;
         };

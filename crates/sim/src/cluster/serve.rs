@@ -7,9 +7,9 @@ use ottla_metadata::decide::{CreateContext, RegistrationContext};
 use ottla_protocol::ErrorCode;
 use ottla_records::control::end_transaction_batch;
 
-use super::ask::{Ask, Key, NodeResponse, Party, Route};
-use super::coordinator::{Asked, append_own};
+use super::coordinator::{CoordinatorRequest, append_own};
 use super::partition::{Parked, Waiting, Written};
+use super::rpc::{Key, NodeRequest, NodeResponse, Party, Route};
 use super::world::World;
 
 /// How long a fetch waits for new data (`replica.fetch.wait.max.ms`).
@@ -19,7 +19,7 @@ const PRODUCE_WAIT_MS: i64 = 2_000;
 
 impl World {
     /// Handles a request on a running node.
-    pub(super) fn serve(&mut self, node: usize, route: Route, ask: Ask) {
+    pub(super) fn serve(&mut self, node: usize, route: Route, ask: NodeRequest) {
         if let Party::Person(person) = route.party
             && !self.lets(node, person, &ask)
         {
@@ -28,7 +28,7 @@ impl World {
         }
         let Some(ask) = self.verified(node, &route, ask) else { return };
         match ask {
-            Ask::Fetch { key, replica, broker_epoch, fetch } => {
+            NodeRequest::Fetch { key, replica, broker_epoch, fetch } => {
                 let max = self.plan.fetch_bytes;
                 let served = self.at_broker(node, key, |partition, around| {
                     partition.serve((replica, broker_epoch), &fetch, true, max, around)
@@ -46,45 +46,45 @@ impl World {
                     Err(error) => self.answer(node, route, NodeResponse::Fetched(Err(error))),
                 }
             }
-            Ask::Offset { key, query } => {
+            NodeRequest::Offset { key, query } => {
                 let found = self.at_broker(node, key, |partition, _| partition.end_of(&query));
                 self.answer(node, route, NodeResponse::Offset(found));
             }
-            Ask::Produce { .. } => self.produce(node, route, ask),
-            Ask::Group { index, version, request } => {
+            NodeRequest::Produce { .. } => self.produce(node, route, ask),
+            NodeRequest::Group { index, version, request } => {
                 let key = self.offsets.map(|id| (id, index));
-                self.coordinate(node, route, key, Asked::Group(version, *request));
+                self.coordinate(node, route, key, CoordinatorRequest::Group(version, *request));
             }
-            Ask::ConsumerGroup { index, request } => {
+            NodeRequest::ConsumerGroup { index, request } => {
                 let key = self.offsets.map(|id| (id, index));
-                self.coordinate(node, route, key, Asked::ConsumerGroup(*request));
+                self.coordinate(node, route, key, CoordinatorRequest::ConsumerGroup(*request));
             }
-            Ask::StreamsGroup { index, request } => {
+            NodeRequest::StreamsGroup { index, request } => {
                 let key = self.offsets.map(|id| (id, index));
-                self.coordinate(node, route, key, Asked::StreamsGroup(*request));
+                self.coordinate(node, route, key, CoordinatorRequest::StreamsGroup(*request));
             }
-            Ask::ShareGroup { index, request } => {
+            NodeRequest::ShareGroup { index, request } => {
                 let key = self.offsets.map(|id| (id, index));
-                self.coordinate(node, route, key, Asked::ShareGroup(*request));
+                self.coordinate(node, route, key, CoordinatorRequest::ShareGroup(*request));
             }
-            Ask::ShareState { index, of, request } => {
+            NodeRequest::ShareState { index, of, request } => {
                 let key = self.shares.map(|id| (id, index));
-                self.coordinate(node, route, key, Asked::ShareState(of, *request));
+                self.coordinate(node, route, key, CoordinatorRequest::ShareState(of, *request));
             }
-            Ask::ShareFetch { of, member, most } => self.share_fetch(node, route, &of, &member, most),
-            Ask::ShareAcknowledge { of, member, ranges } => {
+            NodeRequest::ShareFetch { of, member, most } => self.share_fetch(node, route, &of, &member, most),
+            NodeRequest::ShareAcknowledge { of, member, ranges } => {
                 self.share_acknowledge(node, route, &of, member, ranges);
             }
-            Ask::ShareLeave { group, member } => self.share_leave(node, &group, &member),
-            Ask::Transaction { index, request } => {
+            NodeRequest::ShareLeave { group, member } => self.share_leave(node, &group, &member),
+            NodeRequest::Transaction { index, request } => {
                 let key = self.states.map(|id| (id, index));
-                self.coordinate(node, route, key, Asked::Transaction(*request));
+                self.coordinate(node, route, key, CoordinatorRequest::Transaction(*request));
             }
-            Ask::Mark { key, producer, marker } if Some(key.0) == self.offsets => {
+            NodeRequest::Mark { key, producer, marker } if Some(key.0) == self.offsets => {
                 let request = ottla_groups::Request::EndTransaction { producer, marker };
-                self.coordinate(node, route, Some(key), Asked::Group(0, request));
+                self.coordinate(node, route, Some(key), CoordinatorRequest::Group(0, request));
             }
-            Ask::Mark { key, producer, marker } => {
+            NodeRequest::Mark { key, producer, marker } => {
                 let check = TransactionCheck { guard: None, version: marker.transaction_version };
                 let written = self.at_broker(node, key, |partition, around| {
                     let (commit, by) = (marker.commit, marker.coordinator_epoch);
@@ -94,7 +94,7 @@ impl World {
                 });
                 self.written_here(node, route, key, 0, written);
             }
-            Ask::Read { key, from, epoch } => {
+            NodeRequest::Read { key, from, epoch } => {
                 let max = self.plan.fetch_bytes;
                 let read = self.at_broker(node, key, |partition, around| {
                     partition.read_committed(from, epoch, max, around)
@@ -105,8 +105,8 @@ impl World {
         }
     }
 
-    fn produce(&mut self, node: usize, route: Route, ask: Ask) {
-        let Ask::Produce { key, acks_all, number, records, producer } = ask else { return };
+    fn produce(&mut self, node: usize, route: Route, ask: NodeRequest) {
+        let NodeRequest::Produce { key, acks_all, number, records, producer } = ask else { return };
         let guard = producer.and_then(|producer| producer.guard);
         let written = self
             .at_broker(node, key, |partition, around| partition.produce(&records, acks_all, guard, around));
@@ -155,16 +155,19 @@ impl World {
         &mut self,
         node: usize,
         key: Key,
-        act: impl FnOnce(&mut super::partition::Partition, &super::partition::Around<'_>) -> Result<R, ErrorCode>,
+        act: impl FnOnce(
+            &mut super::partition::Partition,
+            &super::partition::ReplicaHost<'_>,
+        ) -> Result<R, ErrorCode>,
     ) -> Result<R, ErrorCode> {
         let process = self.nodes[node].process.as_ref();
-        if !process.is_some_and(|process| process.life.serving) {
+        if !process.is_some_and(|process| process.lifecycle.serving) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         self.with(node, key, act).unwrap_or(Err(ErrorCode::UnknownTopicOrPartition))
     }
 
-    fn at_controller(&mut self, node: usize, route: Route, ask: Ask) {
+    fn at_controller(&mut self, node: usize, route: Route, ask: NodeRequest) {
         let now = self.now;
         let Some(process) = &self.nodes[node].process else { return };
         if process.quorum_controller.is_none() {
@@ -199,12 +202,13 @@ impl World {
             let time = self.nodes[node].time(now);
             let World { nodes, rules, plan, .. } = self;
             let Some(process) = &mut nodes[node].process else { return };
-            let super::node::Process { partitions, brokers, checkpoints, to_propose, life, image, .. } =
-                process;
+            let super::node::Process {
+                partitions, brokers, checkpoints, to_propose, lifecycle, image, ..
+            } = process;
             let Some(partition) = partitions.get_mut(&key) else { return };
-            let registered = image.broker(id).is_some_and(|it| it.incarnation_id == life.incarnation_id);
+            let registered = image.broker(id).is_some_and(|it| it.incarnation_id == lifecycle.incarnation_id);
             let effects = partition.take_effects(&checkpoints.borrow());
-            rules.look(node, partition, registered && life.serving);
+            rules.look(node, partition, registered && lifecycle.serving);
             to_propose.extend(effects.proposal.map(|proposal| (key, proposal)));
             let around = super::node::around(id, time, (brokers, checkpoints), partition, plan);
             partition.schedule_flush(&around);
@@ -244,7 +248,7 @@ impl World {
         }
         self.answer_all(node, answers);
         self.compare_with_newest(key);
-        self.tell_seat(node, key);
+        self.resume_shard(node, key);
     }
 
     fn acknowledged(&mut self, node: usize, key: Key, base: i64, number: u64) {
@@ -256,10 +260,10 @@ impl World {
 }
 
 /// Returns the active controller's decision, or `None` if this is not a controller request.
-fn decide(turn: DecisionContext<'_>, kraft_version: i16, ask: Ask) -> Option<Decision<NodeResponse>> {
+fn decide(turn: DecisionContext<'_>, kraft_version: i16, ask: NodeRequest) -> Option<Decision<NodeResponse>> {
     let DecisionContext { controller, random, next_offset, now_ms, .. } = turn;
     Some(match ask {
-        Ask::Register(request) => {
+        NodeRequest::Register(request) => {
             let context = RegistrationContext {
                 request_version: 4,
                 next_offset,
@@ -269,27 +273,29 @@ fn decide(turn: DecisionContext<'_>, kraft_version: i16, ask: Ask) -> Option<Dec
             };
             controller.register_broker(&request, context).map(NodeResponse::Registered)
         }
-        Ask::Heartbeat(request) => {
+        NodeRequest::Heartbeat(request) => {
             controller.broker_heartbeat(&request, next_offset, now_ms).map(NodeResponse::Beat)
         }
-        Ask::AlterPartition(request) => {
+        NodeRequest::AlterPartition(request) => {
             controller.view().alter_partition(&request, 3).map(NodeResponse::Altered)
         }
-        Ask::CreateTopics(request) => {
+        NodeRequest::CreateTopics(request) => {
             let mut context = CreateContext { access: &|_, _| true, forwarded: false, random };
             controller.view().create_topics(&request, &mut context).map(|_| NodeResponse::Administered)
         }
-        Ask::CreateAcls(request) => {
+        NodeRequest::CreateAcls(request) => {
             controller.view().create_acls(&request, random).map(|_| NodeResponse::Administered)
         }
-        Ask::DeleteAcls(request) => {
+        NodeRequest::DeleteAcls(request) => {
             controller.view().delete_acls(&request).map(|_| NodeResponse::Administered)
         }
-        Ask::Reassign(request) => {
+        NodeRequest::Reassign(request) => {
             controller.view().alter_partition_reassignments(&request).map(|_| NodeResponse::Administered)
         }
-        Ask::Elect(request) => controller.view().elect_leaders(&request).map(|_| NodeResponse::Administered),
-        Ask::AssignDirs(request) => {
+        NodeRequest::Elect(request) => {
+            controller.view().elect_leaders(&request).map(|_| NodeResponse::Administered)
+        }
+        NodeRequest::AssignDirs(request) => {
             controller.view().assign_replicas_to_dirs(&request).map(|_| NodeResponse::Administered)
         }
         _ => return None,

@@ -8,14 +8,14 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use ottla_share::{Acknowledged, Acquired, SharePartitionKey};
 
-use super::ask::{Ask, NodeResponse, Party, Purpose, Route};
-use super::consumers::Known;
+use super::consumers::CachedLeader;
 use super::members::group_name;
-use super::shares::Words;
+use super::rpc::{NodeRequest, NodeResponse, Party, Purpose, Route};
+use super::shares::Acknowledgements;
 use super::world::{Event, TOPIC, World};
 
 /// The request timeout, which exceeds the maximum network delay.
-const PATIENCE_MS: i64 = 3_500;
+const REQUEST_TIMEOUT_MS: i64 = 3_500;
 /// The heartbeat interval.
 const BEAT_MS: i64 = 500;
 
@@ -40,13 +40,13 @@ pub struct Sharer {
     reads: BTreeSet<i32>,
     /// The acquired records, with their partition.
     has: VecDeque<(i32, Acquired)>,
-    coordinator: Known,
-    leaders: BTreeMap<i32, Known>,
+    coordinator: CachedLeader,
+    leaders: BTreeMap<i32, CachedLeader>,
     beats_at: i64,
     /// Whether to send a full heartbeat, as after a lost response.
-    says_all: bool,
+    full_heartbeat: bool,
     /// The id, destination and kind of the request in flight.
-    asking: Option<(u64, usize, Doing)>,
+    in_flight: Option<(u64, usize, Doing)>,
     turn: u64,
     /// The number of successful acknowledgements.
     heard: u64,
@@ -72,13 +72,13 @@ impl Sharer {
             group_id: group_name(self.group),
             member_id: self.id.clone(),
             member_epoch: epoch,
-            subscribed_topic_names: (epoch == 0 || self.says_all).then(|| vec![TOPIC.to_owned()]),
+            subscribed_topic_names: (epoch == 0 || self.full_heartbeat).then(|| vec![TOPIC.to_owned()]),
             ..Default::default()
         })
     }
 
     fn follow(&mut self, response: &ShareGroupHeartbeatResponse) {
-        (self.epoch, self.says_all) = (response.member_epoch, false);
+        (self.epoch, self.full_heartbeat) = (response.member_epoch, false);
         if let Some(assignment) = &response.assignment {
             let topics = assignment.topic_partitions.iter();
             self.reads = topics.flat_map(|topic| topic.partitions.iter().copied()).collect();
@@ -90,7 +90,7 @@ impl Sharer {
         match doing {
             Doing::Beats => {
                 self.coordinator.lose();
-                self.says_all = true;
+                self.full_heartbeat = true;
             }
             Doing::Fetches(partition) | Doing::Speaks(partition) => {
                 self.leaders.entry(partition).or_default().lose();
@@ -111,11 +111,11 @@ impl World {
                 epoch: 0,
                 reads: BTreeSet::new(),
                 has: VecDeque::new(),
-                coordinator: Known::default(),
+                coordinator: CachedLeader::default(),
                 leaders: BTreeMap::new(),
                 beats_at: 0,
-                says_all: false,
-                asking: None,
+                full_heartbeat: false,
+                in_flight: None,
                 turn: 0,
                 heard: 0,
             });
@@ -135,11 +135,11 @@ impl World {
         if self.sharers[sharer].turn != turn {
             return;
         }
-        if let Some((.., doing)) = self.sharers[sharer].asking.take() {
+        if let Some((.., doing)) = self.sharers[sharer].in_flight.take() {
             self.sharers[sharer].lose(doing);
             self.hang_up(Party::Sharer(sharer));
         }
-        if self.troubled && self.random.chance(self.plan.churn) && self.sharer_strays(sharer) {
+        if self.injecting_faults && self.random.chance(self.plan.churn) && self.sharer_strays(sharer) {
             return self.hang_up(Party::Sharer(sharer));
         }
         if self.sharers[sharer].is_off {
@@ -148,8 +148,8 @@ impl World {
         let after = match self.sharer_asks(sharer) {
             Some((to, ask, doing)) => {
                 let number = self.send(Party::Sharer(sharer), to, ask, Purpose::Nothing);
-                self.sharers[sharer].asking = Some((number, to, doing));
-                PATIENCE_MS
+                self.sharers[sharer].in_flight = Some((number, to, doing));
+                REQUEST_TIMEOUT_MS
             }
             None => self.random.between(50, 200),
         };
@@ -157,21 +157,21 @@ impl World {
     }
 
     /// Returns the member's next request and its destination, if it has one and knows the node.
-    fn sharer_asks(&mut self, sharer: usize) -> Option<(usize, Ask, Doing)> {
+    fn sharer_asks(&mut self, sharer: usize) -> Option<(usize, NodeRequest, Doing)> {
         let (topic, offsets, now) = (self.topic?, self.offsets?, self.now);
         let group = self.sharers[sharer].group;
         if self.sharers[sharer].epoch == 0 || self.sharers[sharer].beats_at <= now {
             let index = self.coordinator_of(group);
             // Occasionally send a full heartbeat anyway: a request that timed out may arrive late, with no
             // client to read its response.
-            let says_all = self.random.chance(200);
-            self.sharers[sharer].says_all |= says_all;
+            let full_heartbeat = self.random.chance(200);
+            self.sharers[sharer].full_heartbeat |= full_heartbeat;
             let mut known = std::mem::take(&mut self.sharers[sharer].coordinator);
             let found = self.find(&mut known, (offsets, index));
             let me = &mut self.sharers[sharer];
             me.coordinator = known;
             let request = Box::new(me.heartbeat(me.epoch));
-            return Some((found?, Ask::ShareGroup { index, request }, Doing::Beats));
+            return Some((found?, NodeRequest::ShareGroup { index, request }, Doing::Beats));
         }
         let speaks = self.random.chance(700);
         let chosen = self.random.index(self.sharers[sharer].reads.len());
@@ -189,7 +189,7 @@ impl World {
         let of = SharePartitionKey { group_id: group_name(group), topic_id: topic, partition };
         let Some((_, range)) = spoken_of else {
             let most = self.random.between(1, 20);
-            return Some((to, Ask::ShareFetch { of, member, most }, Doing::Fetches(partition)));
+            return Some((to, NodeRequest::ShareFetch { of, member, most }, Doing::Fetches(partition)));
         };
         me.has.pop_front();
         let count = (range.last - range.first + 1) as usize;
@@ -206,9 +206,9 @@ impl World {
             _ => vec![1],
         };
         let ranges = vec![Acknowledged { first: range.first, last: range.last, types }];
-        let words = Words { member: member.clone(), said_ms: now, ranges: ranges.clone() };
-        self.rules.shares.said(&of, &words);
-        Some((to, Ask::ShareAcknowledge { of, member, ranges }, Doing::Speaks(partition)))
+        let words = Acknowledgements { member: member.clone(), sent_ms: now, ranges: ranges.clone() };
+        self.rules.shares.acknowledged(&of, &words);
+        Some((to, NodeRequest::ShareAcknowledge { of, member, ranges }, Doing::Speaks(partition)))
     }
 
     /// Makes a member crash, leave or pause. Returns false if it did nothing.
@@ -230,12 +230,12 @@ impl World {
         me.give_up();
         if leaves && let Some(to) = coordinator.at() {
             let index = self.coordinator_of(self.sharers[sharer].group);
-            self.send(Party::Nobody, to, Ask::ShareGroup { index, request }, Purpose::Nothing);
+            self.send(Party::Nobody, to, NodeRequest::ShareGroup { index, request }, Purpose::Nothing);
         }
         if is_noticed {
             // Its connections are gone.
             for node in 0..self.nodes.len() {
-                let ask = Ask::ShareLeave { group: group.clone(), member: member.clone() };
+                let ask = NodeRequest::ShareLeave { group: group.clone(), member: member.clone() };
                 self.send(Party::Nobody, node, ask, Purpose::Nothing);
             }
         }
@@ -248,9 +248,9 @@ impl World {
     }
 
     /// Handles a response to a member.
-    pub(super) fn sharer_told(&mut self, sharer: usize, number: u64, answer: NodeResponse) {
+    pub(super) fn handle_sharer_response(&mut self, sharer: usize, number: u64, answer: NodeResponse) {
         let me = &mut self.sharers[sharer];
-        let Some((.., doing)) = me.asking.take_if(|(asked, ..)| *asked == number) else { return };
+        let Some((.., doing)) = me.in_flight.take_if(|(asked, ..)| *asked == number) else { return };
         let now = self.now;
         let error = match answer {
             NodeResponse::ShareGroup(response) => {
@@ -292,7 +292,7 @@ impl World {
     /// Fails the members' in-flight requests to a node whose connections closed.
     pub(super) fn sharers_lose(&mut self, node: usize) {
         for sharer in 0..self.sharers.len() {
-            if let Some((id, to, _)) = self.sharers[sharer].asking
+            if let Some((id, to, _)) = self.sharers[sharer].in_flight
                 && to == node
             {
                 let after = self.random.between(1, 20);
@@ -314,7 +314,7 @@ impl World {
     }
 
     /// Returns the number of successful acknowledgements of a group.
-    pub(super) fn words_of_sharers(&self, group: usize) -> u64 {
+    pub(super) fn acks_of_sharers(&self, group: usize) -> u64 {
         self.sharers.iter().filter(|it| it.group == group).map(|it| it.heard).sum()
     }
 

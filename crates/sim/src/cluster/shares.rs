@@ -10,36 +10,36 @@ use ottla_share::{
     Request, Response, Settings, SharePartitionKey, is_coordinator_unavailable, member_error,
 };
 
-use super::ask::{Ask, Key, NodeResponse, Party, Purpose, Route};
-use super::coordinator::Asked;
+use super::coordinator::CoordinatorRequest;
+use super::rpc::{Key, NodeRequest, NodeResponse, Party, Purpose, Route};
 use super::world::{SHARES, World};
 
 /// The timeout of a share coordinator request. It exceeds the maximum network delay, so a request is never
 /// delivered after it timed out.
-const PATIENCE_MS: i64 = 3_500;
+const REQUEST_TIMEOUT_MS: i64 = 3_500;
 /// The retry backoff when the coordinator is unavailable.
 const PAUSE_MS: i64 = 60;
 /// How long a request is retried.
-const LOOKS_MS: i64 = 20_000;
+const RETRY_TIMEOUT_MS: i64 = 20_000;
 
 /// A member's acknowledgements.
 #[derive(Debug, Clone)]
-pub struct Words {
+pub struct Acknowledgements {
     pub member: String,
-    pub said_ms: i64,
+    pub sent_ms: i64,
     pub ranges: Vec<Acknowledged>,
 }
 
 /// A share partition instance on its leader.
-struct Led {
+struct ShareInstance {
     /// Identifies this instance.
     number: u64,
-    partition: LeaderSharePartition<(Route, Words)>,
+    partition: LeaderSharePartition<(Route, Acknowledgements)>,
 }
 
 /// The action to take on a share coordinator's response.
 #[derive(Debug, Clone, Copy)]
-enum Then {
+enum OnResponse {
     /// Initialize the share partition instance with this number.
     Begin(u64),
     /// Report the outcome of a state write to the instance with this number.
@@ -49,10 +49,10 @@ enum Then {
 }
 
 /// A share coordinator request, retried until it gets a response.
-struct Question {
+struct StateRequest {
     of: SharePartitionKey,
     request: Request,
-    then: Then,
+    then: OnResponse,
     since_ms: i64,
     next_ms: i64,
     /// Its id and send time while it is in flight.
@@ -62,8 +62,8 @@ struct Question {
 /// The share partitions and share coordinator requests of a process.
 #[derive(Default)]
 pub struct Shares {
-    led: BTreeMap<SharePartitionKey, Led>,
-    questions: Vec<Question>,
+    led: BTreeMap<SharePartitionKey, ShareInstance>,
+    requests: Vec<StateRequest>,
 }
 
 impl Shares {
@@ -85,7 +85,7 @@ impl World {
         Settings { lock_ms, delivery_limit, max_in_flight: 200, dead_letters }
     }
 
-    fn led(&mut self, node: usize, of: &SharePartitionKey) -> Option<&mut Led> {
+    fn led(&mut self, node: usize, of: &SharePartitionKey) -> Option<&mut ShareInstance> {
         self.nodes[node].process.as_mut()?.shares.led.get_mut(of)
     }
 
@@ -101,15 +101,15 @@ impl World {
             let (group_id, topic_id, partition) = (heartbeat.group_id.clone(), *topic_id, *partition);
             let of = SharePartitionKey { group_id, topic_id, partition };
             let (state_epoch, start_offset) = (begin.state_epoch, *start_offset);
-            self.ask_state(node, of, Request::Initialize { state_epoch, start_offset }, Then::Known);
+            self.ask_state(node, of, Request::Initialize { state_epoch, start_offset }, OnResponse::Known);
         }
     }
 
-    fn ask_state(&mut self, node: usize, of: SharePartitionKey, request: Request, then: Then) {
+    fn ask_state(&mut self, node: usize, of: SharePartitionKey, request: Request, then: OnResponse) {
         let now = self.now;
         if let Some(process) = &mut self.nodes[node].process {
-            let question = Question { of, request, then, since_ms: now, next_ms: now, asked: None };
-            process.shares.questions.push(question);
+            let pending = StateRequest { of, request, then, since_ms: now, next_ms: now, asked: None };
+            process.shares.requests.push(pending);
         }
         self.go_on_asking(node);
     }
@@ -117,48 +117,49 @@ impl World {
     /// Sends the requests that are due.
     fn go_on_asking(&mut self, node: usize) {
         let (now, incarnation) = (self.now, self.nodes[node].incarnation);
-        let count = self.nodes[node].process.as_ref().map_or(0, |process| process.shares.questions.len());
+        let count = self.nodes[node].process.as_ref().map_or(0, |process| process.shares.requests.len());
         for at in 0..count {
             let Some(process) = &mut self.nodes[node].process else { return };
-            let question = &mut process.shares.questions[at];
-            question.asked.take_if(|(_, since)| now - *since > PATIENCE_MS);
-            if question.asked.is_some() || question.next_ms > now {
+            let pending = &mut process.shares.requests[at];
+            pending.asked.take_if(|(_, since)| now - *since > REQUEST_TIMEOUT_MS);
+            if pending.asked.is_some() || pending.next_ms > now {
                 continue;
             }
-            question.next_ms = now + PAUSE_MS;
-            let (of, request) = (question.of.clone(), Box::new(question.request.clone()));
+            pending.next_ms = now + PAUSE_MS;
+            let (of, request) = (pending.of.clone(), Box::new(pending.request.clone()));
             let index = ottla_groups::partition_for(&of.to_string(), self.plan.share_partitions);
             let Some(to) = self.leader_by_image(node, SHARES, index) else { continue };
             let party = Party::Node { index: node, incarnation };
-            let number = self.send(party, to, Ask::ShareState { index, of, request }, Purpose::ShareState);
+            let number =
+                self.send(party, to, NodeRequest::ShareState { index, of, request }, Purpose::ShareState);
             if let Some(process) = &mut self.nodes[node].process {
-                process.shares.questions[at].asked = Some((number, now));
+                process.shares.requests[at].asked = Some((number, now));
             }
         }
     }
 
     /// Handles a share coordinator's response, or the request's failure.
-    pub(super) fn told_of_state(&mut self, node: usize, number: u64, answer: NodeResponse) {
+    pub(super) fn handle_state_response(&mut self, node: usize, number: u64, answer: NodeResponse) {
         let now = self.now;
         let Some(process) = &mut self.nodes[node].process else { return };
-        let questions = &mut process.shares.questions;
-        let is_it = |question: &Question| question.asked.is_some_and(|(asked, _)| asked == number);
-        let Some(at) = questions.iter().position(is_it) else { return };
+        let requests = &mut process.shares.requests;
+        let is_it = |pending: &StateRequest| pending.asked.is_some_and(|(asked, _)| asked == number);
+        let Some(at) = requests.iter().position(is_it) else { return };
         let outcome = match answer {
             NodeResponse::ShareState(response) => *response,
             NodeResponse::NotCoordinator => Err(ErrorCode::NotCoordinator),
             _ => Err(ErrorCode::NetworkException),
         };
         let is_away = matches!(outcome, Err(error) if is_coordinator_unavailable(error));
-        if is_away && now - questions[at].since_ms < LOOKS_MS {
-            (questions[at].asked, questions[at].next_ms) = (None, now + PAUSE_MS);
+        if is_away && now - requests[at].since_ms < RETRY_TIMEOUT_MS {
+            (requests[at].asked, requests[at].next_ms) = (None, now + PAUSE_MS);
             return;
         }
-        let Question { of, then, .. } = questions.remove(at);
+        let StateRequest { of, then, .. } = requests.remove(at);
         match then {
-            Then::Known => self.share_is_known(node, of, outcome.is_ok()),
-            Then::Begin(number) => self.begin_share(node, &of, number, outcome),
-            Then::Written(number) => self.share_is_stored(node, &of, number, outcome.map(drop)),
+            OnResponse::Known => self.share_is_known(node, of, outcome.is_ok()),
+            OnResponse::Begin(number) => self.begin_share(node, &of, number, outcome),
+            OnResponse::Written(number) => self.share_is_stored(node, &of, number, outcome.map(drop)),
         }
     }
 
@@ -170,7 +171,7 @@ impl World {
         let request = ShareRequest::Initialized { group: of.group_id, known, failed };
         let route = Route { party: Party::Nobody, id: 0, purpose: Purpose::Nothing };
         let key = self.offsets.map(|id| (id, index));
-        self.coordinate(node, route, key, Asked::ShareGroup(request));
+        self.coordinate(node, route, key, CoordinatorRequest::ShareGroup(request));
     }
 
     fn begin_share(&mut self, node: usize, of: &SharePartitionKey, number: u64, stored: Response) {
@@ -234,7 +235,7 @@ impl World {
                 // The simulated dead-letter queue accepts everything immediately.
                 Some(LeaderEffect::DeadLetter(letters)) => led.partition.dead_lettered(&[letters]),
                 Some(LeaderEffect::Store(request)) => {
-                    self.ask_state(node, of.clone(), request, Then::Written(number));
+                    self.ask_state(node, of.clone(), request, OnResponse::Written(number));
                 }
                 Some(LeaderEffect::Reply { to: (route, words), outcome }) => {
                     if outcome.is_ok() {
@@ -267,9 +268,9 @@ impl World {
         let Some(process) = &mut self.nodes[node].process else { return };
         let Some(mut led) = process.shares.led.remove(of) else {
             let partition = LeaderSharePartition::new(leader_epoch);
-            let question = partition.read_request();
-            process.shares.led.insert(of.clone(), Led { number, partition });
-            self.ask_state(node, of.clone(), question, Then::Begin(number));
+            let pending = partition.read_request();
+            process.shares.led.insert(of.clone(), ShareInstance { number, partition });
+            self.ask_state(node, of.clone(), pending, OnResponse::Begin(number));
             return self.answer(node, route, NodeResponse::Shared(Ok(Vec::new())));
         };
         let (now, settings) = (self.now, self.share_settings());
@@ -325,7 +326,7 @@ impl World {
             let error = ErrorCode::UnknownTopicOrPartition;
             return self.answer(node, route, NodeResponse::Acknowledged(Err(error)));
         };
-        let words = Words { member: member.clone(), said_ms: now, ranges: ranges.clone() };
+        let words = Acknowledgements { member: member.clone(), sent_ms: now, ranges: ranges.clone() };
         led.partition.acknowledge(now, &member, &ranges, (route, words), &settings);
         self.settle_share(node, of);
     }

@@ -10,8 +10,8 @@ use ottla_protocol::messages::txn_offset_commit_request::{
 use ottla_protocol::messages::{EndTxnRequest, InitProducerIdRequest, TxnOffsetCommitRequest};
 use ottla_transactions::{Producer, Request, Response, TopicPartition};
 
-use super::ask::Key;
 use super::members::group_name;
+use super::rpc::Key;
 use super::world::TOPIC;
 
 /// A worker's next step.
@@ -51,7 +51,7 @@ pub struct Worker {
     pub transaction: u64,
     pub steps: VecDeque<Step>,
     /// The id and destination of the request in flight.
-    pub asking: Option<(u64, usize)>,
+    pub in_flight: Option<(u64, usize)>,
     /// The number of its latest turn; earlier ones are ignored.
     pub turn: u64,
     /// Whether the transaction was aborted with writes outstanding, so that its sequences are unknown.
@@ -116,7 +116,7 @@ impl Worker {
             position: 0,
             transaction: 0,
             steps: VecDeque::from([Step::Begin, Step::Offsets]),
-            asking: None,
+            in_flight: None,
             turn: 0,
             is_unsure: false,
             known: BTreeMap::new(),
@@ -137,7 +137,7 @@ impl Worker {
     /// Returns true if a request from before transaction version 2 arrives after it timed out. The last
     /// request of a stopped process never times out.
     pub fn is_late(&self, number: u64) -> bool {
-        !self.is_new && self.asking.is_none_or(|(asked, _)| asked != number)
+        !self.is_new && self.in_flight.is_none_or(|(asked, _)| asked != number)
     }
 
     /// Returns the transaction coordinator request of a step.

@@ -11,13 +11,13 @@ use ottla_protocol::ErrorCode;
 use ottla_records::{BatchBuilder, NewRecord};
 use ottla_transactions::{Response, Support, TopicPartition};
 
-use super::ask::{Ask, InTransaction, Key, NodeResponse, Party, Purpose, Route};
 use super::members::group_name;
+use super::rpc::{InTransaction, Key, NodeRequest, NodeResponse, Party, Purpose, Route};
 use super::worker::{Means, Step, Worker, error_of, error_of_group, means};
 use super::world::{Event, OFFSETS, OUTPUT, World};
 
 /// The request timeout.
-const PATIENCE_MS: i64 = 3_500;
+const REQUEST_TIMEOUT_MS: i64 = 3_500;
 
 impl World {
     /// Creates the workers of the plan and the reader of their output.
@@ -51,10 +51,10 @@ impl World {
             return;
         }
         // A request that timed out is retried.
-        let asked = me.asking.take();
-        if self.troubled && self.random.chance(self.plan.churn) && self.replace(worker) {
+        let asked = me.in_flight.take();
+        if self.injecting_faults && self.random.chance(self.plan.churn) && self.replace(worker) {
             let me = &mut self.workers[worker];
-            me.asking = asked.filter(|_| me.is_gone);
+            me.in_flight = asked.filter(|_| me.is_gone);
             return;
         }
         let me = &mut self.workers[worker];
@@ -82,37 +82,37 @@ impl World {
         let ask = match step {
             Step::Begin | Step::Join(_) | Step::End { .. } => {
                 let request = Box::new(me.to_coordinator(self.plan.transaction_ms, &step));
-                Ask::Transaction { index, request }
+                NodeRequest::Transaction { index, request }
             }
             Step::Offsets => {
-                let group = super::seats::fetch(&group_name(0), [line as u8]);
+                let group = super::shards::fetch(&group_name(0), [line as u8]);
                 let request = Box::new(GroupRequest::OffsetFetch { group, require_stable: true });
-                Ask::Group { index, version: 8, request }
+                NodeRequest::Group { index, version: 8, request }
             }
             Step::Commit => {
                 let version = if me.is_new { 5 } else { 4 };
-                Ask::Group { index, version, request: Box::new(me.commit()) }
+                NodeRequest::Group { index, version, request: Box::new(me.commit()) }
             }
             Step::Read => {
                 let epoch = me.known.get(&key).copied().unwrap_or(-1);
-                Ask::Read { key, from: me.position, epoch }
+                NodeRequest::Read { key, from: me.position, epoch }
             }
             Step::Write { number, records, .. } => {
                 let support = if me.is_new { Support::Joining } else { Support::Abortable };
                 let producer = Some(InTransaction { producer: me.producer(), support, guard: None });
-                Ask::Produce { key, acks_all: true, number, records, producer }
+                NodeRequest::Produce { key, acks_all: true, number, records, producer }
             }
         };
         if matches!(me.steps[0], Step::End { commit: true }) {
             self.rules.commit_asked(me.transaction);
         }
         let number = self.send(Party::Worker(worker), to, ask, Purpose::Nothing);
-        self.workers[worker].asking = Some((number, to));
-        self.worker_next(worker, PATIENCE_MS);
+        self.workers[worker].in_flight = Some((number, to));
+        self.worker_next(worker, REQUEST_TIMEOUT_MS);
     }
 
     fn worker_finds(&mut self, worker: usize, key: Key) -> Option<usize> {
-        let (leader, epoch) = self.told_leader(key)?;
+        let (leader, epoch) = self.lookup_leader(key)?;
         let known = self.workers[worker].known.entry(key).or_insert(-1);
         if leader < 0 || epoch < *known {
             return None;
@@ -146,9 +146,9 @@ impl World {
     }
 
     /// Handles a response to a worker.
-    pub(super) fn worker_told(&mut self, worker: usize, number: u64, answer: NodeResponse) {
+    pub(super) fn handle_worker_response(&mut self, worker: usize, number: u64, answer: NodeResponse) {
         let me = &mut self.workers[worker];
-        if me.is_gone || me.asking.take_if(|(asked, _)| *asked == number).is_none() {
+        if me.is_gone || me.in_flight.take_if(|(asked, _)| *asked == number).is_none() {
             return;
         }
         let step = me.steps.front().cloned().expect("SIM: it asked for something");
@@ -280,7 +280,7 @@ impl World {
     /// Fails the workers' in-flight requests to a node whose connections closed.
     pub(super) fn workers_lose(&mut self, node: usize) {
         for worker in 0..self.workers.len() {
-            if let Some((id, to)) = self.workers[worker].asking
+            if let Some((id, to)) = self.workers[worker].in_flight
                 && to == node
                 && !self.workers[worker].is_gone
             {

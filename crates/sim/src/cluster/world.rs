@@ -13,17 +13,17 @@ use ottla_raft::{Request, Response, VersionRange};
 use ottla_security::authorizer::Authorizer;
 use uuid::Uuid;
 
-use super::ask::{Ask, Key, NodeResponse, Party, Purpose, Route};
 use super::connections::Heard;
 use super::consumers::Consumer;
 use super::members::Member;
 use super::node::{self, Node};
-use super::outbox::{Quorum, Said};
-use super::partition::{Around, Partition};
-use super::people::{self, Person};
+use super::outbox::{Output, Quorum};
+use super::partition::{Partition, ReplicaHost};
 use super::plan::Plan;
+use super::principals::{self, Person};
 use super::producers::Producer;
 use super::reader::Reader;
+use super::rpc::{Key, NodeRequest, NodeResponse, Party, Purpose, Route};
 use super::rules::Rules;
 use super::sharers::Sharer;
 use super::worker::Worker;
@@ -81,10 +81,10 @@ pub enum Event {
         incarnation: u64,
     },
     /// A request from a client or broker arrives.
-    Ask {
+    NodeRequest {
         route: Route,
         to: usize,
-        ask: Ask,
+        ask: NodeRequest,
     },
     /// A response to a client or broker arrives.
     Answer {
@@ -110,7 +110,7 @@ pub enum Event {
         node: usize,
         incarnation: u64,
         key: Key,
-        seat: u64,
+        slot: u64,
     },
     /// An offloaded group assignment completes.
     Assigned {
@@ -143,7 +143,7 @@ pub enum Event {
     /// CreateTopics is sent, and repeated until the topics exist.
     Create,
     Audit,
-    Trouble,
+    Fault,
     Unblock,
     Start {
         node: usize,
@@ -169,7 +169,7 @@ pub struct World {
     /// Whether clients still write.
     pub(super) writing: bool,
     /// Whether faults are still injected.
-    pub(super) troubled: bool,
+    pub(super) injecting_faults: bool,
     pub(super) topic: Option<Uuid>,
     pub(super) offsets: Option<Uuid>,
     pub(super) output: Option<Uuid>,
@@ -178,7 +178,7 @@ pub struct World {
     pub(super) members: Vec<Member>,
     pub(super) consumers: Vec<Consumer>,
     pub(super) sharers: Vec<Sharer>,
-    pub(super) people: Vec<Person>,
+    pub(super) principals: Vec<Person>,
     pub(super) authorizer: Arc<Authorizer>,
     pub(super) workers: Vec<Worker>,
     pub(super) reader: Reader,
@@ -203,12 +203,12 @@ impl World {
             nodes: nodes.collect(),
             network: Network::new(random.fork()),
             rules: Rules::new(&plan),
-            authorizer: people::authorizer(plan.everyone),
+            authorizer: principals::authorizer(plan.everyone),
             plan,
             random,
             trace: Trace::new(keep),
             writing: true,
-            troubled: true,
+            injecting_faults: true,
             topic: None,
             offsets: None,
             output: None,
@@ -217,7 +217,7 @@ impl World {
             members: Vec::new(),
             consumers: Vec::new(),
             sharers: Vec::new(),
-            people: Vec::new(),
+            principals: Vec::new(),
             workers: Vec::new(),
             reader: Reader::default(),
             producers: Vec::new(),
@@ -234,14 +234,14 @@ impl World {
         }
         world.post(1_500, Event::Create);
         world.post(AUDIT_MS, Event::Audit);
-        let first_trouble = 3_000 + world.plan.gap_ms;
-        world.post(first_trouble, Event::Trouble);
+        let first_fault = 3_000 + world.plan.gap_ms;
+        world.post(first_fault, Event::Fault);
         world.begin_producers();
         world.begin_members();
         world.begin_workers();
         world.begin_consumers();
         world.begin_sharers();
-        world.begin_people();
+        world.begin_principals();
         world
     }
 
@@ -260,15 +260,17 @@ impl World {
     pub fn run_until(&mut self, until: i64) {
         while let Some((at, event)) = self.queue.pop(until) {
             self.now = at;
-            self.happen(event);
+            self.handle_event(event);
         }
         self.now = until;
     }
 
-    fn happen(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         // Events for a process that is paused or blocked on its disk are deferred until it resumes.
         let held = match &event {
-            Event::Request { to, .. } | Event::Response { to, .. } | Event::Ask { to, .. } => Some(*to),
+            Event::Request { to, .. } | Event::Response { to, .. } | Event::NodeRequest { to, .. } => {
+                Some(*to)
+            }
             Event::Wake { node, .. }
             | Event::Tick { node, .. }
             | Event::Load { node, .. }
@@ -311,8 +313,8 @@ impl World {
                     self.post(TICK_MS, Event::Tick { node, incarnation });
                 }
             }
-            Event::Ask { route, ask, .. } if self.is_given_up(&route, &ask) => {}
-            Event::Ask { route, to, ask } => {
+            Event::NodeRequest { route, ask, .. } if self.is_given_up(&route, &ask) => {}
+            Event::NodeRequest { route, to, ask } => {
                 self.note(format_args!("{} is asked #{} {ask}", to + 1, route.id));
                 match self.nodes[to].process.is_some() {
                     true => self.serve(to, route, ask),
@@ -328,12 +330,12 @@ impl World {
                         }
                     }
                     Party::Client(client) => self.written(client, id, answer),
-                    Party::Member(member) => self.member_told(member, id, answer),
-                    Party::Worker(worker) => self.worker_told(worker, id, answer),
-                    Party::Consumer(consumer) => self.consumer_told(consumer, id, answer),
-                    Party::Sharer(sharer) => self.sharer_told(sharer, id, answer),
-                    Party::Person(person) => self.person_told(person, id, answer),
-                    Party::Reader => self.reader_told(id, answer),
+                    Party::Member(member) => self.handle_member_response(member, id, answer),
+                    Party::Worker(worker) => self.handle_worker_response(worker, id, answer),
+                    Party::Consumer(consumer) => self.handle_consumer_response(consumer, id, answer),
+                    Party::Sharer(sharer) => self.handle_sharer_response(sharer, id, answer),
+                    Party::Person(person) => self.handle_principal_response(person, id, answer),
+                    Party::Reader => self.handle_reader_response(id, answer),
                     Party::Nobody => {}
                 }
             }
@@ -347,16 +349,16 @@ impl World {
                 Party::Person(person) => self.person_turn(person, turn),
                 other => panic!("SIM: {other} uses a different turn event"),
             },
-            Event::Rights => self.change_rights(),
+            Event::Rights => self.change_acls(),
             Event::Poll => self.poll(),
-            Event::Load { node, incarnation, key, seat } => {
+            Event::Load { node, incarnation, key, slot } => {
                 if self.runs(node, incarnation) {
-                    self.load_seat(node, key, seat);
+                    self.load_chunk(node, key, slot);
                 }
             }
             Event::Assigned { node, incarnation, key, assign } if self.runs(node, incarnation) => {
                 self.note(format_args!("{} has computed {assign:?}", node + 1));
-                self.tell_groups(node, key, |shard, now_ms| shard.assigned(now_ms, assign.run()));
+                self.with_group_shard(node, key, |shard, now_ms| shard.assigned(now_ms, assign.run()));
             }
             Event::HungUp { node, incarnation, all } if self.runs(node, incarnation) => {
                 self.hung_up(node, all)
@@ -367,7 +369,7 @@ impl World {
                 self.post(AUDIT_MS, Event::Audit);
                 self.audit(false);
             }
-            Event::Trouble => self.trouble(),
+            Event::Fault => self.inject_fault(),
             Event::Unblock => {
                 self.note(format_args!("network links are restored"));
                 self.network.unblock();
@@ -402,23 +404,23 @@ impl World {
         self.sequence += 1;
         let number = self.sequence;
         self.tickets.insert(number, ticket);
-        let said = self.nodes[to].said.clone();
-        let reply = move |response: Response| said.lock().push(Said::Answer { ticket: number, response });
+        let outbox = self.nodes[to].outbox.clone();
+        let reply = move |response: Response| outbox.lock().push(Output::Answer { ticket: number, response });
         self.step(to, |replica, time| replica.request(time, "CONTROLLER", request, Box::new(reply)));
     }
 
     /// Sends a request and returns its id.
-    pub(super) fn send(&mut self, party: Party, to: usize, ask: Ask, purpose: Purpose) -> u64 {
+    pub(super) fn send(&mut self, party: Party, to: usize, ask: NodeRequest, purpose: Purpose) -> u64 {
         self.sequence += 1;
         // Requests to or from a coordinator use one connection, so they arrive at most once.
         let is_member = matches!(party, Party::Member(_) | Party::Consumer(_) | Party::Sharer(_));
         let once = is_member
             || matches!(party, Party::Worker(_))
-            || matches!(purpose, Purpose::Errand | Purpose::ShareState);
+            || matches!(purpose, Purpose::TxnRequest | Purpose::ShareState);
         let route = Route { party, id: self.sequence, purpose };
         let most = if once { 1 } else { usize::MAX };
         for after in self.network.arrivals(self.place(party), to).into_iter().take(most) {
-            self.post(after, Event::Ask { route: route.clone(), to, ask: ask.clone() });
+            self.post(after, Event::NodeRequest { route: route.clone(), to, ask: ask.clone() });
         }
         route.id
     }
@@ -539,13 +541,13 @@ impl World {
             return;
         }
         loop {
-            let said = std::mem::take(&mut *self.nodes[node].said.lock());
-            if said.is_empty() {
+            let outputs = std::mem::take(&mut *self.nodes[node].outbox.lock());
+            if outputs.is_empty() {
                 break;
             }
-            for said in said {
+            for output in outputs {
                 let took = (self.nodes[node].held_until - self.now).max(0);
-                self.heed(node, said, took);
+                self.handle_output(node, output, took);
             }
             self.publish(node);
             if !self.settle(node, |_, _| Ok(())) {
@@ -604,7 +606,7 @@ impl World {
         &mut self,
         node: usize,
         key: Key,
-        act: impl FnOnce(&mut Partition, &Around<'_>) -> R,
+        act: impl FnOnce(&mut Partition, &ReplicaHost<'_>) -> R,
     ) -> Option<R> {
         let host = &mut self.nodes[node];
         let (id, time, syncs) = (host.id(), host.time(self.now), host.disk.syncs());
@@ -643,7 +645,10 @@ impl World {
         if topics.is_empty() {
             return;
         }
-        self.administer(Ask::CreateTopics(CreateTopicsRequest { topics, ..CreateTopicsRequest::default() }));
+        self.administer(NodeRequest::CreateTopics(CreateTopicsRequest {
+            topics,
+            ..CreateTopicsRequest::default()
+        }));
         self.post(300, Event::Create);
     }
 
@@ -668,8 +673,8 @@ impl World {
         for (index, node) in self.nodes.iter().enumerate() {
             let Some(process) = node.process.as_ref().filter(|_| node.has_power()) else { continue };
             for partition in process.partitions.values() {
-                let registered = process.life.serving
-                    && self.rules.incarnation_of(node.id()) == Some(process.life.incarnation_id);
+                let registered = process.lifecycle.serving
+                    && self.rules.incarnation_of(node.id()) == Some(process.lifecycle.incarnation_id);
                 self.rules.member(node.id(), partition, registered);
                 if all || index == chosen {
                     self.rules.prefix(node.id(), partition);
@@ -680,7 +685,9 @@ impl World {
 
     /// Returns true if every partition has a leader and all its replicas are in sync and caught up.
     pub fn is_whole(&self) -> bool {
-        let up = |node: &Node| node.process.as_ref().is_some_and(|it| it.life.serving || !it.life.is_broker);
+        let up = |node: &Node| {
+            node.process.as_ref().is_some_and(|it| it.lifecycle.serving || !it.lifecycle.is_broker)
+        };
         let is_whole = |(name, partitions): (&str, i32)| {
             let id = self.rules.topic(name);
             (0..partitions).all(|index| id.is_some_and(|id| self.partition_is_whole((id, index))))
@@ -707,8 +714,8 @@ impl World {
     }
 
     /// Runs the fault injection phase.
-    pub fn suffer(&mut self) {
-        self.run_until(self.plan.trouble_ms);
+    pub fn run_fault_phase(&mut self) {
+        self.run_until(self.plan.fault_phase_ms);
     }
 
     /// Stops the clients' writes.
@@ -753,7 +760,7 @@ impl World {
                 raft.epoch(),
                 raft.high_watermark(),
                 process.is_active(),
-                process.life
+                process.lifecycle
             );
             for (key, partition) in &process.partitions {
                 let role = match (partition.replica.leader(), partition.replica.follower()) {
@@ -769,7 +776,7 @@ impl World {
                     partition.replica.leader_epoch(),
                     partition.log().log_end(),
                     partition.log().high_watermark(),
-                    partition.asking
+                    partition.in_flight
                 );
             }
         }

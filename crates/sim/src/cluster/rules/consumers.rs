@@ -21,7 +21,7 @@ pub type Has = [Partitions; 2];
 
 /// The contents of a heartbeat response.
 #[derive(Debug)]
-pub struct Told {
+pub struct HeartbeatResult {
     pub member: String,
     pub epoch: i32,
     pub has: Option<Has>,
@@ -29,13 +29,13 @@ pub struct Told {
     pub warmups: Partitions,
 }
 
-impl From<&ConsumerGroupHeartbeatResponse> for Told {
-    fn from(response: &ConsumerGroupHeartbeatResponse) -> Told {
+impl From<&ConsumerGroupHeartbeatResponse> for HeartbeatResult {
+    fn from(response: &ConsumerGroupHeartbeatResponse) -> HeartbeatResult {
         let reads = response.assignment.as_ref().map(|assignment| {
             let topics = assignment.topic_partitions.iter();
             topics.flat_map(|topic| topic.partitions.iter().copied()).collect()
         });
-        Told {
+        HeartbeatResult {
             member: response.member_id.clone().unwrap_or_default(),
             epoch: response.member_epoch,
             has: reads.map(|reads| [reads, Partitions::new()]),
@@ -44,15 +44,15 @@ impl From<&ConsumerGroupHeartbeatResponse> for Told {
     }
 }
 
-impl From<&StreamsGroupHeartbeatResponse> for Told {
-    fn from(response: &StreamsGroupHeartbeatResponse) -> Told {
+impl From<&StreamsGroupHeartbeatResponse> for HeartbeatResult {
+    fn from(response: &StreamsGroupHeartbeatResponse) -> HeartbeatResult {
         let roles = [&response.active_tasks, &response.standby_tasks, &response.warmup_tasks];
         let [active, standby, warmups] = roles.map(|tasks| {
             let parts = tasks.as_ref()?.iter();
             Some(parts.flat_map(|part| part.partitions.iter().copied()).collect::<Partitions>())
         });
         let warmups = warmups.unwrap_or_default();
-        Told {
+        HeartbeatResult {
             member: response.member_id.clone(),
             epoch: response.member_epoch,
             has: active.zip(standby).map(|(active, standby)| [active, &standby | &warmups]),
@@ -63,7 +63,7 @@ impl From<&StreamsGroupHeartbeatResponse> for Told {
 
 /// A group record, independent of the group type.
 #[derive(Debug)]
-pub enum News {
+pub enum GroupRecord {
     Epoch(Option<i32>),
     /// The process that a member belongs to, or `None` if the member was removed.
     Process(String, Option<String>),
@@ -84,38 +84,40 @@ fn partitions<P: Ord>(held: &PartitionEpochs<P>, is_meant: impl Fn(&P) -> bool) 
     of.flat_map(|(_, partitions)| partitions.keys().copied()).collect()
 }
 
-impl News {
-    pub fn of_consumers(change: Change) -> Option<News> {
+impl GroupRecord {
+    pub fn of_consumers(change: Change) -> Option<GroupRecord> {
         let has = |held: &PartitionEpochs| [partitions(held, |_| true), Partitions::new()];
         match change {
-            Change::Group(value) => Some(News::Epoch(value.map(|value| value.epoch))),
+            Change::Group(value) => Some(GroupRecord::Epoch(value.map(|value| value.epoch))),
             Change::Current(member, current) => {
                 let stored = current.map(|it| Stored {
                     epoch: it.epoch,
                     assigned: has(&it.assigned),
                     revoking: has(&it.revoking),
                 });
-                Some(News::Has(member, stored))
+                Some(GroupRecord::Has(member, stored))
             }
             _ => None,
         }
     }
 
-    pub fn of_streams(change: modern::Change<Streams>) -> Option<News> {
+    pub fn of_streams(change: modern::Change<Streams>) -> Option<GroupRecord> {
         let has = |held: &PartitionEpochs<(TaskRole, String)>| {
             let active = partitions(held, |(role, _)| *role == TaskRole::Active);
             [active, partitions(held, |(role, _)| *role != TaskRole::Active)]
         };
         match change {
-            modern::Change::Group(value) => Some(News::Epoch(value.map(|value| value.epoch))),
-            modern::Change::Member(member, said) => Some(News::Process(member, said.map(|it| it.process_id))),
+            modern::Change::Group(value) => Some(GroupRecord::Epoch(value.map(|value| value.epoch))),
+            modern::Change::Member(member, metadata) => {
+                Some(GroupRecord::Process(member, metadata.map(|it| it.process_id)))
+            }
             modern::Change::Current(member, current) => {
                 let stored = current.map(|it| Stored {
                     epoch: it.epoch,
                     assigned: has(&it.assigned),
                     revoking: has(&it.revoking),
                 });
-                Some(News::Has(member, stored))
+                Some(GroupRecord::Has(member, stored))
             }
             _ => None,
         }
@@ -135,17 +137,19 @@ pub struct Consumers {
 
 impl Consumers {
     /// Applies a committed group record.
-    pub fn logged(&mut self, group: String, news: News) {
-        match news {
-            News::Epoch(Some(epoch)) => {
+    pub fn logged(&mut self, group: String, record: GroupRecord) {
+        match record {
+            GroupRecord::Epoch(Some(epoch)) => {
                 let before = self.epochs.insert(group.clone(), epoch).unwrap_or(0);
                 hold!(33, before <= epoch, "{group} fell from epoch {before} to {epoch}");
             }
-            News::Epoch(None) => drop(self.epochs.remove(&group)),
-            News::Process(member, Some(process)) => drop(self.processes.insert((group, member), process)),
-            News::Process(member, None) => drop(self.processes.remove(&(group, member))),
-            News::Has(member, None) => drop(self.has.remove(&(group, member))),
-            News::Has(member, Some(stored)) => self.gets(group, member, stored),
+            GroupRecord::Epoch(None) => drop(self.epochs.remove(&group)),
+            GroupRecord::Process(member, Some(process)) => {
+                drop(self.processes.insert((group, member), process))
+            }
+            GroupRecord::Process(member, None) => drop(self.processes.remove(&(group, member))),
+            GroupRecord::Has(member, None) => drop(self.has.remove(&(group, member))),
+            GroupRecord::Has(member, Some(stored)) => self.gets(group, member, stored),
         }
     }
 
@@ -176,8 +180,8 @@ impl Consumers {
     }
 
     /// Checks that the epoch and assignment sent to a member were stored.
-    pub fn told(&self, group: &str, told: &Told) {
-        let Told { member, epoch, has, .. } = told;
+    pub fn told(&self, group: &str, told: &HeartbeatResult) {
+        let HeartbeatResult { member, epoch, has, .. } = told;
         if *epoch < 0 {
             return;
         }

@@ -4,7 +4,7 @@ use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
 
 use super::hold;
-use crate::cluster::ask::NodeResponse;
+use crate::cluster::rpc::NodeResponse;
 
 /// Checks that an active controller's next offset is its log end offset.
 pub fn decided(node: usize, next_offset: i64, log_end: i64) {

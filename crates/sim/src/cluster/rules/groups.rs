@@ -12,7 +12,7 @@ use super::{commits, consumers, generations, owners};
 
 /// The committed state of a partition's groups.
 #[derive(Debug, Default)]
-pub struct Book {
+pub struct GroupHistory {
     commits: commits::Commits,
     generations: generations::Generations,
     owners: owners::Owners,
@@ -23,7 +23,7 @@ pub struct Book {
     decided: BTreeMap<i64, Vec<Commit>>,
 }
 
-impl Book {
+impl GroupHistory {
     /// Applies the newly committed records between two offsets.
     pub fn committed(&mut self, log: &Log, from: i64, to: i64) {
         for line in ledger::lines(log, from, to) {
@@ -35,7 +35,7 @@ impl Book {
                         self.commits.logged(commit);
                     }
                 },
-                Line::OfConsumers { group, news } => self.consumers.logged(group, news),
+                Line::OfConsumers { group, record } => self.consumers.logged(group, record),
                 Line::Ended { producer, commit } => {
                     let pending = self.pending.remove(&producer).unwrap_or_default();
                     if commit && !pending.is_empty() {

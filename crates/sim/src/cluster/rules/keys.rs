@@ -11,7 +11,7 @@ use crate::cluster::reader;
 
 /// The transaction status of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum TxnStatus {
     /// Its transaction has not ended.
     Open,
     Committed,
@@ -23,12 +23,12 @@ struct Line {
     key: Vec<u8>,
     /// `None` for a tombstone.
     value: Option<Vec<u8>>,
-    fate: Fate,
+    status: TxnStatus,
 }
 
 impl Line {
     fn deletes(&self, key: &[u8]) -> bool {
-        self.value.is_none() && self.key == key && self.fate == Fate::Committed
+        self.value.is_none() && self.key == key && self.status == TxnStatus::Committed
     }
 }
 
@@ -47,9 +47,9 @@ impl Keys {
     pub fn committed(&mut self, log: &Log, from: i64, to: i64) {
         ledger::each_record(log, from, to, |header, record| {
             if let Some(commit) = ledger::end_of_transaction(header, record) {
-                let fate = if commit { Fate::Committed } else { Fate::Aborted };
+                let status = if commit { TxnStatus::Committed } else { TxnStatus::Aborted };
                 for offset in self.open.remove(&header.producer_id).unwrap_or_default() {
-                    self.lines.get_mut(&offset).expect("SIM: it was noted").fate = fate;
+                    self.lines.get_mut(&offset).expect("SIM: it was noted").status = status;
                 }
                 return;
             }
@@ -60,7 +60,7 @@ impl Keys {
             let line = Line {
                 key: record.key.expect("SIM: what is compacted has keys").to_vec(),
                 value: record.value.map(<[u8]>::to_vec),
-                fate: if is_open { Fate::Open } else { Fate::Committed },
+                status: if is_open { TxnStatus::Open } else { TxnStatus::Committed },
             };
             self.lines.insert(record.offset, line);
         });
@@ -83,7 +83,9 @@ impl Keys {
             let key = record.key.unwrap_or_default();
             let line = self.lines.get(&record.offset);
             let is_it = line.is_some_and(|line| {
-                line.fate == Fate::Committed && line.key == key && line.value.as_deref() == record.value
+                line.status == TxnStatus::Committed
+                    && line.key == key
+                    && line.value.as_deref() == record.value
             });
             hold!(40, is_it || record.offset >= to, "{whose} returns {record:?}, but {line:?} was written");
             match found.get_mut(key) {
@@ -95,7 +97,7 @@ impl Keys {
             }
         });
         let mut newest = BTreeMap::new();
-        for (offset, line) in self.lines.range(..to).filter(|(_, line)| line.fate == Fate::Committed) {
+        for (offset, line) in self.lines.range(..to).filter(|(_, line)| line.status == TxnStatus::Committed) {
             newest.insert(&line.key, *offset);
         }
         for (key, offset) in newest {
@@ -109,8 +111,9 @@ impl Keys {
             // is not committed yet.
             let mut later = self.lines.range(log.last_stable_offset().max(to)..);
             let is_missed = may_miss && self.lines[&offset].value.is_none();
-            let fits =
-                fits || is_missed || later.any(|(_, line)| line.fate != Fate::Aborted && line.key == *key);
+            let fits = fits
+                || is_missed
+                || later.any(|(_, line)| line.status != TxnStatus::Aborted && line.key == *key);
             let key = String::from_utf8_lossy(key);
             hold!(
                 40,
@@ -157,7 +160,8 @@ impl Keys {
         for offset in before.difference(there) {
             let Some(line) = self.lines.get(offset) else { continue };
             let mut later = self.lines.range(offset + 1..end.max(offset + 1));
-            let is_outdated = later.any(|(_, other)| other.fate != Fate::Aborted && other.key == line.key);
+            let is_outdated =
+                later.any(|(_, other)| other.status != TxnStatus::Aborted && other.key == line.key);
             let due_ms = self.met.get(offset).map_or(i64::MAX, |met| met + tombstone_ms);
             let key = String::from_utf8_lossy(&line.key);
             hold!(

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::hold;
-use crate::cluster::ask::Key;
+use crate::cluster::rpc::Key;
 
 /// The leader of each partition and epoch.
 #[derive(Debug, Default)]

@@ -13,7 +13,7 @@ use ottla_protocol::coordinator_records::offset_commit_value::OffsetCommitValue;
 use ottla_protocol::wire::Message;
 use ottla_records::{BatchHeader, BatchIter, ControlRecord, Decompressor, Record};
 
-use super::consumers::News;
+use super::consumers::GroupRecord;
 
 /// A committed offset.
 #[derive(Debug, Clone)]
@@ -50,7 +50,7 @@ pub enum Line {
     /// A record of a consumer or streams group.
     OfConsumers {
         group: String,
-        news: News,
+        record: GroupRecord,
     },
     /// A tombstone for the group or one of its offsets.
     Gone {
@@ -153,12 +153,12 @@ fn line(key: &[u8], value: Option<&[u8]>, at: i64, producer: Option<i64>) -> Opt
         }
         3..=8 => {
             let (group, change) = Change::parse(key, value).expect("SIM: a valid record")?;
-            Some(Line::OfConsumers { group, news: News::of_consumers(change)? })
+            Some(Line::OfConsumers { group, record: GroupRecord::of_consumers(change)? })
         }
         17..=23 => {
             let parsed = modern::Change::<streams::Streams>::parse(key, value);
             let (group, change) = parsed.expect("SIM: a valid record")?;
-            Some(Line::OfConsumers { group, news: News::of_streams(change)? })
+            Some(Line::OfConsumers { group, record: GroupRecord::of_streams(change)? })
         }
         _ => None,
     }

@@ -4,40 +4,40 @@
 use ottla_metadata::image::Partition as Registered;
 
 use super::hold;
-use super::records::Chapter;
+use super::records::PartitionHistory;
 use crate::cluster::partition::Partition;
 
 /// Checks a replica on a broker whose current incarnation is registered.
-pub fn has_everything(id: i32, partition: &Partition, registered: &Registered, chapter: &Chapter) {
+pub fn has_everything(id: i32, partition: &Partition, registered: &Registered, history: &PartitionHistory) {
     let member = registered.isr.contains(&id) || registered.elr().contains(&id);
-    if !member || chapter.is_open() {
+    if !member || history.is_open() {
         return;
     }
     let end = partition.log().log_end();
     hold!(
         14,
-        end >= chapter.end(),
+        end >= history.end(),
         "{id} is in ISR {:?} or ELR {:?} of {} but ends at {end}, below the committed offset {}",
         registered.isr,
         registered.elr(),
         partition.key.1,
-        chapter.end()
+        history.end()
     );
 }
 
 /// Checks that a replica's log below its high watermark equals the committed log.
-pub fn is_prefix(id: i32, partition: &Partition, chapter: &Chapter) {
+pub fn is_prefix(id: i32, partition: &Partition, history: &PartitionHistory) {
     let high_watermark = partition.log().high_watermark();
-    if chapter.had_unclean_election() {
+    if history.had_unclean_election() {
         return;
     }
-    let known = chapter.end();
+    let known = history.end();
     hold!(
         12,
         high_watermark <= known,
         "{id} has high watermark {high_watermark}, above the committed offset {known}"
     );
     if partition.is_compared {
-        chapter.same(partition.log(), high_watermark, 12);
+        history.same(partition.log(), high_watermark, 12);
     }
 }

@@ -30,13 +30,13 @@ use ottla_metadata::{Delta, Image};
 use ottla_protocol::ErrorCode;
 use uuid::Uuid;
 
-use super::ask::{Key, NodeResponse};
-use super::partition::{News, Partition};
-use super::people::Deed;
+use super::partition::{Partition, PartitionEvent};
 use super::plan::{FOR_EVER_MS, Plan};
+use super::principals::Operation;
+use super::rpc::{Key, NodeResponse};
 use super::world::{OFFSETS, OUTPUT, SHARES, STATES, TOPIC};
 pub(super) use crate::invariants::hold;
-use records::Chapter;
+use records::PartitionHistory;
 
 /// The records returned to a `read_committed` consumer.
 pub struct Given<'a> {
@@ -55,8 +55,8 @@ pub struct Rules {
     registrations: registrations::Registrations,
     leaders: leaders::Leaders,
     watermarks: watermarks::Watermarks,
-    chapters: BTreeMap<Key, Chapter>,
-    books: BTreeMap<Key, groups::Book>,
+    histories: BTreeMap<Key, PartitionHistory>,
+    group_histories: BTreeMap<Key, groups::GroupHistory>,
     /// For compacted partitions only.
     keys: BTreeMap<Key, keys::Keys>,
     /// `delete.retention.ms`
@@ -73,8 +73,8 @@ impl Rules {
             registrations: registrations::Registrations::new(plan.elr, plan.unclean),
             leaders: leaders::Leaders::default(),
             watermarks: watermarks::Watermarks::default(),
-            chapters: BTreeMap::new(),
-            books: BTreeMap::new(),
+            histories: BTreeMap::new(),
+            group_histories: BTreeMap::new(),
             keys: BTreeMap::new(),
             tombstone_ms: plan.tombstone_ms,
             transactions: transactions::Transactions::default(),
@@ -93,11 +93,11 @@ impl Rules {
         let deltas = self.images.batch(batch);
         for delta in &deltas {
             for (key, epoch) in self.registrations.changed(delta) {
-                self.chapters.entry(key).or_default().unclean_election(epoch);
+                self.histories.entry(key).or_default().unclean_election(epoch);
                 self.transactions.forget();
                 self.shares.forget();
                 if self.images.newest().topics.id_of(STATES).is_some() {
-                    self.chapters.values_mut().for_each(|chapter| chapter.producers_are_unsure = true);
+                    self.histories.values_mut().for_each(|history| history.producers_are_unsure = true);
                 }
             }
         }
@@ -122,22 +122,22 @@ impl Rules {
     /// Checks a replica that may have changed. `trusted` means that the broker's current incarnation is
     /// registered.
     pub fn look(&mut self, node: usize, partition: &mut Partition, trusted: bool) {
-        let chapter = self.chapters.entry(partition.key).or_default();
-        chapter.is_compacted = partition.replica.is_compacted();
+        let history = self.histories.entry(partition.key).or_default();
+        history.is_compacted = partition.replica.is_compacted();
         for news in std::mem::take(&mut partition.news) {
             match news {
-                News::Leads { epoch, fresh } => {
+                PartitionEvent::Leads { epoch, fresh } => {
                     self.leaders.begins(partition.key, epoch, node);
                     self.registrations.leads(partition.key, epoch, node);
                     if fresh && trusted {
-                        chapter.begins(epoch, partition.log());
+                        history.begins(epoch, partition.log());
                     }
                 }
-                News::Committed { epoch, high_watermark } => {
-                    let before = chapter.end();
-                    chapter.committed(epoch, high_watermark, partition.log());
-                    let after = chapter.end();
-                    if before < after && chapter.is_compacted {
+                PartitionEvent::Committed { epoch, high_watermark } => {
+                    let before = history.end();
+                    history.committed(epoch, high_watermark, partition.log());
+                    let after = history.end();
+                    if before < after && history.is_compacted {
                         let keys = self.keys.entry(partition.key).or_default();
                         keys.committed(partition.log(), before, after);
                     }
@@ -147,15 +147,17 @@ impl Rules {
                     if before < after && *partition.topic == *SHARES {
                         self.shares.committed(partition.log(), before, after);
                     }
-                    if before < after && *partition.topic == *OFFSETS && !chapter.had_unclean_election() {
-                        let book = self.books.entry(partition.key).or_default();
-                        book.committed(partition.log(), before, after);
+                    if before < after && *partition.topic == *OFFSETS && !history.had_unclean_election() {
+                        let group_history = self.group_histories.entry(partition.key).or_default();
+                        group_history.committed(partition.log(), before, after);
                     }
                 }
-                News::Lost { records } => self.watermarks.lost(chapter, node, partition.key, records),
+                PartitionEvent::Lost { records } => {
+                    self.watermarks.lost(history, node, partition.key, records)
+                }
             }
         }
-        self.watermarks.look(node, partition, chapter);
+        self.watermarks.look(node, partition, history);
         if trusted {
             self.transactions.look(partition);
         }
@@ -164,37 +166,46 @@ impl Rules {
     /// Checks a write that was acknowledged at offset `base`.
     pub fn acknowledged(&mut self, key: Key, epoch: i32, base: i64, number: u64) {
         self.acknowledged += 1;
-        self.chapters.entry(key).or_default().acknowledged(epoch, base, number);
+        self.histories.entry(key).or_default().acknowledged(epoch, base, number);
     }
 
     /// Checks a response from the group coordinator of a `__consumer_offsets` partition.
     pub fn coordinator_answers(&mut self, key: Key, epoch: i32, request: &Request, response: &Response) {
-        let lost = self.chapters.get(&key).is_some_and(Chapter::had_unclean_election);
+        let lost = self.histories.get(&key).is_some_and(PartitionHistory::had_unclean_election);
         if !lost {
-            let book = self.books.entry(key).or_default();
-            self.acknowledged += book.answered(epoch, request, response);
+            let group_history = self.group_histories.entry(key).or_default();
+            self.acknowledged += group_history.answered(epoch, request, response);
         }
     }
 
     /// Checks a heartbeat response to a member of a consumer or streams group.
-    pub fn consumer_told(&mut self, key: Key, group: &str, told: &consumers::Told) {
-        let lost = self.chapters.get(&key).is_some_and(Chapter::had_unclean_election);
-        if let Some(book) = self.books.get(&key).filter(|_| !lost) {
-            book.consumers.told(group, told);
+    pub fn handle_consumer_response(&mut self, key: Key, group: &str, told: &consumers::HeartbeatResult) {
+        let lost = self.histories.get(&key).is_some_and(PartitionHistory::had_unclean_election);
+        if let Some(group_history) = self.group_histories.get(&key).filter(|_| !lost) {
+            group_history.consumers.told(group, told);
         }
     }
 
     /// Returns true if the committed log has this consumer or streams group member. Always false after an
     /// unclean election.
     pub fn is_consumer(&self, group: &str, member: &str) -> bool {
-        let lost = |key| self.chapters.get(key).is_some_and(Chapter::had_unclean_election);
-        self.books.iter().any(|(key, book)| book.consumers.has_member(group, member) && !lost(key))
+        let lost = |key| self.histories.get(key).is_some_and(PartitionHistory::had_unclean_election);
+        self.group_histories
+            .iter()
+            .any(|(key, group_history)| group_history.consumers.has_member(group, member) && !lost(key))
     }
 
     /// Checks an authorization decision on the clients' topic, made with the metadata up to `offset`.
-    pub fn lets(&self, offset: i64, who: rights::Who<'_>, deed: Deed, everyone: bool, is_let: bool) {
+    pub fn lets(
+        &self,
+        offset: i64,
+        who: rights::Who<'_>,
+        operation: Operation,
+        everyone: bool,
+        is_let: bool,
+    ) {
         if let Some(image) = self.images.until(offset) {
-            rights::lets(image, TOPIC, who, deed, everyone, is_let);
+            rights::lets(image, TOPIC, who, operation, everyone, is_let);
         }
     }
 
@@ -227,23 +238,23 @@ impl Rules {
 
     /// Returns the committed end offset of a partition.
     pub fn committed_end(&self, key: Key) -> i64 {
-        self.chapters.get(&key).map_or(0, Chapter::end)
+        self.histories.get(&key).map_or(0, PartitionHistory::end)
     }
 
     /// Checks a sequence error returned to a producer.
     pub fn sequence_refused(&self, key: Key, error: ErrorCode) {
-        sequences::refused(self.chapters.get(&key), error);
+        sequences::refused(self.histories.get(&key), error);
     }
 
     /// Returns the latest leader's epoch if a stale leader has committed records since it started.
     pub fn suspect(&mut self, key: Key) -> Option<i32> {
-        self.chapters.get_mut(&key)?.suspect.take()
+        self.histories.get_mut(&key)?.suspect.take()
     }
 
     /// Checks that this log has all committed records.
     pub fn complete(&self, partition: &Partition) {
-        if let Some(chapter) = self.chapters.get(&partition.key) {
-            chapter.complete(partition.log());
+        if let Some(history) = self.histories.get(&partition.key) {
+            history.complete(partition.log());
         }
         self.keys_are_in(partition, i64::MAX, "a leader");
     }
@@ -255,7 +266,7 @@ impl Rules {
 
     /// Returns the keys of a compacted partition, unless it had an unclean election.
     fn keys(&self, key: Key) -> Option<&keys::Keys> {
-        let is_lost = self.chapters.get(&key).is_some_and(Chapter::had_unclean_election);
+        let is_lost = self.histories.get(&key).is_some_and(PartitionHistory::had_unclean_election);
         self.keys.get(&key).filter(|_| !is_lost)
     }
 
@@ -284,20 +295,20 @@ impl Rules {
 
     /// Checks a replica that may be in the ISR or ELR.
     pub fn member(&self, id: i32, partition: &Partition, registered: bool) {
-        let (Some(chapter), Some(known)) =
-            (self.chapters.get(&partition.key), self.registered(partition.key))
+        let (Some(history), Some(known)) =
+            (self.histories.get(&partition.key), self.registered(partition.key))
         else {
             return;
         };
         if registered {
-            members::has_everything(id, partition, known, chapter);
+            members::has_everything(id, partition, known, history);
         }
     }
 
     /// Checks that the records below a replica's high watermark are committed.
     pub fn prefix(&self, id: i32, partition: &Partition) {
-        if let Some(chapter) = self.chapters.get(&partition.key) {
-            members::is_prefix(id, partition, chapter);
+        if let Some(history) = self.histories.get(&partition.key) {
+            members::is_prefix(id, partition, history);
         }
         if partition.is_compared {
             self.keys_are_in(partition, i64::MAX, &format!("broker {id}"));
@@ -327,7 +338,7 @@ impl Rules {
     /// Describes the registrations, for failure messages.
     pub fn summary(&self) -> String {
         let mut out = String::new();
-        for (key, chapter) in &self.chapters {
+        for (key, history) in &self.histories {
             let Some(known) = self.registered(*key) else { continue };
             out += &format!(
                 "\n  -{}: leader {} in {}, version {}, replicas {:?}, isr {:?}, elr {:?}, last {:?}, adding {:?}, committed {}",
@@ -340,7 +351,7 @@ impl Rules {
                 known.elr(),
                 known.last_known_elr(),
                 known.adding(),
-                chapter.end()
+                history.end()
             );
         }
         for broker in self.images.newest().brokers.values() {

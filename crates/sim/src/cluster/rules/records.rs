@@ -31,7 +31,7 @@ impl Record {
 
 /// The committed records of one partition.
 #[derive(Debug, Default)]
-pub struct Chapter {
+pub struct PartitionHistory {
     records: BTreeMap<i64, Record>,
     /// The batches as stored in a log. `begins` has each batch's position and base offset.
     bytes: Vec<u8>,
@@ -101,7 +101,7 @@ fn number(body: &[u8]) -> u64 {
     std::str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok()).unwrap_or(0)
 }
 
-impl Chapter {
+impl PartitionHistory {
     /// Returns the committed end offset.
     pub fn end(&self) -> i64 {
         self.end

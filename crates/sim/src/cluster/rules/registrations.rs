@@ -8,7 +8,7 @@ use ottla_metadata::Delta;
 use ottla_metadata::image::{Image, LeaderRecovery, Partition};
 
 use super::hold;
-use crate::cluster::ask::Key;
+use crate::cluster::rpc::Key;
 
 /// The registered leader of each partition and epoch.
 pub struct Registrations {

@@ -5,13 +5,13 @@ use ottla_metadata::Image;
 use ottla_protocol::metadata_records::AccessControlEntryRecord as Entry;
 
 use super::hold;
-use crate::cluster::people::Deed;
+use crate::cluster::principals::Operation;
 
 /// A principal and its host.
 pub type Who<'a> = (&'a str, &'a str);
 
 /// Returns true if the ACLs allow the operation.
-fn may(image: &Image, topic: &str, (principal, host): Who<'_>, deed: Deed, everyone: bool) -> bool {
+fn may(image: &Image, topic: &str, (principal, host): Who<'_>, operation: Operation, everyone: bool) -> bool {
     let is_about = |entry: &&Entry| {
         let name = entry.resource_name.as_str();
         let fits =
@@ -22,7 +22,7 @@ fn may(image: &Image, topic: &str, (principal, host): Who<'_>, deed: Deed, every
     let is_his = |entry: &&&Entry| {
         ["User:*", principal].contains(&entry.principal.as_str())
             && ["*", host].contains(&entry.host.as_str())
-            && [2, deed as i8].contains(&entry.operation)
+            && [2, operation as i8].contains(&entry.operation)
     };
     let his: Vec<&&Entry> = about.iter().filter(is_his).collect();
     let is_denied = his.iter().any(|entry| entry.permission_type == 2);
@@ -31,8 +31,8 @@ fn may(image: &Image, topic: &str, (principal, host): Who<'_>, deed: Deed, every
 }
 
 /// Checks a node's decision against `image`, the committed metadata at the node's offset.
-pub fn lets(image: &Image, topic: &str, who: Who<'_>, deed: Deed, everyone: bool, is_let: bool) {
-    let may = may(image, topic, who, deed, everyone);
+pub fn lets(image: &Image, topic: &str, who: Who<'_>, operation: Operation, everyone: bool, is_let: bool) {
+    let may = may(image, topic, who, operation, everyone);
     let entries: Vec<_> = image.acls.values().collect();
-    hold!(48, may == is_let, "{who:?} {deed:?}: expected allowed={may}, got {is_let}; {entries:?}");
+    hold!(48, may == is_let, "{who:?} {operation:?}: expected allowed={may}, got {is_let}; {entries:?}");
 }

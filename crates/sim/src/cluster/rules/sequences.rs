@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use ottla_protocol::ErrorCode;
 
 use super::hold;
-use super::records::{Chapter, Record};
+use super::records::{PartitionHistory, Record};
 
 /// The last sequence of each producer, and the offset of each write.
 #[derive(Debug, Default)]
@@ -47,7 +47,7 @@ impl Sequences {
 }
 
 /// Checks that a sequence error can be explained by an unclean election.
-pub fn refused(chapter: Option<&Chapter>, error: ErrorCode) {
-    let lost = chapter.is_some_and(Chapter::had_unclean_election);
+pub fn refused(history: Option<&PartitionHistory>, error: ErrorCode) {
+    let lost = history.is_some_and(PartitionHistory::had_unclean_election);
     hold!(25, lost, "an idempotent producer received {error:?} without an unclean election");
 }

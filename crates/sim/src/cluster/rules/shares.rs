@@ -17,7 +17,7 @@ use ottla_protocol::wire::Message;
 use ottla_share::{Acquired, DeliveryState, Settings, SharePartitionKey, StateBatch};
 
 use super::{hold, ledger};
-use crate::cluster::shares::Words;
+use crate::cluster::shares::Acknowledgements;
 
 /// The acknowledge types that complete a record: ACCEPT and REJECT.
 const ENDS: [i8; 2] = [1, 3];
@@ -25,7 +25,7 @@ const ENDS: [i8; 2] = [1, 3];
 const RENEWS: i8 = 4;
 
 #[derive(Debug, Default)]
-struct Known {
+struct RecordHistory {
     /// The share partition instance that granted the lock, the member, and the lock's expiry.
     holder: Option<(u64, String, i64)>,
     /// The instance that last delivered the record, and its delivery count.
@@ -42,8 +42,8 @@ struct Known {
 
 /// The history of one share partition.
 #[derive(Debug, Default)]
-struct Page {
-    records: BTreeMap<i64, Known>,
+struct SharePartitionHistory {
+    records: BTreeMap<i64, RecordHistory>,
     /// The stored start offset; all earlier records are complete.
     start: i64,
     /// The offset of each instance's latest first delivery.
@@ -53,7 +53,7 @@ struct Page {
 /// The history of all share partitions.
 #[derive(Debug, Default)]
 pub struct Shares {
-    pages: BTreeMap<SharePartitionKey, Page>,
+    pages: BTreeMap<SharePartitionKey, SharePartitionHistory>,
     /// `share.delivery.count.limit`
     limit: i16,
     /// `share.record.lock.duration.ms`
@@ -72,9 +72,9 @@ impl Shares {
         (self.pages, self.is_forgotten) = (BTreeMap::new(), true);
     }
 
-    fn page(&mut self, of: &SharePartitionKey) -> &mut Page {
+    fn page(&mut self, of: &SharePartitionKey) -> &mut SharePartitionHistory {
         if !self.pages.contains_key(of) {
-            self.pages.insert(of.clone(), Page::default());
+            self.pages.insert(of.clone(), SharePartitionHistory::default());
         }
         self.pages.get_mut(of).expect("SIM: it is there")
     }
@@ -134,15 +134,15 @@ impl Shares {
     }
 
     /// Records the acknowledgements that a member is about to send.
-    pub fn said(&mut self, of: &SharePartitionKey, words: &Words) {
+    pub fn acknowledged(&mut self, of: &SharePartitionKey, words: &Acknowledgements) {
         for (offset, kind) in each(words) {
             self.page(of).records.entry(offset).or_default().is_done |= ENDS.contains(&kind);
         }
     }
 
     /// Records that the acknowledgements succeeded.
-    pub fn heard(&mut self, of: &SharePartitionKey, epoch: i32, machine: u64, words: &Words) {
-        let until_ms = words.said_ms + self.lock_ms;
+    pub fn heard(&mut self, of: &SharePartitionKey, epoch: i32, machine: u64, words: &Acknowledgements) {
+        let until_ms = words.sent_ms + self.lock_ms;
         for (offset, kind) in each(words) {
             let known = self.page(of).records.entry(offset).or_default();
             match &mut known.holder {
@@ -201,17 +201,17 @@ impl Shares {
         // -1 means unchanged, or not initialized.
         let start = if start < 0 && !is_all { page.start } else { start.max(0) };
         hold!(37, page.start <= start, "{of} goes back from {} to {start}", page.start);
-        let mut said: BTreeMap<i64, (i16, bool)> = BTreeMap::new();
+        let mut acknowledged: BTreeMap<i64, (i16, bool)> = BTreeMap::new();
         for batch in batches {
             for offset in batch.first.max(start)..=batch.last {
                 let is_over = DeliveryState::from_id(batch.state) != DeliveryState::Available;
-                said.insert(offset, (batch.delivery_count, is_over));
+                acknowledged.insert(offset, (batch.delivery_count, is_over));
             }
         }
         for offset in page.start..start {
-            said.entry(offset).or_insert((i16::MAX, true));
+            acknowledged.entry(offset).or_insert((i16::MAX, true));
         }
-        for (offset, (count, is_over)) in &said {
+        for (offset, (count, is_over)) in &acknowledged {
             let known = page.records.entry(*offset).or_default();
             let (before, was_over) = known.stored;
             hold!(
@@ -230,8 +230,10 @@ impl Shares {
         }
         page.start = start;
         if is_all {
-            let forgotten =
-                page.records.range(page.start..).find(|(at, it)| it.stored.0 > 0 && !said.contains_key(at));
+            let forgotten = page
+                .records
+                .range(page.start..)
+                .find(|(at, it)| it.stored.0 > 0 && !acknowledged.contains_key(at));
             hold!(37, forgotten.is_none(), "a snapshot of {of} is missing {forgotten:?}");
         }
     }
@@ -245,7 +247,7 @@ impl Shares {
 }
 
 /// Returns each acknowledged offset with its acknowledge type.
-fn each(words: &Words) -> impl Iterator<Item = (i64, i8)> {
+fn each(words: &Acknowledgements) -> impl Iterator<Item = (i64, i8)> {
     words.ranges.iter().flat_map(|range| {
         let last = range.types.len() - 1;
         (range.first..=range.last).enumerate().map(move |(at, offset)| (offset, range.types[at.min(last)]))

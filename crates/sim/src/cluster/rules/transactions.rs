@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Given, hold, ledger};
-use crate::cluster::ask::Key;
 use crate::cluster::partition::Partition;
+use crate::cluster::rpc::Key;
 use crate::cluster::world::OFFSETS;
 
 /// A record that a transaction wrote.

@@ -15,25 +15,25 @@ use ottla_transactions::{
     Markers, PartitionLeader, Producer, Response, Support, TopicPartition, marker_error,
 };
 
-use super::ask::{Ask, InTransaction, Key, NodeResponse, Party, Purpose, Route};
+use super::rpc::{InTransaction, Key, NodeRequest, NodeResponse, Party, Purpose, Route};
 use super::world::{OFFSETS, SHARES, STATES, World};
 
 /// The request timeout.
-const PATIENCE_MS: i64 = 1_500;
+const REQUEST_TIMEOUT_MS: i64 = 1_500;
 
 /// A process's in-flight requests with their send times, by request id.
-pub type Errands = BTreeMap<u64, (i64, Errand)>;
+pub type TxnRequests = BTreeMap<u64, (i64, TxnRequest)>;
 
 /// A transaction request sent to another node or to the node itself.
-pub enum Errand {
+pub enum TxnRequest {
     /// Verifies that an append belongs to an open transaction.
-    Verify { route: Route, ask: Ask, support: Support, guard: u64 },
+    Verify { route: Route, ask: NodeRequest, support: Support, guard: u64 },
     /// Writes a marker for the coordinator of a `__transaction_state` partition.
-    Mark { seat: Key, transactional_id: Arc<str>, id: u64, at: TopicPartition },
+    Mark { slot: Key, transactional_id: Arc<str>, id: u64, at: TopicPartition },
 }
 
 /// The parameters of a transaction verification.
-struct Question {
+struct Verification {
     producer: Producer,
     support: Support,
     key: Key,
@@ -42,14 +42,14 @@ struct Question {
 
 impl World {
     /// Returns the verification that a transactional append needs, unless it is already verified.
-    fn question(&self, ask: &Ask) -> Option<Question> {
+    fn verification(&self, ask: &NodeRequest) -> Option<Verification> {
         match ask {
-            Ask::Produce { key, records, producer: Some(of), .. } if of.guard.is_none() => {
+            NodeRequest::Produce { key, records, producer: Some(of), .. } if of.guard.is_none() => {
                 let sequence = BatchHeader::parse(records).map_or(NO_SEQUENCE, |header| header.base_sequence);
-                Some(Question { producer: of.producer.clone(), support: of.support, key: *key, sequence })
+                Some(Verification { producer: of.producer.clone(), support: of.support, key: *key, sequence })
             }
-            Ask::Group { index, version, request } => match &**request {
-                GroupRequest::TxnOffsetCommit { request, guard: None } => Some(Question {
+            NodeRequest::Group { index, version, request } => match &**request {
+                GroupRequest::TxnOffsetCommit { request, guard: None } => Some(Verification {
                     producer: Producer {
                         transactional_id: request.transactional_id.clone(),
                         id: request.producer_id,
@@ -67,8 +67,8 @@ impl World {
 
     /// Returns the request if it can be served immediately. Otherwise starts a verification, which serves it
     /// on success.
-    pub(super) fn verified(&mut self, node: usize, route: &Route, ask: Ask) -> Option<Ask> {
-        let Some(Question { producer, support, key, sequence }) = self.question(&ask) else {
+    pub(super) fn verified(&mut self, node: usize, route: &Route, ask: NodeRequest) -> Option<NodeRequest> {
+        let Some(Verification { producer, support, key, sequence }) = self.verification(&ask) else {
             return Some(ask);
         };
         let of = (producer.id, producer.epoch);
@@ -79,19 +79,19 @@ impl World {
         // Partition errors are reported by the append. An open transaction needs no verification.
         let Ok(Some((guard, at))) = begun else { return Some(ask) };
         let index = ottla_groups::partition_for(&producer.transactional_id, self.plan.state_partitions);
-        let errand = Errand::Verify { route: route.clone(), ask, support, guard };
+        let txn_request = TxnRequest::Verify { route: route.clone(), ask, support, guard };
         match self.leader_by_image(node, STATES, index) {
-            None => self.done(node, errand, Err(ErrorCode::CoordinatorNotAvailable)),
+            None => self.done(node, txn_request, Err(ErrorCode::CoordinatorNotAvailable)),
             Some(leader) => {
                 let request = Box::new(support.verification_request(producer, vec![at]));
-                self.send_out(node, leader, Ask::Transaction { index, request }, errand);
+                self.send_out(node, leader, NodeRequest::Transaction { index, request }, txn_request);
             }
         }
         None
     }
 
     /// Sends markers to the leaders of their partitions.
-    pub(super) fn mark(&mut self, node: usize, seat: Key, markers: Markers) {
+    pub(super) fn mark(&mut self, node: usize, slot: Key, markers: Markers) {
         let marker = Marker {
             commit: markers.commit,
             coordinator_epoch: markers.coordinator_epoch,
@@ -104,21 +104,26 @@ impl World {
                 .leader_by_image(node, &at.topic, at.partition)
                 .map_or(PartitionLeader::Nobody, |leader| PartitionLeader::Broker(leader as i32 + 1)),
         });
-        let errand = |at| Errand::Mark {
-            seat,
+        let txn_request = |at| TxnRequest::Mark {
+            slot,
             transactional_id: markers.transactional_id.clone(),
             id: markers.id,
             at,
         };
         for (at, outcome) in routes.known {
             let outcome = if outcome == ErrorCode::None { Ok(()) } else { Err(outcome) };
-            self.done(node, errand(at), outcome);
+            self.done(node, txn_request(at), outcome);
         }
         for (leader, partitions) in routes.to_write {
             for at in partitions {
                 let id = self.rules.topic(&at.topic).expect("SIM: the metadata knows it");
                 let (key, producer) = ((id, at.partition), (markers.producer_id, markers.epoch));
-                self.send_out(node, leader as usize - 1, Ask::Mark { key, producer, marker }, errand(at));
+                self.send_out(
+                    node,
+                    leader as usize - 1,
+                    NodeRequest::Mark { key, producer, marker },
+                    txn_request(at),
+                );
             }
         }
     }
@@ -130,24 +135,24 @@ impl World {
         image.broker(leader).filter(|broker| !broker.fenced).map(|_| leader as usize - 1)
     }
 
-    fn send_out(&mut self, node: usize, to: usize, ask: Ask, errand: Errand) {
+    fn send_out(&mut self, node: usize, to: usize, ask: NodeRequest, txn_request: TxnRequest) {
         let party = Party::Node { index: node, incarnation: self.nodes[node].incarnation };
-        let number = self.send(party, to, ask, Purpose::Errand);
+        let number = self.send(party, to, ask, Purpose::TxnRequest);
         if let Some(process) = &mut self.nodes[node].process {
-            process.errands.insert(number, (self.now, errand));
+            process.txn_requests.insert(number, (self.now, txn_request));
         }
     }
 
     /// Returns true for a timed-out request that cannot be distinguished from a later one. Before transaction
     /// version 2, consecutive transactions share an epoch, so such requests are delivered in time or dropped.
-    pub(super) fn is_given_up(&self, route: &Route, ask: &Ask) -> bool {
+    pub(super) fn is_given_up(&self, route: &Route, ask: &NodeRequest) -> bool {
         match route.party {
             Party::Worker(worker) => self.workers[worker].is_late(route.id),
             Party::Node { index, incarnation } => match (ask, &self.nodes[index].process) {
-                (Ask::Mark { marker, .. }, Some(process)) => {
+                (NodeRequest::Mark { marker, .. }, Some(process)) => {
                     marker.transaction_version < 2
                         && self.nodes[index].incarnation == incarnation
-                        && !process.errands.contains_key(&route.id)
+                        && !process.txn_requests.contains_key(&route.id)
                 }
                 _ => false,
             },
@@ -156,20 +161,20 @@ impl World {
     }
 
     /// Fails the requests that have timed out.
-    pub(super) fn give_up_errands(&mut self, node: usize) {
+    pub(super) fn expire_txn_requests(&mut self, node: usize) {
         let Some(process) = &self.nodes[node].process else { return };
-        let is_late = |(_, (since, _)): &(&u64, &(i64, Errand))| self.now - since > PATIENCE_MS;
-        let late: Vec<u64> = process.errands.iter().filter(is_late).map(|(number, _)| *number).collect();
+        let is_late = |(_, (since, _)): &(&u64, &(i64, TxnRequest))| self.now - since > REQUEST_TIMEOUT_MS;
+        let late: Vec<u64> = process.txn_requests.iter().filter(is_late).map(|(number, _)| *number).collect();
         for number in late {
-            self.told_of_errand(node, number, NodeResponse::Refused);
+            self.handle_txn_response(node, number, NodeResponse::Refused);
         }
     }
 
     /// Handles the response to a transaction request, or its failure.
-    pub(super) fn told_of_errand(&mut self, node: usize, number: u64, answer: NodeResponse) {
-        let errand = self.nodes[node].process.as_mut().and_then(|it| it.errands.remove(&number));
-        let Some((_, errand)) = errand else { return };
-        let said = match answer {
+    pub(super) fn handle_txn_response(&mut self, node: usize, number: u64, answer: NodeResponse) {
+        let txn_request = self.nodes[node].process.as_mut().and_then(|it| it.txn_requests.remove(&number));
+        let Some((_, txn_request)) = txn_request else { return };
+        let error = match answer {
             NodeResponse::Transaction(response) => match *response {
                 Response::AddPartitions(error) => error,
                 Response::Verify(errors) => errors[0],
@@ -183,27 +188,27 @@ impl World {
             NodeResponse::NotCoordinator => marker_error(ErrorCode::NotCoordinator),
             _ => ErrorCode::NetworkException,
         };
-        self.done(node, errand, if said == ErrorCode::None { Ok(()) } else { Err(said) });
+        self.done(node, txn_request, if error == ErrorCode::None { Ok(()) } else { Err(error) });
     }
 
-    fn done(&mut self, node: usize, errand: Errand, outcome: Result<(), ErrorCode>) {
-        match errand {
-            Errand::Mark { seat, transactional_id, id, at } => {
+    fn done(&mut self, node: usize, txn_request: TxnRequest, outcome: Result<(), ErrorCode>) {
+        match txn_request {
+            TxnRequest::Mark { slot, transactional_id, id, at } => {
                 let error = outcome.err().unwrap_or(ErrorCode::None);
-                self.tell_transactions(node, seat, |keeper, now| {
+                self.with_transaction_shard(node, slot, |keeper, now| {
                     keeper.marked(now, &transactional_id, id, [(at, error)]);
                 });
             }
-            Errand::Verify { route, mut ask, support, guard: number } => {
+            TxnRequest::Verify { route, mut ask, support, guard: number } => {
                 let answer = match (&mut ask, outcome) {
-                    (Ask::Produce { producer: Some(InTransaction { guard, .. }), .. }, Ok(())) => {
+                    (NodeRequest::Produce { producer: Some(InTransaction { guard, .. }), .. }, Ok(())) => {
                         *guard = Some(number);
                         return self.serve(node, route, ask);
                     }
-                    (Ask::Produce { .. }, Err(error)) => {
+                    (NodeRequest::Produce { .. }, Err(error)) => {
                         NodeResponse::Produced(Err(support.produce_error(error)))
                     }
-                    (Ask::Group { request, .. }, outcome) => {
+                    (NodeRequest::Group { request, .. }, outcome) => {
                         let GroupRequest::TxnOffsetCommit { request, guard } = &mut **request else { return };
                         let Err(error) = outcome else {
                             *guard = Some(number);

@@ -12,10 +12,10 @@ use ottla_metadata::Delta;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 
-use super::ask::{Ask, Key, NodeResponse, Party, Purpose, Route};
-use super::coordinator::{Asked, Coordinator, PartitionJournal, Said};
+use super::coordinator::{Coordinator, CoordinatorOutput, CoordinatorRequest, PartitionJournal};
 use super::members::READ;
-use super::rules::consumers::Told;
+use super::rpc::{Key, NodeRequest, NodeResponse, Party, Purpose, Route};
+use super::rules::consumers::HeartbeatResult;
 use super::world::{Event, TOPIC, World};
 
 /// The size of a chunk when loading a log.
@@ -27,7 +27,7 @@ const LOAD_MS: i64 = 60;
 const ASSIGN_MS: [i64; 3] = [20, 500, 2_500];
 
 /// A coordinator shard on a node, with its pending requests.
-pub struct Seat {
+pub struct ShardSlot {
     coordinator: Coordinator,
     key: Key,
     /// Distinguishes this shard from earlier ones on the same partition.
@@ -35,7 +35,7 @@ pub struct Seat {
     /// While loading: the next offset to read, and the log end offset when leadership began.
     loading: Option<(i64, i64)>,
     tokens: u64,
-    waiting: BTreeMap<u64, (Route, Asked)>,
+    waiting: BTreeMap<u64, (Route, CoordinatorRequest)>,
 }
 
 impl World {
@@ -44,28 +44,28 @@ impl World {
         Moment { running_ms: time.monotonic, wall_ms: time.wall }
     }
 
-    fn seat(&mut self, node: usize, key: Key) -> Option<&mut Seat> {
-        self.nodes[node].process.as_mut()?.seats.get_mut(&key)
+    fn slot(&mut self, node: usize, key: Key) -> Option<&mut ShardSlot> {
+        self.nodes[node].process.as_mut()?.shards.get_mut(&key)
     }
 
     /// Starts loading a shard, or updates its epoch, when the node becomes leader of its partition.
-    pub(super) fn take_seat(&mut self, node: usize, key: Key, epoch: i32) {
-        if let Some(seat) = self.seat(node, key) {
-            seat.coordinator.set_leader_epoch(epoch);
-            return self.settle_seat(node, key);
+    pub(super) fn load_shard(&mut self, node: usize, key: Key, epoch: i32) {
+        if let Some(slot) = self.slot(node, key) {
+            slot.coordinator.set_leader_epoch(epoch);
+            return self.process_shard_effects(node, key);
         }
         let number = self.random.bits();
         let Some(process) = &mut self.nodes[node].process else { return };
         let Some(partition) = process.partitions.get(&key) else { return };
         let coordinator = Coordinator::new(&partition.topic, &self.plan, &process.image, epoch);
         let loading = partition.replica.load_range();
-        let seat = Seat { coordinator, key, number, loading, tokens: 0, waiting: BTreeMap::new() };
-        process.seats.insert(key, seat);
+        let slot = ShardSlot { coordinator, key, number, loading, tokens: 0, waiting: BTreeMap::new() };
+        process.shards.insert(key, slot);
         self.read_on(node, key, number);
     }
 
     /// Notifies a node's group coordinators of changed topics.
-    pub(super) fn configure_seats(&mut self, node: usize, delta: &Delta) {
+    pub(super) fn configure_shards(&mut self, node: usize, delta: &Delta) {
         let (changes, image) = (delta.changes(), delta.after());
         if !self.plan.shows_topics() || changes.topics.is_empty() {
             return;
@@ -74,160 +74,167 @@ impl World {
         let there = changes.topics.keys().filter_map(|id| image.topics.by_id(*id));
         let changed: BTreeSet<Arc<str>> = gone.chain(there.map(|topic| topic.name.clone())).collect();
         let World { nodes, plan, .. } = self;
-        for seat in nodes[node].process.iter_mut().flat_map(|process| process.seats.values_mut()) {
-            seat.coordinator.configure(plan, image, &changed);
+        for slot in nodes[node].process.iter_mut().flat_map(|process| process.shards.values_mut()) {
+            slot.coordinator.configure(plan, image, &changed);
         }
     }
 
-    fn read_on(&mut self, node: usize, key: Key, seat: u64) {
+    fn read_on(&mut self, node: usize, key: Key, slot: u64) {
         let incarnation = self.nodes[node].incarnation;
         let after = self.random.between(1, LOAD_MS);
-        self.post(after, Event::Load { node, incarnation, key, seat });
+        self.post(after, Event::Load { node, incarnation, key, slot });
     }
 
     /// Unloads a shard, if the node has it, and fails its pending requests.
-    pub(super) fn leave_seat(&mut self, node: usize, key: Key) {
+    pub(super) fn unload_shard(&mut self, node: usize, key: Key) {
         let now = self.moment(node);
-        let seat = self.nodes[node].process.as_mut().and_then(|it| it.seats.remove(&key));
-        let Some(mut seat) = seat else { return };
+        let slot = self.nodes[node].process.as_mut().and_then(|it| it.shards.remove(&key));
+        let Some(mut slot) = slot else { return };
         self.note(format_args!("{} no longer coordinates -{}", node + 1, key.1));
-        seat.coordinator.unload(now);
-        let said = seat.coordinator.settle(None, now);
-        self.hand_out(node, &mut seat, said);
+        slot.coordinator.unload(now);
+        let outputs = slot.coordinator.settle(None, now);
+        self.hand_out(node, &mut slot, outputs);
     }
 
     /// Unloads all shards of a stopping process.
-    pub(super) fn leave_seats(&mut self, node: usize) {
-        let seats = self.nodes[node].process.as_ref().map(|it| it.seats.keys().copied().collect::<Vec<_>>());
-        for key in seats.unwrap_or_default() {
-            self.leave_seat(node, key);
+    pub(super) fn unload_shards(&mut self, node: usize) {
+        let shards =
+            self.nodes[node].process.as_ref().map(|it| it.shards.keys().copied().collect::<Vec<_>>());
+        for key in shards.unwrap_or_default() {
+            self.unload_shard(node, key);
         }
     }
 
     /// Loads the next chunk of a shard's log.
-    pub(super) fn load_seat(&mut self, node: usize, key: Key, number: u64) {
+    pub(super) fn load_chunk(&mut self, node: usize, key: Key, number: u64) {
         let Some(process) = &mut self.nodes[node].process else { return };
-        let Some(seat) = process.seats.get_mut(&key).filter(|seat| seat.number == number) else { return };
-        let (Some((at, end)), Some(partition)) = (seat.loading, process.partitions.get(&key)) else {
+        let Some(slot) = process.shards.get_mut(&key).filter(|slot| slot.number == number) else { return };
+        let (Some((at, end)), Some(partition)) = (slot.loading, process.partitions.get(&key)) else {
             return;
         };
         if at < end {
             let read = partition.replica.read_for_load(at, LOAD_BYTES);
             let bytes = read.and_then(Result::ok).and_then(|slice| slice.to_vec().ok());
             let bytes = bytes.expect("invariant 17 broken: a log cannot be read");
-            seat.loading = Some((seat.coordinator.read(&bytes, at), end));
+            slot.loading = Some((slot.coordinator.read(&bytes, at), end));
             return self.read_on(node, key, number);
         }
-        seat.loading = None;
-        seat.coordinator.loaded();
-        let epoch = seat.coordinator.leader_epoch();
+        slot.loading = None;
+        slot.coordinator.loaded();
+        let epoch = slot.coordinator.leader_epoch();
         self.note(format_args!("{} coordinates -{} in {epoch}, has read to {end}", node + 1, key.1));
-        self.settle_seat(node, key);
+        self.process_shard_effects(node, key);
     }
 
     /// Handles a coordinator request.
-    pub(super) fn coordinate(&mut self, node: usize, route: Route, key: Option<Key>, asked: Asked) {
+    pub(super) fn coordinate(
+        &mut self,
+        node: usize,
+        route: Route,
+        key: Option<Key>,
+        asked: CoordinatorRequest,
+    ) {
         let now = self.moment(node);
         let mut fresh = (0, 0);
-        if let Asked::Group(_, Request::JoinGroup { .. }) = &asked {
+        if let CoordinatorRequest::Group(_, Request::JoinGroup { .. }) = &asked {
             fresh = (self.random.bits(), self.random.bits());
         }
-        let serves = self.nodes[node].process.as_ref().is_some_and(|it| it.life.serving);
+        let serves = self.nodes[node].process.as_ref().is_some_and(|it| it.lifecycle.serving);
         let next_id = self.producer_ids + 1;
         if let Some(key) = key {
             self.hear(node, route.party, key, &asked);
         }
-        let Some(seat) = key.filter(|_| serves).and_then(|key| self.seat(node, key)) else {
+        let Some(slot) = key.filter(|_| serves).and_then(|key| self.slot(node, key)) else {
             return self.answer(node, route, NodeResponse::NotCoordinator);
         };
-        seat.tokens += 1;
-        let token = seat.tokens;
+        slot.tokens += 1;
+        let token = slot.tokens;
         let name = match route.party {
             Party::Member(member) => format!("m{member}"),
             Party::Consumer(consumer) => format!("c{consumer}"),
             Party::Sharer(sharer) => format!("s{sharer}"),
             _ => String::new(),
         };
-        seat.waiting.insert(token, (route, asked.clone()));
+        slot.waiting.insert(token, (route, asked.clone()));
         let mut stocked = false;
-        if let Coordinator::Transactions(keeper) = &mut seat.coordinator
-            && keeper.shard().lacks_producer_id()
+        if let Coordinator::Transactions(driver) = &mut slot.coordinator
+            && driver.shard().lacks_producer_id()
         {
-            keeper.shard_mut().add_producer_id(next_id);
+            driver.shard_mut().add_producer_id(next_id);
             stocked = true;
         }
-        seat.coordinator.handle(now, &name, token, asked, fresh);
-        let key = seat.key;
+        slot.coordinator.handle(now, &name, token, asked, fresh);
+        let key = slot.key;
         self.producer_ids += i64::from(stocked);
-        self.settle_seat(node, key);
+        self.process_shard_effects(node, key);
     }
 
     /// Fires the expired timers of a node's coordinators.
-    pub(super) fn tick_seats(&mut self, node: usize) {
+    pub(super) fn tick_shards(&mut self, node: usize) {
         let now = self.moment(node);
         let Some(process) = &mut self.nodes[node].process else { return };
         let mut due = Vec::new();
-        for (key, seat) in &mut process.seats {
-            if seat.coordinator.next_deadline().is_some_and(|deadline| deadline <= now.running_ms) {
-                seat.coordinator.tick(now);
+        for (key, slot) in &mut process.shards {
+            if slot.coordinator.next_deadline().is_some_and(|deadline| deadline <= now.running_ms) {
+                slot.coordinator.tick(now);
                 due.push(*key);
             }
         }
         for key in due {
-            self.settle_seat(node, key);
+            self.process_shard_effects(node, key);
         }
     }
 
     /// Resumes a coordinator that waits for its partition's high watermark.
-    pub(super) fn tell_seat(&mut self, node: usize, key: Key) {
-        if self.seat(node, key).is_some_and(|seat| seat.coordinator.waits()) {
-            self.settle_seat(node, key);
+    pub(super) fn resume_shard(&mut self, node: usize, key: Key) {
+        if self.slot(node, key).is_some_and(|slot| slot.coordinator.waits()) {
+            self.process_shard_effects(node, key);
         }
     }
 
     /// Applies an action to a partition's transaction coordinator, if it is still on this node.
-    pub(super) fn tell_transactions(
+    pub(super) fn with_transaction_shard(
         &mut self,
         node: usize,
         key: Key,
         act: impl FnOnce(&mut ottla_transactions::Shard, Moment),
     ) {
         let now = self.moment(node);
-        let Some(seat) = self.seat(node, key) else { return };
-        let Coordinator::Transactions(keeper) = &mut seat.coordinator else { return };
-        act(keeper.shard_mut(), now);
-        self.settle_seat(node, key);
+        let Some(slot) = self.slot(node, key) else { return };
+        let Coordinator::Transactions(driver) = &mut slot.coordinator else { return };
+        act(driver.shard_mut(), now);
+        self.process_shard_effects(node, key);
     }
 
     /// Applies an action to a partition's group coordinator, if it is on this node.
-    pub(super) fn tell_groups(
+    pub(super) fn with_group_shard(
         &mut self,
         node: usize,
         key: Key,
         act: impl FnOnce(&mut ottla_groups::Shard, i64),
     ) {
         let now = self.moment(node);
-        let Some(seat) = self.seat(node, key) else { return };
-        let Coordinator::Groups(keeper) = &mut seat.coordinator else { return };
-        act(keeper.shard_mut().at(now), now.running_ms);
-        self.settle_seat(node, key);
+        let Some(slot) = self.slot(node, key) else { return };
+        let Coordinator::Groups(driver) = &mut slot.coordinator else { return };
+        act(driver.shard_mut().at(now), now.running_ms);
+        self.process_shard_effects(node, key);
     }
 
     /// Processes a coordinator's effects.
-    fn settle_seat(&mut self, node: usize, key: Key) {
+    fn process_shard_effects(&mut self, node: usize, key: Key) {
         let now = self.moment(node);
-        // The shard is taken out of the map meanwhile, because its appends re-enter through `tell_seat`.
-        let seat = self.nodes[node].process.as_mut().and_then(|it| it.seats.remove(&key));
-        let Some(mut seat) = seat else { return };
-        let coordinator = &mut seat.coordinator;
-        let said = self.with(node, key, |partition, around| {
+        // The shard is taken out of the map meanwhile, because its appends re-enter through `resume_shard`.
+        let slot = self.nodes[node].process.as_mut().and_then(|it| it.shards.remove(&key));
+        let Some(mut slot) = slot else { return };
+        let coordinator = &mut slot.coordinator;
+        let outputs = self.with(node, key, |partition, around| {
             coordinator.settle(Some(&mut PartitionJournal { partition, around }), now)
         });
         // `None` means that the process died, and its outputs are lost.
-        let Some(said) = said else { return };
-        let markers = self.hand_out(node, &mut seat, said);
+        let Some(outputs) = outputs else { return };
+        let markers = self.hand_out(node, &mut slot, outputs);
         if let Some(process) = &mut self.nodes[node].process {
-            process.seats.insert(key, seat);
+            process.shards.insert(key, slot);
         }
         for markers in markers {
             self.mark(node, key, markers);
@@ -238,27 +245,27 @@ impl World {
     fn hand_out(
         &mut self,
         node: usize,
-        seat: &mut Seat,
-        said: Vec<Said>,
+        slot: &mut ShardSlot,
+        outputs: Vec<CoordinatorOutput>,
     ) -> Vec<ottla_transactions::Markers> {
         let mut markers = Vec::new();
-        for said in said {
-            let (token, answer) = match said {
-                Said::Notice(notice) => {
+        for output in outputs {
+            let (token, answer) = match output {
+                CoordinatorOutput::Notice(notice) => {
                     self.note(format_args!("{} logs: {notice}", node + 1));
                     continue;
                 }
-                Said::Mark(wanted) => {
+                CoordinatorOutput::Mark(wanted) => {
                     markers.push(wanted);
                     continue;
                 }
-                Said::Assign(assign) => {
+                CoordinatorOutput::Assign(assign) => {
                     let most = ASSIGN_MS[self.random.index(ASSIGN_MS.len())];
                     let (after, incarnation) = (self.random.between(1, most), self.nodes[node].incarnation);
-                    self.post(after, Event::Assigned { node, incarnation, key: seat.key, assign });
+                    self.post(after, Event::Assigned { node, incarnation, key: slot.key, assign });
                     continue;
                 }
-                Said::Group { token, response } => {
+                CoordinatorOutput::Group { token, response } => {
                     let answer = match response {
                         GroupResponse::Classic(response) => NodeResponse::Group(Box::new(response)),
                         GroupResponse::ConsumerGroupHeartbeat(it) => {
@@ -267,7 +274,7 @@ impl World {
                         GroupResponse::StreamsGroupHeartbeat(it, missing) => {
                             if !missing.is_empty() {
                                 let request = CreateTopicsRequest { topics: missing, ..Default::default() };
-                                self.administer(Ask::CreateTopics(request));
+                                self.administer(NodeRequest::CreateTopics(request));
                             }
                             NodeResponse::StreamsGroup(Box::new(it))
                         }
@@ -276,26 +283,40 @@ impl World {
                     };
                     (token, answer)
                 }
-                Said::Transaction { token, response } => {
+                CoordinatorOutput::Transaction { token, response } => {
                     (token, NodeResponse::Transaction(Box::new(response)))
                 }
-                Said::ShareState { token, response } => (token, NodeResponse::ShareState(Box::new(response))),
+                CoordinatorOutput::ShareState { token, response } => {
+                    (token, NodeResponse::ShareState(Box::new(response)))
+                }
             };
-            let waiting = seat.waiting.remove(&token);
+            let waiting = slot.waiting.remove(&token);
             let (route, asked) =
                 waiting.expect("invariant 43 broken: a coordinator responded to a request twice");
             match (&asked, &answer) {
-                (Asked::Group(_, request), NodeResponse::Group(response)) => {
-                    let epoch = seat.coordinator.leader_epoch();
-                    self.rules.coordinator_answers(seat.key, epoch, request, response);
+                (CoordinatorRequest::Group(_, request), NodeResponse::Group(response)) => {
+                    let epoch = slot.coordinator.leader_epoch();
+                    self.rules.coordinator_answers(slot.key, epoch, request, response);
                 }
-                (Asked::ConsumerGroup(request), NodeResponse::ConsumerGroup(it)) if it.error_code == 0 => {
-                    self.rules.consumer_told(seat.key, &request.group_id, &Told::from(&**it));
+                (CoordinatorRequest::ConsumerGroup(request), NodeResponse::ConsumerGroup(it))
+                    if it.error_code == 0 =>
+                {
+                    self.rules.handle_consumer_response(
+                        slot.key,
+                        &request.group_id,
+                        &HeartbeatResult::from(&**it),
+                    );
                 }
-                (Asked::StreamsGroup(request), NodeResponse::StreamsGroup(it)) if it.error_code == 0 => {
-                    self.rules.consumer_told(seat.key, &request.group_id, &Told::from(&**it));
+                (CoordinatorRequest::StreamsGroup(request), NodeResponse::StreamsGroup(it))
+                    if it.error_code == 0 =>
+                {
+                    self.rules.handle_consumer_response(
+                        slot.key,
+                        &request.group_id,
+                        &HeartbeatResult::from(&**it),
+                    );
                 }
-                (Asked::ShareGroup(request), NodeResponse::ShareGroup(response)) => {
+                (CoordinatorRequest::ShareGroup(request), NodeResponse::ShareGroup(response)) => {
                     if let ShareResponse::Heartbeat(_, begin) = &**response {
                         self.begin_shares(node, request, begin);
                     }
@@ -312,21 +333,23 @@ impl World {
     /// Fetches every group's offsets from the active coordinators, so that they are checked.
     pub(super) fn probe(&mut self) {
         for node in 0..self.nodes.len() {
-            let seats = match &self.nodes[node].process {
-                Some(process) if process.life.serving && self.nodes[node].held_until <= self.now => process
-                    .seats
-                    .iter()
-                    .filter(|(_, seat)| seat.loading.is_none() && seat.coordinator.shows_groups()),
+            let shards = match &self.nodes[node].process {
+                Some(process) if process.lifecycle.serving && self.nodes[node].held_until <= self.now => {
+                    process
+                        .shards
+                        .iter()
+                        .filter(|(_, slot)| slot.loading.is_none() && slot.coordinator.shows_groups())
+                }
                 _ => continue,
             };
-            let seats: Vec<Key> = seats.map(|(key, _)| *key).collect();
-            for key in seats {
+            let shards: Vec<Key> = shards.map(|(key, _)| *key).collect();
+            for key in shards {
                 for group in 0..self.plan.groups {
                     if self.coordinator_of(group) == key.1 {
                         let group = fetch(&super::members::group_name(group), 0..READ);
                         let request = Request::OffsetFetch { group, require_stable: false };
                         let route = Route { party: Party::Nobody, id: 0, purpose: Purpose::Nothing };
-                        self.coordinate(node, route, Some(key), Asked::Group(8, request));
+                        self.coordinate(node, route, Some(key), CoordinatorRequest::Group(8, request));
                     }
                 }
             }

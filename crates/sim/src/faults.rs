@@ -4,7 +4,7 @@ use ottla_log::fs::Fault as DiskFault;
 use ottla_raft::Request;
 use ottla_raft::message::{AddVoterRequest, RemoveVoterRequest};
 
-use crate::plan::Trouble;
+use crate::plan::FaultKind;
 use crate::world::{Event, World};
 
 /// The ticket of a request whose response is discarded.
@@ -12,72 +12,76 @@ const NOBODY: u64 = u64::MAX;
 
 impl World {
     /// Injects one fault and schedules the next.
-    pub(crate) fn trouble(&mut self) {
-        if !self.writing || self.plan.troubles.is_empty() {
+    pub(crate) fn inject_fault(&mut self) {
+        if !self.writing || self.plan.faults.is_empty() {
             return;
         }
         let after = self.random.between(1, self.plan.gap_ms);
-        self.post(after, Event::Trouble);
-        let kind = self.plan.troubles[self.random.index(self.plan.troubles.len())];
+        self.post(after, Event::Fault);
+        let kind = self.plan.faults[self.random.index(self.plan.faults.len())];
         let node = self.random.index(self.hosts.len());
         let other = self.random.index(self.hosts.len());
         let up = self.hosts[node].replica.is_some();
         self.note(format_args!("fault: {kind:?} {} {}", node + 1, other + 1));
         match kind {
-            Trouble::Kill if up => {
+            FaultKind::Kill if up => {
                 self.hosts[node].kill();
                 self.come_back(node);
             }
-            Trouble::PowerCut => self.cut_power(node),
-            Trouble::PowerCutInCall => self.strike(node, 60, DiskFault::PowerCut),
-            Trouble::DiskError => {
+            FaultKind::PowerCut => self.cut_power(node),
+            FaultKind::PowerCutInCall => self.inject_disk_fault(node, 60, DiskFault::PowerCut),
+            FaultKind::DiskError => {
                 let kind = std::io::ErrorKind::StorageFull;
                 let half = self.random.chance(300);
-                self.strike(node, 60, if half { DiskFault::HalfDone(kind) } else { DiskFault::Error(kind) });
+                self.inject_disk_fault(
+                    node,
+                    60,
+                    if half { DiskFault::HalfDone(kind) } else { DiskFault::Error(kind) },
+                );
             }
-            Trouble::Isolate => {
+            FaultKind::Isolate => {
                 (0..self.hosts.len()).for_each(|other| self.network.cut(node, other));
-                self.calm(4_000);
+                self.schedule_unblock(4_000);
             }
-            Trouble::OneWay => {
+            FaultKind::OneWay => {
                 self.network.block(node, other);
-                self.calm(4_000);
+                self.schedule_unblock(4_000);
             }
-            Trouble::Split => {
+            FaultKind::Split => {
                 let side: Vec<bool> = self.hosts.iter().map(|_| self.random.chance(500)).collect();
                 for one in 0..side.len() {
                     (0..one).filter(|other| side[one] != side[*other]).for_each(|other| {
                         self.network.cut(one, other);
                     });
                 }
-                self.calm(4_000);
+                self.schedule_unblock(4_000);
             }
-            Trouble::Loss => self.network.loss = self.random.below(300),
-            Trouble::Duplicates => self.network.duplicates = self.random.below(400),
-            Trouble::Delay => self.network.delay_ms = [4, 4, 40, 300, 2_000][self.random.index(5)],
-            Trouble::SlowDisk => self.hosts[node].sync_ms = [0, 0, 5, 50, 400][self.random.index(5)],
-            Trouble::Pause => {
+            FaultKind::Loss => self.network.loss = self.random.below(300),
+            FaultKind::Duplicates => self.network.duplicates = self.random.below(400),
+            FaultKind::Delay => self.network.delay_ms = [4, 4, 40, 300, 2_000][self.random.index(5)],
+            FaultKind::SlowDisk => self.hosts[node].sync_ms = [0, 0, 5, 50, 400][self.random.index(5)],
+            FaultKind::Pause => {
                 let until = self.now + self.random.between(100, 5_000);
                 let host = &mut self.hosts[node];
                 host.held_until = host.held_until.max(until);
             }
-            Trouble::ClockJump => {
+            FaultKind::ClockJump => {
                 self.hosts[node].skew_ms = self.random.between(-3_600_000, 3_600_000);
             }
-            Trouble::Shutdown if up => self.step(node, |replica, time| replica.shutdown(time, 1_000)),
-            Trouble::Resign => {
+            FaultKind::Shutdown if up => self.step(node, |replica, time| replica.shutdown(time, 1_000)),
+            FaultKind::Resign => {
                 if let Some(leader) = self.leader() {
                     self.step(leader, |replica, time| replica.resign(time, replica.node().epoch()));
                 }
             }
-            Trouble::Snapshot => self.begin_snapshot(node),
-            Trouble::VoterChange => self.change_voters(node),
-            Trouble::Move if up && self.may_move() => {
+            FaultKind::Snapshot => self.begin_snapshot(node),
+            FaultKind::VoterChange => self.change_voters(node),
+            FaultKind::Move if up && self.may_move() => {
                 self.hosts[node].kill();
                 self.hosts[node].moves = (self.hosts[node].moves + 1) % 50;
                 self.come_back(node);
             }
-            Trouble::Kill | Trouble::Shutdown | Trouble::Move => {}
+            FaultKind::Kill | FaultKind::Shutdown | FaultKind::Move => {}
         }
     }
 
@@ -90,7 +94,7 @@ impl World {
             let host = &mut self.hosts[node];
             host.sync_ms = 0;
             host.held_until = self.now;
-            host.forgive_disk();
+            host.clear_disk_faults();
             self.start(node);
         }
     }
@@ -107,13 +111,13 @@ impl World {
     }
 
     /// Makes one of the next `within` disk calls fail.
-    fn strike(&mut self, node: usize, within: u64, fault: DiskFault) {
+    fn inject_disk_fault(&mut self, node: usize, within: u64, fault: DiskFault) {
         let call = self.hosts[node].disk.calls() + self.random.below(within);
-        self.hosts[node].strike(call, fault);
+        self.hosts[node].inject_disk_fault(call, fault);
     }
 
     /// Usually schedules the end of the network partition.
-    fn calm(&mut self, within: i64) {
+    fn schedule_unblock(&mut self, within: i64) {
         if self.random.chance(600) {
             let after = self.random.between(200, within);
             self.post(after, Event::Unblock);
@@ -144,7 +148,7 @@ impl World {
             return;
         }
         let Some(replica) = &self.hosts[leader].replica else { return };
-        if self.plan.troubles.contains(&Trouble::Move) && self.addresses_are_known().is_none() {
+        if self.plan.faults.contains(&FaultKind::Move) && self.addresses_are_known().is_none() {
             return;
         }
         let own = self.hosts[node].voter();

@@ -47,7 +47,7 @@ pub enum Party {
 
 /// A request to a node.
 #[derive(Debug, Clone)]
-pub enum Ask {
+pub enum NodeRequest {
     Register(BrokerRegistrationRequest),
     Heartbeat(BrokerHeartbeatRequest),
     AlterPartition(AlterPartitionRequest),
@@ -200,7 +200,7 @@ pub enum NodeResponse {
 /// The sender's context for handling a response.
 #[derive(Debug, Clone)]
 pub enum Purpose {
-    Life,
+    BrokerLifecycle,
     Proposals,
     Fetch {
         key: Key,
@@ -212,7 +212,7 @@ pub enum Purpose {
     },
     Write,
     /// A transaction request between nodes; the sender keeps the details.
-    Errand,
+    TxnRequest,
     /// A share state request; the sender keeps the details.
     ShareState,
     Nothing,
@@ -243,22 +243,22 @@ impl fmt::Display for Party {
 }
 
 /// Formats a request for the trace. The text must include every field that a node's decisions depend on.
-impl fmt::Display for Ask {
+impl fmt::Display for NodeRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Ask::Register(it) => {
+            NodeRequest::Register(it) => {
                 write!(
                     f,
                     "Register {} {} after {}",
                     it.broker_id, it.incarnation_id, it.previous_broker_epoch
                 )
             }
-            Ask::Heartbeat(it) => write!(
+            NodeRequest::Heartbeat(it) => write!(
                 f,
                 "Heartbeat {} of {} at {}, leaves: {}",
                 it.broker_id, it.broker_epoch, it.current_metadata_offset, it.want_shut_down
             ),
-            Ask::AlterPartition(it) => {
+            NodeRequest::AlterPartition(it) => {
                 write!(f, "AlterPartition by {} of {}", it.broker_id, it.broker_epoch)?;
                 for data in it.topics.iter().flat_map(|topic| &topic.partitions) {
                     let isr = data.new_isr_with_epochs.iter().map(|it| (it.broker_id, it.broker_epoch));
@@ -269,52 +269,54 @@ impl fmt::Display for Ask {
                 }
                 Ok(())
             }
-            Ask::CreateTopics(it) => write!(f, "CreateTopics {}", it.topics.len()),
-            Ask::Reassign(it) => {
+            NodeRequest::CreateTopics(it) => write!(f, "CreateTopics {}", it.topics.len()),
+            NodeRequest::Reassign(it) => {
                 let parts = it.topics.iter().flat_map(|topic| &topic.partitions);
                 let parts: Vec<_> = parts.map(|it| (it.partition_index, &it.replicas)).collect();
                 write!(f, "Reassign {parts:?}")
             }
-            Ask::AssignDirs(it) => write!(f, "AssignDirs {} of {}", it.broker_id, it.broker_epoch),
-            Ask::Elect(it) => write!(f, "Elect {}", it.election_type),
-            Ask::CreateAcls(it) => write!(f, "CreateAcls {:?}", it.creations),
-            Ask::DeleteAcls(it) => write!(f, "DeleteAcls {:?}", it.filters),
-            Ask::Fetch { key, replica, broker_epoch, fetch } => write!(
+            NodeRequest::AssignDirs(it) => write!(f, "AssignDirs {} of {}", it.broker_id, it.broker_epoch),
+            NodeRequest::Elect(it) => write!(f, "Elect {}", it.election_type),
+            NodeRequest::CreateAcls(it) => write!(f, "CreateAcls {:?}", it.creations),
+            NodeRequest::DeleteAcls(it) => write!(f, "DeleteAcls {:?}", it.filters),
+            NodeRequest::Fetch { key, replica, broker_epoch, fetch } => write!(
                 f,
                 "Fetch -{} by {replica} of {broker_epoch} in {} from {} of {:?}, committed {}",
                 key.1, fetch.leader_epoch, fetch.offset, fetch.last_epoch, fetch.high_watermark
             ),
-            Ask::Offset { key, query } => {
+            NodeRequest::Offset { key, query } => {
                 write!(f, "Offset -{} in {} {:?}", key.1, query.leader_epoch, query.which)
             }
-            Ask::Produce { key, acks_all, number, records, producer } => {
+            NodeRequest::Produce { key, acks_all, number, records, producer } => {
                 write!(f, "Produce -{} {number}, {} bytes, all: {acks_all}", key.1, records.len())?;
                 producer.iter().try_for_each(|of| write!(f, " {of:?}"))
             }
-            Ask::Transaction { index, request } => write!(f, "-{index} {request:?}"),
-            Ask::ConsumerGroup { index, request: it } => {
+            NodeRequest::Transaction { index, request } => write!(f, "-{index} {request:?}"),
+            NodeRequest::ConsumerGroup { index, request: it } => {
                 let (group, member, epoch) = (&it.group_id, &it.member_id, it.member_epoch);
                 let owned = it.topic_partitions.iter().flatten().map(|it| &it.partitions);
                 write!(f, "-{index} ConsumerGroupHeartbeat {group} {member} in {epoch}, owns {:?}", {
                     owned.collect::<Vec<_>>()
                 })
             }
-            Ask::StreamsGroup { index, request: it } => {
+            NodeRequest::StreamsGroup { index, request: it } => {
                 let (group, member, epoch) = (&it.group_id, &it.member_id, it.member_epoch);
                 let has = [&it.active_tasks, &it.standby_tasks, &it.warmup_tasks]
                     .map(|tasks| tasks.iter().flatten().map(|it| &it.partitions).collect::<Vec<_>>());
                 write!(f, "-{index} StreamsGroupHeartbeat {group} {member} in {epoch}, has {has:?}")
             }
-            Ask::ShareGroup { index, request } => write!(f, "-{index} {request:?}"),
-            Ask::ShareState { index, of, request } => write!(f, "-{index} {of} {request:?}"),
-            Ask::ShareFetch { of, member, most } => write!(f, "ShareFetch {of} by {member}, {most}"),
-            Ask::ShareAcknowledge { of, member, ranges } => {
+            NodeRequest::ShareGroup { index, request } => write!(f, "-{index} {request:?}"),
+            NodeRequest::ShareState { index, of, request } => write!(f, "-{index} {of} {request:?}"),
+            NodeRequest::ShareFetch { of, member, most } => write!(f, "ShareFetch {of} by {member}, {most}"),
+            NodeRequest::ShareAcknowledge { of, member, ranges } => {
                 write!(f, "{member} of {of} acknowledges {ranges:?}")
             }
-            Ask::ShareLeave { group, member } => write!(f, "{member} of {group} closes its session"),
-            Ask::Mark { key, producer, marker } => write!(f, "Mark -{} {producer:?} {marker:?}", key.1),
-            Ask::Read { key, from, epoch } => write!(f, "Read -{} in {epoch} from {from}", key.1),
-            Ask::Group { index, request, .. } => {
+            NodeRequest::ShareLeave { group, member } => write!(f, "{member} of {group} closes its session"),
+            NodeRequest::Mark { key, producer, marker } => {
+                write!(f, "Mark -{} {producer:?} {marker:?}", key.1)
+            }
+            NodeRequest::Read { key, from, epoch } => write!(f, "Read -{} in {epoch} from {from}", key.1),
+            NodeRequest::Group { index, request, .. } => {
                 write!(f, "-{index} ")?;
                 match &**request {
                     Request::JoinGroup { request: it, .. } => {

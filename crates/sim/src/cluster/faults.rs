@@ -8,112 +8,115 @@ use ottla_protocol::messages::alter_partition_reassignments_request::{
 use ottla_protocol::messages::{AlterPartitionReassignmentsRequest, ElectLeadersRequest};
 use uuid::Uuid;
 
-use super::ask::{Ask, Party, Purpose};
-use super::plan::Trouble;
+use super::plan::FaultKind;
+use super::rpc::{NodeRequest, Party, Purpose};
 use super::world::{Event, World};
 
 impl World {
     /// Injects one fault and schedules the next.
-    pub(super) fn trouble(&mut self) {
-        if !self.troubled || self.plan.troubles.is_empty() {
+    pub(super) fn inject_fault(&mut self) {
+        if !self.injecting_faults || self.plan.faults.is_empty() {
             return;
         }
         let after = self.random.between(1, self.plan.gap_ms);
-        self.post(after, Event::Trouble);
-        let kind = self.plan.troubles[self.random.index(self.plan.troubles.len())];
+        self.post(after, Event::Fault);
+        let kind = self.plan.faults[self.random.index(self.plan.faults.len())];
         let node = self.random.index(self.nodes.len());
         let other = self.random.index(self.nodes.len());
         let up = self.nodes[node].process.is_some();
         self.note(format_args!("fault: {kind:?} {} {}", node + 1, other + 1));
         match kind {
-            Trouble::Kill if up => self.down(node),
-            Trouble::PowerCut => {
+            FaultKind::Kill if up => self.down(node),
+            FaultKind::PowerCut => {
                 self.nodes[node].disk.power_off();
                 self.down(node);
             }
-            Trouble::PowerCutInCall => self.strike(node, DiskFault::PowerCut),
-            Trouble::DiskError => {
+            FaultKind::PowerCutInCall => self.inject_disk_fault(node, DiskFault::PowerCut),
+            FaultKind::DiskError => {
                 let kind = std::io::ErrorKind::Other;
                 let half = self.random.chance(300);
-                self.strike(node, if half { DiskFault::HalfDone(kind) } else { DiskFault::Error(kind) });
+                self.inject_disk_fault(
+                    node,
+                    if half { DiskFault::HalfDone(kind) } else { DiskFault::Error(kind) },
+                );
             }
-            Trouble::DiskSwap => {
+            FaultKind::DiskSwap => {
                 let node = self.plan.controllers + self.random.index(self.plan.brokers);
                 let dir_id = Uuid::from_u128((0x3000 << 64) | u128::from(self.random.bits()));
                 self.down(node);
                 self.nodes[node].swap_disk(dir_id);
             }
-            Trouble::Isolate => {
+            FaultKind::Isolate => {
                 (0..self.nodes.len()).for_each(|other| self.network.cut(node, other));
-                self.calm(6_000);
+                self.schedule_unblock(6_000);
             }
-            Trouble::OneWay => {
+            FaultKind::OneWay => {
                 self.network.block(node, other);
-                self.calm(6_000);
+                self.schedule_unblock(6_000);
             }
-            Trouble::Split => {
+            FaultKind::Split => {
                 let side: Vec<bool> = self.nodes.iter().map(|_| self.random.chance(500)).collect();
                 for one in 0..side.len() {
                     (0..one)
                         .filter(|other| side[one] != side[*other])
                         .for_each(|other| self.network.cut(one, other));
                 }
-                self.calm(6_000);
+                self.schedule_unblock(6_000);
             }
-            Trouble::Loss => self.network.loss = self.random.below(200),
-            Trouble::Duplicates => self.network.duplicates = self.random.below(400),
-            Trouble::Delay => self.network.delay_ms = [4, 4, 40, 300, 1_500][self.random.index(5)],
-            Trouble::SlowDisk => self.nodes[node].sync_ms = [0, 0, 5, 50, 300][self.random.index(5)],
-            Trouble::Pause => {
+            FaultKind::Loss => self.network.loss = self.random.below(200),
+            FaultKind::Duplicates => self.network.duplicates = self.random.below(400),
+            FaultKind::Delay => self.network.delay_ms = [4, 4, 40, 300, 1_500][self.random.index(5)],
+            FaultKind::SlowDisk => self.nodes[node].sync_ms = [0, 0, 5, 50, 300][self.random.index(5)],
+            FaultKind::Pause => {
                 let until = self.now + self.random.between(100, 8_000);
                 let node = &mut self.nodes[node];
                 node.held_until = node.held_until.max(until);
             }
-            Trouble::ClockJump => {
+            FaultKind::ClockJump => {
                 self.nodes[node].skew_ms = self.random.between(-3_600_000, 3_600_000);
             }
-            Trouble::Shutdown if up => self.leave(node),
-            Trouble::Resign => {
+            FaultKind::Shutdown if up => self.leave(node),
+            FaultKind::Resign => {
                 let active = (0..self.nodes.len())
                     .find(|index| self.nodes[*index].process.as_ref().is_some_and(|it| it.is_active()));
                 if let Some(active) = active {
                     self.step(active, |replica, time| replica.resign(time, replica.node().epoch()));
                 }
             }
-            Trouble::Snapshot => self.take_snapshot(node),
-            Trouble::Reassign => self.reassign(),
-            Trouble::Prefer => {
+            FaultKind::Snapshot => self.take_snapshot(node),
+            FaultKind::Reassign => self.reassign(),
+            FaultKind::Prefer => {
                 let request =
                     ElectLeadersRequest { election_type: 0, topic_partitions: None, timeout_ms: 1_000 };
-                self.administer(Ask::Elect(request));
+                self.administer(NodeRequest::Elect(request));
             }
-            Trouble::Refusal => self.post(1, Event::PeerRefused { node, peer: other }),
-            Trouble::Kill | Trouble::Shutdown => {}
+            FaultKind::Refusal => self.post(1, Event::PeerRefused { node, peer: other }),
+            FaultKind::Kill | FaultKind::Shutdown => {}
         }
     }
 
     /// Removes all faults and starts every stopped node.
     pub fn heal(&mut self) {
-        self.troubled = false;
+        self.injecting_faults = false;
         self.network.heal();
         self.note(format_args!("fault injection ends"));
         for index in 0..self.nodes.len() {
             let node = &mut self.nodes[index];
             (node.sync_ms, node.held_until) = (0, self.now);
-            node.forgive_disk();
+            node.clear_disk_faults();
             if node.process.is_none() {
                 self.start(index);
             }
         }
     }
 
-    fn strike(&mut self, node: usize, fault: DiskFault) {
+    fn inject_disk_fault(&mut self, node: usize, fault: DiskFault) {
         let call = self.nodes[node].disk.calls() + self.random.below(60);
-        self.nodes[node].strike(call, fault);
+        self.nodes[node].inject_disk_fault(call, fault);
     }
 
     /// Usually schedules the end of the network partition.
-    fn calm(&mut self, within: i64) {
+    fn schedule_unblock(&mut self, within: i64) {
         if self.random.chance(700) {
             let after = self.random.between(200, within);
             self.post(after, Event::Unblock);
@@ -124,8 +127,8 @@ impl World {
     fn leave(&mut self, node: usize) {
         let now = self.now;
         let Some(process) = &mut self.nodes[node].process else { return };
-        match process.life.is_broker && process.life.epoch >= 0 {
-            true => _ = process.life.leaving.get_or_insert(now),
+        match process.lifecycle.is_broker && process.lifecycle.epoch >= 0 {
+            true => _ = process.lifecycle.leaving.get_or_insert(now),
             false => self.close_partitions(node),
         }
     }
@@ -173,11 +176,11 @@ impl World {
             partitions: vec![ReassignablePartition { partition_index, replicas }],
         };
         let request = AlterPartitionReassignmentsRequest { topics: vec![topic], ..Default::default() };
-        self.administer(Ask::Reassign(request));
+        self.administer(NodeRequest::Reassign(request));
     }
 
     /// Sends an admin request to the active controller, if there is one.
-    pub(super) fn administer(&mut self, ask: Ask) {
+    pub(super) fn administer(&mut self, ask: NodeRequest) {
         let active = (0..self.nodes.len())
             .find(|index| self.nodes[*index].process.as_ref().is_some_and(|it| it.is_active()));
         if let Some(active) = active {

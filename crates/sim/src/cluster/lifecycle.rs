@@ -15,8 +15,8 @@ use ottla_replica::{Fetched, FollowerRequest, Replica, alter_partition, altered_
 use ottla_replication::leader::{self, AlterIsrError};
 use uuid::Uuid;
 
-use super::ask::{Ask, Key, NodeResponse, Party, Purpose};
-use super::partition::{Around, BACKOFF_MS};
+use super::partition::{BACKOFF_MS, ReplicaHost};
+use super::rpc::{Key, NodeRequest, NodeResponse, Party, Purpose};
 use super::world::World;
 
 /// The heartbeat interval of a serving broker.
@@ -24,7 +24,7 @@ const BEAT_MS: i64 = 400;
 /// The heartbeat interval while waiting for a state change.
 const AGAIN_MS: i64 = 100;
 /// The request timeout.
-const PATIENCE_MS: i64 = 1_500;
+const REQUEST_TIMEOUT_MS: i64 = 1_500;
 /// The controlled shutdown timeout.
 const LEAVE_MS: i64 = 5_000;
 /// The interval between AssignReplicasToDirs requests.
@@ -34,7 +34,7 @@ const CHECKPOINT_MS: i64 = 3_000;
 
 /// A broker's registration and heartbeat state (Kafka's `BrokerLifecycleManager`).
 #[derive(Debug)]
-pub struct Life {
+pub struct BrokerLifecycle {
     pub is_broker: bool,
     pub incarnation_id: Uuid,
     /// The broker epoch before this process, if it ended cleanly.
@@ -43,7 +43,7 @@ pub struct Life {
     pub epoch: i64,
     registered: bool,
     /// The id and send time of the request in flight.
-    asking: Option<(u64, i64)>,
+    in_flight: Option<(u64, i64)>,
     next_at: i64,
     report_at: i64,
     /// Whether the broker serves requests: its own image has shown it as unfenced.
@@ -52,15 +52,15 @@ pub struct Life {
     pub leaving: Option<i64>,
 }
 
-impl Life {
-    pub fn new(is_broker: bool, incarnation_id: Uuid, previous_epoch: i64, now: i64) -> Life {
-        Life {
+impl BrokerLifecycle {
+    pub fn new(is_broker: bool, incarnation_id: Uuid, previous_epoch: i64, now: i64) -> BrokerLifecycle {
+        BrokerLifecycle {
             is_broker,
             incarnation_id,
             previous_epoch,
             epoch: -1,
             registered: false,
-            asking: None,
+            in_flight: None,
             next_at: now,
             report_at: now,
             serving: false,
@@ -75,11 +75,11 @@ impl Life {
     }
 }
 
-fn registration(id: i32, life: &Life, dir_id: Uuid) -> BrokerRegistrationRequest {
+fn registration(id: i32, lifecycle: &BrokerLifecycle, dir_id: Uuid) -> BrokerRegistrationRequest {
     BrokerRegistrationRequest {
         broker_id: id,
         cluster_id: "simulated".to_owned(),
-        incarnation_id: life.incarnation_id,
+        incarnation_id: lifecycle.incarnation_id,
         listeners: vec![Listener {
             name: "PLAINTEXT".to_owned(),
             host: format!("node{id}"),
@@ -88,7 +88,7 @@ fn registration(id: i32, life: &Life, dir_id: Uuid) -> BrokerRegistrationRequest
         }],
         features: features::registered(),
         log_dirs: vec![dir_id],
-        previous_broker_epoch: life.previous_epoch,
+        previous_broker_epoch: lifecycle.previous_epoch,
         ..BrokerRegistrationRequest::default()
     }
 }
@@ -96,12 +96,12 @@ fn registration(id: i32, life: &Life, dir_id: Uuid) -> BrokerRegistrationRequest
 impl World {
     /// Runs a process's periodic work.
     pub(super) fn tick(&mut self, node: usize) {
-        self.do_chores(node);
+        self.run_periodic_tasks(node);
         let Some(process) = &self.nodes[node].process else { return };
-        if !process.life.is_broker || process.closed.is_some() {
+        if !process.lifecycle.is_broker || process.closed.is_some() {
             return;
         }
-        self.say_alive(node);
+        self.send_heartbeat(node);
         self.report_directories(node);
         self.propose_changes(node);
         let keys: Vec<Key> = match &self.nodes[node].process {
@@ -118,69 +118,70 @@ impl World {
             });
             self.go_on_fetching(node, key);
         }
-        self.give_up_errands(node);
-        self.tick_seats(node);
+        self.expire_txn_requests(node);
+        self.tick_shards(node);
         self.tick_shares(node);
         self.run_flushes(node);
         self.compact(node);
         self.write_checkpoints(node);
     }
 
-    fn say_alive(&mut self, node: usize) {
+    fn send_heartbeat(&mut self, node: usize) {
         let (now, id, dir_id) = (self.now, self.nodes[node].id(), self.nodes[node].dir_id);
         let incarnation = self.nodes[node].incarnation;
         let Some(process) = &mut self.nodes[node].process else { return };
-        let life = &mut process.life;
-        if life.asking.is_some_and(|(_, since)| now - since > PATIENCE_MS) {
-            life.asking = None;
+        let lifecycle = &mut process.lifecycle;
+        if lifecycle.in_flight.is_some_and(|(_, since)| now - since > REQUEST_TIMEOUT_MS) {
+            lifecycle.in_flight = None;
         }
-        if life.leaving.is_some_and(|since| now - since > LEAVE_MS) {
+        if lifecycle.leaving.is_some_and(|since| now - since > LEAVE_MS) {
             return self.close_partitions(node);
         }
-        if life.asking.is_some() || life.next_at > now {
+        if lifecycle.in_flight.is_some() || lifecycle.next_at > now {
             return;
         }
         let Some(controller) = process.controller() else { return };
-        let life = &mut process.life;
-        let ask = match life.registered {
-            false => Ask::Register(registration(id, life, dir_id)),
-            true => Ask::Heartbeat(BrokerHeartbeatRequest {
+        let lifecycle = &mut process.lifecycle;
+        let ask = match lifecycle.registered {
+            false => NodeRequest::Register(registration(id, lifecycle, dir_id)),
+            true => NodeRequest::Heartbeat(BrokerHeartbeatRequest {
                 broker_id: id,
-                broker_epoch: life.epoch,
+                broker_epoch: lifecycle.epoch,
                 current_metadata_offset: process.image.provenance.offset,
                 want_fence: false,
-                want_shut_down: life.leaving.is_some(),
+                want_shut_down: lifecycle.leaving.is_some(),
                 offline_log_dirs: Vec::new(),
                 cordoned_log_dirs: Some(Vec::new()),
             }),
         };
-        let number = self.send(Party::Node { index: node, incarnation }, controller, ask, Purpose::Life);
+        let number =
+            self.send(Party::Node { index: node, incarnation }, controller, ask, Purpose::BrokerLifecycle);
         if let Some(process) = &mut self.nodes[node].process {
-            process.life.asking = Some((number, now));
+            process.lifecycle.in_flight = Some((number, now));
         }
     }
 
     /// Handles a registration or heartbeat response.
-    fn told_of_life(&mut self, node: usize, number: u64, answer: NodeResponse) {
+    fn handle_lifecycle_response(&mut self, node: usize, number: u64, answer: NodeResponse) {
         let now = self.now;
         let Some(process) = &mut self.nodes[node].process else { return };
-        let life = &mut process.life;
-        if life.asking.take_if(|(asked, _)| *asked == number).is_none() {
+        let lifecycle = &mut process.lifecycle;
+        if lifecycle.in_flight.take_if(|(asked, _)| *asked == number).is_none() {
             return;
         }
-        life.next_at = now + AGAIN_MS;
+        lifecycle.next_at = now + AGAIN_MS;
         match answer {
             NodeResponse::Registered(response) if response.error_code == 0 => {
-                (life.epoch, life.registered) = (response.broker_epoch, true);
+                (lifecycle.epoch, lifecycle.registered) = (response.broker_epoch, true);
                 self.note(format_args!("{} is registered as {}", node + 1, response.broker_epoch));
             }
             NodeResponse::Beat(response) => match ErrorCode::from_i16(response.error_code) {
                 Some(ErrorCode::None) if response.should_shut_down => self.close_partitions(node),
                 Some(ErrorCode::None) => {
-                    let waits = response.is_fenced || !life.serving || life.leaving.is_some();
-                    life.next_at = now + if waits { AGAIN_MS } else { BEAT_MS };
+                    let waits = response.is_fenced || !lifecycle.serving || lifecycle.leaving.is_some();
+                    lifecycle.next_at = now + if waits { AGAIN_MS } else { BEAT_MS };
                 }
-                Some(ErrorCode::StaleBrokerEpoch) => life.registered = false,
+                Some(ErrorCode::StaleBrokerEpoch) => lifecycle.registered = false,
                 _ => {}
             },
             _ => {}
@@ -191,10 +192,10 @@ impl World {
     fn report_directories(&mut self, node: usize) {
         let (now, id, dir_id) = (self.now, self.nodes[node].id(), self.nodes[node].dir_id);
         let Some(process) = &mut self.nodes[node].process else { return };
-        if !process.life.serving || process.life.report_at > now {
+        if !process.lifecycle.serving || process.lifecycle.report_at > now {
             return;
         }
-        process.life.report_at = now + REPORT_MS;
+        process.lifecycle.report_at = now + REPORT_MS;
         let recorded = |key: &Key| process.image.topics.by_id(key.0)?.partition(key.1)?.directory(id);
         let misplaced = |key: &&Key| recorded(key).is_some_and(|known| known != dir_id);
         let topics: Vec<dirs::TopicData> = process
@@ -209,17 +210,19 @@ impl World {
         let (Some(controller), false) = (process.controller(), topics.is_empty()) else { return };
         let request = AssignReplicasToDirsRequest {
             broker_id: id,
-            broker_epoch: process.life.epoch,
+            broker_epoch: process.lifecycle.epoch,
             directories: vec![dirs::DirectoryData { id: dir_id, topics }],
         };
         let party = Party::Node { index: node, incarnation: self.nodes[node].incarnation };
-        self.send(party, controller, Ask::AssignDirs(request), Purpose::Nothing);
+        self.send(party, controller, NodeRequest::AssignDirs(request), Purpose::Nothing);
     }
 
     fn propose_changes(&mut self, node: usize) {
         let (now, id, incarnation) = (self.now, self.nodes[node].id(), self.nodes[node].incarnation);
         let Some(process) = &mut self.nodes[node].process else { return };
-        if let Some((_, _, late)) = process.proposing.take_if(|(_, since, _)| now - *since > PATIENCE_MS) {
+        if let Some((_, _, late)) =
+            process.proposing.take_if(|(_, since, _)| now - *since > REQUEST_TIMEOUT_MS)
+        {
             for (key, proposal) in late {
                 self.with(node, key, |partition, around| {
                     partition.replica.handle_alter_partition_response(
@@ -237,16 +240,16 @@ impl World {
         let Some(controller) = process.controller() else { return };
         let proposals = std::mem::take(&mut process.to_propose);
         let named = proposals.iter().map(|(key, proposal)| (*key, proposal));
-        let request = alter_partition(id, process.life.epoch, named);
+        let request = alter_partition(id, process.lifecycle.epoch, named);
         let party = Party::Node { index: node, incarnation };
         let purpose = Purpose::Proposals;
-        let number = self.send(party, controller, Ask::AlterPartition(request), purpose);
+        let number = self.send(party, controller, NodeRequest::AlterPartition(request), purpose);
         if let Some(process) = &mut self.nodes[node].process {
             process.proposing = Some((number, now, proposals));
         }
     }
 
-    fn told_of_proposals(&mut self, node: usize, number: u64, answer: NodeResponse) {
+    fn handle_isr_response(&mut self, node: usize, number: u64, answer: NodeResponse) {
         let Some(process) = &mut self.nodes[node].process else { return };
         let Some((_, _, proposals)) = process.proposing.take_if(|(asked, _, _)| *asked == number) else {
             return;
@@ -270,13 +273,13 @@ impl World {
     pub(super) fn go_on_fetching(&mut self, node: usize, key: Key) {
         let (now, id, incarnation) = (self.now, self.nodes[node].id(), self.nodes[node].incarnation);
         let Some(process) = &mut self.nodes[node].process else { return };
-        let broker_epoch = process.life.epoch;
+        let broker_epoch = process.lifecycle.epoch;
         let Some(partition) = process.partitions.get_mut(&key) else { return };
-        if let Some((_, since)) = partition.asking {
-            if now - since <= PATIENCE_MS {
+        if let Some((_, since)) = partition.in_flight {
+            if now - since <= REQUEST_TIMEOUT_MS {
                 return;
             }
-            partition.asking = None;
+            partition.in_flight = None;
         }
         if partition.rests_until > now {
             return;
@@ -287,26 +290,27 @@ impl World {
         });
         let Some(Some((leader, question))) = asked else { return };
         let (ask, purpose) = match question {
-            FollowerRequest::Fetch(fetch) => {
-                (Ask::Fetch { key, replica: id, broker_epoch, fetch }, Purpose::Fetch { key, asked: fetch })
-            }
+            FollowerRequest::Fetch(fetch) => (
+                NodeRequest::Fetch { key, replica: id, broker_epoch, fetch },
+                Purpose::Fetch { key, asked: fetch },
+            ),
             FollowerRequest::Offset(query) => {
-                (Ask::Offset { key, query }, Purpose::Offset { key, asked: query })
+                (NodeRequest::Offset { key, query }, Purpose::Offset { key, asked: query })
             }
             FollowerRequest::Wait { .. } | FollowerRequest::Nothing => return,
         };
         let number = self.send(Party::Node { index: node, incarnation }, leader as usize - 1, ask, purpose);
         let process = self.nodes[node].process.as_mut();
         if let Some(partition) = process.and_then(|it| it.partitions.get_mut(&key)) {
-            partition.asking = Some((number, now));
+            partition.in_flight = Some((number, now));
         }
     }
 
     /// Handles a response to this node.
     pub(super) fn told(&mut self, node: usize, number: u64, purpose: Purpose, answer: NodeResponse) {
         match purpose {
-            Purpose::Life => self.told_of_life(node, number, answer),
-            Purpose::Proposals => self.told_of_proposals(node, number, answer),
+            Purpose::BrokerLifecycle => self.handle_lifecycle_response(node, number, answer),
+            Purpose::Proposals => self.handle_isr_response(node, number, answer),
             Purpose::Fetch { key, asked } => {
                 let reached = matches!(answer, NodeResponse::Fetched(_));
                 self.answered_follower(node, key, number, reached, |replica, around| {
@@ -328,8 +332,8 @@ impl World {
                     replica.handle_list_offsets_response(&asked, answer, around);
                 });
             }
-            Purpose::Errand => self.told_of_errand(node, number, answer),
-            Purpose::ShareState => self.told_of_state(node, number, answer),
+            Purpose::TxnRequest => self.handle_txn_response(node, number, answer),
+            Purpose::ShareState => self.handle_state_response(node, number, answer),
             Purpose::Write | Purpose::Nothing => {}
         }
     }
@@ -342,10 +346,10 @@ impl World {
         key: Key,
         number: u64,
         reached: bool,
-        act: impl FnOnce(&mut Replica, &Around<'_>),
+        act: impl FnOnce(&mut Replica, &ReplicaHost<'_>),
     ) {
         self.with(node, key, |partition, around| {
-            let is_awaited = partition.asking.take_if(|(asked, _)| *asked == number).is_some();
+            let is_awaited = partition.in_flight.take_if(|(asked, _)| *asked == number).is_some();
             if is_awaited && !reached {
                 partition.rests_until = around.now_ms + BACKOFF_MS;
             }
@@ -361,8 +365,8 @@ impl World {
         let flushes = self.random.chance(300) && !self.is_fsync_stalled(node);
         let Some(process) = &mut self.nodes[node].process else { return };
         let mut done = Ok(());
-        for said in std::mem::take(&mut process.to_checkpoint) {
-            done = done.and_then(|()| process.write_checkpoint(said));
+        for checkpoint in std::mem::take(&mut process.to_checkpoint) {
+            done = done.and_then(|()| process.write_checkpoint(checkpoint));
         }
         if process.checkpoint_at <= now {
             process.checkpoint_at = now + CHECKPOINT_MS;
@@ -372,7 +376,7 @@ impl World {
                 }
             }
             let kinds = [CheckpointKind::RecoveryPoint, CheckpointKind::HighWatermark];
-            process.to_checkpoint = kinds.map(|kind| process.said_to(kind)).into();
+            process.to_checkpoint = kinds.map(|kind| process.collect_checkpoint(kind)).into();
         }
         if let Err(error) = done {
             self.failed(node, &error.to_string());
@@ -381,7 +385,7 @@ impl World {
 
     /// Closes the logs and shuts down the Raft replica.
     pub(super) fn close_partitions(&mut self, node: usize) {
-        self.leave_seats(node);
+        self.unload_shards(node);
         let Some(process) = &mut self.nodes[node].process else { return };
         if process.closed.is_some() {
             return;

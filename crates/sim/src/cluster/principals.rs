@@ -20,12 +20,12 @@ use ottla_security::guard::{self, AuthorizationResult, RequestContext, Topics};
 use ottla_security::{Principal, SuperUsers};
 use uuid::Uuid;
 
-use super::ask::{Ask, Key, NodeResponse, Party, Purpose};
-use super::consumers::Known;
+use super::consumers::CachedLeader;
+use super::rpc::{Key, NodeRequest, NodeResponse, Party, Purpose};
 use super::world::{Event, TOPIC, World};
 
 /// The request timeout.
-const PATIENCE_MS: i64 = 2_000;
+const REQUEST_TIMEOUT_MS: i64 = 2_000;
 /// The user names and hosts. There are few, so that ACLs often match.
 const NAMES: [&str; 3] = ["ann", "bob", "eve"];
 const HOSTS: [&str; 2] = ["10.0.0.1", "10.0.0.2"];
@@ -37,7 +37,7 @@ const ANY: i8 = 1;
 
 /// An operation on a topic, with Kafka's `AclOperation` code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Deed {
+pub enum Operation {
     Read = 3,
     Write = 4,
 }
@@ -47,9 +47,9 @@ pub struct Person {
     principal: Principal,
     host: Arc<str>,
     /// The position and cached leader of each partition.
-    places: BTreeMap<i32, (i64, Known)>,
+    places: BTreeMap<i32, (i64, CachedLeader)>,
     /// The id and partition of the request in flight.
-    asking: Option<(u64, i32)>,
+    in_flight: Option<(u64, i32)>,
     turn: u64,
 }
 
@@ -77,11 +77,11 @@ impl Topics for KnownTopics {
 }
 
 /// Encodes a request as a client would, naming the topic by name or by id.
-fn request(ask: &Ask, by_id: bool) -> Option<(Deed, ApiKey, i16, Vec<u8>)> {
+fn request(ask: &NodeRequest, by_id: bool) -> Option<(Operation, ApiKey, i16, Vec<u8>)> {
     let (mut body, version) = (Vec::new(), if by_id { 13 } else { 12 });
     let name = |key: &Key| if by_id { (String::new(), key.0) } else { (TOPIC.to_owned(), Uuid::nil()) };
     match ask {
-        Ask::Produce { key, acks_all, records, .. } => {
+        NodeRequest::Produce { key, acks_all, records, .. } => {
             let (name, topic_id) = name(key);
             let records = Some(Bytes::from(records.clone()).into());
             let partition_data = vec![PartitionProduceData { index: key.1, records }];
@@ -89,16 +89,16 @@ fn request(ask: &Ask, by_id: bool) -> Option<(Deed, ApiKey, i16, Vec<u8>)> {
             let acks = if *acks_all { -1 } else { 1 };
             let request = ProduceRequest { acks, topic_data, ..Default::default() };
             request.encode(&mut body, version).expect("SIM: a valid request");
-            Some((Deed::Write, ApiKey::Produce, version, body))
+            Some((Operation::Write, ApiKey::Produce, version, body))
         }
-        Ask::Read { key, from, .. } => {
+        NodeRequest::Read { key, from, .. } => {
             let (topic, topic_id) = name(key);
             let partitions =
                 vec![FetchPartition { partition: key.1, fetch_offset: *from, ..Default::default() }];
             let topics = vec![FetchTopic { topic, topic_id, partitions }];
             let request = FetchRequest { topics, ..Default::default() };
             request.encode(&mut body, version).expect("SIM: a valid request");
-            Some((Deed::Read, ApiKey::Fetch, version, body))
+            Some((Operation::Read, ApiKey::Fetch, version, body))
         }
         _ => None,
     }
@@ -106,60 +106,60 @@ fn request(ask: &Ask, by_id: bool) -> Option<(Deed, ApiKey, i16, Vec<u8>)> {
 
 impl World {
     /// Creates the principals of the plan and schedules the first ACL change.
-    pub(super) fn begin_people(&mut self) {
-        for person in 0..self.plan.people {
+    pub(super) fn begin_principals(&mut self) {
+        for person in 0..self.plan.principals {
             let name = NAMES[self.random.index(NAMES.len())];
             let host = HOSTS[self.random.index(HOSTS.len())];
             let (principal, places) = (Principal::user(name), BTreeMap::new());
-            self.people.push(Person { principal, host: host.into(), places, asking: None, turn: 0 });
+            self.principals.push(Person { principal, host: host.into(), places, in_flight: None, turn: 0 });
             self.person_next(person, 2_000);
         }
-        if self.plan.people > 0 {
+        if self.plan.principals > 0 {
             self.post(1_700, Event::Rights);
         }
     }
 
     fn person_next(&mut self, person: usize, after: i64) {
-        self.people[person].turn += 1;
-        let turn = self.people[person].turn;
+        self.principals[person].turn += 1;
+        let turn = self.principals[person].turn;
         self.post(after, Event::Turn { of: Party::Person(person), turn });
     }
 
     /// Sends a read or a write, whether or not it is authorized.
     pub(super) fn person_turn(&mut self, person: usize, turn: u64) {
-        if self.people[person].turn != turn || !self.writing {
+        if self.principals[person].turn != turn || !self.writing {
             return;
         }
-        if let Some((_, partition)) = self.people[person].asking.take() {
-            self.people[person].places.remove(&partition);
+        if let Some((_, partition)) = self.principals[person].in_flight.take() {
+            self.principals[person].places.remove(&partition);
         }
         let partition = self.random.index(self.plan.partitions as usize) as i32;
         let (reads, acks_all) = (self.random.chance(500), self.random.chance(500));
         let Some(key) = self.topic.map(|topic| (topic, partition)) else {
             return self.person_next(person, 200);
         };
-        let (from, mut known) = self.people[person].places.remove(&partition).unwrap_or_default();
+        let (from, mut known) = self.principals[person].places.remove(&partition).unwrap_or_default();
         let found = self.find(&mut known, key);
-        self.people[person].places.insert(partition, (from, known));
+        self.principals[person].places.insert(partition, (from, known));
         let Some(to) = found else { return self.person_next(person, 200) };
         let ask = if reads {
-            Ask::Read { key, from, epoch: -1 }
+            NodeRequest::Read { key, from, epoch: -1 }
         } else {
             self.numbers += 1;
             let number = self.numbers;
             let (value, mut batch) = (format!("#{number}.0."), BatchBuilder::new(0));
             batch.append(&NewRecord::new(1_700_000_000_000 + self.now, None, Some(value.as_bytes())));
-            Ask::Produce { key, acks_all, number, records: batch.build(), producer: None }
+            NodeRequest::Produce { key, acks_all, number, records: batch.build(), producer: None }
         };
         let number = self.send(Party::Person(person), to, ask, Purpose::Nothing);
-        self.people[person].asking = Some((number, partition));
-        self.person_next(person, PATIENCE_MS);
+        self.principals[person].in_flight = Some((number, partition));
+        self.person_next(person, REQUEST_TIMEOUT_MS);
     }
 
     /// Handles a response to a principal.
-    pub(super) fn person_told(&mut self, person: usize, number: u64, answer: NodeResponse) {
-        let me = &mut self.people[person];
-        let Some((_, partition)) = me.asking.take_if(|(asked, _)| *asked == number) else { return };
+    pub(super) fn handle_principal_response(&mut self, person: usize, number: u64, answer: NodeResponse) {
+        let me = &mut self.principals[person];
+        let Some((_, partition)) = me.in_flight.take_if(|(asked, _)| *asked == number) else { return };
         match answer {
             NodeResponse::Read(Ok(read)) => {
                 if let Some((from, _)) = me.places.get_mut(&partition) {
@@ -177,15 +177,15 @@ impl World {
     }
 
     /// Authorizes a request on a node and checks the decision.
-    pub(super) fn lets(&mut self, node: usize, person: usize, ask: &Ask) -> bool {
+    pub(super) fn lets(&mut self, node: usize, person: usize, ask: &NodeRequest) -> bool {
         let by_id = self.random.chance(500);
-        let Some((deed, api, version, body)) = request(ask, by_id) else { return true };
+        let Some((operation, api, version, body)) = request(ask, by_id) else { return true };
         let Some(process) = &self.nodes[node].process else { return false };
         // An unknown topic is not authorized here; the handler reports it as unknown.
         if process.image.topics.by_name(TOPIC).is_none() {
             return true;
         }
-        let Person { principal, host, .. } = &self.people[person];
+        let Person { principal, host, .. } = &self.principals[person];
         let access = Access {
             authorizer: self.authorizer.clone(),
             acls: process.acls.clone(),
@@ -198,14 +198,14 @@ impl World {
         let verdict = guard::check(asked, &access).expect("SIM: a valid request");
         let is_let = !matches!(verdict, AuthorizationResult::Denied(_) | AuthorizationResult::Closed);
         let offset = process.image.provenance.offset;
-        self.rules.lets(offset, (principal.as_str(), host), deed, self.plan.everyone, is_let);
-        let who = self.people[person].to_string();
-        self.note(format_args!("{} authorizes {who} for {deed:?} at {offset}: {is_let}", node + 1));
+        self.rules.lets(offset, (principal.as_str(), host), operation, self.plan.everyone, is_let);
+        let who = self.principals[person].to_string();
+        self.note(format_args!("{} authorizes {who} for {operation:?} at {offset}: {is_let}", node + 1));
         is_let
     }
 
     /// Creates or deletes random ACLs.
-    pub(super) fn change_rights(&mut self) {
+    pub(super) fn change_acls(&mut self) {
         if !self.writing {
             return;
         }
@@ -235,7 +235,7 @@ impl World {
                 permission_type: ANY,
             };
             let request = DeleteAclsRequest { filters: vec![filter] };
-            return self.administer(Ask::DeleteAcls(request));
+            return self.administer(NodeRequest::DeleteAcls(request));
         }
         let host = match self.random.index(4) {
             host if host < HOSTS.len() => HOSTS[host],
@@ -251,7 +251,7 @@ impl World {
             // DENY or ALLOW.
             permission_type: if self.random.chance(250) { 2 } else { 3 },
         };
-        self.administer(Ask::CreateAcls(CreateAclsRequest { creations: vec![creation] }));
+        self.administer(NodeRequest::CreateAcls(CreateAclsRequest { creations: vec![creation] }));
     }
 }
 
