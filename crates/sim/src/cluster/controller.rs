@@ -5,7 +5,7 @@ use ottla_metadata::decide::{Bootstrap, ConfigRules, EffectiveConfig, Settings};
 use ottla_metadata::features::{ELIGIBLE_LEADER_REPLICAS, defaults};
 use ottla_metadata::image::ConfigResource;
 use ottla_metadata::image::config::ConfigMap;
-use ottla_metadata::{Controller, MetadataVersion, Refusal};
+use ottla_metadata::{ApiError, Controller, MetadataVersion};
 use ottla_quorum::ProposeError;
 
 use super::outbox::Output;
@@ -23,7 +23,7 @@ pub type Reply = Option<(Route, NodeResponse)>;
 struct AnyConfig;
 
 impl ConfigRules for AnyConfig {
-    fn validate(&self, _: &ConfigResource, _: &ConfigMap, _: &ConfigMap) -> Result<(), Refusal> {
+    fn validate(&self, _: &ConfigResource, _: &ConfigMap, _: &ConfigMap) -> Result<(), ApiError> {
         Ok(())
     }
 
