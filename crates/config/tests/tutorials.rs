@@ -540,14 +540,9 @@ fn unsupported_features_are_reported() {
 
 #[test]
 fn loading_is_cheap() {
-    let load_time = |_| {
-        let started = std::time::Instant::now();
-        good(KRAFT_SERVER);
-        started.elapsed()
-    };
-    // The fastest of many loads measures the work and not the machine's load: one undisturbed time slice is enough.
-    let fastest = (0..200).map(load_time).min().expect("at least one load");
-    // An optimized build needs well under a millisecond.
-    assert!(fastest.as_millis() < 50, "{fastest:?}");
-    println!("one load takes {fastest:?}");
+    // Allocations measure the work regardless of how busy the machine is. The budget is linear in the number of
+    // keys, so allocating for every pair of keys exceeds it.
+    let budget = 100 * ottla_config::keys::node_keys().len() as u64;
+    let allocations = allocation_counter::measure(|| drop(good(KRAFT_SERVER))).count_total;
+    assert!(allocations < budget, "one load made {allocations} allocations; the budget is {budget}");
 }
