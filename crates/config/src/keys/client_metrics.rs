@@ -4,9 +4,9 @@ keys! {
     CLIENT_METRICS
 
     Int "interval.ms" = "300000", Any, Medium, ClusterWide, Served,
-        "How often matching clients push their metrics, from 100 ms to an hour.";
+        "Interval in ms at which matching clients push metrics, from 100 ms to one hour.";
     List "match" = "", ANY_LIST, Medium, ClusterWide, Served,
-        "Which clients push: name=pattern pairs over id, software, version and address.";
+        "Selects the clients of this subscription: name=regex pairs on client id, software name, version and address.";
     List "metrics" = "", ANY_LIST, Medium, ClusterWide, Served,
-        "Prefixes of the metrics that are pushed; * is all of them.";
+        "Name prefixes of the metrics that clients push; * selects all metrics.";
 }

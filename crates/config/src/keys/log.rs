@@ -4,136 +4,136 @@ keys! {
     LOG
 
     Class "alter.config.policy.class.name" = null, Any, Low, ReadOnly, Refused("plug-in classes"),
-        "Java class that may refuse a change of configuration.";
+        "Java policy class that can reject configuration changes.";
     Boolean "auto.create.topics.enable" = "true", Any, High, ReadOnly, Served,
-        "Whether asking for the metadata of an unknown topic creates it.";
+        "Whether a Metadata request for an unknown topic creates the topic.";
     Int "compression.gzip.level" = "-1", GzipLevel, Medium, ClusterWide, Served,
-        "Level when we compress with gzip.";
+        "Default gzip level for batches that the broker compresses.";
     Int "compression.lz4.level" = "9", Between(1.0, 17.0), Medium, ClusterWide, Served,
-        "Level when we compress with lz4.";
+        "Default lz4 level for batches that the broker compresses.";
     String "compression.type" =
         "producer", OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]), High, ClusterWide,
         Served,
-        "Compression of topics: producer keeps what was sent, anything else makes us recompress.";
+        "Default compression codec for topics. producer keeps the producer's codec; other values make the broker recompress.";
     Int "compression.zstd.level" = "3", Between(-131072.0, 22.0), Medium, ClusterWide, Served,
-        "Level when we compress with zstd.";
+        "Default zstd level for batches that the broker compresses.";
     List "cordoned.log.dirs" = "", ANY_LIST_OR_NULL, Medium, PerBroker, Served,
-        "Data directories that get no new partitions, or * for all.";
+        "Log directories that receive no new partitions; * means all.";
     Class "create.topic.policy.class.name" = null, Any, Low, ReadOnly, Refused("plug-in classes"),
-        "Java class that may refuse the creation of a topic.";
+        "Java policy class that can reject topic creation.";
     Long "log.cleaner.backoff.ms" = "15000", AtLeast(0.0), Medium, ClusterWide, Served,
-        "Pause of a compaction thread that finds nothing to do.";
+        "Time in ms that a log cleaner thread sleeps when no log needs compaction.";
     Long "log.cleaner.dedupe.buffer.size" = "134217728", Any, Medium, ClusterWide, Served,
-        "Memory for the key maps of all compaction threads together.";
+        "Memory in bytes for the log cleaner's offset maps, shared by all its threads.";
     Long "log.cleaner.delete.retention.ms" = "86400000", AtLeast(0.0), Medium, ClusterWide,
         Served,
-        "How long a deletion mark stays readable in a compacted topic.";
+        "Time in ms that tombstones remain readable in a compacted topic.";
     Boolean "log.cleaner.enable" = "true", Any, Medium, ReadOnly, Served,
-        "Whether compacted topics are compacted.";
+        "Whether the log cleaner runs. Without it, no topic is compacted.";
     Double "log.cleaner.io.buffer.load.factor" = "0.9", Any, Medium, ClusterWide, Served,
-        "How full a key map may become.";
+        "Maximum fill ratio of a log cleaner offset map.";
     Int "log.cleaner.io.buffer.size" = "524288", AtLeast(0.0), Medium, ClusterWide, Served,
-        "Memory for the read and write buffers of all compaction threads together.";
+        "Memory in bytes for the log cleaner's read and write buffers, shared by all its threads.";
     Double "log.cleaner.io.max.bytes.per.second" = "1.7976931348623157E308", Any, Medium, ClusterWide,
         Served,
-        "Most bytes that compaction reads and writes in a second.";
+        "Limit on the log cleaner's combined reads and writes, in bytes per second.";
     Long "log.cleaner.max.compaction.lag.ms" = "9223372036854775807", AtLeast(1.0), Medium, ClusterWide,
         Served,
-        "Records older than this are compacted even if little else is.";
+        "Uncompacted records older than this many ms trigger compaction regardless of the dirty ratio.";
     Double "log.cleaner.min.cleanable.ratio" = "0.5", Between(0.0, 1.0), Medium, ClusterWide,
         Served,
-        "Share of uncompacted bytes from which on a log is compacted.";
+        "Default fraction of uncompacted bytes at which a log becomes eligible for compaction.";
     Long "log.cleaner.min.compaction.lag.ms" = "0", AtLeast(0.0), Medium, ClusterWide, Served,
-        "Records younger than this are not compacted.";
+        "Records newer than this many ms are not compacted.";
     Int "log.cleaner.threads" = "1", AtLeast(0.0), Medium, ClusterWide, Served,
-        "Threads that compact.";
+        "Number of log cleaner (compaction) threads.";
     List "log.cleanup.policy" =
         "delete", Entries { empty: true, null: false, of: &["compact", "delete"] }, Medium, ClusterWide,
         Served,
-        "What becomes of old segments: delete, compact, or both; empty keeps everything.";
+        "Cleanup policy for old segments: delete, compact, or both. An empty list retains all data.";
     List "log.dir" = "/tmp/kafka-logs", SOME_LIST, High, ReadOnly, Served,
-        "Data directories where log.dirs is not set.";
+        "Log directories to use if log.dirs is not set.";
     Long "log.dir.failure.timeout.ms" = "30000", AtLeast(1.0), Low, ReadOnly, Served,
-        "A broker that cannot report a failed directory within this time stops.";
+        "The broker shuts down if it cannot report a failed log directory to the controller within this many ms.";
     List "log.dirs" = null, SOME_LIST_OR_NULL, High, ReadOnly, Served,
-        "Data directories, separated by commas; each partition lives in one of them.";
+        "Comma-separated log directories. Each partition is stored in one of them.";
     Long "log.flush.interval.messages" = "9223372036854775807", AtLeast(1.0), High, ClusterWide, Served,
-        "Records a partition takes before it is flushed to the disk.";
+        "Number of records appended to a partition before it is flushed (fsync).";
     Long "log.flush.interval.ms" = null, Any, High, ClusterWide, Served,
-        "Longest time records stay unflushed; log.flush.scheduler.interval.ms where not set.";
+        "Maximum time in ms that records stay unflushed. Defaults to log.flush.scheduler.interval.ms.";
     Int "log.flush.offset.checkpoint.interval.ms" = "60000", AtLeast(0.0), High, ReadOnly, Served,
-        "How often the offset up to which a log is known to be flushed is written down.";
+        "Interval in ms between checkpoints of each log's recovery point (its flushed offset).";
     Long "log.flush.scheduler.interval.ms" = "9223372036854775807", Any, High, ReadOnly, Served,
-        "How often partitions are looked through for records to flush.";
+        "Interval in ms between checks for partitions that are due for a flush.";
     Int "log.flush.start.offset.checkpoint.interval.ms" = "60000", AtLeast(0.0), High, ReadOnly, Served,
-        "How often the start offset of each log is written down.";
+        "Interval in ms between checkpoints of each log's start offset.";
     Int "log.index.interval.bytes" = "4096", AtLeast(0.0), Medium, ClusterWide, Served,
-        "Bytes of records between two entries of the offset index.";
+        "Bytes of records between two offset index entries.";
     Int "log.index.size.max.bytes" = "10485760", AtLeast(4.0), Medium, ClusterWide, Served,
-        "Largest size of an offset or time index; a full index closes the segment.";
+        "Maximum size in bytes of an offset or time index. The segment rolls when an index is full.";
     Long internal "log.initial.task.delay.ms" = "30000", AtLeast(0.0), Low, ReadOnly,
         NoEffect("background tasks first run one interval after startup"),
-        "Pause after the start before retention and flushing begin.";
+        "Delay in ms after startup before the retention and flush tasks begin.";
     Long "log.message.timestamp.after.max.ms" = "3600000", AtLeast(0.0), Medium, ClusterWide, Served,
-        "Records whose time is further in the future than this are refused.";
+        "Records with a timestamp more than this many ms in the future are rejected.";
     Long "log.message.timestamp.before.max.ms" = "9223372036854775807", AtLeast(0.0), Medium, ClusterWide,
         Served,
-        "Records whose time is further in the past than this are refused.";
+        "Records with a timestamp more than this many ms in the past are rejected.";
     String "log.message.timestamp.type" =
         "CreateTime", OneOf(&["CreateTime", "LogAppendTime"]), Medium, ClusterWide,
         Served,
-        "Whose clock stamps records: the producer's (CreateTime) or ours (LogAppendTime).";
+        "Default source of record timestamps: the producer (CreateTime) or the broker (LogAppendTime).";
     Boolean "log.preallocate" = "false", Any, Medium, ClusterWide,
         NoEffect("files grow as they are written"),
-        "Give a new segment its full size at once.";
+        "Whether new segment files are preallocated to their full size.";
     Long "log.retention.bytes" = "-1", Any, High, ClusterWide, Served,
-        "A partition that is larger loses its oldest segments; -1 is no limit.";
+        "Partition size in bytes above which the oldest segments are deleted; -1 means no limit.";
     Long "log.retention.check.interval.ms" = "300000", AtLeast(1.0), Medium, ReadOnly, Served,
-        "How often segments are looked through for those to delete.";
+        "Interval in ms between checks for segments that exceed their retention.";
     Int "log.retention.hours" = "168", Any, High, ReadOnly, Served,
-        "Retention in hours; log.retention.ms and log.retention.minutes go before it.";
+        "Retention time in hours. log.retention.ms and log.retention.minutes take precedence.";
     Int "log.retention.minutes" = null, Any, High, ReadOnly, Served,
-        "Retention in minutes; log.retention.ms goes before it, log.retention.hours after it.";
+        "Retention time in minutes. Overrides log.retention.hours; log.retention.ms takes precedence.";
     Long "log.retention.ms" = null, Any, High, ClusterWide, Served,
-        "Segments older than this are deleted, -1 keeps them; log.retention.minutes where not set.";
+        "Segments older than this many ms are deleted; -1 means no limit. Defaults to log.retention.minutes.";
     Int "log.roll.hours" = "168", AtLeast(1.0), High, ReadOnly, Served,
-        "Age in hours at which a segment is closed; log.roll.ms goes before it.";
+        "Age in hours at which the active segment rolls. log.roll.ms takes precedence.";
     Int "log.roll.jitter.hours" = "0", AtLeast(0.0), High, ReadOnly, Served,
-        "Random share in hours taken off the age of a segment; log.roll.jitter.ms goes before it.";
+        "Maximum random jitter in hours that shortens the roll time. log.roll.jitter.ms takes precedence.";
     Long "log.roll.jitter.ms" = null, Any, High, ClusterWide, Served,
-        "Random share taken off log.roll.ms, so that segments do not all close at once.";
+        "Maximum random jitter in ms that shortens log.roll.ms, so that segments do not all roll together.";
     Long "log.roll.ms" = null, Any, High, ClusterWide, Served,
-        "Age at which a segment is closed even if it is small; log.roll.hours where not set.";
+        "Age in ms at which the active segment rolls even if it is not full. Defaults to log.roll.hours.";
     Int "log.segment.bytes" = "1073741824", AtLeast(1048576.0), High, ClusterWide, Served,
-        "Size at which a segment is closed and the next one begins.";
+        "Size in bytes at which the active segment rolls.";
     Long "log.segment.delete.delay.ms" = "60000", AtLeast(0.0), High, ClusterWide, Served,
-        "Files of a deleted segment stay this long, so that running reads finish.";
+        "Delay in ms before a deleted segment's files are removed, so that reads in progress can finish.";
     Int "max.decompressed.message.bytes" = "2147483639", Between(1.0, 2147483639.0), Medium, ClusterWide, Served,
-        "Largest record that is taken in a compressed batch, decompressed.";
+        "Maximum decompressed size in bytes of a record in a compressed batch.";
     Int "message.max.bytes" = "1048588", AtLeast(0.0), High, ClusterWide, Served,
-        "Largest record batch that is taken, compressed size and header included.";
+        "Maximum size in bytes of a record batch, after compression and including its header.";
     Int "min.insync.replicas" = "1", AtLeast(1.0), High, ClusterWide, Served,
-        "Replicas that must hold a record before acks=all is answered.";
+        "Minimum ISR size for a produce request with acks=all to succeed.";
     Int "num.partitions" = "1", AtLeast(1.0), Medium, ReadOnly, Served,
-        "Partitions of a topic created without a count, automatically created ones included.";
+        "Default partition count for new topics, including auto-created ones.";
     Int "num.recovery.threads.per.data.dir" = "2", AtLeast(1.0), High, ClusterWide, Served,
-        "Logs of one directory that are recovered at the same time after an unclean stop.";
+        "Number of logs per directory that are recovered in parallel after an unclean shutdown.";
     Int "num.replica.alter.log.dirs.threads" = null, Any, High, ReadOnly, Served,
-        "Threads that move partitions between directories; one for each directory by default.";
+        "Number of threads that move replicas between log directories. Defaults to one per directory.";
     Long internal "ottla.disk.hold.bytes" = "-1", AtLeast(-1.0), Low, ClusterWide, Served,
-        "Not in Kafka. With less free on a disk, replicas there stop following their leaders until there is room; -1: a hundredth of the disk, at most 256 MiB.";
+        "Not in Kafka. Below this many free bytes, followers on the disk stop fetching until space is freed. -1 means 1% of the disk, at most 256 MiB.";
     Long internal "ottla.disk.low.bytes" = "-1", AtLeast(-1.0), Low, ClusterWide, Served,
-        "Not in Kafka. With less free on a disk, the node says so, deletes what is past its retention at once, and puts new replicas elsewhere if it can; -1: a tenth of the disk, at most 10 GiB.";
+        "Not in Kafka. Below this many free bytes, the node warns, applies retention immediately and prefers other disks for new replicas. -1 means 10% of the disk, at most 10 GiB.";
     Long internal "ottla.disk.refuse.bytes" = "-1", AtLeast(-1.0), Low, ClusterWide, Served,
-        "Not in Kafka. With less free on a disk, clients' records are refused with an error after which they try again, until there is room; -1: 3 % of the disk, at most 1 GiB; 0: never.";
+        "Not in Kafka. Below this many free bytes, produce requests fail with a retriable error until space is freed. -1 means 3% of the disk, at most 1 GiB; 0 disables the check.";
     Long internal "ottla.disk.reserve.bytes" = "-1", AtLeast(-1.0), Low, ClusterWide, Served,
-        "Not in Kafka. Size of a file that is made on a disk that runs low, and removed when there is not a byte left, so that topics can still be deleted; -1: a two-hundredth of the disk, at most 64 MiB; 0: none.";
+        "Not in Kafka. Size in bytes of a reserve file, created when a disk runs low and removed when it is full, so that topics can still be deleted. -1 means 0.5% of the disk, at most 64 MiB; 0 disables it.";
     Boolean internal "ottla.disk.sync" = "true", Any, Low, ReadOnly, Served,
-        "Not in Kafka. false: nothing is ever flushed to the disk. What a node has acknowledged outlives its process, and not the machine: for tests.";
+        "Not in Kafka. false disables fsync, for tests. Acknowledged data then survives a process crash, but not a power loss.";
     Long internal "ottla.topics.max.bytes" = "-1", AtLeast(-1.0), Medium, ClusterWide, Served,
-        "Not in Kafka. Bytes that all topics of a node may have together. Above it the oldest segments are deleted, of whichever topic they are; only of topics that delete by time or size. -1: no budget.";
+        "Not in Kafka. Limit in bytes on the total size of a node's topics. Above it, the oldest segments across all topics with time or size retention are deleted. -1 means no limit.";
     Int internal "producer.id.expiration.check.interval.ms" = "600000", AtLeast(1.0), Low, ReadOnly, Served,
-        "How often unused producer ids are looked for.";
+        "Interval in ms between checks for expired producer ids.";
     Int "producer.id.expiration.ms" = "86400000", AtLeast(1.0), Low, ClusterWide, Served,
-        "A producer id unused for this long is forgotten.";
+        "A producer id expires after this many ms without a write.";
 }

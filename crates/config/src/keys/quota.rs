@@ -5,19 +5,19 @@ keys! {
 
     Int "alter.log.dirs.replication.quota.window.num" = "11", AtLeast(1.0), Low, ReadOnly,
         NoEffect("copies are paced evenly, without quota windows"),
-        "Windows kept for the quota of moves between log directories.";
+        "Number of sample windows for the quota on moves between log directories.";
     Int "alter.log.dirs.replication.quota.window.size.seconds" = "1", AtLeast(1.0), Low, ReadOnly,
         NoEffect("copies are paced evenly, without quota windows"),
-        "Length of a window for the quota of moves between log directories.";
+        "Length in seconds of a sample window for the quota on moves between log directories.";
     Class "client.quota.callback.class" = null, Any, Low, ReadOnly, Refused("plug-in classes"),
-        "Java class that decides the quotas of clients.";
+        "Java class that determines client quotas.";
     Int "controller.quota.window.num" = "11", AtLeast(1.0), Low, ReadOnly, Served,
-        "Windows kept for the quota of topic changes.";
+        "Number of sample windows for the controller mutation quota.";
     Int "controller.quota.window.size.seconds" = "1", AtLeast(1.0), Low, ReadOnly, Served,
-        "Length of a window for the quota of topic changes.";
+        "Length in seconds of a sample window for the controller mutation quota.";
     Int "kafka.metrics.polling.interval.secs" = "10", AtLeast(1.0), Low, ReadOnly,
         NoEffect("Ottla has no JMX"),
-        "How often Yammer reporters are called.";
+        "Polling interval in seconds for Yammer metrics reporters.";
     List "kafka.metrics.reporters" = "", ANY_LIST, Low, ReadOnly, NoEffect("Ottla has no JMX"),
         "Java classes that report Yammer metrics.";
     List "metric.reporters" = "org.apache.kafka.common.metrics.JmxReporter", ANY_LIST, Low, ClusterWide,
@@ -25,26 +25,26 @@ keys! {
         "Java classes that report metrics.";
     Int "metrics.num.samples" = "2", AtLeast(1.0), Low, ReadOnly,
         NoEffect("metrics are counters and histograms, not sampled windows"),
-        "Windows kept for rates and averages.";
+        "Number of sample windows for rate and average metrics.";
     String "metrics.recording.level" = "INFO", Any, Low, ReadOnly, NoEffect("every metric is recorded"),
-        "How much detail metrics record.";
+        "Level of detail at which metrics are recorded.";
     Long "metrics.sample.window.ms" = "30000", AtLeast(1.0), Low, ReadOnly,
         NoEffect("metrics are counters and histograms, not sampled windows"),
-        "Length of a window for rates and averages.";
+        "Length in ms of a sample window for rate and average metrics.";
     String internal "ottla.ops.listener" = null, NonEmpty, Low, ReadOnly, Served,
-        "Not in Kafka. host:port of the node's console, its JSON API, /metrics, /livez and /readyz; off for none. Unset: 127.0.0.1, port 8780 plus the last two digits of node.id, or the next one that is free up to 8879.";
+        "Not in Kafka. host:port for the node's console, JSON API, /metrics, /livez and /readyz; off disables it. Defaults to 127.0.0.1 and port 8780 plus the last two digits of node.id, or the next free port up to 8879.";
     List internal "ottla.ops.open" = "health", Entries { empty: true, null: false, of: &["health", "metrics"] }, Low, ReadOnly, Served,
-        "Not in Kafka. What the operations port tells without a login where clients have to log in: health (why the node is not ready), metrics (this node's own figures).";
+        "Not in Kafka. Data that the operations port serves without authentication when clients must authenticate: health (why the node is not ready) and metrics (this node's own metrics).";
     String internal "ottla.telemetry.collector" = null, NonEmpty, Low, ReadOnly, Served,
-        "Not in Kafka. host:port of an OpenTelemetry collector (OTLP over gRPC, without TLS) that is sent what clients push of their metrics.";
+        "Not in Kafka. host:port of an OpenTelemetry collector (OTLP over gRPC, without TLS) that receives the metrics pushed by clients.";
     Int "quota.window.num" = "11", AtLeast(1.0), Low, ReadOnly, Served,
-        "Windows kept for client quotas.";
+        "Number of sample windows for client quotas.";
     Int "quota.window.size.seconds" = "1", AtLeast(1.0), Low, ReadOnly, Served,
-        "Length of a window for client quotas.";
+        "Length in seconds of a sample window for client quotas.";
     Int "replication.quota.window.num" = "11", AtLeast(1.0), Low, ReadOnly, Served,
-        "Windows kept for replication quotas.";
+        "Number of sample windows for replication quotas.";
     Int "replication.quota.window.size.seconds" = "1", AtLeast(1.0), Low, ReadOnly, Served,
-        "Length of a window for replication quotas.";
+        "Length in seconds of a sample window for replication quotas.";
     Int "telemetry.max.bytes" = "1048576", AtLeast(1.0), Low, ReadOnly, Served,
-        "Largest batch of metrics that a client may push, compressed and unpacked.";
+        "Maximum size in bytes of a client's metrics push, both compressed and decompressed.";
 }

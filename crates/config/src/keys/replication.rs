@@ -4,48 +4,48 @@ keys! {
     REPLICATION
 
     Boolean "auto.leader.rebalance.enable" = "true", Any, High, ReadOnly, Served,
-        "Whether leadership goes back to the preferred replica by itself.";
+        "Whether leadership automatically returns to each partition's preferred replica.";
     Int "default.replication.factor" = "1", Any, Medium, ReadOnly, Served,
-        "Replicas of a topic created without a number, automatically created ones included.";
+        "Default replication factor for new topics, including auto-created ones.";
     Boolean "follower.fetch.last.tiered.offset.enable" = "false", Any, Medium, ClusterWide,
         Later("tiered storage"),
-        "Whether a new follower begins where the local copy of its leader begins.";
+        "Whether a new follower skips tiered data and starts replicating from the leader's local log.";
     Long "follower.replication.throttled.rate" = "9223372036854775807", AtLeast(0.0), Medium, ClusterWide,
         Served,
-        "Bytes a second that followers fetch for the replicas in the topics' throttled lists.";
+        "Fetch limit in bytes per second for the replicas in follower.replication.throttled.replicas.";
     Long "leader.imbalance.check.interval.seconds" = "300", AtLeast(1.0), High, ReadOnly, Served,
-        "How often leaders that are not the preferred replica are looked for.";
+        "Interval in seconds between checks for partitions that are not led by their preferred replica.";
     Long "leader.replication.throttled.rate" = "9223372036854775807", AtLeast(0.0), Medium, ClusterWide,
         Served,
-        "Bytes a second that leaders send for the replicas in the topics' throttled lists.";
+        "Send limit in bytes per second for the replicas in leader.replication.throttled.replicas.";
     Int "num.replica.fetchers" = "1", AtLeast(1.0), High, ClusterWide, Served,
-        "Fetchers for each broker that this one follows.";
+        "Number of replica fetchers per source broker.";
     Long "replica.alter.log.dirs.io.max.bytes.per.second" =
         "9223372036854775807", AtLeast(0.0), Medium, ClusterWide,
         Served,
-        "Bytes a second that moves between log directories may use.";
+        "Limit in bytes per second for moving replicas between log directories.";
     Int "replica.fetch.backoff.ms" = "1000", AtLeast(0.0), Medium, ReadOnly, Served,
-        "Pause of a partition whose fetch failed.";
+        "Backoff in ms before a follower retries a partition whose fetch failed.";
     Int "replica.fetch.max.bytes" = "1048576", AtLeast(0.0), Medium, ReadOnly, Served,
-        "Most bytes of one partition in one fetch of a follower; one batch always fits.";
+        "Maximum bytes per partition in a follower fetch. The first batch is returned even if it is larger.";
     Int "replica.fetch.min.bytes" = "1", Any, High, ReadOnly, Served,
-        "Bytes a follower's fetch waits for.";
+        "Minimum bytes that a follower fetch waits for.";
     Int "replica.fetch.response.max.bytes" = "10485760", AtLeast(0.0), Medium, ReadOnly, Served,
-        "Most bytes in the answer to one fetch of a follower; one batch always fits.";
+        "Maximum size in bytes of a follower's fetch response. The first batch is returned even if it is larger.";
     Int "replica.fetch.wait.max.ms" = "500", Any, High, ReadOnly, Served,
-        "Longest wait of a follower's fetch for new records.";
+        "Maximum time in ms that a follower fetch waits for new records.";
     Long "replica.high.watermark.checkpoint.interval.ms" = "5000", Any, High, ReadOnly, Served,
-        "How often the high watermark of each partition is written down.";
+        "Interval in ms between checkpoints of each partition's high watermark.";
     Long "replica.lag.time.max.ms" = "30000", Any, High, ReadOnly, Served,
-        "A follower that has not caught up for this long leaves the in-sync replicas.";
+        "A follower that has not caught up for this many ms is removed from the ISR.";
     String "replica.selector.class" = null, Any, Medium, ReadOnly, Served,
         "Java class that chooses the replica a consumer reads from.";
     Int "replica.socket.receive.buffer.bytes" = "65536", Any, High, ReadOnly, Served,
-        "SO_RCVBUF of a follower's connection to its leader; where it is -1 or not set, the system lets it grow.";
+        "SO_RCVBUF in bytes for a follower's connection to its leader. If -1 or not set, the operating system tunes it.";
     Int "replica.socket.timeout.ms" = "30000", Any, High, ReadOnly, Served,
-        "Socket timeout of a follower's connection to its leader.";
+        "Socket timeout in ms for a follower's connection to its leader.";
     Boolean "unclean.leader.election.enable" = "false", Any, High, ClusterWide, Served,
-        "Whether a replica that lags behind may lead when no other is left, which loses records.";
+        "Whether a replica outside the ISR may become leader when no in-sync replica is available. This can lose records.";
     Long internal "unclean.leader.election.interval.ms" = "300000", AtLeast(1.0), Medium, ReadOnly, Served,
-        "How often partitions without a leader are looked for, where unclean election is on.";
+        "Interval in ms between checks for leaderless partitions that allow unclean leader election.";
 }

@@ -4,112 +4,112 @@ keys! {
     SECURITY
 
     String "authorizer.class.name" = "", NonNull, Low, ReadOnly, Served,
-        "Who decides what a client may do: the class of Kafka's StandardAuthorizer; empty lets everybody do everything.";
+        "Set to the class name of Kafka's StandardAuthorizer to enforce ACLs. If empty, every request is allowed.";
     Long "delegation.token.expiry.check.interval.ms" = "3600000", AtLeast(1.0), Low, ReadOnly, Served,
-        "How often expired delegation tokens are removed.";
+        "Interval in ms between removals of expired delegation tokens.";
     Long "delegation.token.expiry.time.ms" = "86400000", AtLeast(1.0), Medium, ReadOnly, Served,
-        "Life of a delegation token until it must be renewed.";
+        "Time in ms after which a delegation token expires unless it is renewed.";
     Long "delegation.token.max.lifetime.ms" = "604800000", AtLeast(1.0), Medium, ReadOnly, Served,
-        "Longest life of a delegation token, renewals included.";
+        "Maximum lifetime in ms of a delegation token, including renewals.";
     Password "delegation.token.secret.key" = null, Any, Medium, ReadOnly, Served,
-        "Secret that signs delegation tokens, the same on every node; not set turns tokens off.";
+        "Secret that signs delegation tokens; it must be the same on every node. If not set, tokens are disabled.";
     Class "principal.builder.class" =
         "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", Any, Medium, PerBroker,
         Refused("plug-in classes"),
-        "Java class that names who is connected.";
+        "Java class that derives the principal of a connection.";
     Class "sasl.client.callback.handler.class" = null, Any, Medium, ReadOnly, Refused("plug-in classes"),
         "Java class that supplies this node's own credentials.";
     List "sasl.enabled.mechanisms" = "GSSAPI", ANY_LIST, Medium, PerBroker, Served,
-        "SASL mechanisms on offer.";
+        "SASL mechanisms that clients may use.";
     Password "sasl.jaas.config" = null, Any, Medium, PerBroker, Served,
-        "Login module and its options, as one line of a JAAS file.";
+        "Login module and its options, in JAAS file syntax.";
     String "sasl.kerberos.kinit.cmd" = "/usr/bin/kinit", Any, Medium, PerBroker,
         NoEffect("Kerberos is not supported"),
-        "Path of kinit.";
+        "Path of the Kerberos kinit command.";
     Long "sasl.kerberos.min.time.before.relogin" = "60000", Any, Medium, PerBroker, Later("Kerberos"),
-        "Shortest time between two attempts to renew a ticket.";
+        "Minimum time in ms between attempts to renew a Kerberos ticket.";
     List "sasl.kerberos.principal.to.local.rules" = "DEFAULT", ANY_LIST, Medium, PerBroker, Later("Kerberos"),
-        "Rules that turn a Kerberos name into a user name.";
+        "Rules that map Kerberos principals to user names.";
     String "sasl.kerberos.service.name" = null, Any, Medium, PerBroker, Later("Kerberos"),
         "Kerberos service name of the brokers.";
     Double "sasl.kerberos.ticket.renew.jitter" = "0.05", Any, Medium, PerBroker, Later("Kerberos"),
-        "Random share added to the time of renewal.";
+        "Random jitter, as a fraction, added to the ticket renewal time.";
     Double "sasl.kerberos.ticket.renew.window.factor" = "0.8", Any, Medium, PerBroker, Later("Kerberos"),
-        "Share of a ticket's life after which it is renewed.";
+        "Fraction of a Kerberos ticket's lifetime after which it is renewed.";
     Class "sasl.login.callback.handler.class" = null, Any, Medium, ReadOnly, Refused("plug-in classes"),
-        "Java class that answers the questions of a login.";
+        "Java class that handles SASL login callbacks.";
     Class "sasl.login.class" = null, Any, Medium, ReadOnly, Refused("plug-in classes"),
-        "Java class that logs in.";
+        "Java class that performs the SASL login.";
     Int "sasl.login.connect.timeout.ms" = null, Any, Low, ReadOnly, NoEffect("requests to the issuer time out after 10 seconds"),
-        "Time limit of connecting to an identity provider.";
+        "Timeout in ms for connecting to the identity provider.";
     Int "sasl.login.read.timeout.ms" = null, Any, Low, ReadOnly, NoEffect("requests to the issuer time out after 10 seconds"),
-        "Time limit of reading from an identity provider.";
+        "Timeout in ms for reading from the identity provider.";
     Short "sasl.login.refresh.buffer.seconds" = "300", Any, Medium, PerBroker, NoEffect("tokens are refreshed at 80% of their lifetime"),
-        "Time before its expiry by which a credential should be refreshed.";
+        "A credential is refreshed at least this many seconds before it expires, if possible.";
     Short "sasl.login.refresh.min.period.seconds" = "60", Any, Medium, PerBroker, NoEffect("tokens are refreshed at 80% of their lifetime"),
-        "Shortest time between two refreshes of a credential.";
+        "Minimum time in seconds between refreshes of a credential.";
     Double "sasl.login.refresh.window.factor" = "0.8", Any, Medium, PerBroker, NoEffect("tokens are refreshed at 80% of their lifetime"),
-        "Share of a credential's life after which it is refreshed.";
+        "Fraction of a credential's lifetime after which it is refreshed.";
     Double "sasl.login.refresh.window.jitter" = "0.05", Any, Medium, PerBroker, NoEffect("tokens are refreshed at 80% of their lifetime"),
-        "Random share added to the time of a refresh.";
+        "Random jitter, as a fraction, added to the credential refresh time.";
     Long "sasl.login.retry.backoff.max.ms" = "10000", Any, Low, ReadOnly,
         NoEffect("token requests do not use a configurable backoff"),
-        "Longest pause before a failed login is tried again.";
+        "Maximum backoff in ms before a failed login is retried.";
     Long "sasl.login.retry.backoff.ms" = "100", Any, Low, ReadOnly,
         NoEffect("token requests do not use a configurable backoff"),
-        "First pause before a failed login is tried again.";
+        "Initial backoff in ms before a failed login is retried.";
     String "sasl.mechanism.inter.broker.protocol" = "GSSAPI", Any, Medium, PerBroker, Served,
-        "SASL mechanism among brokers.";
+        "SASL mechanism for inter-broker connections.";
     Boolean "sasl.oauthbearer.allow.unverified.audience" = "false", Any, Medium, ReadOnly,
         NoEffect("the audience is checked only if sasl.oauthbearer.expected.audience is set"),
-        "Whether a node starts that takes tokens for any audience.";
+        "Whether the node may start with a configuration that accepts tokens for any audience.";
     Boolean "sasl.oauthbearer.allow.unverified.issuer" = "false", Any, Medium, ReadOnly,
         NoEffect("the issuer is checked only if sasl.oauthbearer.expected.issuer is set"),
-        "Whether a node starts that takes tokens of any issuer.";
+        "Whether the node may start with a configuration that accepts tokens from any issuer.";
     String "sasl.oauthbearer.assertion.algorithm" =
         "RS256", OneOfAnyCase(&["ES256", "RS256"]), Medium, ReadOnly,
         Later("the OAuth JWT bearer grant"),
-        "Algorithm that signs the assertion a token is asked for with.";
+        "Algorithm for signing the JWT assertion in token requests.";
     String "sasl.oauthbearer.assertion.claim.aud" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
-        "Audience in the assertion.";
+        "Audience (aud) claim of the JWT assertion.";
     Int "sasl.oauthbearer.assertion.claim.exp.seconds" = "300", Between(0.0, 86400.0), Low, ReadOnly,
         Later("the OAuth JWT bearer grant"),
-        "Life of the assertion from its creation.";
+        "Lifetime in seconds of the JWT assertion (exp claim).";
     String "sasl.oauthbearer.assertion.claim.iss" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
-        "Issuer in the assertion.";
+        "Issuer (iss) claim of the JWT assertion.";
     Boolean "sasl.oauthbearer.assertion.claim.jti.include" = "false", Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
-        "Whether the assertion carries an id of its own.";
+        "Whether the JWT assertion includes a unique id (jti claim).";
     Int "sasl.oauthbearer.assertion.claim.nbf.seconds" = "60", Between(0.0, 3600.0), Low, ReadOnly,
         Later("the OAuth JWT bearer grant"),
-        "How far before its creation the assertion is already valid.";
+        "Seconds before its creation from which the JWT assertion is valid (nbf claim).";
     String "sasl.oauthbearer.assertion.claim.sub" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
-        "Subject in the assertion.";
+        "Subject (sub) claim of the JWT assertion.";
     String "sasl.oauthbearer.assertion.file" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
-        "File with a ready assertion.";
+        "File that contains a pre-generated JWT assertion.";
     String "sasl.oauthbearer.assertion.private.key.file" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
-        "File with the key that signs the assertion.";
+        "File that contains the private key for signing the JWT assertion.";
     Password "sasl.oauthbearer.assertion.private.key.passphrase" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
-        "Password of the key that signs the assertion.";
+        "Passphrase of the private key for signing the JWT assertion.";
     String "sasl.oauthbearer.assertion.template.file" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
-        "File with headers and claims that go into every assertion.";
+        "File with headers and claims to include in every JWT assertion.";
     String "sasl.oauthbearer.client.credentials.client.id" = null, Any, Medium, ReadOnly, Served,
-        "Client id that a token is asked for with.";
+        "OAuth client id for token requests.";
     Password "sasl.oauthbearer.client.credentials.client.secret" = null, Any, Medium, ReadOnly, Served,
-        "Client secret that a token is asked for with.";
+        "OAuth client secret for token requests.";
     Int "sasl.oauthbearer.clock.skew.seconds" = "30", Any, Low, ReadOnly, Served,
-        "Difference of clocks that is forgiven when a token's times are checked.";
+        "Clock skew in seconds that is tolerated when a token's timestamps are validated.";
     List "sasl.oauthbearer.expected.audience" = "", ANY_LIST, High, ReadOnly, Served,
-        "Audiences of which a token must name one.";
+        "Accepted audiences. A token's aud claim must contain one of them.";
     String "sasl.oauthbearer.expected.issuer" = null, Any, High, ReadOnly, Served,
-        "Issuer that a token must name.";
+        "Required value of a token's iss claim.";
     Long "sasl.oauthbearer.jwks.endpoint.refresh.ms" = "3600000", Any, Low, ReadOnly, Served,
-        "How often the issuer's keys are fetched again.";
+        "Interval in ms between refreshes of the issuer's public keys (JWKS).";
     Long "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" = "10000", Any, Low, ReadOnly, Served,
-        "Longest pause before a failed fetch of keys is tried again.";
+        "Maximum backoff in ms before a failed JWKS request is retried.";
     Long "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms" = "100", Any, Low, ReadOnly, Served,
-        "First pause before a failed fetch of keys is tried again.";
+        "Initial backoff in ms before a failed JWKS request is retried.";
     String "sasl.oauthbearer.jwks.endpoint.url" = null, Any, Medium, ReadOnly, Served,
-        "Where the issuer's public keys are.";
+        "URL of the issuer's public keys (JWKS).";
     Class "sasl.oauthbearer.jwt.retriever.class" =
         "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever", Any, Medium, ReadOnly,
         Refused("plug-in classes"),
@@ -117,66 +117,66 @@ keys! {
     Class "sasl.oauthbearer.jwt.validator.class" =
         "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator", Any, Medium, ReadOnly,
         Refused("plug-in classes"),
-        "Java class that checks tokens.";
+        "Java class that validates tokens.";
     String "sasl.oauthbearer.scope" = null, Any, Medium, ReadOnly, Served,
-        "Scope that is asked for with a token.";
+        "OAuth scope for token requests.";
     String "sasl.oauthbearer.scope.claim.name" = "scope", Any, Low, ReadOnly, Served,
-        "Claim of a token that holds the scope.";
+        "Name of the token claim that contains the scope.";
     String "sasl.oauthbearer.sub.claim.name" = "sub", Any, Low, ReadOnly, Served,
-        "Claim of a token that holds the user.";
+        "Name of the token claim that contains the principal's name.";
     String "sasl.oauthbearer.token.endpoint.url" = null, Any, Medium, ReadOnly, Served,
-        "Where tokens are fetched from.";
+        "URL of the identity provider's token endpoint.";
     Class "sasl.server.callback.handler.class" = null, Any, Medium, ReadOnly, Refused("plug-in classes"),
-        "Java class that checks credentials.";
+        "Java class that verifies client credentials.";
     Int "sasl.server.max.receive.size" = "524288", Any, Medium, ReadOnly, Served,
-        "Largest message while a client authenticates.";
+        "Maximum size in bytes of a message received during SASL authentication.";
     String "security.providers" = null, Any, Low, ReadOnly, NoEffect("Ottla has no JVM"),
         "Java classes that provide security algorithms.";
     Boolean "ssl.allow.dn.changes" = "false", Any, Low, ReadOnly, NoEffect("a replacement keystore may always have different names"),
-        "Whether a new key store may carry another distinguished name.";
+        "Whether a dynamic keystore update may change the certificate's distinguished name.";
     Boolean "ssl.allow.san.changes" = "false", Any, Low, ReadOnly, NoEffect("a replacement keystore may always have different names"),
-        "Whether a new key store may carry other alternative names.";
+        "Whether a dynamic keystore update may change the certificate's subject alternative names.";
     List "ssl.cipher.suites" = "", ANY_LIST, Medium, PerBroker, Served,
-        "Cipher suites that may be used; empty is the library's choice.";
+        "Enabled TLS cipher suites. If empty, the TLS library's defaults apply.";
     String "ssl.client.auth" = "none", OneOf(&["required", "requested", "none"]), Medium, PerBroker,
         Served,
-        "Whether clients must show a certificate: required, requested or none.";
+        "Whether clients must present a certificate (mTLS): required, requested or none.";
     List "ssl.enabled.protocols" = "TLSv1.2,TLSv1.3", ANY_LIST, Medium, PerBroker, Served,
-        "TLS versions that may be used.";
+        "Enabled TLS versions.";
     String "ssl.endpoint.identification.algorithm" = "https", Any, Low, PerBroker, Served,
-        "How a peer's name is checked against its certificate; empty turns the check off.";
+        "Method for verifying a server's host name against its certificate. An empty value disables the check.";
     Class "ssl.engine.factory.class" = null, Any, Low, PerBroker, Refused("plug-in classes"),
-        "Java class that makes TLS engines.";
+        "Java class that creates TLS engines.";
     Password "ssl.key.password" = null, Any, Medium, PerBroker, Served,
         "Password of the private key.";
     String "ssl.keymanager.algorithm" = "SunX509", Any, Medium, PerBroker, NoEffect("Ottla has no JVM"),
-        "Java algorithm that manages keys.";
+        "Algorithm of Java's TLS key manager.";
     Password "ssl.keystore.certificate.chain" = null, Any, Medium, PerBroker, Served,
-        "Certificates in PEM, in place of a file.";
+        "Certificate chain as PEM text, instead of a keystore file.";
     Password "ssl.keystore.key" = null, Any, Medium, PerBroker, Served,
-        "Private key in PEM, in place of a file.";
+        "Private key as PEM text, instead of a keystore file.";
     String "ssl.keystore.location" = null, Any, Medium, PerBroker, Served,
-        "File of the key store.";
+        "Path of the keystore file.";
     Password "ssl.keystore.password" = null, Any, Medium, PerBroker, Served,
-        "Password of the key store's file.";
+        "Password of the keystore file.";
     String "ssl.keystore.type" = "JKS", Any, Medium, PerBroker, Served,
-        "Format of the key store: JKS, PKCS12 or PEM.";
+        "Keystore format: JKS, PKCS12 or PEM.";
     String "ssl.principal.mapping.rules" = "DEFAULT", Any, Low, ReadOnly, Served,
-        "Rules that turn the name in a certificate into a user name.";
+        "Rules that map a client certificate's distinguished name to a principal name.";
     String "ssl.protocol" = "TLSv1.3", Any, Medium, PerBroker, NoEffect("the highest TLS version that both sides support is used"),
-        "TLS version that is preferred.";
+        "Preferred TLS version.";
     String "ssl.provider" = null, Any, Medium, PerBroker, NoEffect("Ottla has no JVM"),
-        "Java provider of TLS.";
+        "Name of the Java security provider for TLS.";
     String "ssl.secure.random.implementation" = null, Any, Low, PerBroker, NoEffect("Ottla has no JVM"),
-        "Java source of random numbers.";
+        "Java SecureRandom implementation for TLS.";
     String "ssl.trustmanager.algorithm" = "PKIX", Any, Medium, PerBroker, NoEffect("Ottla has no JVM"),
-        "Java algorithm that manages trust.";
+        "Algorithm of Java's TLS trust manager.";
     Password "ssl.truststore.certificates" = null, Any, Medium, PerBroker, Served,
-        "Trusted certificates in PEM, in place of a file.";
+        "Trusted certificates as PEM text, instead of a truststore file.";
     String "ssl.truststore.location" = null, Any, Medium, PerBroker, Served,
-        "File of the trust store.";
+        "Path of the truststore file.";
     Password "ssl.truststore.password" = null, Any, Medium, PerBroker, Served,
-        "Password of the trust store's file.";
+        "Password of the truststore file.";
     String "ssl.truststore.type" = "JKS", Any, Medium, PerBroker, Served,
-        "Format of the trust store: JKS, PKCS12 or PEM.";
+        "Truststore format: JKS, PKCS12 or PEM.";
 }

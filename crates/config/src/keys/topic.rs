@@ -6,86 +6,86 @@ keys! {
     List "cleanup.policy" =
         "delete", Entries { empty: true, null: false, of: &["compact", "delete"] }, Medium, ClusterWide,
         Served,
-        "What becomes of old segments: delete, compact, or both; empty keeps everything.";
+        "Cleanup policy for old segments: delete, compact, or both. An empty list retains all data.";
     Int "compression.gzip.level" = "-1", GzipLevel, Medium, ClusterWide, Served,
-        "Level when the broker compresses with gzip.";
+        "gzip level for batches that the broker compresses.";
     Int "compression.lz4.level" = "9", Between(1.0, 17.0), Medium, ClusterWide, Served,
-        "Level when the broker compresses with lz4.";
+        "lz4 level for batches that the broker compresses.";
     String "compression.type" =
         "producer", OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]), Medium, ClusterWide,
         Served,
-        "Compression on disk: producer keeps what was sent, anything else makes the broker recompress.";
+        "Compression codec on disk. producer keeps the producer's codec; other values make the broker recompress.";
     Int "compression.zstd.level" = "3", Between(-131072.0, 22.0), Medium, ClusterWide, Served,
-        "Level when the broker compresses with zstd.";
+        "zstd level for batches that the broker compresses.";
     Long "delete.retention.ms" = "86400000", AtLeast(0.0), Medium, ClusterWide, Served,
-        "How long a deletion mark stays readable in a compacted topic.";
+        "Time in ms that tombstones remain readable in a compacted topic.";
     Boolean "errors.deadletterqueue.group.enable" = "false", Any, Medium, ClusterWide, Served,
-        "Whether share groups may have this topic for their dead-letter queue.";
+        "Whether share groups may use this topic as their dead-letter queue.";
     Long "file.delete.delay.ms" = "60000", AtLeast(0.0), Medium, ClusterWide, Served,
-        "Files of a deleted segment stay this long, so that running reads finish.";
+        "Delay in ms before a deleted segment's files are removed, so that reads in progress can finish.";
     Long "flush.messages" = "9223372036854775807", AtLeast(1.0), Medium, ClusterWide, Served,
-        "Records a partition takes before it is flushed to the disk; 1 flushes before every answer.";
+        "Number of records appended to a partition before it is flushed (fsync); 1 flushes before every produce response.";
     Long "flush.ms" = "9223372036854775807", AtLeast(0.0), Medium, ClusterWide, Served,
-        "Longest time records stay unflushed.";
+        "Maximum time in ms that records stay unflushed.";
     List "follower.replication.throttled.replicas" = "", ThrottledReplicas, Medium, ClusterWide,
         Served,
-        "Replicas whose fetching is throttled: partition:broker pairs, or * for all.";
+        "Replicas that are throttled as followers: partition:broker pairs, or * for all.";
     Int "index.interval.bytes" = "4096", AtLeast(0.0), Medium, ClusterWide, Served,
-        "Bytes of records between two entries of the offset index.";
+        "Bytes of records between two offset index entries.";
     Int internal "internal.segment.bytes" = null, Any, Medium, ClusterWide, Served,
-        "Segment size without its lower bound, for tests.";
+        "Segment size in bytes, bypassing the usual minimum. For tests.";
     List "leader.replication.throttled.replicas" = "", ThrottledReplicas, Medium, ClusterWide,
         Served,
-        "Replicas whose sending is throttled: partition:broker pairs, or * for all.";
+        "Replicas that are throttled as leaders: partition:broker pairs, or * for all.";
     Long "local.retention.bytes" = "-2", AtLeast(-2.0), Medium, ClusterWide, Later("tiered storage"),
-        "Bytes of a partition that stay on the broker once stored remotely; -2 follows retention.bytes.";
+        "Bytes per partition retained locally with tiered storage; -2 uses retention.bytes.";
     Long "local.retention.ms" = "-2", AtLeast(-2.0), Medium, ClusterWide, Later("tiered storage"),
-        "How long segments stay on the broker once stored remotely; -2 follows retention.ms.";
+        "Time in ms that segments are retained locally with tiered storage; -2 uses retention.ms.";
     Long "max.compaction.lag.ms" = "9223372036854775807", AtLeast(1.0), Medium, ClusterWide,
         Served,
-        "Records older than this are compacted even if little else is.";
+        "Uncompacted records older than this many ms trigger compaction regardless of the dirty ratio.";
     Int "max.decompressed.message.bytes" = "2147483639", Between(1.0, 2147483639.0), Medium, ClusterWide, Served,
-        "Largest record that is taken in a compressed batch, decompressed.";
+        "Maximum decompressed size in bytes of a record in a compressed batch.";
     Int "max.message.bytes" = "1048588", AtLeast(0.0), Medium, ClusterWide, Served,
-        "Largest record batch that is taken, compressed size and header included.";
+        "Maximum size in bytes of a record batch, after compression and including its header.";
     Long "message.timestamp.after.max.ms" = "3600000", AtLeast(0.0), Medium, ClusterWide, Served,
-        "Records whose time is further in the future than this are refused.";
+        "Records with a timestamp more than this many ms in the future are rejected.";
     Long "message.timestamp.before.max.ms" = "9223372036854775807", AtLeast(0.0), Medium, ClusterWide, Served,
-        "Records whose time is further in the past than this are refused.";
+        "Records with a timestamp more than this many ms in the past are rejected.";
     String "message.timestamp.type" =
         "CreateTime", OneOf(&["CreateTime", "LogAppendTime"]), Medium, ClusterWide,
         Served,
-        "Whose clock stamps records: the producer's (CreateTime) or the broker's (LogAppendTime).";
+        "Source of record timestamps: the producer (CreateTime) or the broker (LogAppendTime).";
     Double "min.cleanable.dirty.ratio" = "0.5", Between(0.0, 1.0), Medium, ClusterWide, Served,
-        "Share of uncompacted bytes from which on a partition is compacted.";
+        "Fraction of uncompacted bytes at which a partition becomes eligible for compaction.";
     Long "min.compaction.lag.ms" = "0", AtLeast(0.0), Medium, ClusterWide, Served,
-        "Records younger than this are not compacted.";
+        "Records newer than this many ms are not compacted.";
     Int "min.insync.replicas" = "1", AtLeast(1.0), Medium, ClusterWide, Served,
-        "Replicas that must hold a record before acks=all is answered.";
+        "Minimum ISR size for a produce request with acks=all to succeed.";
     Boolean "preallocate" = "false", Any, Medium, ClusterWide, NoEffect("files grow as they are written"),
-        "Give a new segment its full size at once.";
+        "Whether new segment files are preallocated to their full size.";
     Long "remote.copy.lag.bytes" = "-1", AtLeast(-1.0), Medium, ClusterWide, Later("tiered storage"),
-        "Bytes that follow a closed segment before it is copied to remote storage; -1 follows local.retention.bytes.";
+        "Bytes that must follow a rolled segment before it is copied to remote storage; -1 uses local.retention.bytes.";
     Long "remote.copy.lag.ms" = "0", AtLeast(-1.0), Medium, ClusterWide, Later("tiered storage"),
-        "Age at which a closed segment is copied to remote storage; -1 follows local.retention.ms.";
+        "Age in ms at which a rolled segment is copied to remote storage; -1 uses local.retention.ms.";
     Boolean "remote.log.copy.disable" = "false", Any, Medium, ClusterWide, Later("tiered storage"),
-        "Stop copying to remote storage while what is there stays readable.";
+        "Whether copying to remote storage is stopped. Existing remote data stays readable.";
     Boolean "remote.log.delete.on.disable" = "false", Any, Medium, ClusterWide, Later("tiered storage"),
-        "Delete what is stored remotely when remote storage is turned off.";
+        "Whether remote data is deleted when tiered storage is disabled for the topic.";
     Boolean "remote.storage.enable" = "false", Any, Medium, ClusterWide, Later("tiered storage"),
-        "Whether old segments move to remote storage.";
+        "Whether this topic uses tiered storage.";
     Long "retention.bytes" = "-1", Any, Medium, ClusterWide, Served,
-        "A partition that is larger loses its oldest segments; -1 is no limit.";
+        "Partition size in bytes above which the oldest segments are deleted; -1 means no limit.";
     Long "retention.ms" = "604800000", AtLeast(-1.0), Medium, ClusterWide, Served,
-        "Segments older than this are deleted; -1 keeps them.";
+        "Segments older than this many ms are deleted; -1 means no limit.";
     Int "segment.bytes" = "1073741824", AtLeast(1048576.0), Medium, ClusterWide, Served,
-        "Size at which a segment is closed and the next one begins.";
+        "Size in bytes at which the active segment rolls.";
     Int "segment.index.bytes" = "10485760", AtLeast(4.0), Medium, ClusterWide, Served,
-        "Largest size of an offset or time index; a full index closes the segment.";
+        "Maximum size in bytes of an offset or time index. The segment rolls when an index is full.";
     Long "segment.jitter.ms" = "0", AtLeast(0.0), Medium, ClusterWide, Served,
-        "Random share taken off segment.ms, so that segments do not all close at once.";
+        "Maximum random jitter in ms that shortens segment.ms, so that segments do not all roll together.";
     Long "segment.ms" = "604800000", AtLeast(1.0), Medium, ClusterWide, Served,
-        "Age at which a segment is closed even if it is small.";
+        "Age in ms at which the active segment rolls even if it is not full.";
     Boolean "unclean.leader.election.enable" = "false", Any, Medium, ClusterWide, Served,
-        "Whether a replica that lags behind may lead when no other is left, which loses records.";
+        "Whether a replica outside the ISR may become leader when no in-sync replica is available. This can lose records.";
 }
