@@ -1,7 +1,9 @@
-//! A page cache as a node in service has it: full. New pages then come from old clean ones, as they do for every broker
-//! that has run for a day. On a fresh machine they come from memory that nobody touched yet, and in a virtual machine each
-//! first touch is a fault in the host (about 10 us for 4 KiB, 2.5 s of "broker CPU" for a GiB of records): both systems
-//! would be measured by their host.
+//! Fills the page cache, as on a broker that has run for a day, so that new pages come from evicting clean
+//! ones.
+//!
+//! On a fresh virtual machine they would come from untouched memory, where each first access faults in the
+//! host (about 10 us per 4 KiB, or 2.5 s of "broker CPU" per GiB of records). The benchmark would then
+//! measure the host instead of the brokers.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -11,7 +13,8 @@ use anyhow::{Context, Result};
 use crate::process;
 
 const MIB: u64 = 1 << 20;
-/// What the kernel keeps free of its own accord is more than this on large machines; then reading on changes nothing.
+/// The free memory at which filling stops. On large machines the kernel keeps more than this free, so filling
+/// also stops when it makes no progress.
 const LOW: u64 = 512 * MIB;
 const STEP: u64 = 512 * MIB;
 
@@ -31,7 +34,7 @@ impl PageCache {
         Ok(PageCache { file, position: 0, buffer: vec![0; MIB as usize] })
     }
 
-    /// Reads zeros until no free memory is left, or no less of it.
+    /// Reads zeros until free memory is nearly exhausted or stops shrinking.
     pub fn fill(&mut self) -> Result<()> {
         let mut free = free_bytes()?;
         while free > LOW {

@@ -1,4 +1,4 @@
-//! Three nodes, three replicas, acks=all: what a cluster costs, and how long it is silent when a node is killed.
+//! Benchmarks a three-node cluster with replication factor 3 and acks=all: resource usage and failover time.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Stdio};
@@ -17,10 +17,10 @@ use crate::cluster::wire;
 use crate::server::System;
 
 const COPIES: i16 = 3;
-/// Records a second while a node is killed.
+/// The produce rate in records per second during the failover test.
 const PACE: &str = "200";
 
-/// All of it, on one cluster after the other.
+/// Runs all cluster benchmarks, each on a new cluster.
 pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
     figures.put("three nodes: cold start to first acknowledged record", "ms", first_record(system)?);
     under_load(system, load, figures)?;
@@ -31,7 +31,8 @@ pub fn three(system: System, name: &str) -> Result<Nodes> {
     Nodes::make(system, name, Shape::Combined(3), Voters::Static)
 }
 
-/// From the start of three processes on formatted, empty directories to an acknowledgement by acks=all.
+/// Returns the median time in ms from starting three freshly formatted nodes to the first acks=all
+/// acknowledgement.
 fn first_record(system: System) -> Result<f64> {
     let mut times = Vec::new();
     for _ in 0..3 {
@@ -39,7 +40,7 @@ fn first_record(system: System) -> Result<f64> {
         let start = Instant::now();
         nodes.start_all()?;
         let ledger = loop {
-            // Until a topic of three replicas can be made.
+            // Retry until a topic with three replicas can be created.
             let port = nodes.ports()[0];
             if wire::create_topic(port, "first", 1, COPIES).is_ok_and(|code| matches!(code, 0 | 36)) {
                 break Ledger::begin(&nodes, "first", 1, COPIES)?;
@@ -87,7 +88,7 @@ pub fn target(nodes: &Nodes) -> Target {
     }
 }
 
-/// kill -9 of the leader of everything the Java producer writes, then of the active controller.
+/// Measures failover after kill -9 of the Java producer's partition leader, then of the active controller.
 fn killed(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
     let mut silences = Vec::new();
     let mut creations = Vec::new();
@@ -96,7 +97,7 @@ fn killed(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
         nodes.start_all()?;
         nodes.ready()?;
         let topic = format!("killed-{round}");
-        // Each node leads a partition of the book, so the killed one does.
+        // Each node leads one partition of the ledger's topic, so any kill affects it.
         let ledger = Ledger::open(&nodes, &format!("book-{round}"), 3, COPIES)?;
         ensure!(
             wire::create_topic(nodes.ports()[0], &topic, 1, COPIES)? == 0,
@@ -141,7 +142,7 @@ fn killed(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
     Ok(())
 }
 
-/// `kafka-verifiable-producer`, whose lines tell when each record was acknowledged.
+/// A running `kafka-verifiable-producer`, whose output gives the time of each acknowledgement.
 struct Acknowledged {
     child: Child,
     lines: Receiver<String>,
@@ -174,7 +175,7 @@ impl Acknowledged {
         Ok(Acknowledged { child, lines, times: Vec::new().into() })
     }
 
-    /// Until so many further records are acknowledged.
+    /// Waits until `more` additional records are acknowledged.
     fn until(&self, more: usize) -> Result<()> {
         let wanted = self.times.borrow().len() + more;
         while self.times.borrow().len() < wanted {
@@ -194,7 +195,7 @@ impl Acknowledged {
         }
     }
 
-    /// The longest time between two acknowledgements, ms.
+    /// Stops the producer and returns the longest gap between acknowledgements, in ms.
     fn end(mut self) -> Result<f64> {
         self.child.kill()?;
         self.child.wait()?;

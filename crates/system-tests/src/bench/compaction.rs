@@ -1,6 +1,8 @@
-//! Compaction of the same segments by both: how fast, for how much processor time, and what a producer on the same disk feels
-//! meanwhile. A JVM has compacted as much before it is measured. Before each log the disk has come to rest, and the segments are
-//! all in the page cache, or none: a machine that forgets some of its own accord would decide the figure.
+//! Benchmarks compaction of identical segments on both systems: throughput, CPU time, and the latency of a
+//! concurrent producer on the same disk.
+//!
+//! A warm-up log of the same size is compacted first, for the JVM's JIT. Before each log, the disk is synced
+//! and the segments are either all cached or all evicted, so that chance evictions do not decide the result.
 
 use std::fs::{self, File};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -18,25 +20,26 @@ use crate::machine::Need;
 use crate::process;
 use crate::server::{Server, Site, System, cpu_seconds, peak_mib};
 
-/// In which order the keys of a log were written.
+/// The order in which a log's keys were written.
 #[derive(Clone, Copy)]
 enum Keys {
-    /// Every segment loses some of its records, and is written anew.
+    /// Random keys: every segment loses some records and is rewritten.
     AtRandom,
-    /// Segments go or stay as a whole.
+    /// Sequential keys: segments are dropped or kept whole.
     InTurn,
 }
 
-/// Where its segments are when a log is compacted.
+/// The location of a log's segments when compaction starts.
 #[derive(Clone, Copy)]
 enum Place {
     Cache,
     Disk,
 }
 
-/// Compacted before anything is measured.
+/// The topic that is compacted as a warm-up.
 const WARM: &str = "warm";
-/// Measured one after the other. Each log takes a second or two, in which the disk has its moods: the middle one counts.
+/// The scenarios without concurrent load. Each log takes only a second or two and disk speed varies, so the
+/// median is reported.
 const ALONE: [(&str, Keys, Place, &[&str]); 3] = [
     (
         "compaction",
@@ -47,22 +50,22 @@ const ALONE: [(&str, Keys, Place, &[&str]); 3] = [
     ("compaction, sequential keys", Keys::InTurn, Place::Cache, &["turn-1", "turn-2", "turn-3"]),
     ("compaction, cold cache", Keys::AtRandom, Place::Disk, &["cold-1", "cold-2", "cold-3"]),
 ];
-/// Compacted beside a producer.
+/// The topic that is compacted while a producer runs.
 const BESIDE: &str = "beside";
 const VALUE_BYTES: usize = 1_000;
-/// So many records have the same key, on average.
+/// The average number of records per key.
 const WRITES_OF_A_KEY: u64 = 4;
 const SEGMENT_BYTES: &str = "16777216";
-/// Records that the producer sends in a second, for ten seconds.
+/// The producer's rate in records per second. It runs for ten seconds.
 const PACE: u64 = 5_000;
 const INCREMENTAL_ALTER_CONFIGS: i16 = 44;
 const TOPIC: i8 = 2;
 const SET: i8 = 0;
-/// Longer than `log.segment.delete.delay.ms`, as it is set here.
+/// The wait for old segments to be deleted; longer than this benchmark's `log.segment.delete.delay.ms`.
 const AFTERMATH: Duration = Duration::from_millis(1500);
 const LIMIT: Duration = Duration::from_secs(300);
 
-/// Writes the segments, once for both.
+/// Writes the segments that both systems compact.
 pub fn segments(load: &Load, scale: Scale) -> Result<Site> {
     let site = Site::fresh("bench-compaction")?.with("log.cleaner.enable", "false");
     let server = Server::start(System::Apache, &site)?;
@@ -105,7 +108,7 @@ fn write(site: &Site, topic: &str, keys: Keys, records: u64) -> Result<()> {
     Ok(())
 }
 
-/// One side, on a copy of the segments.
+/// Benchmarks one system on a copy of the segments.
 pub fn measure(system: System, load: &Load, segments: &Site, figures: &mut Figures) -> Result<()> {
     let site = Site::fresh(&format!("bench-compaction-{system:?}").to_lowercase())?;
     let site = site.with("log.cleaner.backoff.ms", "10").with("log.segment.delete.delay.ms", "1000");
@@ -121,7 +124,8 @@ pub fn measure(system: System, load: &Load, segments: &Site, figures: &mut Figur
             prepare(&site, topic, place)?;
             let before = cpu_seconds(server.pid())?;
             let (size, took) = compact(&site, topic)?;
-            // Both get rid of the old files later; what a node takes that does nothing for so long is not counted.
+            // Include the delayed deletion of old files, but subtract the node's idle CPU time over an equal
+            // period.
             std::thread::sleep(AFTERMATH);
             let after = cpu_seconds(server.pid())?;
             std::thread::sleep(AFTERMATH);
@@ -142,7 +146,7 @@ pub fn measure(system: System, load: &Load, segments: &Site, figures: &mut Figur
     producer.args(["--num-records", &(PACE * 10).to_string(), "--throughput", &PACE.to_string()]);
     let said = std::thread::scope(|scope| {
         let producer = scope.spawn(|| process::checked(&mut producer, LIMIT));
-        // It sends when its JVM has started.
+        // Give the producer's JVM time to start.
         std::thread::sleep(Duration::from_secs(3));
         let compacted = compact(&site, BESIDE);
         let said = producer.join().expect("the thread does not panic")?;
@@ -161,7 +165,7 @@ pub fn measure(system: System, load: &Load, segments: &Site, figures: &mut Figur
     Ok(fs::remove_dir_all(site.data())?)
 }
 
-/// Waits until the disk has nothing to do, and brings the topic's segments to their place.
+/// Syncs the disk, then loads the topic's segments into the page cache or evicts them.
 fn prepare(site: &Site, topic: &str, place: Place) -> Result<()> {
     process::checked(&mut Command::new("sync"), LIMIT)?;
     for entry in fs::read_dir(site.data().join(format!("{topic}-0")))? {
@@ -169,7 +173,7 @@ fn prepare(site: &Site, topic: &str, place: Place) -> Result<()> {
         match place {
             Place::Cache => drop(io::copy(&mut file, &mut io::sink())?),
             Place::Disk => {
-                // Reads nothing, and has the cache forget its input.
+                // This reads nothing and evicts the file from the page cache.
                 let forget = Command::new("dd")
                     .args(["iflag=nocache", "count=0", "status=none"])
                     .stdin(file)
@@ -181,7 +185,8 @@ fn prepare(site: &Site, topic: &str, place: Place) -> Result<()> {
     Ok(())
 }
 
-/// Makes the topic a compacted one and waits until all but its last segment is. How much that was, and how long it took.
+/// Enables compaction on the topic and waits until all segments but the active one are compacted. Returns
+/// their original size in MiB and the time taken.
 fn compact(site: &Site, topic: &str) -> Result<(f64, Duration)> {
     let mut segments = Vec::new();
     for file in fs::read_dir(site.data().join(format!("{topic}-0")))?.flatten() {
@@ -195,7 +200,7 @@ fn compact(site: &Site, topic: &str) -> Result<(f64, Duration)> {
     ensure!(!segments.is_empty(), "{topic} has one segment");
     let bytes: u64 = segments.iter().map(|(_, bytes)| bytes).sum();
     let started = Instant::now();
-    // Resources (type, name, configs (name, operation, value)), and whether it is only a try.
+    // Resources (type, name, configs (name, operation, value)), then validate_only.
     let body =
         Bytes::new().i32(1).i8(TOPIC).string(topic).i32(1).string("cleanup.policy").i8(SET).string("compact");
     let request = frame::request(INCREMENTAL_ALTER_CONFIGS, 0, 1, false, body.i8(0));

@@ -1,5 +1,5 @@
-//! The floor under any broker: a process that receives the same frames, writes them to a file and answers, and knows
-//! nothing of what is in them. What it costs is what the kernel costs.
+//! The baseline for any broker: a process that receives frames of the same size, writes them to a file and
+//! responds without parsing them. Its cost is the kernel's cost.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -15,23 +15,24 @@ use super::report::Figures;
 use crate::process;
 use crate::server::cpu_seconds;
 
-/// The producer's default batch.
+/// The producer's default `batch.size`.
 const BATCH: usize = 16_384;
-/// What a request has around its batch, and what an answer has in all.
+/// The bytes of a request besides its batch. `ANSWER` is the size of a whole response.
 const AROUND: usize = 90;
 const ANSWER: usize = 60;
-/// Requests on the way.
+/// The number of in-flight requests.
 const FLIGHT: usize = 5;
-/// The records of one batch and their own frames: offset, time, lengths.
+/// The overhead per record in bytes: offset, timestamp and lengths.
 const FRAME_OF_RECORD: usize = 8;
 const HEAD_OF_BATCH: usize = 61;
 
-/// Processor seconds of the loop for a million records of 100 bytes and of 1 KiB.
+/// Measures the baseline's throughput and CPU seconds per million records, for records of 100 bytes and 1
+/// KiB.
 pub fn measure(load: &Load) -> Result<Figures> {
     let mut figures = Figures::default();
     for (size, part) in [(100, 1), (1024, 2)] {
         let records = load.scale.records / part;
-        // The middle one of three.
+        // Report the median of three runs.
         let mut runs: Vec<(f64, f64)> = (0..3)
             .map(|_| {
                 load.fill_cache()?;
@@ -89,8 +90,9 @@ fn one(size: usize, records: u64) -> Result<(f64, f64)> {
     Ok((records / took, spent / records * 1e6))
 }
 
-/// The loop itself, in a process of its own: one connection, frames behind their lengths, a file that grows (each frame
-/// one positioned write, the cheapest form of what a `pwritev` of a header and a body does).
+/// Runs the baseline server, in its own process. It reads length-prefixed frames from one connection and
+/// appends each to a file with one positioned write, the cheapest equivalent of a `pwritev` of header and
+/// body.
 pub fn serve(port_file: &str, data: &str) -> Result<()> {
     use std::os::unix::fs::FileExt as _;
     let listener = TcpListener::bind("127.0.0.1:0")?;
@@ -105,7 +107,7 @@ pub fn serve(port_file: &str, data: &str) -> Result<()> {
     let (mut begin, mut end) = (0, 0);
     let mut answers = Vec::new();
     loop {
-        // As much as is there, then every whole frame of it; what arrives together is answered together.
+        // Read what is available, write every complete frame, and send their responses together.
         let read = stream.read(&mut buffer[end..])?;
         if read == 0 {
             break;

@@ -1,5 +1,6 @@
-//! How soon members of groups are given records: after they joined, after another member was killed, and after their coordinator was.
-//! Three nodes, a producer that writes all the time, clients and sessions as they are by themselves.
+//! Measures how soon group members receive records after joining, after another member is killed, and after
+//! their coordinator is killed. Uses three nodes, a continuous producer, and default client settings and
+//! session timeouts.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -19,18 +20,18 @@ use crate::{peers, process};
 const TOPIC: &str = "paced";
 const PARTITIONS: i32 = 4;
 const PROTOCOLS: [&str; 4] = ["classic", "consumer", "share", "streams"];
-/// Partitions of `__consumer_offsets`.
+/// The partition count of `__consumer_offsets`.
 const COORDINATORS: i32 = 5;
-/// Longer than the session of a killed member, and the time in which another one takes over.
+/// A timeout longer than a killed member's session plus the following rebalance.
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// What can be measured by itself.
+/// The parts that can be run separately.
 pub const PARTS: [&str; 2] = ["group-joins", "group-kills"];
 
-/// All of it, or `only` one of its [`PARTS`], on one cluster.
+/// Runs all [`PARTS`], or `only` one, on a single cluster.
 pub fn measure(system: System, scale: Scale, only: Option<&str>, figures: &mut Figures) -> Result<()> {
     let java = Java::with(peers::streams_jars()?, "groups", "Pace")?;
-    // As classic groups of these nodes, a new one does not wait for more members: that is a setting, the same for both.
+    // Disable the initial rebalance delay on both systems, as these nodes already do for classic groups.
     let at_once = [("group.streams.initial.rebalance.delay.ms", "0")];
     let (heap, shape) = (peers::HEAP_OF_SERVER, Shape::Combined(3));
     let mut nodes = Nodes::of_kinds(&[system], heap, "bench-groups", shape, Voters::Static, &at_once)?;
@@ -52,9 +53,9 @@ pub fn measure(system: System, scale: Scale, only: Option<&str>, figures: &mut F
     nodes.no_panic()
 }
 
-/// Members join groups of their own, and groups with another one.
+/// Measures joining an empty group and joining a group that has one member.
 fn joins(java: &Java, bootstrap: &str, scale: Scale, figures: &mut Figures) -> Result<()> {
-    // The first ones are for a JVM to compile what is used much.
+    // The first rounds warm up the JVM's JIT.
     let rounds = if scale.latency < 1_000 { 4 } else { 16 };
     let mut joins = java.command(bootstrap, &["joins", TOPIC, &rounds.to_string()]);
     let said = process::checked(&mut joins, 2 * LIMIT)?;
@@ -81,7 +82,7 @@ fn joins(java: &Java, bootstrap: &str, scale: Scale, figures: &mut Figures) -> R
     Ok(())
 }
 
-/// A member of a group of each protocol is killed, all at once, and then their coordinator.
+/// Kills one member of a group of each protocol simultaneously, then kills their coordinator.
 fn kills(java: &Java, nodes: &mut Nodes, figures: &mut Figures) -> Result<()> {
     let (dir, bootstrap) = (nodes.dir().to_owned(), nodes.bootstrap());
     let start = |name: &str, words: &[&str]| Program::start(&dir, name, java.command(&bootstrap, words));
@@ -94,9 +95,10 @@ fn kills(java: &Java, nodes: &mut Nodes, figures: &mut Figures) -> Result<()> {
         victim.works()?;
         thread::sleep(Duration::from_millis(200));
     }
-    // Both have their part, and nothing is under way any more.
+    // Wait until both members have their assignments and all rebalances are over.
     thread::sleep(Duration::from_secs(12));
-    // Java's share consumer goes on reading what was taken from it, if it acknowledges records of that afterwards.
+    // Java's share consumer keeps reading a revoked partition if it acknowledges that partition's records
+    // after the revocation.
     let read = received(&survivor, now_ms() - 3_000)?;
     let killed_ms = now_ms();
     victim.kill()?;
@@ -123,7 +125,7 @@ fn now_ms() -> i64 {
     since.map_or(0, |since| since.as_millis() as i64)
 }
 
-/// A group of each protocol, all on one partition of `__consumer_offsets`.
+/// Returns a group id for each protocol, all mapping to the same partition of `__consumer_offsets`.
 fn groups_of_one_coordinator() -> [String; 4] {
     PROTOCOLS.map(|protocol| {
         let mut names = (0..).map(|at| format!("{protocol}-{at}"));
@@ -131,16 +133,16 @@ fn groups_of_one_coordinator() -> [String; 4] {
     })
 }
 
-/// The protocols by which a member was given something.
+/// Returns the protocols through which the member has received records.
 fn shares(member: &Program) -> Vec<&'static str> {
     let said = member.said();
     PROTOCOLS.into_iter().filter(|protocol| said.lines().any(|line| line.starts_with(protocol))).collect()
 }
 
-/// When a member was given its first record of those written since `from_ms`, by protocol and partition.
+/// Returns when the member first received a record written since `from_ms`, by protocol and partition.
 fn received(member: &Program, from_ms: i64) -> Result<BTreeMap<(String, i64), i64>> {
     let (said, mut first) = (member.said(), BTreeMap::new());
-    // The last line may be under way.
+    // The last line may be incomplete.
     for line in said[..said.rfind('\n').unwrap_or(0)].lines() {
         let (protocol, numbers) = line.split_once(' ').context("the line names no protocol")?;
         let numbers: Vec<i64> = numbers.split(' ').map(str::parse).collect::<Result<_, _>>()?;
@@ -152,8 +154,8 @@ fn received(member: &Program, from_ms: i64) -> Result<BTreeMap<(String, i64), i6
     Ok(first)
 }
 
-/// Until the member is given a record of each partition by each protocol that was written since `from_ms`: how long each protocol
-/// took to the last of them, ms.
+/// Waits until the member has received a record written since `from_ms` from every partition through every
+/// protocol. Returns each protocol's time to its slowest partition, in ms.
 fn next(member: &mut Program, from_ms: i64) -> Result<BTreeMap<&'static str, f64>> {
     let start = Instant::now();
     loop {

@@ -1,4 +1,5 @@
-//! The load, made by Apache Kafka's performance tools and by librdkafka's; and what it cost the node.
+//! Generates load with the performance tools of Apache Kafka and librdkafka, and measures the brokers'
+//! resource usage.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -19,7 +20,7 @@ use crate::server::{Server, System, cpu_seconds, resident_mib};
 
 const LIMIT: Duration = Duration::from_secs(900);
 
-/// The tools, and how much they are to do.
+/// The load generator: the tools and the workload size.
 pub struct Load {
     jars: Jars,
     pub scale: Scale,
@@ -27,14 +28,14 @@ pub struct Load {
     cache: Mutex<PageCache>,
 }
 
-/// What the load goes to.
+/// The node or cluster under load.
 pub struct Target {
     pub bootstrap: String,
-    /// The processes that are charged.
+    /// The processes whose CPU time and memory are measured.
     pub pids: Vec<u32>,
-    /// Replicas of each topic.
+    /// The replication factor of each topic.
     pub copies: usize,
-    /// What its clients are configured with: TLS, logins.
+    /// The clients' properties file, for TLS and SASL settings.
     pub client: Option<PathBuf>,
 }
 
@@ -43,12 +44,12 @@ impl Target {
         Target { bootstrap: server.bootstrap(), pids: vec![server.pid()], copies: 1, client: None }
     }
 
-    /// Of all processes together.
+    /// Returns the total CPU time of the target's processes.
     pub fn cpu_seconds(&self) -> Result<f64> {
         self.pids.iter().map(|pid| cpu_seconds(*pid)).sum()
     }
 
-    /// Of all processes together.
+    /// Returns the total RSS of the target's processes.
     pub fn resident_mib(&self) -> Result<f64> {
         self.pids.iter().map(|pid| resident_mib(*pid)).sum()
     }
@@ -59,17 +60,17 @@ impl Load {
         Ok(Load { jars, scale, topics: AtomicU32::new(0), cache: Mutex::new(PageCache::new()?) })
     }
 
-    /// The page cache as it is on a machine in service; before everything that writes.
+    /// Fills the page cache, as on a production machine. Call this before each benchmark that writes.
     pub fn fill_cache(&self) -> Result<()> {
         self.cache.lock().expect("not poisoned").fill()
     }
 
-    /// What one of Apache Kafka's tools says when it talks to the target.
+    /// Runs an Apache Kafka tool against the target and returns its output.
     pub fn tool(&self, target: &Target, name: &str, arguments: &[&str]) -> Result<String> {
         self.tool_of(System::Apache, target, name, arguments)
     }
 
-    /// The same of Apache Kafka's tool or of ours.
+    /// Runs the given system's version of a tool against the target and returns its output.
     pub fn tool_of(&self, whose: System, target: &Target, name: &str, arguments: &[&str]) -> Result<String> {
         let mut command = match whose {
             System::Apache => self.command(name)?,
@@ -82,12 +83,12 @@ impl Load {
         process::checked(&mut command, LIMIT)
     }
 
-    /// One of Apache Kafka's tools.
+    /// Returns the command for an Apache Kafka tool.
     pub fn command(&self, name: &str) -> Result<Command> {
         peers::tool(&self.jars, name)
     }
 
-    /// A new topic.
+    /// Creates a topic and returns its name.
     pub fn topic(&self, target: &Target, partitions: u64) -> Result<String> {
         let name = format!("load-{}", self.topics.fetch_add(1, Ordering::Relaxed));
         let partitions = partitions.to_string();
@@ -99,7 +100,8 @@ impl Load {
         Ok(name)
     }
 
-    /// A JVM compiles what is used much: cold it costs four times as much. The same for both.
+    /// Warms up the target, because a cold JVM uses four times as much CPU. Both systems get the same
+    /// warm-up.
     pub fn warm(&self, target: &Target) -> Result<()> {
         for (size, records) in [(100, self.scale.warm), (1024, self.scale.warm / 3)] {
             let mut nowhere = Figures::quiet();
@@ -109,7 +111,8 @@ impl Load {
         Ok(())
     }
 
-    /// `kafka-producer-perf-test` with its defaults: 16 KiB batches, five requests on the way.
+    /// Runs `kafka-producer-perf-test` with its defaults (16 KiB batches, five in-flight requests) and
+    /// returns the topic's name.
     pub fn produce(
         &self,
         target: &Target,
@@ -153,7 +156,7 @@ impl Load {
         Ok(topic)
     }
 
-    /// `kafka-consumer-perf-test`.
+    /// Runs `kafka-consumer-perf-test`.
     pub fn consume(
         &self,
         target: &Target,
@@ -179,7 +182,7 @@ impl Load {
         Ok(())
     }
 
-    /// `kafka-e2e-latency`: one record at a time, from the producer through the node to the consumer.
+    /// Runs `kafka-e2e-latency`, which sends one record at a time from producer to consumer.
     pub fn latency(&self, target: &Target, figures: &mut Figures) -> Result<()> {
         let topic = self.topic(target, 1)?;
         let count = self.scale.latency.to_string();
@@ -188,7 +191,7 @@ impl Load {
             "kafka-e2e-latency",
             &["--topic", &topic, "--num-records", &count, "--producer-acks", "all", "--record-size", "100"],
         )?;
-        // Percentiles: 50th = 0, 99th = 7, 99.9th = 12; and the average with fractions.
+        // The output has "Percentiles: 50th = 0, 99th = 7, 99.9th = 12" and a fractional average.
         let after = |word: &str| -> Result<f64> {
             let rest = text.split(word).nth(1).with_context(|| format!("no `{word}` in: {text}"))?;
             let number: String =
@@ -202,7 +205,7 @@ impl Load {
         Ok(())
     }
 
-    /// `rdkafka_performance`: a client that is not the bottleneck.
+    /// Runs `rdkafka_performance`, a producer fast enough not to be the bottleneck.
     pub fn foreign_producer(&self, target: &Target, acks: &[&str], figures: &mut Figures) -> Result<()> {
         let program = match librdkafka::performance() {
             Ok(program) => program,

@@ -1,6 +1,6 @@
-//! `cargo xtask bench`: what a node costs and gives, beside a warm Apache Kafka in the same run. The load comes from
-//! programs that are not ours: Apache Kafka's performance tools and librdkafka's. Printed as ratios with the raw figures
-//! and saved as JSON in `target/bench/`.
+//! `cargo xtask bench`: compares Ottla's throughput, latency and resource usage with a warmed-up Apache Kafka
+//! in the same run. The load comes from the performance tools of Apache Kafka and librdkafka. Results are
+//! printed with their ratios and saved as JSON in `target/bench/`.
 
 mod cache;
 mod cluster;
@@ -50,17 +50,17 @@ const PARTS: [&str; 11] = [
     "scale",
 ];
 
-/// How much of everything.
+/// The workload size.
 #[derive(Clone, Copy)]
 pub struct Scale {
-    /// Records of 100 bytes before anything is measured; a third as many of 1 KiB.
+    /// The number of 100-byte warm-up records; a third as many are sent at 1 KiB.
     pub warm: u64,
-    /// Measured records of 100 bytes; half as many of 1 KiB.
+    /// The number of measured 100-byte records; half as many are sent at 1 KiB.
     pub records: u64,
-    /// Records that go through the node one after another.
+    /// The number of records in the end-to-end latency test.
     pub latency: u64,
     pub partitions: u64,
-    /// Seconds of doing nothing.
+    /// The duration of idle measurements, in seconds.
     pub idle: u64,
 }
 
@@ -97,7 +97,7 @@ pub fn run(words: &[&str]) -> Result<()> {
     }
     let jars = peers::install()?;
     let wanted = |part: &str| only.is_none_or(|only| only == part);
-    // Share groups are read by members of ours on either side.
+    // The share group benchmark uses Ottla's consumers against both systems.
     if systems.contains(&System::Ottla) || wanted("share") {
         server::build()?;
     }
@@ -132,7 +132,7 @@ pub fn run(words: &[&str]) -> Result<()> {
         if wanted("groups") || half.is_some() {
             groups::measure(system, scale, half, &mut figures)?;
         }
-        // Long: only where it is asked for.
+        // This part is slow, so it runs only on request.
         if only == Some("scale") {
             scale::measure(system, scale, &mut figures)?;
         }
@@ -153,7 +153,7 @@ pub fn run(words: &[&str]) -> Result<()> {
     report.save(scale)
 }
 
-/// Everything under load, on one node that stays up for all of it.
+/// Runs all single-node load benchmarks against one running node.
 fn loaded(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
     let site = Site::fresh(&format!("bench-{system:?}").to_lowercase())?;
     let server = Server::start(system, &site)?;

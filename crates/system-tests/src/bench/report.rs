@@ -1,4 +1,4 @@
-//! The figures side by side, as ratios, with what was to be reached; on the screen and as JSON.
+//! Reports both systems' results with ratios and goals, on standard output and as JSON.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,7 +12,7 @@ use super::Scale;
 use crate::process;
 use crate::server::System;
 
-/// What one side measured, in the order in which it did.
+/// One system's results, in measurement order.
 #[derive(Default)]
 pub struct Figures {
     rows: Vec<(String, &'static str, f64)>,
@@ -20,12 +20,12 @@ pub struct Figures {
 }
 
 impl Figures {
-    /// Some that print nothing.
+    /// Returns a collector that does not print its results.
     pub fn quiet() -> Figures {
         Figures { rows: Vec::new(), quiet: true }
     }
 
-    /// Notes and prints a figure.
+    /// Records a result, and prints it unless this collector is quiet.
     pub fn put(&mut self, name: &str, unit: &'static str, value: f64) {
         if !self.quiet {
             println!("{name:<62} {:>14} {unit}", shown(value));
@@ -42,17 +42,17 @@ impl Figures {
     }
 }
 
-/// What is to be reached.
+/// A performance goal.
 enum Goal {
-    /// Ours is at most so much of Apache Kafka's.
+    /// Ottla's result is at most this fraction of Apache Kafka's.
     AtMost(f64),
-    /// Ours is at least so many times Apache Kafka's.
+    /// Ottla's result is at least this multiple of Apache Kafka's.
     AtLeast(f64),
-    /// Ours is at most this, whatever Apache Kafka's is.
+    /// Ottla's result is at most this absolute value.
     Below(f64),
 }
 
-/// (beginning and end of the figure's name, goal)
+/// The goals as (name prefix, name suffix, goal). The first match applies.
 const GOALS: &[(&str, &str, Goal)] = &[
     ("three nodes: share group: ", "rate", Goal::AtLeast(3.0)),
     ("three nodes: share group: ", "CPU", Goal::AtMost(0.25)),
@@ -100,20 +100,20 @@ const GOALS: &[(&str, &str, Goal)] = &[
     ("idle CPU", "", Goal::Below(0.2)),
 ];
 
-/// Both sides, and the bare loop.
+/// The results of both systems and of the baseline loop.
 #[derive(Default)]
 pub struct Report {
     sides: BTreeMap<&'static str, Figures>,
     floor: Option<Figures>,
 }
 
-/// One figure of both sides.
+/// One measurement for both systems.
 pub struct Row {
     pub name: String,
     pub unit: &'static str,
     pub apache: Option<f64>,
     pub ottla: Option<f64>,
-    /// What is to be reached, and whether it is.
+    /// The goal's description and whether it was met.
     pub goal: Option<(String, bool)>,
 }
 
@@ -126,7 +126,7 @@ impl Report {
         self.floor = Some(figures);
     }
 
-    /// Every figure, in the order in which it was measured.
+    /// Returns all results in measurement order.
     pub fn rows(&self) -> Vec<Row> {
         let (apache, ottla) = (self.sides.get(System::Apache.name()), self.sides.get(System::Ottla.name()));
         let Some(names) = ottla.or(apache) else { return Vec::new() };
@@ -140,7 +140,7 @@ impl Report {
         rows
     }
 
-    /// What ours costs above the bare loop of the same bytes.
+    /// Returns Ottla's CPU time relative to the baseline loop for the same bytes.
     fn above_the_floor(&self) -> Vec<Row> {
         let Some(floor) = &self.floor else { return Vec::new() };
         let mut rows = Vec::new();
@@ -164,7 +164,7 @@ impl Report {
         rows
     }
 
-    /// The table.
+    /// Prints the results as a table.
     pub fn print(&self) {
         println!("\n{:<62} {:>12} {:>12} {:>8}  goal", "", "Apache Kafka", "Ottla", "ratio");
         for row in self.rows() {
@@ -181,7 +181,7 @@ impl Report {
         }
     }
 
-    /// `target/bench/DATE-COMMIT.json`, and the same as `last.json`.
+    /// Saves the results as `target/bench/TIMESTAMP-COMMIT.json` and as `last.json`.
     pub fn save(&self, scale: Scale) -> Result<()> {
         let (commit, date) =
             (say("git", &["rev-parse", "--short", "HEAD"]), say("date", &["-u", "+%Y-%m-%dT%H:%MZ"]));
@@ -242,7 +242,7 @@ fn say(program: &str, arguments: &[&str]) -> String {
     process::checked(&mut command, Duration::from_secs(20)).map_or(String::new(), |t| t.trim().to_owned())
 }
 
-/// Digits that mean something.
+/// Formats a value with fewer decimals the larger it is.
 pub fn shown(value: f64) -> String {
     match value.abs() {
         v if v >= 1000.0 => format!("{value:.0}"),

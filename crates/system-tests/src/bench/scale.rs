@@ -1,5 +1,5 @@
-//! Very many partitions over three nodes: to create them, to keep them, to restart a node and to lose the active
-//! controller while they are there.
+//! Benchmarks three nodes with a very large number of partitions: creation, idle cost, node restart and
+//! controller failover.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,14 +13,14 @@ use crate::cluster::wire;
 use crate::server::{System, cpu_seconds, resident_mib};
 
 const COPIES: i16 = 3;
-/// Partitions of one topic.
+/// The number of partitions per topic.
 const EACH: u64 = 1_000;
-/// Ten times the partitions of a single node's part.
+/// The total partition count as a multiple of the single-node benchmark's.
 const TIMES: u64 = 10;
-/// However slow it is, that is slower.
+/// A hang guard, far longer than the slowest expected step.
 const LIMIT: Duration = Duration::from_secs(1_800);
 
-/// All of it, on one cluster.
+/// Runs all scale benchmarks on one cluster.
 pub fn measure(system: System, scale: Scale, figures: &mut Figures) -> Result<()> {
     let count = scale.partitions * TIMES;
     let what = |text: &str| format!("{count} partitions on three nodes: {text}");
@@ -74,7 +74,7 @@ pub fn measure(system: System, scale: Scale, figures: &mut Figures) -> Result<()
     nodes.no_panic()
 }
 
-/// Creates a topic, however often that takes.
+/// Creates a topic, retrying until it succeeds.
 fn create(nodes: &Nodes, name: &str, partitions: i32) -> Result<()> {
     create_with(nodes, name, partitions, COPIES)
 }
@@ -84,7 +84,7 @@ fn create_with(nodes: &Nodes, name: &str, partitions: i32, copies: i16) -> Resul
     loop {
         for port in nodes.ports() {
             match wire::create_topic(port, name, partitions, copies) {
-                // TOPIC_ALREADY_EXISTS: an earlier attempt came through, only its answer did not.
+                // 36 is TOPIC_ALREADY_EXISTS: an earlier attempt succeeded, but its response was lost.
                 Ok(0 | 36) => return Ok(()),
                 _ if begun.elapsed() > LIMIT => bail!("topic {name} is not created after {LIMIT:?}"),
                 _ => thread::sleep(Duration::from_millis(5)),
@@ -93,7 +93,7 @@ fn create_with(nodes: &Nodes, name: &str, partitions: i32, copies: i16) -> Resul
     }
 }
 
-/// Until as many partitions as there are to be have all their replicas in sync, as every node sees it.
+/// Waits until every node reports `count` partitions with a full ISR.
 fn whole(nodes: &Nodes, count: u64) -> Result<()> {
     let begun = Instant::now();
     for port in nodes.ports() {
@@ -111,7 +111,7 @@ fn whole(nodes: &Nodes, count: u64) -> Result<()> {
     Ok(())
 }
 
-/// Until a node lists all brokers.
+/// Waits until the node lists all brokers.
 fn until_serving(nodes: &Nodes, id: i32) -> Result<()> {
     let begun = Instant::now();
     let port = nodes.all.iter().find(|node| node.id == id).and_then(|node| node.port).unwrap_or_default();

@@ -1,5 +1,7 @@
-//! What TLS, logins and ACLs cost: records over TLS, new connections and SCRAM logins. By Apache Kafka's tools and OpenSSL's
-//! timer, as their users see it; and by clients that take so little, on cores of their own, that the node is what is measured.
+//! Measures the cost of TLS, SASL and ACLs: throughput over TLS, new connections and SCRAM authentications.
+//!
+//! Apache Kafka's tools and `openssl s_time` show what users see. Minimal clients on separate cores make the
+//! broker the bottleneck.
 
 mod access;
 mod cores;
@@ -25,20 +27,21 @@ use crate::server::{self, Server, Site, System, free_ports};
 use login::{MECHANISM, PASSWORD, USER, User};
 
 const LIMIT: Duration = Duration::from_secs(60);
-/// Connections and logins are counted for a second for so many records of the run: 8 s in a whole one.
+/// Scales the duration of connection and authentication tests: one second per this many records, or 8 s in a
+/// full run.
 const RECORDS_A_SECOND: u64 = 375_000;
-/// Clients that cost little, at a time.
+/// The number of concurrent minimal clients.
 const LIGHT: usize = 8;
-/// A rate is settled when so many rounds in a row were not so much better than the best.
+/// A rate is stable after this many consecutive rounds that do not beat the best by the factor `BETTER`.
 const SETTLED_ROUNDS: usize = 6;
 const BETTER: f64 = 1.05;
-/// So often a light client reads what it has written.
+/// The number of times a minimal client reads its records back.
 const READINGS: usize = 4;
 
-/// One node with two listeners for TLS, one with an RSA key and one with an ECDSA key, and two for logins, in plaintext and
-/// with the RSA key; then [`access`].
+/// Benchmarks one node with two TLS listeners (RSA and ECDSA keys) and two SASL listeners (plaintext and TLS
+/// with the RSA key), then runs [`access`].
 pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
-    // Our own tools ask either side.
+    // Ottla's tools are used against both systems.
     server::build()?;
     let site = Site::fresh(&format!("bench-security-{system:?}").to_lowercase())?;
     let [_, _, tls, curve, login, both] = free_ports::<6>()?;
@@ -78,7 +81,7 @@ pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()>
 
     let whole = Duration::from_secs((load.scale.records / RECORDS_A_SECOND).max(2));
     let half = whole / 2;
-    // Each is done once before it is counted, for a JVM to compile what is used much.
+    // Each test first runs unmeasured, to warm up the JVM's JIT.
     connections(tls, whole)?;
     put(figures, "TLS: new connections", counted(&target, || connections(tls, whole))?);
     for (key, port) in [("RSA 2048", tls), ("ECDSA P-256", curve)] {
@@ -112,7 +115,7 @@ pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()>
     access::measure(system, load, &site.dir, figures)
 }
 
-/// The configuration of a client that trusts the certificates in `stores`.
+/// Returns the configuration of a client that trusts the certificates in `stores`.
 fn client_of_tls(stores: &Path, protocol: &str) -> String {
     let trust = stores.join("trust.jks");
     format!(
@@ -121,7 +124,7 @@ fn client_of_tls(stores: &Path, protocol: &str) -> String {
     )
 }
 
-/// Records are written and read by a client that costs little.
+/// Produces and consumes records with a minimal client.
 fn light_records(load: &Load, target: &Target, port: u16, figures: &mut Figures) -> Result<()> {
     let topic = load.topic(target, 1)?;
     load.fill_cache()?;
@@ -139,21 +142,21 @@ fn light_records(load: &Load, target: &Target, port: u16, figures: &mut Figures)
     };
     let count = load.scale.records;
     put("produce 100 B acks=all", &|| records::produce(port, &topic, count))?;
-    // Once is over too soon for the ticks in which a process's time is told.
+    // A single pass is too short for the clock-tick resolution of process CPU time.
     put("consume 100 B", &|| (0..READINGS).map(|_| records::consume(port, &topic, count)).sum())
 }
 
-/// How many there were a second, and what a thousand of them cost the node.
+/// Returns the operations per second and the broker's CPU seconds per thousand operations.
 fn counted(target: &Target, run: impl Fn() -> Result<f64>) -> Result<[f64; 2]> {
     let (before, began) = (target.cpu_seconds()?, Instant::now());
     let count = run()?;
-    // OpenSSL goes on to the end of a second of the clock.
+    // Measure the actual duration, because OpenSSL runs until the end of a wall-clock second.
     let took = began.elapsed().as_secs_f64();
     Ok([count / took, (target.cpu_seconds()? - before) / count * 1e3])
 }
 
-/// The best of rounds on cores apart, which go on until they get no better: a JVM compiles a login for a minute, and is then twice
-/// as fast.
+/// Repeats `round`, with brokers and clients on separate cores, until the rate stops improving, and returns
+/// the best result. A JVM takes a minute to compile the authentication path and is then twice as fast.
 fn settled(target: &Target, round: impl Fn() -> Result<f64>) -> Result<[f64; 2]> {
     cores::apart(&target.pids, || {
         let (mut best, mut since) = ([0.0; 2], 0);
@@ -171,10 +174,10 @@ fn put(figures: &mut Figures, name: &str, [rate, cost]: [f64; 2]) {
     figures.put(&format!("{name}: broker CPU"), "s per thousand", cost);
 }
 
-/// `openssl s_time`: full handshakes, one after the other.
+/// Runs sequential full handshakes with `openssl s_time` and returns their count.
 fn connections(port: u16, time: Duration) -> Result<f64> {
     let mut timer = Command::new("openssl");
-    // The groups that OpenSSL prefers by itself, X25519 first, whatever this machine has set.
+    // Use OpenSSL's default key exchange groups (X25519 first), regardless of this machine's configuration.
     timer.env("OPENSSL_CONF", "/dev/null");
     timer.args([
         "s_time",
@@ -190,7 +193,8 @@ fn connections(port: u16, time: Duration) -> Result<f64> {
     line.split(' ').next().context("failed to parse the count")?.parse().with_context(|| line.to_owned())
 }
 
-/// How often `count` clients, each a thread with what it remembers, do something in this time.
+/// Calls `once` repeatedly for `time` on `count` threads, each with its own client state. Returns the total
+/// number of calls.
 fn together<C: Default>(
     count: usize,
     time: Duration,

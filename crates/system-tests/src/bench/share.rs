@@ -1,5 +1,5 @@
-//! What a share group reads, on one node and on three: by Apache Kafka's tool, as its users see it; and by members that take so little of
-//! the machine that the brokers are what is measured.
+//! Benchmarks share group consumption on one node and on three. Apache Kafka's tool shows what users see;
+//! Ottla's lightweight consumers make the brokers the bottleneck.
 
 use std::process::Command;
 use std::thread;
@@ -15,10 +15,10 @@ use crate::server::{Server, Site, System, children_cpu_seconds};
 
 const LIMIT: Duration = Duration::from_secs(900);
 const TOOL: &str = "kafka-share-consumer-perf-test";
-/// Members that cost little, together.
+/// The number of concurrent lightweight consumers.
 const LIGHT: &str = "3";
 
-/// All of it.
+/// Runs all share group benchmarks.
 pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
     let site = Site::fresh(&format!("bench-share-{system:?}").to_lowercase())?
         .with("share.coordinator.state.topic.replication.factor", "1")
@@ -37,7 +37,7 @@ pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()>
     nodes.no_panic()
 }
 
-/// The first pass is for brokers to compile what is used much.
+/// Benchmarks one target. The first pass warms up the JVM's JIT.
 fn on(target: &Target, load: &Load, figures: &mut Figures) -> Result<()> {
     let mut nowhere = Figures::quiet();
     for (records, figures) in [(load.scale.warm / 3, &mut nowhere), (load.scale.records / 3, figures)] {
@@ -46,7 +46,7 @@ fn on(target: &Target, load: &Load, figures: &mut Figures) -> Result<()> {
         read(target, load, &topic, records, theirs, "share group", figures)?;
         let mut light = System::Ottla.program(TOOL)?;
         light.args(["--threads", LIGHT]);
-        // The brokers have one core, and leave the others to their clients.
+        // Pin the brokers to one core, leaving the others to the clients.
         on_cores(target, 1)?;
         let read = read(target, load, &topic, records, light, "share group: native consumers", figures);
         on_cores(target, thread::available_parallelism()?.get())?;
@@ -55,7 +55,7 @@ fn on(target: &Target, load: &Load, figures: &mut Figures) -> Result<()> {
     Ok(())
 }
 
-/// A group of its own reads the topic to its end, and acknowledges everything.
+/// Consumes and acknowledges the whole topic with a new share group.
 fn read(
     target: &Target,
     load: &Load,
@@ -84,7 +84,7 @@ fn read(
     Ok(())
 }
 
-/// Has all threads of the brokers run on the first cores of the machine.
+/// Pins all broker threads to the first `count` cores.
 fn on_cores(target: &Target, count: usize) -> Result<()> {
     for pid in &target.pids {
         let mut command = Command::new("taskset");

@@ -1,4 +1,4 @@
-//! What a node takes to start and to be there: empty, and with many partitions.
+//! Measures startup time and idle resource usage, of an empty node and of one with many partitions.
 
 use std::thread;
 use std::time::Duration;
@@ -10,11 +10,12 @@ use super::load::{Load, Target};
 use super::report::Figures;
 use crate::server::{Server, Site, System, cpu_seconds, resident_mib};
 
-/// From the start of the process to its first answer, on a formatted directory; memory and processor time at rest.
+/// Measures the time from process start to the first response on a formatted directory, then idle memory and
+/// CPU usage.
 pub fn start(system: System, scale: Scale, figures: &mut Figures) -> Result<()> {
     let site = Site::fresh(&format!("bench-start-{system:?}").to_lowercase())?;
     let mut times = Vec::new();
-    // The first start also reads the program from the disk.
+    // The first start is discarded because it also loads the binary from disk.
     for _ in 0..4 {
         let server = Server::start(system, &site)?;
         times.push(server.ready.as_secs_f64() * 1000.0);
@@ -31,7 +32,7 @@ pub fn start(system: System, scale: Scale, figures: &mut Figures) -> Result<()> 
     server.stop().map(drop)
 }
 
-/// The same with many partitions that nobody uses.
+/// Measures startup time and memory with many idle partitions.
 pub fn partitions(system: System, load: &Load, scale: Scale, figures: &mut Figures) -> Result<()> {
     let site = Site::fresh(&format!("bench-partitions-{system:?}").to_lowercase())?;
     let server = Server::start_within(system, &site, Duration::from_secs(120))?;
@@ -57,7 +58,7 @@ pub fn partitions(system: System, load: &Load, scale: Scale, figures: &mut Figur
     Ok(())
 }
 
-/// The one in the middle.
+/// Returns the median.
 pub fn median(times: &[f64]) -> f64 {
     let mut sorted = times.to_vec();
     sorted.sort_by(f64::total_cmp);

@@ -1,11 +1,11 @@
-//! A run's figures as rows of `docs/results/tables.md`.
+//! Writes benchmark results as rows of `docs/results/tables.md`.
 
 use anyhow::Result;
 
 use super::report::{Report, shown};
 use crate::results;
 
-/// The table that a figure stands in, by its name.
+/// Returns the table for a result, based on its name.
 fn table(figure: &str) -> &'static str {
     match figure {
         f if f.contains(" partitions on three nodes: ") => "scale",
@@ -18,7 +18,7 @@ fn table(figure: &str) -> &'static str {
     }
 }
 
-/// Writes the report's figures into the page.
+/// Writes the report's results to the page.
 pub fn write(report: &Report) -> Result<()> {
     for row in report.rows() {
         let side = |value: Option<f64>| value.map_or(String::new(), cell);
@@ -32,7 +32,7 @@ pub fn write(report: &Report) -> Result<()> {
     Ok(())
 }
 
-/// 1234567 as 1,234,567 and 7.800 as 7.8.
+/// Formats 1234567 as 1,234,567 and 7.800 as 7.8.
 fn cell(value: f64) -> String {
     let number = shown(value);
     let number =
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_has_the_digits_that_say_something() {
+    fn cells_group_thousands_and_drop_trailing_zeros() {
         assert_eq!(
             [7.0, 999.0, 1000.0, 0.125, 7.80, 12345.6, -123.0].map(cell),
             ["7", "999", "1,000", "0.125", "7.8", "12,346", "-123"]

@@ -1,5 +1,5 @@
-//! Our tools beside Apache Kafka's on the same node: how long a short one takes, and how fast and at which cost the
-//! consumers read.
+//! Compares Ottla's command-line tools with Apache Kafka's against the same node: the run time of short
+//! commands, and the consumers' throughput and CPU time.
 
 use std::fs::{self, File};
 use std::process::{Command, Stdio};
@@ -14,10 +14,10 @@ use crate::process;
 use crate::server::{Server, Site, System, children_cpu_seconds};
 
 const LIMIT: Duration = Duration::from_secs(600);
-/// Topics that `kafka-topics --describe` has to show.
+/// The number of topics that `kafka-topics --describe` lists.
 const TOPICS: u32 = 10;
 
-/// Everything, on a node of ours: the faster one, so that it holds neither of them up.
+/// Runs all tool benchmarks against an Ottla node, the faster broker, so that it limits neither set of tools.
 pub fn measure(load: &Load, report: &mut Report) -> Result<()> {
     let server = Server::start(System::Ottla, &Site::fresh("bench-tools")?)?;
     let target = Target::one(&server);
@@ -44,10 +44,10 @@ fn tool(system: System, load: &Load, name: &str) -> Result<Command> {
     }
 }
 
-/// The wall time of `--help` and of one question to the node.
+/// Measures the wall time of `kafka-topics --help` and `--describe`.
 fn short(system: System, load: &Load, target: &Target, figures: &mut Figures) -> Result<()> {
     let describe = ["--bootstrap-server", &target.bootstrap, "--describe"];
-    // The first one also reads the program from the disk.
+    // The first round is discarded because it also loads the program from disk.
     let rounds = if system == System::Apache { 6 } else { 51 };
     for (name, words) in [("--help", &["--help"][..]), ("--describe", &describe)] {
         let mut times = Vec::new();
@@ -57,7 +57,7 @@ fn short(system: System, load: &Load, target: &Target, figures: &mut Figures) ->
             let start = Instant::now();
             let status = command.status()?;
             times.push(start.elapsed().as_secs_f64() * 1000.0);
-            // Apache's --help ends with 1.
+            // Apache Kafka's --help exits with status 1.
             ensure!(status.success() || name == "--help", "kafka-topics {name}: {status}");
         }
         figures.put(&format!("kafka-topics {name}: wall time"), "ms", median(&times[1..]));
@@ -65,7 +65,7 @@ fn short(system: System, load: &Load, target: &Target, figures: &mut Figures) ->
     Ok(())
 }
 
-/// `kafka-console-consumer` with its output thrown away: from its start to its end, as whoever types it waits for it.
+/// Measures `kafka-console-consumer` from start to exit, as a user experiences it, with its output discarded.
 fn console(system: System, load: &Load, target: &Target, topic: &str, figures: &mut Figures) -> Result<()> {
     let count = load.scale.records.to_string();
     let mut command = tool(system, load, "kafka-console-consumer")?;
@@ -79,7 +79,8 @@ fn console(system: System, load: &Load, target: &Target, topic: &str, figures: &
     Ok(())
 }
 
-/// `kafka-consumer-perf-test`: the rate is its own, without its start; the processor time is the whole process's.
+/// Measures `kafka-consumer-perf-test`. The rate is the tool's own and excludes startup; the CPU time covers
+/// the whole process.
 fn perf(system: System, load: &Load, target: &Target, topic: &str, figures: &mut Figures) -> Result<()> {
     let count = load.scale.records.to_string();
     let mut command = tool(system, load, "kafka-consumer-perf-test")?;
@@ -96,7 +97,7 @@ fn perf(system: System, load: &Load, target: &Target, topic: &str, figures: &mut
     Ok(())
 }
 
-/// How long it took, its processor time, and its standard error.
+/// Runs the command and returns its wall time, CPU time and standard error.
 fn run(command: &mut Command, stdout: Stdio) -> Result<(Duration, f64, String)> {
     let path = process::target().join("system-tests/bench-tools/said");
     command.stdin(Stdio::null()).stdout(stdout).stderr(File::create(&path)?);

@@ -1,5 +1,6 @@
-//! A node with TLS, logins and an authorizer beside one in plaintext: its memory while nothing happens, and what a produce costs
-//! it among 10,000 ACLs. The two take turns request by request, so that whatever else the machine does meets both.
+//! Compares a node with TLS, SASL and an authorizer to a plaintext node: idle memory, and CPU time per
+//! produce request with 10,000 ACLs. Requests alternate between the nodes, so background load affects both
+//! equally.
 
 use std::collections::HashMap;
 use std::ffi::OsString;
@@ -24,10 +25,10 @@ const TOPIC: &str = "guarded";
 const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 const CREATE_ACLS: i16 = 30;
 const ACLS: usize = 10_000;
-/// So many of them are about the topic.
+/// The number of ACLs that match the topic.
 const ABOUT: usize = 100;
 
-/// Both nodes; `stores` has the certificates.
+/// Benchmarks both nodes. `stores` is the directory with the certificates.
 pub fn measure(system: System, load: &Load, stores: &Path, figures: &mut Figures) -> Result<()> {
     let name = |kind: &str| format!("bench-security-{kind}-{system:?}").to_lowercase();
     let plain = Server::start(system, &Site::fresh(&name("plain"))?)?;
@@ -73,7 +74,7 @@ pub fn measure(system: System, load: &Load, stores: &Path, figures: &mut Figures
     guarded.kill()
 }
 
-/// What a node is resident with that has a topic, and has had one client; and what of that is its own.
+/// Returns the RSS and the private memory, in MiB, of a node that has one topic and has served one client.
 fn idle_mib(load: &Load, server: &Server, target: &Target) -> Result<[f64; 2]> {
     batch::create_topic(server.site.port, TOPIC, 1)?;
     load.tool_of(System::Ottla, target, "kafka-topics", &["--list"])?;
@@ -81,7 +82,7 @@ fn idle_mib(load: &Load, server: &Server, target: &Target) -> Result<[f64; 2]> {
     Ok([target.resident_mib()?, private_mib(server.pid())?])
 }
 
-/// Users who may write to a topic or to those with a prefix. The last one is ours.
+/// Creates Write ACLs on literal and prefixed topic names. The last one is for the benchmark's user.
 fn create_acls(port: u16) -> Result<()> {
     let mut stream = frame::connect(port, LIMIT)?;
     let numbers: Vec<usize> = (0..ACLS).rev().collect();
@@ -93,7 +94,8 @@ fn create_acls(port: u16) -> Result<()> {
             body.i8(2).string(&topic).i8(pattern).string(&user).string("*").i8(4).i8(3)
         });
         let answer = frame::ask(&mut stream, &frame::request(CREATE_ACLS, 1, 3, false, body), 3)?;
-        // The throttle time and the count; then for each no error, and a message that is null or empty.
+        // Skip the throttle time and the count. Each result must have error code 0 and a null or empty
+        // message.
         let results = answer.get(8..).context("truncated response")?;
         let is_made = results.len() == 4 * numbers.len() && results.chunks(4).all(|it| it[..2] == [0, 0]);
         ensure!(is_made, "CreateAcls: {}", String::from_utf8_lossy(&results[..results.len().min(200)]));
@@ -101,7 +103,7 @@ fn create_acls(port: u16) -> Result<()> {
     Ok(())
 }
 
-/// The microseconds that a produce costs each node.
+/// Returns each node's CPU time per produce request, in microseconds.
 fn produces(load: &Load, streams: &mut [TcpStream; 2], pids: [u32; 2]) -> Result<[f64; 2]> {
     let (short, full) = (produce_request(TOPIC, 1), produce_request(TOPIC, BATCH_RECORDS));
     let began = Instant::now();
@@ -117,7 +119,7 @@ fn produces(load: &Load, streams: &mut [TcpStream; 2], pids: [u32; 2]) -> Result
         Ok(())
     };
     let count = load.scale.records / BATCH_RECORDS as u64 / 2;
-    // For a JVM to compile what is used much.
+    // Warm up the JVM's JIT.
     by_turns(&short, count)?;
     by_turns(&full, count / 2)?;
     load.fill_cache()?;
@@ -130,19 +132,20 @@ fn produces(load: &Load, streams: &mut [TcpStream; 2], pids: [u32; 2]) -> Result
     Ok([each(0)?, each(1)?])
 }
 
-/// The partition's error code.
+/// Sends a produce request and returns the partition's error code.
 fn produce(stream: &mut TcpStream, request: &[u8]) -> Result<i16> {
     let at = 4 + 2 + TOPIC.len() + 4 + 4;
     let answer = frame::ask(stream, request, 21)?;
     Ok(i16::from_be_bytes(answer.get(at..at + 2).context("truncated response")?.try_into()?))
 }
 
-/// For how many nanoseconds each thread of a process has run: its ticks are too coarse for a few percent.
+/// Returns each thread's CPU time in nanoseconds. Clock ticks are too coarse to show a difference of a few
+/// percent.
 fn threads(pid: u32) -> Result<HashMap<OsString, u64>> {
     let mut all = HashMap::new();
     for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
         let thread = thread?;
-        // It may have ended meanwhile.
+        // The thread may have exited.
         let Ok(text) = fs::read_to_string(thread.path().join("schedstat")) else { continue };
         all.insert(thread.file_name(), text.split(' ').next().unwrap_or_default().parse()?);
     }

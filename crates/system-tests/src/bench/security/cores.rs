@@ -1,4 +1,4 @@
-//! Who runs on which cores.
+//! CPU affinity for brokers and clients.
 
 use std::ops::Range;
 use std::process::Command;
@@ -11,7 +11,7 @@ use crate::process;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Has all threads of these processes run on these cores, and whatever they start.
+/// Pins all threads of these processes, and any that they start, to these cores.
 fn hold(pids: &[u32], cores: Range<usize>) -> Result<()> {
     let cores = format!("{}-{}", cores.start, cores.end - 1);
     for pid in pids {
@@ -20,7 +20,7 @@ fn hold(pids: &[u32], cores: Range<usize>) -> Result<()> {
     Ok(())
 }
 
-/// While `clients` run the brokers have the first core, and this process, with the programs that it starts, the others.
+/// Runs `clients` with the brokers pinned to the first core, and this process and its children to the others.
 pub fn apart<T>(brokers: &[u32], clients: impl FnOnce() -> Result<T>) -> Result<T> {
     let (all, own) = (thread::available_parallelism()?.get(), [std::process::id()]);
     hold(brokers, 0..1)?;

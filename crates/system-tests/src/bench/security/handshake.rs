@@ -1,5 +1,6 @@
-//! The least that a client of TLS 1.3 has to do, so that the node is what is measured: OpenSSL's costs more than a server. It
-//! offers what Java and OpenSSL agree on, X25519 and AES-256-GCM, has no session to go on with, and believes every certificate.
+//! A minimal TLS 1.3 client handshake. OpenSSL's client uses more CPU than a server and would be the
+//! bottleneck. This one offers what Java and OpenSSL negotiate (X25519 and AES-256-GCM), never resumes a
+//! session and does not verify certificates.
 
 use anyhow::{Context as _, Result, ensure};
 use aws_lc_rs::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
@@ -12,20 +13,22 @@ use super::tunnel::{HANDSHAKE, Keys, Tunnel, Wire, failed};
 use crate::batch::take;
 use crate::frame::{self, API_VERSIONS, Bytes};
 
-/// Kinds of messages.
+/// Handshake message types.
 const HELLO: u8 = 1;
 const FINISHED: u8 = 20;
 const KEY_SHARE: i16 = 51;
 const ZEROS: [u8; SHA384_OUTPUT_LEN] = [0; SHA384_OUTPUT_LEN];
 
-/// A new connection, a whole handshake, and the answer to a first request, which shows that the node has taken it.
+/// Connects, performs a full handshake and waits for one response, which proves that the node accepted the
+/// handshake.
 pub fn shake(port: u16) -> Result<()> {
     let mut tunnel = connect(port, 8 * 1024)?;
     tunnel.send(&frame::request(API_VERSIONS, 0, 1, false, Bytes::new()))?;
     tunnel.receive(&mut Vec::new())
 }
 
-/// A connection that reads up to `piece_bytes` at a time. The handshake's last message leaves with the first request.
+/// Opens a connection that reads up to `piece_bytes` at a time. The Finished message is sent with the first
+/// request.
 pub fn connect(port: u16, piece_bytes: usize) -> Result<Tunnel> {
     let random = SystemRandom::new();
     let own = EphemeralPrivateKey::generate(&X25519, &random).map_err(failed)?;
@@ -54,7 +57,8 @@ pub fn connect(port: u16, piece_bytes: usize) -> Result<Tunnel> {
 
 fn hello(chance: [u8; 32], key: &[u8]) -> Vec<u8> {
     let share = [&[0, 36, 0, 29, 0, 32], key].concat();
-    // Versions, groups, signatures (ECDSA, RSA with PSS, RSA in certificates), that tickets are welcome, and the key.
+    // supported_versions, supported_groups, signature_algorithms (ECDSA, RSA-PSS, RSA for certificates),
+    // psk_key_exchange_modes (allows session tickets) and key_share.
     let extensions: [(i16, &[u8]); 5] = [
         (43, &[2, 3, 4]),
         (10, &[0, 2, 0, 29]),
@@ -64,7 +68,7 @@ fn hello(chance: [u8; 32], key: &[u8]) -> Vec<u8> {
     ];
     let all =
         extensions.iter().fold(Bytes::new(), |all, (kind, it)| all.i16(*kind).i16(it.len() as i16).raw(it)).0;
-    // No session, one suite, no compression.
+    // No session id, one cipher suite, no compression.
     let body = Bytes::new().raw(&[3, 3]).raw(&chance).raw(&[0, 0, 2, 0x13, 0x02, 1, 0]);
     message(HELLO, &body.i16(all.len() as i16).raw(&all).0)
 }
@@ -73,10 +77,11 @@ fn message(kind: u8, body: &[u8]) -> Vec<u8> {
     [&[kind], &(body.len() as u32).to_be_bytes()[1..], body].concat()
 }
 
-/// The server's key, in its hello.
+/// Returns the server's public key from its ServerHello.
 fn key_share(mut hello: &[u8]) -> Result<&[u8]> {
     let number = |rest: &mut &[u8]| take(rest, 2).map(|two| i16::from_be_bytes([two[0], two[1]]));
-    // Kind and length, version, chance, no session, suite, compression, the length of the extensions.
+    // Skip type and length, version, random, empty session id, cipher suite, compression and the extensions'
+    // length.
     take(&mut hello, 4 + 2 + 32 + 1 + 2 + 1 + 2)?;
     loop {
         let (kind, length) = (number(&mut hello)?, number(&mut hello)?);
@@ -87,7 +92,7 @@ fn key_share(mut hello: &[u8]) -> Result<&[u8]> {
     }
 }
 
-/// Whether the server's last message is among these, and whole.
+/// Returns whether `messages` contains the server's complete Finished message.
 fn is_finished(mut messages: &[u8]) -> bool {
     while let Some(([kind, a, b, c], rest)) = messages.split_first_chunk::<4>()
         && let Some(rest) = rest.get(u32::from_be_bytes([0, *a, *b, *c]) as usize..)
@@ -104,7 +109,7 @@ fn signed(key: &[u8], data: &[u8]) -> Vec<u8> {
     hmac::sign(&hmac::Key::new(hmac::HMAC_SHA384, key), data).as_ref().to_vec()
 }
 
-/// `HKDF-Expand-Label` of RFC 8446, for no more than one hash.
+/// Computes `HKDF-Expand-Label` of RFC 8446, for outputs no longer than one hash.
 fn expanded(secret: &[u8], label: &str, context: &[u8], length: usize) -> Vec<u8> {
     let info = Bytes::new().i16(length as i16).i8(6 + label.len() as i8).raw(b"tls13 ").raw(label.as_bytes());
     let mut bytes = signed(secret, &info.i8(context.len() as i8).raw(context).i8(1).0);
@@ -112,17 +117,17 @@ fn expanded(secret: &[u8], label: &str, context: &[u8], length: usize) -> Vec<u8
     bytes
 }
 
-/// Its `Derive-Secret`.
+/// Computes `Derive-Secret` of RFC 8446.
 fn derived(secret: &[u8], label: &str, messages: &[u8]) -> Vec<u8> {
     expanded(secret, label, digest(&SHA384, messages).as_ref(), ZEROS.len())
 }
 
-/// The secret of the next stage.
+/// Derives the secret for the next stage of the key schedule.
 fn next(secret: &[u8], input: &[u8]) -> Vec<u8> {
     signed(&derived(secret, "derived", &[]), input)
 }
 
-/// What seals or opens the records of one direction in one stage.
+/// Derives the traffic keys for one direction and stage.
 fn keys(secret: &[u8]) -> Result<Keys> {
     Keys::new(&expanded(secret, "key", &[], 32), &expanded(secret, "iv", &[], 12))
 }

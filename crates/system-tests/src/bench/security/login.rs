@@ -1,4 +1,4 @@
-//! Logins by a client that has hashed its password once, so that the node is what is measured.
+//! A SASL client that hashes its password only once, so that the broker is the bottleneck.
 
 use std::collections::HashMap;
 use std::net::TcpStream;
@@ -16,17 +16,18 @@ pub const MECHANISM: &str = "SCRAM-SHA-256";
 const SASL_HANDSHAKE: i16 = 17;
 const SASL_AUTHENTICATE: i16 = 36;
 
-/// Requests of a login: SaslHandshake, and SaslAuthenticate twice.
+/// The number of requests per authentication: one SaslHandshake and two SaslAuthenticate.
 pub const TURNS: usize = 3;
 
-/// A client that keeps the hash of its password, by the server's salt.
+/// A SCRAM client that caches its salted password for each salt.
 #[derive(Default)]
 pub struct User {
     hashed: HashMap<String, [u8; digest::SHA256_OUTPUT_LEN]>,
 }
 
 impl User {
-    /// The request of this turn of a login, for the answer before it; nothing once the user is in.
+    /// Returns the request for step `turn`, given the previous response, or `None` once authentication is
+    /// complete.
     pub fn next(&mut self, turn: usize, answer: &[u8]) -> Result<Option<Vec<u8>>> {
         let bare = || format!("n={USER},r=4vrh1zkl0mw7c9y2xq5e8bn3t");
         Ok(match turn {
@@ -41,7 +42,7 @@ impl User {
         })
     }
 
-    /// On a new connection with TLS.
+    /// Authenticates on a new TLS connection.
     pub fn log_in(&mut self, port: u16) -> Result<()> {
         let (mut tunnel, mut frame) = (handshake::connect(port, 8 * 1024)?, Vec::new());
         for turn in 0.. {
@@ -53,7 +54,7 @@ impl User {
         Ok(())
     }
 
-    /// The client's last message.
+    /// Returns the SCRAM client-final message.
     fn proof(&mut self, bare: &str, challenge: &str) -> Result<String> {
         let part = |name: &str| {
             let found = challenge.split(',').find_map(|part| part.strip_prefix(name));
@@ -83,7 +84,7 @@ fn signed(key: &[u8], data: &[u8]) -> hmac::Tag {
     hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), data)
 }
 
-/// Logs in by PLAIN.
+/// Authenticates with SASL/PLAIN.
 pub fn plain(stream: &mut TcpStream, password: &str) -> Result<()> {
     chosen(&frame::ask(stream, &choosing("PLAIN"), 1)?)?;
     heard(&frame::ask(stream, &saying(&format!("\0{USER}\0{password}")), 2)?).map(drop)
@@ -108,10 +109,10 @@ fn saying(message: &str) -> Vec<u8> {
     )
 }
 
-/// The server's message in its answer to SaslAuthenticate.
+/// Returns the server's SASL message from a SaslAuthenticate response.
 fn heard(answer: &[u8]) -> Result<String> {
     ensure!(answer.starts_with(&[0, 0]), "SaslAuthenticate: {}", String::from_utf8_lossy(answer));
-    // Behind the error code a message, which may be null or empty, and bytes behind their length.
+    // The error code is followed by a nullable error message and the length-prefixed SASL bytes.
     let message = answer.get(2..4).context("truncated response")?;
     let length = i16::from_be_bytes([message[0], message[1]]).max(0) as usize;
     let said = answer.get(8 + length..).context("truncated response")?;

@@ -1,5 +1,6 @@
-//! Short conversations on new connections, as fast as a server takes them. One thread that never sleeps has many under way, so that
-//! the server neither waits for it nor pays for waking it; and a loop that only echoes, for what the kernel takes of that.
+//! Runs short request sequences on new connections as fast as the server accepts them. One busy-polling
+//! thread keeps many in flight, so the server neither waits for the client nor pays for waking it. An echo
+//! server provides the baseline for the kernel's share of the cost.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, TcpStream};
@@ -13,20 +14,21 @@ use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
 use super::{LIMIT, cores};
 use crate::frame;
 
-/// Connections at a time: fewer than Apache Kafka lets wait to be accepted.
+/// The number of concurrent connections, below Apache Kafka's default listen backlog.
 const AT_ONCE: usize = 48;
-/// They come from so many addresses: the ports of one are used up in a second, and the search for a free one is then all there is
-/// to measure.
+/// The number of loopback source addresses. A single address runs out of ports within a second, and the
+/// search for a free port would then dominate the result.
 const ADDRESSES: u32 = 200;
 
-/// A connection, how many requests were sent on it, and what has come of the last one's answer.
+/// A connection, the number of requests sent on it, and the part of the current response received so far.
 struct Talk {
     stream: TcpStream,
     turn: usize,
     answer: Vec<u8>,
 }
 
-/// How many conversations end in this time. `next` has the request of a turn for the answer before it, or nothing at the end.
+/// Opens connections for `time` and returns how many sequences completed. `next` returns the request for a
+/// step, given the previous response, or `None` at the end.
 pub fn run(
     port: u16,
     time: Duration,
@@ -76,13 +78,13 @@ fn dial(from: Ipv4Addr, port: u16) -> io::Result<TcpStream> {
     Ok(socket.into())
 }
 
-/// The places of those that have something to say, the last one first.
+/// Returns the indexes of the readable sockets, in descending order.
 fn readable(mut sockets: Vec<PollFd<'_>>, patience: Option<&Timespec>) -> io::Result<Vec<usize>> {
     rustix::io::retry_on_intr(|| poll(&mut sockets, patience))?;
     Ok((0..sockets.len()).rev().filter(|at| !sockets[*at].revents().is_empty()).collect())
 }
 
-/// Conversations a second, of so many turns, with a process that does nothing but echo, on a broker's core.
+/// Returns the sequences of `turns` requests per second that an echo server achieves on the broker's core.
 pub fn bare(turns: usize, time: Duration) -> Result<f64> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let port = listener.local_addr()?.port();
@@ -97,7 +99,7 @@ pub fn bare(turns: usize, time: Duration) -> Result<f64> {
     Ok(count? / time.as_secs_f64())
 }
 
-/// That process: its standard input listens. It ends when nothing has come for long.
+/// Runs the echo server. Its standard input is the listening socket. It exits after a long idle period.
 pub fn echo() -> Result<()> {
     let listener = TcpListener::from(rustix::io::dup(io::stdin())?);
     listener.set_nonblocking(true)?;

@@ -1,4 +1,5 @@
-//! The records of TLS 1.3 for a client that is to cost less than a server: opened where they were read, sealed where they leave.
+//! The TLS 1.3 record layer of the minimal client. Records are encrypted and decrypted in place, so that the
+//! client costs less than a server.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -9,14 +10,14 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use super::LIMIT;
 use crate::frame;
 
-/// Kinds of records.
+/// Record content types.
 const CHANGE: u8 = 20;
 pub const HANDSHAKE: u8 = 22;
 const DATA: u8 = 23;
 const HEAD_BYTES: usize = 5;
 const CONTENTS_BYTES: usize = 16 * 1024;
 
-/// A connection on which hands are shaken.
+/// A TLS connection after the handshake.
 pub struct Tunnel {
     pub wire: Wire,
     pub to_server: Keys,
@@ -24,7 +25,7 @@ pub struct Tunnel {
 }
 
 impl Tunnel {
-    /// One request, by one call.
+    /// Sends one request with a single write.
     pub fn send(&mut self, request: &[u8]) -> Result<()> {
         for contents in request.chunks(CONTENTS_BYTES) {
             self.to_server.seal(DATA, contents, &mut self.wire)?;
@@ -32,14 +33,14 @@ impl Tunnel {
         self.wire.flush()
     }
 
-    /// Adds to `frames` until the first one of them is whole.
+    /// Appends received data to `frames` until its first frame is complete.
     pub fn receive(&mut self, frames: &mut Vec<u8>) -> Result<()> {
         while frames
             .first_chunk()
             .is_none_or(|length| frames.len() < 4 + u32::from_be_bytes(*length) as usize)
         {
             match self.from_server.open(&mut self.wire)? {
-                // A ticket.
+                // Ignore session tickets.
                 (HANDSHAKE, _) => {}
                 (kind, contents) => {
                     ensure!(kind == DATA, "TLS alert: {contents:?}");
@@ -51,11 +52,11 @@ impl Tunnel {
     }
 }
 
-/// A socket, with what was read of it and what is to be written.
+/// A socket with read and write buffers.
 pub struct Wire {
     socket: TcpStream,
     read: Vec<u8>,
-    /// Of `read`, what has come and was not taken.
+    /// The unconsumed bytes are `read[begin..end]`.
     begin: usize,
     end: usize,
     unsent: Vec<u8>,
@@ -67,7 +68,7 @@ impl Wire {
         Ok(Wire { socket, read: vec![0; piece_bytes], begin: 0, end: 0, unsent: Vec::new() })
     }
 
-    /// A record that is not sealed.
+    /// Sends an unencrypted record.
     pub fn send_plain(&mut self, kind: u8, contents: &[u8]) -> Result<()> {
         self.unsent.extend_from_slice(&head(kind, contents.len()));
         self.unsent.extend_from_slice(contents);
@@ -80,7 +81,7 @@ impl Wire {
         Ok(())
     }
 
-    /// The next record that means something, and its kind.
+    /// Returns the next record's type and contents, skipping ChangeCipherSpec.
     pub fn record(&mut self) -> Result<(u8, &mut [u8])> {
         loop {
             let head = self.take(HEAD_BYTES).context("no record")?;
@@ -93,7 +94,7 @@ impl Wire {
         }
     }
 
-    /// Where the next `count` bytes are.
+    /// Consumes the next `count` bytes and returns their position in the read buffer.
     fn take(&mut self, count: usize) -> Result<usize> {
         while self.end - self.begin < count {
             self.read.copy_within(self.begin..self.end, 0);
@@ -116,7 +117,7 @@ pub fn failed(_: aws_lc_rs::error::Unspecified) -> anyhow::Error {
     anyhow!("invalid TLS key or record")
 }
 
-/// What seals or opens the records of one direction in one stage.
+/// The traffic keys for one direction and stage.
 pub struct Keys {
     key: LessSafeKey,
     iv: [u8; 12],
@@ -136,7 +137,7 @@ impl Keys {
         Nonce::assume_unique_for_key(nonce)
     }
 
-    /// Adds a record to what the wire is to write.
+    /// Encrypts a record into the write buffer.
     pub fn seal(&mut self, kind: u8, contents: &[u8], Wire { unsent, .. }: &mut Wire) -> Result<()> {
         let (head, nonce) = (head(DATA, contents.len() + 1 + AES_256_GCM.tag_len()), self.nonce());
         unsent.extend_from_slice(&head);
@@ -148,12 +149,12 @@ impl Keys {
         Ok(())
     }
 
-    /// The kind of the next record, and what is in it.
+    /// Decrypts the next record and returns its content type and contents.
     pub fn open<'a>(&mut self, wire: &'a mut Wire) -> Result<(u8, &'a [u8])> {
         let ((kind, sealed), nonce) = (wire.record()?, self.nonce());
         let head = Aad::from(head(kind, sealed.len()));
         let opened = self.key.open_in_place(nonce, head, sealed).map_err(failed)?;
-        // Zeros may follow the kind.
+        // Zero padding may follow the content type.
         let end = opened.iter().rposition(|byte| *byte != 0).context("TLS record without a content type")?;
         Ok((opened[end], &opened[..end]))
     }
