@@ -36,7 +36,7 @@ impl Disk {
             return Some((
                 Health::Degraded,
                 format!(
-                    "broker {broker}: the disk of {dir} is full: {left}; delete topics, lower retention.ms, or make it larger"
+                    "broker {broker}: the disk of {dir} is full: {left}; delete topics, lower retention.ms, or enlarge the disk"
                 ),
             ));
         }

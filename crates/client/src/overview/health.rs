@@ -60,12 +60,8 @@ impl View {
         }
         for (trouble, health, what) in [
             (PartitionHealth::Offline, Health::Down, "without a leader"),
-            (
-                PartitionHealth::UnderMinIsr,
-                Health::Down,
-                "with fewer replicas in sync than min.insync.replicas",
-            ),
-            (PartitionHealth::UnderReplicated, Health::Degraded, "with a replica missing or behind"),
+            (PartitionHealth::UnderMinIsr, Health::Down, "with an ISR smaller than min.insync.replicas"),
+            (PartitionHealth::UnderReplicated, Health::Degraded, "under-replicated"),
         ] {
             let count = self.count(trouble);
             if count > 0 {
@@ -83,7 +79,7 @@ impl View {
         }
         for broker in self.brokers.iter().filter(|broker| broker.fenced) {
             let how = match self.state_of(broker) {
-                "down" => "does not answer",
+                "down" => "is not responding",
                 _ => "is fenced",
             };
             out.push((Health::Degraded, format!("broker {} ({}) {how}", broker.id, broker.address)));
@@ -93,13 +89,13 @@ impl View {
             let ids: Vec<String> = away.iter().map(ToString::to_string).collect();
             let (s, are) = if away.len() == 1 { ("", "is") } else { ("s", "are") };
             let (health, left) = match self.survives() {
-                None => (Health::Down, "has no majority, and nothing can be changed".to_owned()),
-                Some(0) => (Health::Degraded, "survives no further failure".to_owned()),
-                Some(1) => (Health::Degraded, "survives 1 further failure".to_owned()),
-                Some(more) => (Health::Degraded, format!("survives {more} further failures")),
+                None => (Health::Down, "has no majority, so metadata cannot be changed".to_owned()),
+                Some(0) => (Health::Degraded, "cannot tolerate another failure".to_owned()),
+                Some(1) => (Health::Degraded, "can tolerate 1 more failure".to_owned()),
+                Some(more) => (Health::Degraded, format!("can tolerate {more} more failures")),
             };
             let ids = ids.join(", ");
-            out.push((health, format!("controller{s} {ids} {are} away: the metadata quorum {left}")));
+            out.push((health, format!("controller{s} {ids} {are} unavailable: the metadata quorum {left}")));
         }
         out.sort_by_key(|(health, _)| std::cmp::Reverse(*health));
         out

@@ -280,12 +280,12 @@ fn no_quorum(response: &Result<DescribeQuorumResponse, ClusterError>) -> Option<
             response.error_code
         }
         Ok(response) => response.topics.first()?.partitions.first()?.error_code,
-        Err(error) => return Some(format!("no controller answers: {error}")),
+        Err(error) => return Some(format!("no controller responded: {error}")),
     };
     // An authorization failure says nothing about the quorum's health.
     (code != 0 && code != ErrorCode::ClusterAuthorizationFailed.code()).then(|| {
         let name = ErrorCode::from_i16(code).map_or("an unknown error", ErrorCode::name);
-        format!("no controller answers: {name}")
+        format!("no controller responded: {name}")
     })
 }
 

@@ -71,13 +71,15 @@ fn the_quorum_survives_what_its_living_voters_survive() {
     // One voter is unresponsive.
     view.quorum = Some(quorum(vec![member(1, 100_000), member(2, 99_600), member(3, 90_000)]));
     assert_eq!((view.survives(), view.voters_away()), (Some(0), vec![3]));
-    let what = "controller 3 is away: the metadata quorum survives no further failure".to_owned();
+    let what = "controller 3 is unavailable: the metadata quorum cannot tolerate another failure".to_owned();
     assert_eq!(view.problems(), [(Health::Degraded, what)]);
     // Two are unresponsive, and the leader has not resigned yet.
     view.quorum = Some(quorum(vec![member(1, 100_000), member(2, 95_000), member(3, 90_000)]));
     assert_eq!((view.survives(), view.health()), (None, Health::Down));
     assert!(
-        view.problems()[0].1.starts_with("controllers 2, 3 are away: the metadata quorum has no majority")
+        view.problems()[0]
+            .1
+            .starts_with("controllers 2, 3 are unavailable: the metadata quorum has no majority")
     );
     // Five voters. A voter whose broker is fenced counts as unavailable immediately.
     let five = (1..=5).map(|id| member(id, 100_000));
@@ -94,14 +96,14 @@ fn suspect_brokers_are_probed() {
     let member = |id, caught_up_ms| Member { id, votes: false, lag: 0, caught_up_ms };
     let members = vec![member(1, 100_000), member(2, 99_500), member(3, 98_000)];
     let mut view = view(1, &[1, 2, 3], "1", false);
-    assert_eq!(view.suspects(), Vec::<i32>::new(), "not of a cluster that tells nothing of its quorum");
+    assert_eq!(view.suspects(), Vec::<i32>::new(), "no suspects without quorum information");
     view.quorum = Some(Quorum { leader: 1, epoch: 2, high_watermark: 9, members });
     assert_eq!(view.suspects(), [3]);
     let quorum = view.quorum.take();
     view = View { quorum, ..self::view(1, &[1, 3], "1", false) };
-    assert_eq!(view.suspects(), [2, 3], "out of sync in all it has");
+    assert_eq!(view.suspects(), [2, 3], "out of the ISR of all its partitions");
     view = View { no_quorum: Some("no controller".to_owned()), ..self::view(1, &[1, 2, 3], "1", true) };
-    assert_eq!(view.suspects(), [1, 2], "nobody vouches for them; the third is fenced");
+    assert_eq!(view.suspects(), [1, 2], "no active controller; broker 3 is already fenced");
 }
 
 #[test]
@@ -111,19 +113,22 @@ fn what_a_dead_broker_leads_is_not_served() {
     assert_eq!(
         self::view(1, &[1, 2, 3], "3", true).count(PartitionHealth::UnderMinIsr),
         1,
-        "nor is it in sync"
+        "a fenced broker does not count as in sync"
     );
     assert_eq!(view.state_of(&view.brokers[2]), "fenced");
     view.no_quorum = Some("no controller".to_owned());
     assert_eq!(view.state_of(&view.brokers[2]), "down");
-    assert!(view.problems().iter().any(|(_, what)| what == "broker 3 (h:9093) does not answer"));
+    assert!(view.problems().iter().any(|(_, what)| what == "broker 3 (h:9093) is not responding"));
 }
 
 #[test]
 fn a_cluster_without_a_controller_is_down_and_says_which_is_missing() {
     let gone = "no controller: 1@h:9093 unreachable since 2026-11-21 14:39:07 UTC (connection refused)";
     let mut response = DescribeQuorumResponse { error_code: 7, ..Default::default() };
-    assert_eq!(no_quorum(&Ok(response.clone())).as_deref(), Some("no controller answers: REQUEST_TIMED_OUT"));
+    assert_eq!(
+        no_quorum(&Ok(response.clone())).as_deref(),
+        Some("no controller responded: REQUEST_TIMED_OUT")
+    );
     response.error_message = Some(gone.to_owned());
     let mut view = view(1, &[1, 2, 3], "1", false);
     view.no_quorum = no_quorum(&Ok(response));
@@ -136,5 +141,5 @@ fn replicas_are_counted_per_broker() {
     let view = view(1, &[1, 2], "1", false);
     let carried: Vec<_> = view.brokers.iter().map(|b| (b.leads, b.replicas, b.behind)).collect();
     assert_eq!(carried, [(1, 1, 0), (0, 1, 0), (0, 1, 1)]);
-    assert_eq!(view.problems()[0].1, "1 partition with a replica missing or behind: t-0");
+    assert_eq!(view.problems()[0].1, "1 partition under-replicated: t-0");
 }
