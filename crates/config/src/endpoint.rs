@@ -62,7 +62,7 @@ impl SecurityProtocol {
 pub struct Listener {
     /// The normalized (upper-case) name.
     pub name: String,
-    /// The host as written; `None` where it was left out: all interfaces for a listener, and for an
+    /// The host as written; `None` if omitted, which means all interfaces for a listener, and for an
     /// advertised address the name of this machine.
     pub host: Option<String>,
     /// The port; 0 lets the system choose.

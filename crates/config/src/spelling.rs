@@ -100,7 +100,7 @@ pub fn unmeant_directory(dir: &str) -> Option<String> {
     } else if [":/", ";/", " /", "\u{ff0c}/", "\u{3001}/"].iter().any(|between| dir.contains(between)) {
         "several directories are separated by commas"
     } else {
-        // Dashes and wide letters may well stand in a name.
+        // Dashes and wide letters are legitimate in a name.
         let is_name = |letter: char| {
             !letter.is_ascii() && plain(letter).is_some_and(|plain| plain != ' ' && !QUOTES.contains(&plain))
         };

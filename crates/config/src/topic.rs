@@ -334,7 +334,7 @@ pub fn validate_topic(
     Ok(config)
 }
 
-/// The typed default of every topic key on a node, by name; keys without a default are left out.
+/// The typed default of every topic key on a node, by name; keys without a default are omitted.
 #[must_use]
 pub fn topic_defaults(settings: &Settings) -> BTreeMap<&'static str, Value> {
     topic_keys()

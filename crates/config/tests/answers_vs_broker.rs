@@ -343,7 +343,7 @@ fn described_line(described: &ConfigEntry) -> String {
     .join("\t")
 }
 
-/// The answer of CreateTopics has no types and no synonyms.
+/// The CreateTopics response has no types and no synonyms.
 fn effective_line(effective: &EffectiveConfig) -> String {
     let sensitive = effective.is_sensitive.to_string();
     let value = or_null(effective.value.as_ref());

@@ -280,7 +280,7 @@ fn a_topic_is_described_with_where_its_values_come_from() {
     configs.set_dynamic(&map(&[("log.cleanup.policy", "compact")]), &Overrides::new());
     let own = map(&[("retention.bytes", " 5 "), ("internal.segment.bytes", "9")]);
     let described = configs.describe_topic(&own);
-    // What kafka-topics.sh --describe shows: everything that is no default.
+    // kafka-topics.sh --describe shows every value that is not a default.
     let shown: Vec<String> = described
         .iter()
         .filter(|one| one.source != Source::Default)
@@ -301,7 +301,7 @@ fn a_topic_is_described_with_where_its_values_come_from() {
     assert_eq!(find(&described, "segment.bytes").source, Source::File);
     assert!(configs.describe_topic(&Overrides::new()).iter().all(|one| one.name != "internal.segment.bytes"));
 
-    // The answer of CreateTopics counts hours of the file as the file's.
+    // CreateTopics reports a value set in hours in the properties file as a static broker config.
     let effective =
         effective_topic(configs.file(), &own, &Overrides::new(), &map(&[("log.roll.hours", "2")]));
     let of = |name: &str| {

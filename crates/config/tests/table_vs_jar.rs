@@ -1,5 +1,5 @@
 //! The table against Apache Kafka's own definitions, and the parser against `java.util.Properties`. Both need a
-//! JDK, so they only run when asked for:
+//! JDK, so they only run on request:
 //!
 //! `KAFKA_LIBS=<directory of Kafka's jars> cargo test -p ottla-config --test table_vs_jar -- --ignored`
 

@@ -230,7 +230,7 @@ fn a_placeholder_for_the_node_id_is_named_with_its_line() {
     );
 }
 
-/// What is left of ZooKeeper is ignored, `node.id=0` is legal.
+/// Leftover ZooKeeper keys are ignored, and `node.id=0` is valid.
 #[test]
 fn zookeeper_keys_beside_kraft_keys_are_ignored() {
     let text = edited(

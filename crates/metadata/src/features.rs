@@ -210,7 +210,7 @@ impl LevelRange {
     /// The range of a node that does not know a feature: only level 0 (disabled).
     pub const DISABLED: LevelRange = LevelRange { min: 0, max: 0 };
 
-    /// True when `level` lies in the range.
+    /// Returns whether `level` is in the range.
     pub fn contains(self, level: i16) -> bool {
         (self.min..=self.max).contains(&level)
     }

@@ -231,7 +231,7 @@ fn unclean_elections_happen_only_where_allowed() {
     let decision = cluster.controller.view().elect_unclean_leaders();
     assert!(decision.records.is_empty(), "nobody is left to elect");
     cluster.check();
-    // All partitions at once: only those that need an election are reported.
+    // When all partitions are requested, only those that need an election are reported.
     assert!(cluster.alive(1));
     let request = ElectLeadersRequest { election_type: 1, topic_partitions: None, ..Default::default() };
     let decision = cluster.controller.view().elect_leaders(&request);
@@ -481,7 +481,7 @@ fn a_failed_directory_takes_only_its_own_partitions_down() {
     let before = cluster.log.len();
     cluster.heartbeat(&heartbeat);
     assert_eq!(cluster.log.len(), before, "reported again, written once");
-    // A replica found in a directory that is offline leaves at once.
+    // A replica reported in an offline directory leaves the ISR immediately.
     assert_eq!(assign(&mut cluster, "b", 1), (0, 0));
     assert_eq!(cluster.state("b"), (Some(2), vec![2], vec![]));
     cluster.check();

@@ -158,7 +158,7 @@ impl Dirs {
 /// `controller.quorum.*`
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quorum {
-    /// `controller.quorum.voters`: the fixed voters; empty where the voters live in the metadata log.
+    /// `controller.quorum.voters`: the voters of a static quorum; empty for a dynamic quorum.
     pub voters: Vec<Voter>,
     /// `controller.quorum.bootstrap.servers`
     pub bootstrap_servers: Vec<HostPort>,

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::image::Topic;
 
-/// The first request version that can be answered with TOPIC_DELETION_DISABLED.
+/// The first request version that supports the error TOPIC_DELETION_DISABLED.
 const KNOWS_DELETION_DISABLED: i16 = 3;
 
 /// The results and records collected so far.

@@ -191,7 +191,7 @@ pub struct EffectiveConfig {
     pub name: String,
     /// The value; withheld by the controller if it is sensitive.
     pub value: Option<String>,
-    /// Where it comes from, as in DescribeConfigs: 1 topic, 2 broker, 3 all brokers, 4 the node's file, 5 default.
+    /// The config source, as in DescribeConfigs: 1 topic, 2 broker, 3 all brokers, 4 properties file, 5 default.
     pub source: i8,
     /// Whether the value must not be shown.
     pub is_sensitive: bool,

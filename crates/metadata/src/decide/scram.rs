@@ -16,7 +16,7 @@ use ottla_protocol::metadata_records::user_scram_credential_record::UserScramCre
 
 use super::{ApiError, Decision, Record, View, outcome};
 
-/// Fewest and most rounds of the password hash, for both mechanisms (RFC 5802 asks for 4096).
+/// The minimum and maximum iteration count for both mechanisms (RFC 5802 recommends at least 4096).
 const ITERATIONS: std::ops::RangeInclusive<i32> = 4_096..=16_384;
 
 /// The keys that the server stores for a salted password.

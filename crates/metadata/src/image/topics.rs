@@ -140,7 +140,7 @@ impl Topics {
     }
 }
 
-/// Whether a name has characters that metric names cannot tell apart.
+/// Returns whether a name has characters that collide in metric names.
 pub fn has_collision_chars(name: &str) -> bool {
     name.contains(['.', '_'])
 }

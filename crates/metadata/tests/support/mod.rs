@@ -365,7 +365,7 @@ pub fn topic(name: &str, partitions: i32, replicas: i16) -> CreatableTopic {
     }
 }
 
-/// Every record can be written in the version the decision says and comes back the same.
+/// Checks that every record round-trips in the version that the decision specifies.
 pub fn check_versions(records: &[Record]) {
     for (record, version) in records {
         let framed = record.encode_framed(*version).expect("a decided record can be written");

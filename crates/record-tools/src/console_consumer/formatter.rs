@@ -7,7 +7,7 @@ use super::deserializer::Deserializer;
 use crate::record_json::{self, CoordinatorError, Family, Json};
 use crate::runtime;
 
-/// How records are printed.
+/// The output format for records.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Formatter {
     /// Fields with separators.

@@ -28,7 +28,7 @@ pub fn run(args: &[OsString]) -> ExitCode {
     runtime::tool("kafka-console-producer", args, produce)
 }
 
-/// Bytes read at once.
+/// The read buffer size in bytes.
 const CHUNK: usize = 128 * 1024;
 /// The number of pending records at which completed ones are collected.
 const MANY: usize = 1024;

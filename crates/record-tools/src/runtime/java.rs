@@ -73,7 +73,7 @@ mod tests {
             "segment.bytes",
             "segment.ms",
         ];
-        // What Java 17 prints for maps of all of them, and of the first five.
+        // Java 17's output for a map of all the keys, and of the first five.
         assert_eq!(
             hash_order(keys.clone(), |key| key).join(" "),
             "compression.type file.delete.delay.ms max.message.bytes min.insync.replicas preallocate \
@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn a_map_made_to_measure_is_smaller() {
         let keys = vec!["producer_byte_rate", "consumer_byte_rate"];
-        // What Java 17 prints for new HashMap(2) of them.
+        // Java 17's output for these keys in a new HashMap(2).
         assert_eq!(sized_hash_order(keys, |key| key), ["consumer_byte_rate", "producer_byte_rate"]);
     }
 
