@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_more_than_so_much_is_decoded_ahead() {
+    fn decoding_ahead_is_bounded() {
         const MOST: usize = 1 << 10;
         let backlog = Arc::new(Backlog::new(MOST));
         let woken = Arc::<AtomicUsize>::default();

@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_that_has_read_nothing_has_no_snapshot() {
+    fn empty_image_has_no_snapshot() {
         let mut image = Image::default();
         image.provenance.offset = -1;
         assert_eq!(snapshot_id(&image), None);

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn setting_again_moves_and_equal_deadlines_keep_their_order() {
+    fn rescheduling_moves_a_timer_and_equal_deadlines_keep_their_order() {
         let mut timers = Timers::default();
         timers.set("b", 10);
         timers.set("a", 10);

@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_append_takes_only_its_own_value_away() {
+    fn failed_append_rolls_back_only_its_own_offset() {
         let mut offsets = Offsets::default();
         offsets.put(at(0), Some(value(1, 0)));
         offsets.issue(10, &at(0), Some(value(2, -1)));

@@ -100,7 +100,7 @@ impl Run {
 }
 
 #[test]
-fn the_same_conversation_writes_the_same_bytes() {
+fn same_requests_write_the_same_bytes_as_kafka() {
     let mut shard = Shard::new(Config { initial_rebalance_delay_ms: 0, ..Config::default() });
     shard.loaded(1_795_230_956_000);
     let mut run = Run { shard, written: Vec::new() };

@@ -373,7 +373,7 @@ fn groups_of_every_record_version_are_read() {
 }
 
 #[test]
-fn a_tombstone_ends_a_group_and_a_later_record_begins_it_anew() {
+fn tombstone_deletes_a_group_and_a_later_record_recreates_it() {
     let mut reader = Reader::new();
     let tombstone = record(2, &GroupMetadataKey { group: "g".into() }, 3, None::<&GroupMetadataValue>);
     reader.read(&classic(3, [None, None]));

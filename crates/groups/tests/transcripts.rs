@@ -415,7 +415,7 @@ fn replayed(text: &str) -> String {
 }
 
 #[test]
-fn transcripts_are_as_written() {
+fn transcripts_match_the_golden_files() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts");
     let mut files: Vec<_> = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn ends_of_epochs() {
+    fn end_offsets_of_epochs() {
         let e = epochs(&[(2, 10), (4, 20), (7, 35)]);
         let cases = [(7, Some((7, 50))), (4, Some((4, 35))), (5, Some((4, 35))), (2, Some((2, 20)))];
         for (epoch, expected) in cases {

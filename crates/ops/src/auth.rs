@@ -429,7 +429,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_as_http_has_them() {
+    fn bearer_tokens_are_parsed() {
         assert_eq!(credentials("bearer  a-1.b_2.c="), Some(Credentials::Token("a-1.b_2.c=".to_owned())));
         for wrong in ["Bearer", "Bearer ", "Bearer a b", "Bearer a\"b", "Bearer a\x01k=v", "Token a"] {
             assert_eq!(credentials(wrong), None, "{wrong}");
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_passwords_as_http_has_them() {
+    fn basic_credentials_are_parsed() {
         let pair = |user: &str, password: &str| Some((user.to_owned(), password.to_owned()));
         assert_eq!(basic("Basic YWxpY2U6YTpi"), pair("alice", "a:b"));
         assert_eq!(basic("basic w6Q6w7Y="), pair("ä", "ö"));

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn only_names_of_the_node_are_answered() {
+    fn only_the_nodes_own_host_names_are_accepted() {
         for own in [
             "localhost",
             "localhost:8781",
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn one_host_is_needed_and_the_target_may_not_say_another() {
+    fn exactly_one_host_is_required_and_the_target_must_match_it() {
         assert_eq!(check_request("GET", "/", &[]), Err(400));
         assert_eq!(check_request("GET", "/", &[("host", "localhost"), ("host", "evil.example")]), Err(400));
         assert_eq!(check_request("GET", "http://localhost/", &[("host", "localhost")]), Ok(()));
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_else_is_written() {
+    fn other_routes_are_read_only() {
         for method in ["POST", "PUT", "DELETE", "OPTIONS", "PATCH"] {
             assert_eq!(check_request(method, "/livez", &[]), Err(405), "{method}");
         }

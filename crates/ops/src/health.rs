@@ -89,7 +89,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_node_is_ready_unless_something_is_in_its_way() {
+    fn node_is_ready_unless_a_condition_blocks_it() {
         let mut at = standing();
         assert_eq!(ready(&at), (StatusCode::OK, "ready\n".to_owned()));
         at.notices.push("2 controllers tolerate no failure; use 1 or 3".to_owned());

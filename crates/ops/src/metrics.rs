@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn open_metrics_has_an_end_and_families_without_endings() {
+    fn open_metrics_ends_with_eof_and_family_names_have_no_suffix() {
         let text = page(Format::OpenMetrics);
         assert!(text.contains("# TYPE in counter\nin_total{"), "{text}");
         assert!(text.ends_with("\n# EOF\n"), "{text}");
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scraper_gets_what_it_asks_for() {
+    fn scraper_gets_the_requested_format() {
         let wanted = |accept: &str| {
             let mut headers = HeaderMap::new();
             headers.insert(ACCEPT, accept.parse().expect("a value"));

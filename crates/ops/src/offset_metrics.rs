@@ -297,7 +297,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn groups_are_told_by_partition_and_by_topic() {
+    fn group_metrics_are_reported_by_partition_and_by_topic() {
         let mut all = BTreeMap::new();
         survey().emit(&mut |sample| {
             let labels: Vec<_> = sample.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();

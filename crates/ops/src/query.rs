@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_refused() {
+    fn invalid_text_is_rejected() {
         for wrong in ["/%", "/%2", "/%zz", "/%ff"] {
             assert_eq!(Target::read(wrong, None), None, "{wrong}");
         }

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_told_to_clients() {
+    fn advertised_version_ranges() {
         assert_eq!(ApiKey::Produce.info().advertised(Listener::Broker, false), (0, 13));
         assert!(!ApiKey::Produce.info().serves(2, false));
         assert_eq!(ApiKey::InitProducerId.info().advertised(Listener::Broker, false), (0, 5));

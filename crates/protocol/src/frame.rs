@@ -132,7 +132,7 @@ mod tests {
     use crate::messages::{ApiVersionsResponse, MetadataResponse};
 
     #[test]
-    fn heads_go_round() {
+    fn headers_round_trip() {
         for (api, version) in [(ApiKey::Metadata, 0), (ApiKey::Metadata, 12), (ApiKey::OffsetDelete, 0)] {
             let head = RequestHead { api, version, correlation_id: 7, client_id: Some("c") };
             let mut bytes = Vec::new();
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_api_versions_still_has_a_head() {
+    fn header_of_an_unknown_api_versions_version_is_parsed() {
         let (head, body) = RequestHead::read(&[0, 18, 0, 99, 0, 0, 0, 5, 1, 2, 3]).unwrap();
         assert_eq!((head.version, head.correlation_id, body), (99, 5, &[][..]));
         assert!(matches!(

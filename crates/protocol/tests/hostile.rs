@@ -62,7 +62,7 @@ fn places(n: usize) -> impl Iterator<Item = usize> {
 }
 
 #[test]
-fn every_truncation_is_refused() {
+fn every_truncation_is_rejected() {
     let mut cut = 0;
     each_value(3, |message, entry, version, value| {
         for end in places(value.len()) {
@@ -79,7 +79,7 @@ fn every_truncation_is_refused() {
 
 /// Overwrites each position with an oversized length: 16-bit, 32-bit and varint.
 #[test]
-fn lying_lengths_never_cost_more_than_they_carry() {
+fn forged_lengths_cause_no_large_allocation() {
     let mut lies = 0;
     each_value(3, |message, entry, version, value| {
         for at in places(value.len()) {
@@ -170,7 +170,7 @@ fn noise_in_front_of_a_request_or_a_metadata_record_never_panics() {
 
 /// Tiny inputs that declare gigabytes.
 #[test]
-fn bombs_cost_nothing() {
+fn allocation_bombs_are_cheap() {
     let find = |name: &str| MESSAGES.iter().find(|entry| entry.name == name).expect("a message of that name");
     let bombs: [(&str, i16, &[u8]); 6] = [
         ("MetadataRequest", 12, &[0xff, 0xff, 0xff, 0xff, 0x0f]),

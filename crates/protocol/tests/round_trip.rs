@@ -9,7 +9,7 @@ use ottla_protocol::wire::{Message as _, View as _};
 use support::{each_value, generate, hex, messages};
 
 #[test]
-fn values_come_back_byte_for_byte() {
+fn values_round_trip_byte_for_byte() {
     let mut values = 0;
     each_value(20, |message, entry, version, value| {
         let again = (entry.recode)(value, version)
@@ -35,7 +35,7 @@ fn every_request_has_a_view_that_reads_the_same_values() {
 }
 
 #[test]
-fn other_versions_are_refused() {
+fn unsupported_versions_are_rejected() {
     for (message, entry) in messages() {
         for version in [message.versions.min - 1, message.versions.max + 1, -1, i16::MAX, i16::MIN] {
             let error = (entry.recode)(&[], version).expect_err(&message.name).to_string();
@@ -47,7 +47,7 @@ fn other_versions_are_refused() {
 /// KIP-482: unknown tags are skipped. The last byte of a flexible message is its tag count, zero here, so the
 /// test can append tags there.
 #[test]
-fn tags_of_the_future_are_skipped() {
+fn unknown_tagged_fields_are_skipped() {
     let mut checked = 0;
     for (message, entry) in messages() {
         for version in message.versions.min..=message.versions.max {
@@ -77,7 +77,7 @@ fn tags_of_the_future_are_skipped() {
 }
 
 #[test]
-fn trailing_bytes_are_refused() {
+fn trailing_bytes_are_rejected() {
     each_value(2, |message, entry, version, value| {
         let longer = [value, &[0]].concat();
         let error = (entry.recode)(&longer, version).expect_err(&message.name).to_string();

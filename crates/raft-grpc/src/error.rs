@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_are_the_same_at_the_other_end() {
+    fn errors_round_trip_through_a_grpc_status() {
         for error in [
             Error::Busy,
             Error::TooLarge { size: 7, limit: 5 },

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn truncation_takes_changes_back() {
+    fn truncation_reverts_voter_changes() {
         let mut history = History::default();
         history.add(-1, 'a');
         history.add(4, 'b');

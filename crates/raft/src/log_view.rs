@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn epochs_from_before_the_snapshot_that_the_log_starts_behind_are_forgotten() {
+    fn epochs_before_the_log_start_snapshot_are_dropped() {
         let id = SnapshotId { epoch: 3, end_offset: 42 };
         let empty = LogView::new(42, 42, vec![(1, 42)], [(id, 7)]);
         assert_eq!((empty.last_epoch(), empty.epochs()), (3, &[][..]));

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn the_watermark_stands_on_a_majority() {
+    fn high_watermark_needs_a_majority() {
         assert_eq!(at(&[Some(7)]), Some(7));
         assert_eq!(at(&[Some(7), Some(3)]), Some(3));
         assert_eq!(at(&[Some(7), None]), None);
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn caught_up_is_judged_by_the_previous_fetch_too() {
+    fn caught_up_time_also_considers_the_previous_fetch() {
         let key = ReplicaKey { id: 2, directory: None };
         let mut replica = Progress::unknown(key, Endpoints::empty());
         replica.fetched(10, 5, 8);

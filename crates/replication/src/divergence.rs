@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_longer_epoch_or_one_the_leader_has_not_diverges() {
+    fn longer_or_unknown_epoch_diverges() {
         assert_eq!(compare(12, Some(1)), Ends::Diverging(EpochEnd { epoch: 1, end_offset: 10 }));
         assert_eq!(compare(9, Some(2)), Ends::Diverging(EpochEnd { epoch: 1, end_offset: 10 }));
         assert_eq!(compare(21, Some(3)), Ends::Diverging(EpochEnd { epoch: 3, end_offset: 20 }));

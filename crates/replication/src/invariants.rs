@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "REPLICATION-2: ")]
-    fn a_watermark_behind_the_log_end_panics() {
+    fn watermark_past_the_log_end_panics() {
         watermark_is_inside(0, 5, 4);
     }
 

@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn elements_go_round() {
+    fn elements_round_trip() {
         for length in [0, 1, 127, 128, 255, 256, 70_000] {
             let body = vec![7; length];
             let written = element(tag::OCTET_STRING, &[&body]);

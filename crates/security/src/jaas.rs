@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn options_as_people_write_them() {
+    fn common_option_spellings_are_parsed() {
         let read =
             entry("username=admin password='a b'\n user_bob=\"b\\\"ob\" \"user_a@b\"=\"x\\\\y\"; // end")
                 .unwrap();
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn complaints_are_those_of_kafka() {
+    fn error_messages_match_kafka() {
         assert_eq!(Entry::parse(" "), Err(JaasError::Module));
         assert_eq!(Entry::parse("a.B username=x;"), Err(JaasError::Flag));
         assert_eq!(entry("password=1abc;"), Err(JaasError::Value("password".into())));
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_says_what_an_entry_has() {
+    fn inline_config_is_parsed_like_a_file_entry() {
         let read = entry("username=\"a\\\"b\\\\\" password='x\\ny' \"user_a@b\"=\"${file:/a:b}\";").unwrap();
         assert_eq!(read.option("password"), Some("x\ny"));
         assert_eq!(Entry::parse(&read.line()), Ok(read));

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_principal_is_its_text() {
+    fn principal_round_trips_through_text() {
         let alice = Principal::user("CN=Alice,O=Acme");
         assert_eq!((alice.kind(), alice.name()), ("User", "CN=Alice,O=Acme"));
         assert_eq!(alice.to_string(), "User:CN=Alice,O=Acme");

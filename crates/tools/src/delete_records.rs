@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_are_read_and_refused_as_kafka_does() {
+    fn offset_files_are_parsed_and_rejected_like_kafka() {
         let good = r#"{"partitions": [{"topic": "t", "partition": 1, "offset": -1}], "version": 1}"#;
         assert_eq!(offsets(good).expect("good")[&TopicPartition::new("t", 1)], -1);
         let error = |text: &str| offsets(text).expect_err(text).err;

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_pass_what_kafka_passes() {
+    fn filters_match_kafka() {
         let connect = group("c", "Classic", "connect");
         let simple = group("s", "Classic", "");
         let share = group("h", "Share", "share");

@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_read_and_their_faults_named() {
+    fn files_are_parsed_and_errors_reported() {
         let read = |text: &str| from_json(text, "f.json");
         let partitions = read(r#"{"partitions":[{"topic":"t","partition":1}]}"#).expect("a good file");
         assert_eq!(partitions, [TopicPartition::new("t", 1)]);

@@ -520,7 +520,7 @@ mod tests {
     }
 
     #[test]
-    fn plans_are_read_or_refused_with_their_line() {
+    fn plans_are_parsed_or_rejected_with_the_line_number() {
         let read = from_csv("t,0,5\nt,1,7\n").expect("a plan");
         assert_eq!(read, Offsets::from([(at(0), 5), (at(1), 7)]));
         assert_eq!(from_csv("t,0,5,\r\nt,1,7,\r\n,,\r\n").expect("a spreadsheet's"), read);
@@ -530,7 +530,7 @@ mod tests {
     }
 
     #[test]
-    fn one_way_to_choose_offsets() {
+    fn reset_scenarios_are_mutually_exclusive() {
         let refused = |line: &str| {
             let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
             let stop = application_reset(&args, &mut Out::new_for_test()).expect_err("refused");

@@ -187,7 +187,7 @@ mod tests {
 
     /// Builds a long valid history with many concurrent operations, then corrupts one result.
     #[test]
-    fn one_wrong_answer_among_thousands_is_found() {
+    fn one_wrong_response_among_thousands_is_found() {
         let (mut events, mut value) = (Vec::new(), 0);
         for i in 0..4_000u64 {
             let operation = match i % 3 {

@@ -224,7 +224,7 @@ fn stale_epoch_is_fenced_unless_a_response_was_lost() {
 }
 
 #[test]
-fn a_static_member_pauses_and_comes_back_under_another_id() {
+fn static_member_leaves_and_rejoins_with_a_new_member_id() {
     let mut stage = Stage::new(&[("t", 2)]);
     assert_eq!(stage.beat(&of_instance(join("m1", &["t"]), "i")), "2 [0,1]");
     assert_eq!(stage.beat(&of_instance(join("m2", &["t"]), "i")), "UNRELEASED_INSTANCE_ID");

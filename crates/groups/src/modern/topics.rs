@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn racks_count() {
+    fn hash_depends_on_racks() {
         let (id, one) = (Uuid::from_u128(7), BTreeSet::from(["a"]));
         let hashes =
             [vec![BTreeSet::new()], vec![one.clone()], vec![BTreeSet::from(["a", "b"])], vec![one; 2]];

@@ -217,7 +217,7 @@ fn owning(member: &str, epoch: i32, tasks: &[(&str, &[i32])]) -> StreamsGroupHea
 
 /// The expected records are those of Apache Kafka 4.4.0.
 #[test]
-fn tasks_come_when_the_topics_are_there_and_the_delay_is_over() {
+fn tasks_are_assigned_once_topics_exist_and_the_initial_delay_ends() {
     let mut stage = Stage::new();
     stage.is_delayed = true;
     let joined = stage.send(&join("m1")).unwrap();

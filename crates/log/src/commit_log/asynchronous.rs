@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn records_come_back_and_a_tail_waits_for_them() {
+    fn records_are_read_back_and_a_tail_waits_for_new_ones() {
         let temp_dir = tempdir().unwrap();
         let options = CommitLogOptions::default().buffer_bytes(500);
         let log = block_on(AsyncCommitLog::open_with(options, temp_dir.path())).unwrap();

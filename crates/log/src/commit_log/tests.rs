@@ -21,7 +21,7 @@ fn values(log: &CommitLog, from: Offset) -> Vec<String> {
 }
 
 #[test]
-fn records_come_back_with_all_their_parts_in_every_codec() {
+fn records_round_trip_in_every_codec() {
     for codec in Compression::ALL {
         let temp_dir = tempdir().unwrap();
         let options = CommitLogOptions::default().compression(codec);

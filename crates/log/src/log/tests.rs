@@ -156,7 +156,7 @@ fn records(log: &Log, from: Offset) -> Vec<(Offset, i64, u8)> {
 }
 
 #[test]
-fn records_come_back_with_the_offsets_they_got() {
+fn records_are_read_at_their_assigned_offsets() {
     let bench = Bench::new(LogConfig::default());
     let mut log = bench.create();
     let first = append(&mut log, &batch(3, NOW)).unwrap();
@@ -191,7 +191,7 @@ fn append_time_is_written_into_the_header() {
 }
 
 #[test]
-fn reads_keep_to_their_bounds() {
+fn reads_respect_their_bounds() {
     let bench = Bench::new(LogConfig::default());
     let mut log = bench.create();
     fill(&mut log, 30, 2);
@@ -416,7 +416,7 @@ fn truncation_removes_the_end() {
 }
 
 #[test]
-fn idle_logs_keep_no_files_open_and_go_on() {
+fn idle_logs_close_their_files_and_stay_usable() {
     let bench = Bench::new(LogConfig { index_interval_bytes: 1, ..LogConfig::default() });
     let mut log = bench.create();
     fill(&mut log, 10, 5);

@@ -99,7 +99,7 @@ fn every_in_flight_batch_is_a_duplicate_after_loading_a_snapshot() {
 }
 
 #[test]
-fn snapshots_bring_producers_and_transactions_back() {
+fn snapshots_restore_producers_and_transactions() {
     let mut producers = Producers::default();
     take(&mut producers, &[(0, data(1, 0, 0, false)), (2, data(2, 4, 0, true)), (4, data(1, 0, 2, false))]);
     let entries = snapshot::decode(&producers.encode()).unwrap();

@@ -240,7 +240,7 @@ mod tests {
     use ottla_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
     #[test]
-    fn partitions_without_a_leader_are_not_asked() {
+    fn partitions_without_a_leader_are_not_queried() {
         let partition = |partition_index, leader_id| MetadataResponsePartition {
             partition_index,
             leader_id,

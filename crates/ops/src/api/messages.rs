@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_looks_at_keys_values_and_headers() {
+    fn filter_matches_keys_values_and_headers() {
         let headers = [Header { key: b"trace", value: Some(b"abc") }, Header { key: b"empty", value: None }];
         let mut batch = BatchBuilder::new(0);
         batch.append(&NewRecord {
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_beginning_is_a_word_an_offset_or_a_time() {
+    fn start_position_is_a_keyword_an_offset_or_a_timestamp() {
         assert_eq!(Origin::read("from", None), Ok(Origin::Latest));
         assert_eq!(Origin::read("from", Some("earliest")), Ok(Origin::Earliest));
         assert_eq!(Origin::read("from", Some("17")), Ok(Origin::Offset(17)));

@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_is_a_part_of_a_list_within_bounds() {
+    fn pagination_stays_within_bounds() {
         let of = |query: &str| {
             let target = Target::read("/", Some(query)).expect("a target");
             page(&target, 3, 2, (0..10).collect::<Vec<i32>>())

@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_controller_cannot_tell_how_well_partitions_are() {
+    fn controller_reports_no_partition_health() {
         let quorum = overview::Quorum { leader: 1, epoch: 1, high_watermark: 9, members: Vec::new() };
         let view = Survey::from(overview::View {
             cluster_id: "c".to_owned(),

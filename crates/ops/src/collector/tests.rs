@@ -53,7 +53,7 @@ fn push(text: &'static str) -> ExportMetricsServiceRequest {
 }
 
 #[tokio::test]
-async fn a_collector_gets_what_clients_pushed_as_soon_as_it_is_there() {
+async fn client_metrics_are_exported_once_the_collector_is_up() {
     // The port is bound, but refuses connections until it listens.
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.bind(SocketAddr::from(([127, 0, 0, 1], 0))).expect("a port");

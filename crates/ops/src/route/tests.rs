@@ -118,7 +118,7 @@ async fn a_client_at_a_host_that_acls_restrict_cannot_borrow_the_nodes_address()
 }
 
 #[tokio::test]
-async fn a_node_that_waits_lives_and_is_not_ready() {
+async fn waiting_node_is_live_but_not_ready() {
     assert_eq!(asked(starting(), "/livez").await, (200, "ok: node 1 STARTING\n".to_owned()));
     let why = "not ready\nWaiting for controller quorum: 1 of 2 reachable, need 2.\n".to_owned();
     assert_eq!(asked(starting(), "/readyz").await, (503, why.clone()));
@@ -134,7 +134,7 @@ async fn a_node_that_waits_lives_and_is_not_ready() {
 }
 
 #[tokio::test]
-async fn before_a_node_serves_it_says_why_and_asks_nobody() {
+async fn starting_node_reports_why_without_querying_the_cluster() {
     let (status, text) = asked(starting(), "/api/topics").await;
     let said: Value = serde_json::from_str(&text).expect("JSON");
     assert_eq!((status, &said["error"]), (503, &json!(starting().obstacles[0])));
@@ -153,7 +153,7 @@ async fn before_a_node_serves_it_says_why_and_asks_nobody() {
 }
 
 #[tokio::test]
-async fn every_answer_says_what_a_page_may_do_with_it() {
+async fn every_response_has_security_headers() {
     for (path, status) in
         [("/", 200), ("/metrics", 200), ("/api", 200), ("/nothing", 404), ("/%ff", 400), ("/api/x", 404)]
     {
@@ -195,7 +195,7 @@ async fn metrics_format_follows_the_accept_header() {
 }
 
 #[tokio::test]
-async fn those_of_the_node_and_those_of_the_cluster_can_be_had_apart() {
+async fn node_and_cluster_metrics_can_be_scraped_separately() {
     let told = async |query: &str| asked(starting(), &format!("/metrics{query}")).await;
     let has = |text: &str| (text.contains("messagesin_total{"), text.contains("kafka_brokers 1"));
     for (query, wanted) in
@@ -250,7 +250,7 @@ async fn unauthenticated_clients_get_only_public_information() {
 }
 
 #[tokio::test]
-async fn where_nobody_logs_in_only_the_machine_itself_changes_something() {
+async fn without_authentication_only_local_clients_can_make_changes() {
     let shared = Shared::new(Names::new([]), Arc::new(Alone(standing())));
     let moved = async |from: Peer, forwarded: &str| {
         let request = Request::post("/api/groups/g/offsets?to=earliest").header("host", "localhost");

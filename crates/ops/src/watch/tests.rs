@@ -36,7 +36,7 @@ fn seen(leader: i32, in_sync: &[i32], lag: i64) -> ClusterSnapshot {
 }
 
 #[test]
-fn the_first_message_has_everything_and_the_next_what_changed() {
+fn first_message_is_a_snapshot_and_later_ones_are_deltas() {
     let (before, after) = (seen(1, &[1, 2], 7), seen(2, &[2], 7));
     let all = before.since(None);
     let [all] = &all[..] else { panic!("one message: {all:?}") };

@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_frames_ids_versions_and_trailing_bytes_are_refused() {
+    fn unknown_frames_ids_versions_and_trailing_bytes_are_rejected() {
         for bad in [&[0, 20, 0, 0][..], &[1, 99, 0, 0], &[1, 20, 7, 0], &[1, 20, 0, 0, 0], &[1, 20], &[]] {
             assert!(MetadataRecord::decode_framed(bad).is_err(), "{bad:?}");
         }

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn old_and_large_history_goes_but_the_newest_stays() {
+    fn retention_by_age_and_size_keeps_the_newest_snapshot() {
         let directory = tempfile::tempdir().expect("a directory");
         let ids: Vec<_> = [(10, 100), (20, 200), (30, 300)]
             .map(|(end, time)| write(directory.path(), end, time))

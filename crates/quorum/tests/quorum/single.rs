@@ -10,7 +10,7 @@ use std::sync::mpsc::{Sender, channel};
 use crate::node::{Network, Node, Recorder, eventually, fixed, raft, replica_config, voter};
 
 #[test]
-fn a_lone_voter_leads_at_once_and_commits_what_it_is_given() {
+fn single_voter_leads_immediately_and_commits_proposals() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = Node::start(directory.path(), fixed(1, &[1]));
     assert!(node.is_active(), "active before start returns");

@@ -101,7 +101,7 @@ impl Trio {
 }
 
 #[test]
-fn records_reach_everybody_and_survive_their_leader() {
+fn records_replicate_to_all_nodes_and_survive_failover() {
     let mut trio = Trio::start();
     let first = trio.leader();
     trio.node(first).propose(&["a", "b"]);

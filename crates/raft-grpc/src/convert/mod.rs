@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn malformed_messages_are_rejected() {
         let request = |body| wire::RaftRequest { cluster_id: "c".into(), body };
         assert!(request_from_wire(request(None)).is_err());
         let key = |length| Some(wire::ReplicaKey { id: 1, directory_id: vec![1; length].into() });

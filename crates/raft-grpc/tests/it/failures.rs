@@ -80,7 +80,7 @@ async fn commands_on_their_way_to_a_leader_are_bounded_too() {
 }
 
 #[tokio::test]
-async fn a_member_whose_disk_fails_stops_and_the_others_go_on() {
+async fn disk_failure_stops_only_its_own_member() {
     let mut cluster = Cluster::new(3);
     let disks: Vec<SimDisk> = (0..3).map(|_| SimDisk::new()).collect();
     for id in 1..=3 {
@@ -126,7 +126,7 @@ async fn a_directory_of_another_member_is_rejected() {
 /// The member list contains an address of another cluster. The members report that and do not bootstrap with
 /// it.
 #[tokio::test]
-async fn a_member_of_another_cluster_is_not_taken_in() {
+async fn member_of_another_cluster_is_rejected() {
     let mut cluster = Cluster::new(2);
     let mut other = cluster.settings(2).members([cluster.members[1].clone()]);
     other.cluster = "others".to_owned();
@@ -143,7 +143,7 @@ async fn a_member_of_another_cluster_is_not_taken_in() {
 }
 
 #[tokio::test]
-async fn a_directory_of_other_files_is_refused_and_left_as_it_is() {
+async fn directory_with_other_files_is_rejected_unchanged() {
     let mut cluster = Cluster::new(2);
     for id in [1, 2] {
         std::fs::create_dir_all(cluster.directory(id).join("lost+found")).expect("made");

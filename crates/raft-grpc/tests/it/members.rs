@@ -7,7 +7,7 @@ use ottla_raft_grpc::Error;
 use crate::cluster::{Cluster, eventually, with_leader};
 
 #[tokio::test]
-async fn any_member_takes_a_command_and_every_member_reads_it() {
+async fn any_member_accepts_a_proposal_and_every_member_reads_it() {
     let mut cluster = Cluster::start(3);
     for (id, line, answer) in [(1, "a", "1"), (2, "b", "2"), (3, "c", "3")] {
         assert_eq!(cluster.node(id).propose(line).await.expect("applied"), answer);
@@ -26,7 +26,7 @@ async fn any_member_takes_a_command_and_every_member_reads_it() {
 }
 
 #[tokio::test]
-async fn the_rest_goes_on_without_its_leader_and_an_empty_directory_replaces_it() {
+async fn cluster_survives_its_leader_and_an_empty_member_replaces_it() {
     let mut cluster = Cluster::start(3);
     cluster.node(1).propose("a").await.expect("applied");
     let leader = cluster.leader();
@@ -50,7 +50,7 @@ async fn the_rest_goes_on_without_its_leader_and_an_empty_directory_replaces_it(
 
 /// Covers every combination of calling and removed member.
 #[tokio::test]
-async fn a_member_that_a_majority_needs_is_not_taken_out() {
+async fn member_needed_for_a_majority_is_not_removed() {
     let mut cluster = Cluster::start(3);
     cluster.node(1).propose("a").await.expect("applied");
     let leader = cluster.leader();
@@ -77,7 +77,7 @@ async fn a_member_that_a_majority_needs_is_not_taken_out() {
 }
 
 #[tokio::test]
-async fn a_member_is_taken_out_by_force_and_the_rest_waits_for_the_dead_one() {
+async fn forced_removal_leaves_the_quorum_waiting_for_the_dead_member() {
     let mut cluster = Cluster::new(3);
     for id in 1..=3 {
         let mut settings = cluster.settings(id);
@@ -127,7 +127,7 @@ async fn a_newcomer_begins_with_a_snapshot_and_a_member_leaves() {
 
 /// Each FetchSnapshot response carries 1 MiB.
 #[tokio::test]
-async fn a_large_snapshot_comes_in_pieces() {
+async fn large_snapshot_is_fetched_in_chunks() {
     let mut cluster = Cluster::new(2);
     let founders = cluster.members[..1].to_vec();
     let mut first = cluster.settings(1).members(founders.clone());

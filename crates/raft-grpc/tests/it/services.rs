@@ -105,7 +105,7 @@ impl Authority {
 }
 
 #[tokio::test]
-async fn with_tls_only_those_with_a_certificate_are_let_in() {
+async fn mtls_requires_a_client_certificate() {
     let authority = Authority::new();
     let mut cluster = Cluster::new(3);
     for id in 1..=3 {

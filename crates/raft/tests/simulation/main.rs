@@ -151,7 +151,7 @@ fn a_lease_avoids_the_round_trip_until_it_expires() {
 /// The simulation detects each broken lease assumption: a lease longer than granted, too much clock drift,
 /// and a promise forgotten in a crash.
 #[test]
-fn leases_without_their_bounds_are_found_out() {
+fn unsafe_leases_are_detected() {
     let stale = |setup: Setup| {
         (0..200).any(|seed| {
             let torment =

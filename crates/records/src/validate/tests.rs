@@ -72,7 +72,7 @@ fn append_time_topics_stamp_the_batch() {
 }
 
 #[test]
-fn a_wrong_max_timestamp_is_put_right() {
+fn wrong_max_timestamp_is_corrected() {
     let bytes = with_header(&good(Compression::None), |header| header.max_timestamp = NOW + 1000);
     let accepted = check(&bytes, &Rules::default()).unwrap();
     assert_eq!(accepted.timestamp.1, NOW + 5);
@@ -241,7 +241,7 @@ fn every_record_without_a_key_is_named() {
 }
 
 #[test]
-fn a_long_list_of_offenders_is_cut_but_counted() {
+fn long_list_of_record_errors_is_truncated_but_counted() {
     let records = vec![NewRecord::new(NOW, None, None); LISTED_MAX + 5];
     let rules = Rules { require_keys: true, ..Rules::default() };
     for codec in [Compression::None, Compression::Zstd] {

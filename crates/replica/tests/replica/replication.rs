@@ -64,7 +64,7 @@ fn a_deposed_leader_truncates_and_lowers_its_checkpoints() {
 }
 
 #[test]
-fn a_follower_flushes_as_often_as_the_topic_says_before_it_asks_for_more() {
+fn follower_honours_flush_messages_before_its_next_fetch() {
     let [mut one, mut two, _] = three();
     one.lead(1, &[1, 2]);
     two.follow(1, 1);
@@ -80,7 +80,7 @@ fn a_follower_flushes_as_often_as_the_topic_says_before_it_asks_for_more() {
 }
 
 #[test]
-fn a_follower_that_caught_up_comes_back_and_counts_from_then_on() {
+fn caught_up_follower_rejoins_the_isr_and_counts_from_then_on() {
     let [mut one, mut two, _] = three();
     one.lead(1, &[1]);
     let first = one.append(1, "a");

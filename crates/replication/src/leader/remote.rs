@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn two_batches_behind_is_not() {
+    fn two_batches_behind_is_out_of_sync() {
         let mut remote = Remote::new(2, false, 0);
         for round in 0..100 {
             remote.fetched(round * 10, 0, 1, (round + 2) * 10, round * 400);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_epoch_gives_time_to_members_only() {
+    fn new_epoch_resets_the_lag_time_of_isr_members_only() {
         let mut member = Remote::new(2, true, 5);
         assert!(member.is_caught_up(10, 15, 10));
         member.begin_epoch(true, 10, 100);

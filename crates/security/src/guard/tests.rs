@@ -168,7 +168,7 @@ fn metadata_requires_describe() {
 }
 
 #[test]
-fn metadata_by_id_is_decided_by_the_id_whatever_name_stands_beside_it() {
+fn metadata_by_id_is_authorized_by_the_id_and_ignores_the_name() {
     let ask = |name: Option<&str>, id| {
         let topic_id = Uuid::from_u128(id);
         let topic = MetadataRequestTopic { name: name.map(str::to_owned), topic_id };

@@ -29,7 +29,7 @@ fn trust(lines: &str) -> Result<usize, String> {
 }
 
 #[test]
-fn key_stores_of_every_maker() {
+fn key_stores_from_every_tool_are_read() {
     let server = Ok((Some("CN=server".to_owned()), 2));
     assert_eq!(key("keystore.location=$java.p12 keystore.password=store-secret"), server);
     assert_eq!(
@@ -52,7 +52,7 @@ fn key_stores_of_every_maker() {
 }
 
 #[test]
-fn trust_stores_of_every_maker() {
+fn trust_stores_from_every_tool_are_read() {
     assert_eq!(trust("truststore.location=$trust.jks truststore.password=trust-secret"), Ok(1));
     assert_eq!(trust("truststore.location=$trust.jks"), Ok(1), "a password is not needed to read it");
     assert_eq!(trust("truststore.location=$trust.p12 truststore.password=trust-secret"), Ok(1));
@@ -120,7 +120,7 @@ fn pem_on_one_line() {
 
 /// A corrupt file gives an error, never a panic.
 #[test]
-fn broken_files_are_refused() {
+fn corrupt_files_are_rejected() {
     for file in ["java.p12", "java.jks", "legacy.p12", "trust.jks"] {
         let bytes = std::fs::read(path(file)).unwrap();
         for at in 0..bytes.len() {

@@ -63,7 +63,7 @@ fn shake(
 }
 
 #[test]
-fn a_server_is_known_by_its_authority_and_its_name() {
+fn server_is_verified_by_ca_and_host_name() {
     let asks = (JAVA, ClientAuth::None);
     assert_eq!(shake(asks, TRUST, "localhost"), Ok(None));
     assert_eq!(shake(asks, TRUST, "127.0.0.1"), Ok(None));
@@ -80,7 +80,7 @@ fn a_server_is_known_by_its_authority_and_its_name() {
 }
 
 #[test]
-fn a_certificate_that_signed_itself_is_trusted_where_it_lies_in_the_store() {
+fn self_signed_certificate_in_the_trust_store_is_trusted() {
     let own = "keystore.type=PEM keystore.location=$self-signed.pem";
     let trust =
         "truststore.type=PEM truststore.location=$self-signed.pem endpoint.identification.algorithm=https";
@@ -109,7 +109,7 @@ const OLD: &str = "keystore.type=PEM keystore.location=$version-1.pem";
 const OLD_TRUST: &str = "truststore.type=PEM truststore.location=$version-1-ca.pem";
 
 #[test]
-fn certificates_of_version_1_count_at_both_ends() {
+fn v1_certificates_work_for_clients_and_servers() {
     for protocol in ["TLSv1.3", "TLSv1.2"] {
         let both =
             format!("{OLD} {OLD_TRUST} endpoint.identification.algorithm=https enabled.protocols={protocol}");
@@ -124,7 +124,7 @@ fn certificates_of_version_1_count_at_both_ends() {
 }
 
 #[test]
-fn no_byte_of_a_certificate_of_version_1_can_be_changed_and_it_has_its_time() {
+fn v1_certificate_is_checked_for_tampering_and_expiry() {
     let store = KeyStore::load(&settings(OLD)).unwrap().unwrap();
     let chain: Vec<Vec<u8>> = store.identities[0].key.cert.iter().map(|der| der.to_vec()).collect();
     let trust = TrustStore::load(&settings(OLD_TRUST)).unwrap();
@@ -180,7 +180,7 @@ fn certificate_validity_period_is_enforced() {
 }
 
 #[test]
-fn clients_agree_on_the_group_that_they_prefer_at_once() {
+fn preferred_key_exchange_group_needs_no_hello_retry() {
     let listener = Server::load(&settings(JAVA), ClientAuth::None).unwrap();
     let trust = TrustStore::load(&settings(TRUST)).unwrap();
     let agreed = |groups: &[&'static dyn SupportedKxGroup]| {
@@ -206,7 +206,7 @@ fn clients_agree_on_the_group_that_they_prefer_at_once() {
 }
 
 #[test]
-fn our_clients_need_no_second_hello_with_a_server_that_knows_curves_alone() {
+fn client_needs_no_hello_retry_with_a_curves_only_server() {
     let Server { usual, .. } = Server::load(&settings(JAVA), ClientAuth::None).unwrap();
     let provider = CryptoProvider { kx_groups: vec![kx_group::X25519], ..whole_provider() };
     let builder =
@@ -232,7 +232,7 @@ fn sessions_are_resumed() {
 }
 
 #[test]
-fn lists_of_protocols_and_ciphers_count() {
+fn protocol_and_cipher_lists_are_enforced() {
     let suites = format!("{JAVA} cipher.suites=TLS_AES_256_GCM_SHA384,TLS_RSA_WITH_AES_128_CBC_SHA");
     let config = server(&settings(&suites), ClientAuth::None).unwrap();
     assert_eq!(config.crypto_provider().cipher_suites.len(), 1, "what is not spoken here is left out");

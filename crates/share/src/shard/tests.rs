@@ -118,7 +118,7 @@ fn a_response_that_waits_for_a_timed_out_write_times_out_too() {
 }
 
 #[test]
-fn a_group_begins_with_a_snapshot_and_goes_on_with_updates() {
+fn state_is_written_as_a_snapshot_followed_by_updates() {
     let mut world = begun();
     let stored = [batch(0, 1, 2, 1), batch(2, 2, 0, 1), batch(3, 3, 4, 1)];
     assert_eq!(world.ask(0, write(0, 3, &stored)), Ok(StoredState::default()));
@@ -165,7 +165,7 @@ fn stale_epochs_are_fenced() {
 }
 
 #[test]
-fn after_many_updates_comes_a_snapshot() {
+fn snapshot_is_written_after_many_updates() {
     let mut world = World::new(Config { updates_per_snapshot: 3, ..Config::default() });
     world.ask(0, Request::Initialize { state_epoch: 2, start_offset: 0 }).unwrap();
     for offset in 0..8 {

@@ -26,7 +26,7 @@ fn group(members: Vec<Member>) -> Group {
 }
 
 #[test]
-fn rows_come_owner_by_owner_and_then_those_without_one() {
+fn rows_are_grouped_by_owner_with_unassigned_partitions_last() {
     let member = |id: &str, assignment: Vec<TopicPartition>| Member {
         id: id.into(),
         host: "/127.0.0.1".into(),
@@ -157,7 +157,7 @@ fn plans_are_read_with_and_without_groups() {
 }
 
 #[test]
-fn what_is_exported_can_be_read_again() {
+fn exported_plan_round_trips() {
     let long = "a-topic-with-a-name-of-more-than-24-letters";
     let groups = vec![("g 1".to_owned(), vec![(at("t", 0), 5), (at(long, 1), 6)])];
     assert_eq!(plan::to_csv(&groups, false), format!("t,0,5\n\"{long}\",1,6\n"));

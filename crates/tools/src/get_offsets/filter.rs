@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_mean_what_the_help_says() {
+    fn patterns_match_as_documented() {
         let filter = PartitionFilter::of_patterns("a:1,b:0-3,c,d:5-,e:-3,:9").expect("patterns");
         for (topic, partition, allowed) in [
             ("a", 1, true),

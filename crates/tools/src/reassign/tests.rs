@@ -37,7 +37,7 @@ fn reassignment_file_round_trips() {
 }
 
 #[test]
-fn faults_of_files_are_named() {
+fn file_errors_are_reported() {
     let entry = r#"{"topic":"t","partition":0,"replicas":[1]}"#;
     assert_eq!(error(&file("")), "Partition reassignment list cannot be empty");
     assert_eq!(

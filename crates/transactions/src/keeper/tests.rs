@@ -137,7 +137,7 @@ fn a_batch_has_the_header_that_kafkas_coordinator_writes() {
 }
 
 #[test]
-fn in_another_epoch_with_the_same_log_the_shard_goes_on() {
+fn shard_stays_active_in_a_new_epoch_with_the_same_log() {
     let mut log = Memory::default();
     let mut keeper = asked(&mut log);
     settle(&mut keeper, &mut log);

@@ -19,7 +19,7 @@ use ErrorCode::{
 };
 
 #[test]
-fn a_transaction_of_version_2_ends_with_another_epoch() {
+fn transaction_v2_bumps_the_epoch_when_it_ends() {
     let mut stage = Stage::new(Config::default());
     assert_eq!(stage.init("tx"), (Fine, 100, 0));
     assert_eq!(stage.add("tx", (100, 0), &[0, 3], 2), Fine);
@@ -164,7 +164,7 @@ fn init_producer_id_honours_the_expected_epoch() {
 }
 
 #[test]
-fn when_the_epochs_are_used_up_there_is_another_producer_id() {
+fn epoch_exhaustion_rotates_the_producer_id() {
     let mut stage = Stage::new(Config::default());
     stage.init("tx");
     for epoch in 0..LAST_EPOCH {

@@ -139,7 +139,7 @@ fn moved(members: &[Member], assigned: &[Partitions]) -> usize {
 }
 
 #[test]
-fn groups_that_change_at_random_stay_whole_even_and_sticky() {
+fn random_changes_keep_assignments_complete_balanced_and_sticky() {
     for seed in 0..300 {
         let mut random = Random::new(seed);
         let mut below = |most: i64| random.below(most);

@@ -12,7 +12,7 @@ const WRITTEN: [(&[u8], &[u8]); 6] = [
 ];
 
 #[test]
-fn what_apache_kafka_wrote_is_read_and_written_again_byte_for_byte() {
+fn apache_kafka_records_round_trip_byte_for_byte() {
     let mut group = StreamsGroup::new("g");
     for (key, value) in WRITTEN {
         let (id, change) =

@@ -137,7 +137,7 @@ fn rejected_heartbeat_keeps_the_state_of_other_members() {
 }
 
 #[test]
-fn a_standby_task_that_was_just_begun_is_no_reason_to_move() {
+fn newly_started_standby_does_not_attract_the_active_task() {
     let mut stage = settled();
     (stage.config.num_warmup_replicas, stage.config.num_standby_replicas) = (1, 1);
     stage.beat(&newcomer("m2"));
@@ -178,7 +178,7 @@ fn promoted_task_is_withheld_from_its_process_until_acknowledged() {
 }
 
 #[test]
-fn a_topic_that_vanishes_takes_all_tasks_with_it_until_it_is_back() {
+fn missing_topic_revokes_all_tasks_until_it_returns() {
     let mut stage = warming(2);
     stage.cluster.0.remove("in");
     stage.group.topics_changed(["in"]);

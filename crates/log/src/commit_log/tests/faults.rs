@@ -143,7 +143,7 @@ fn concurrent_append_all_calls_stay_contiguous() {
 }
 
 #[test]
-fn a_record_that_is_kept_does_not_change_while_others_are_read() {
+fn retained_record_is_unchanged_by_later_reads() {
     for codec in [Compression::None, Compression::Lz4].into_iter().filter(|codec| codec.is_built_in()) {
         let temp_dir = tempdir().unwrap();
         let log = CommitLogOptions::default().compression(codec).open(temp_dir.path()).unwrap();

@@ -159,7 +159,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_log_is_a_list_of_records(steps in proptest::collection::vec(step(), 1..40)) {
+    fn log_matches_a_list_model(steps in proptest::collection::vec(step(), 1..40)) {
         run(steps);
     }
 }

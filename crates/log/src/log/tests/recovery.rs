@@ -231,7 +231,7 @@ fn leftovers_of_a_compaction_are_finished_or_removed() {
 }
 
 #[test]
-fn a_log_whose_files_were_removed_goes_on_at_its_log_start() {
+fn log_without_files_resumes_at_its_log_start_offset() {
     let (bench, _) = closed();
     let options = OpenOptions { log_start: 60, ..bench.options(true) };
     let (mut log, report) = Log::open(&bench.dir(), &partition(), &options).unwrap();
@@ -263,7 +263,7 @@ fn damaged_checkpoints_are_rejected_or_set_again() {
 }
 
 #[test]
-fn epochs_come_back_from_the_batches() {
+fn epochs_are_rebuilt_from_the_batches() {
     let bench = Bench::new(small());
     let mut log = bench.create();
     for epoch in [0, 2, 5] {

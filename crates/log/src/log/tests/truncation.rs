@@ -48,7 +48,7 @@ fn truncation_reaches_the_files() {
 
 /// A flush runs without the log's lock, so it must not overwrite a newer checkpoint written meanwhile.
 #[test]
-fn a_flush_that_comes_late_does_not_bring_old_epochs_back() {
+fn late_flush_does_not_restore_truncated_epochs() {
     let bench = Bench::new(LogConfig::default());
     let mut log = bench.create();
     log.begin_epoch(1);

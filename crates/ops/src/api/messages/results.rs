@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_push_the_oldest_out() {
+    fn newest_records_evict_the_oldest() {
         let mut results = Results::new(2, true);
         for time in [5, 1, 9, 7] {
             assert!(results.take(shown(time, "v")), "newer ones may come yet");
@@ -203,14 +203,14 @@ mod tests {
     }
 
     #[test]
-    fn from_a_place_on_the_first_stay_and_the_look_ends() {
+    fn forward_scan_keeps_the_first_records_and_stops() {
         let mut results = Results::new(2, false);
         assert!(results.take(shown(3, "v")));
         assert!(!results.take(shown(4, "v")));
     }
 
     #[test]
-    fn an_answer_stays_small_whatever_the_records_are() {
+    fn response_size_is_bounded() {
         let long = "x".repeat(MAX_FIELD_BYTES * 4);
         let text = Text::of(long.as_bytes());
         assert_eq!((text.text.len(), text.size, text.is_cut), (MAX_FIELD_BYTES, MAX_FIELD_BYTES * 4, true));

@@ -55,7 +55,7 @@ fn welcome(answer: Vec<u8>) -> SaslStep {
 }
 
 #[test]
-fn a_login_byte_for_byte() {
+fn sasl_exchange_byte_for_byte() {
     let at = at(&[(Mechanism::Plain, 0)]);
     let mut login = Authenticator::default();
     assert_eq!(handshake(1, "PLAIN"), hex("0011 0001 00000001 0001 63 0005 504c41494e"));
@@ -82,7 +82,7 @@ fn old_clients_send_bare_tokens() {
 }
 
 #[test]
-fn versions_are_asked_once_unless_that_fails() {
+fn api_versions_is_allowed_once_unless_it_fails() {
     let at = at(&[(Mechanism::Plain, 0)]);
     let versions = [0, 18, 0, 0, 0, 0, 0, 1, 0, 1, b'c'];
     let mut login = Authenticator::default();
@@ -94,7 +94,7 @@ fn versions_are_asked_once_unless_that_fails() {
 }
 
 #[test]
-fn nothing_else_is_answered_before_the_login() {
+fn other_requests_are_rejected_before_authentication() {
     let at = at(&[(Mechanism::Plain, 0)]);
     let metadata = [0, 3, 0, 0, 0, 0, 0, 1, 0, 1, b'c', 0, 0, 0, 0];
     for begun in [false, true] {

@@ -69,7 +69,7 @@ fn with(name: &str, value: Value) -> Value {
 }
 
 #[test]
-fn a_good_token_names_its_user_and_its_end() {
+fn valid_token_yields_its_principal_and_expiry() {
     let issuer = Issuer::new();
     let (head, keys) = (json!({"alg": "ES256", "kid": "k1"}), issuer.keys("k1"));
     let who = rules().verify(&issuer.token(&head, &claims()), &keys, NOW_MS).unwrap();

@@ -33,7 +33,7 @@ fn keys_are_those_of_kafka() {
 
 /// RFC 7677, section 3.
 #[test]
-fn the_conversation_of_the_rfc() {
+fn exchange_matches_the_rfc_example() {
     let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
     let user = One("user", Hash::Sha256, credential(Hash::Sha256, "pencil", &salt, 4096));
     let mut server = Server::new(Hash::Sha256, "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0".to_owned());
@@ -80,7 +80,7 @@ fn log_in(hash: Hash, user: &str, password: &str) -> Result<String, Authenticati
 }
 
 #[test]
-fn only_the_right_password_gets_in() {
+fn only_the_right_password_authenticates() {
     for hash in [Hash::Sha256, Hash::Sha512] {
         assert_eq!(log_in(hash, "a,b", "right").as_deref(), Ok("a,b"));
         let (wrong, unknown) = (log_in(hash, "a,b", "wrong"), log_in(hash, "eve", "right"));
@@ -90,7 +90,7 @@ fn only_the_right_password_gets_in() {
 }
 
 #[test]
-fn a_nonce_is_compared_whole_and_a_proof_is_not_taken_twice() {
+fn whole_nonce_is_compared_and_a_proof_cannot_be_replayed() {
     let users = One("u", Hash::Sha256, credential(Hash::Sha256, "p", b"salt", 4096));
     let mut server = Server::new(Hash::Sha256, "server".to_owned());
     server.receive(b"n,,n=u,r=client", &users, b"").unwrap();

@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn more_replicas_spread_and_fewer_keep_the_leader_and_those_in_sync() {
+    fn added_replicas_are_spread_and_removal_keeps_the_leader_and_isr() {
         let one = topic(&[(1, &[1], &[1]), (1, &[1], &[1])]);
         assert_eq!(placed(&one, &[1, 2, 3], 2), [[1, 2], [1, 3]]);
         let three = topic(&[(3, &[1, 2, 3], &[3, 2])]);

@@ -107,7 +107,7 @@ fn a_coordinators_log_stays_small() {
 }
 
 #[test]
-fn neighbours_are_joined_as_far_as_limits_allow() {
+fn adjacent_segments_are_merged_within_the_limits() {
     let size = {
         let log = four(&Bench::new(config()));
         log.segments().next().unwrap().1

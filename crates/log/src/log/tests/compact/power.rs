@@ -152,7 +152,7 @@ fn check(bench: &Bench, written: &Written, context: &str) {
 }
 
 #[test]
-fn whatever_is_compacted_the_newest_committed_values_stay() {
+fn compaction_keeps_the_latest_committed_values() {
     for seed in 0..300 {
         let bench = Bench::new(config());
         let mut written = Written::default();
