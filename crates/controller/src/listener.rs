@@ -129,8 +129,8 @@ mod tests {
 
     #[test]
     fn batches_after_an_undecodable_record_are_dropped() {
-        let told = Arc::new(parking_lot::Mutex::new(Vec::new()));
-        let events = told.clone();
+        let received = Arc::new(parking_lot::Mutex::new(Vec::new()));
+        let events = received.clone();
         let mut listener = QuorumListener::new(Arc::default(), move |event| events.lock().push(event));
         let batch = |base_offset: i64, value: &[u8]| Committed {
             base_offset,
@@ -144,9 +144,9 @@ mod tests {
         listener.commit(batch(0, &noop));
         listener.commit(batch(1, &[1, 99, 0, 0]));
         listener.commit(batch(2, &noop));
-        let told = told.lock();
+        let received = received.lock();
         assert!(
-            matches!(&told[..], [QuorumEvent::Committed(_), QuorumEvent::Failed(reason)] if reason.contains("offset 1"))
+            matches!(&received[..], [QuorumEvent::Committed(_), QuorumEvent::Failed(reason)] if reason.contains("offset 1"))
         );
     }
 }

@@ -7,7 +7,7 @@ use ottla_records::{BatchBuilder, NewRecord};
 
 use crate::{Append, Marker};
 
-/// The partition log that a [`ShardDriver`](crate::Keeper) writes to (Kafka's `PartitionWriter`).
+/// The partition log that a [`ShardDriver`](crate::ShardDriver) writes to (Kafka's `PartitionWriter`).
 pub trait Journal {
     /// Appends a batch if this node leads the partition in `leader_epoch`.
     ///

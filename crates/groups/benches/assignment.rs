@@ -138,7 +138,7 @@ impl Stage {
     }
 
     /// Removes the last member and advances the clock until the next assignment is due.
-    fn begin_anew(&mut self) {
+    fn restart(&mut self) {
         self.finish();
         self.beat("last", -1);
         self.now_ms += 1_500;
@@ -153,7 +153,7 @@ impl Stage {
 
     /// Returns the assignment task that the last member's join triggers.
     fn next_assignment(&mut self) -> Assign {
-        self.begin_anew();
+        self.restart();
         self.beat("last", 0);
         self.assign.clone().expect("an errand")
     }
@@ -184,10 +184,10 @@ impl Stage {
                     self.shard.appended(self.now_ms, id, Ok(base));
                 }
                 Effect::Say(ShardOutput::Reply {
-                    response: GroupResponse::ConsumerGroupHeartbeat(said),
+                    response: GroupResponse::ConsumerGroupHeartbeat(output),
                     ..
                 }) => {
-                    assert_eq!(said.error_code, 0, "{said:?}");
+                    assert_eq!(output.error_code, 0, "{output:?}");
                 }
                 Effect::Say(ShardOutput::Errand(BackgroundTask::Assign(assign))) => {
                     self.assign = Some(assign)
@@ -203,7 +203,7 @@ impl Stage {
 fn the_last_member_joins(bencher: Bencher<'_, '_>) {
     let stage = Stage::new();
     bencher
-        .with_inputs(|| stage.borrow_mut().begin_anew())
+        .with_inputs(|| stage.borrow_mut().restart())
         .bench_local_values(|()| stage.borrow_mut().beat("last", 0));
 }
 

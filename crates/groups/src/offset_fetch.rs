@@ -110,13 +110,13 @@ mod tests {
         assert_eq!(wanted.len(), 1);
         assert_eq!((&*wanted[0].group_id, &wanted[0].topics), ("g", &Some(vec![requested()])));
 
-        let answer = OffsetFetchResponseGroup {
+        let group_response = OffsetFetchResponseGroup {
             group_id: "g".into(),
             topics: vec![topic_error(&requested(), ErrorCode::None)],
             error_code: 0,
         };
         for version in 1..=7 {
-            let response = response(vec![answer.clone()], version);
+            let response = response(vec![group_response.clone()], version);
             assert_eq!(response.topics[0].partitions[1].partition_index, 4);
             response.to_vec(version).unwrap();
         }

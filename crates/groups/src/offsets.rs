@@ -342,7 +342,7 @@ mod tests {
         offsets.issue(13, &at(0), None);
         assert!(!offsets.has_any("g"));
         offsets.complete_write(13, at(0), Some(6));
-        assert!(offsets.groups.is_empty(), "nothing is kept for what is gone");
+        assert!(offsets.groups.is_empty(), "no empty entries remain");
     }
 
     #[test]

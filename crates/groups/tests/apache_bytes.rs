@@ -56,7 +56,7 @@ struct Run {
 }
 
 impl Run {
-    fn ask(&mut self, now_ms: i64, request: Request) {
+    fn send(&mut self, now_ms: i64, request: Request) {
         let client = Client { id: "console-consumer", host: "/127.0.0.1", api_version: 9 };
         self.shard.handle(now_ms, client, 0, request);
         self.carry_out(now_ms);
@@ -95,7 +95,7 @@ impl Run {
             ..Default::default()
         };
         let fresh = Uuid::parse_str("007bf5ef-5a21-4cfe-b239-aeafb7ea3b3b").unwrap();
-        self.ask(now_ms, Request::JoinGroup { request, fresh });
+        self.send(now_ms, Request::JoinGroup { request, fresh });
     }
 }
 
@@ -110,7 +110,7 @@ fn same_requests_write_the_same_bytes_as_kafka() {
     run.carry_out(1_795_230_957_094);
     let assignment =
         SyncGroupRequestAssignment { member_id: MEMBER.into(), assignment: Bytes::from_static(ASSIGNMENT) };
-    run.ask(
+    run.send(
         1_795_230_957_100,
         Request::SyncGroup(SyncGroupRequest {
             group_id: "classic1".into(),
@@ -134,7 +134,7 @@ fn same_requests_write_the_same_bytes_as_kafka() {
         topic_id: Uuid::parse_str("84257212-bba0-4fc6-afcf-2c32af9a784f").unwrap(),
         partitions: vec![partition(1, 20, 0), partition(0, 0, -1)],
     };
-    run.ask(
+    run.send(
         1_795_230_957_879,
         Request::OffsetCommit(OffsetCommitRequest {
             group_id: "classic1".into(),
@@ -144,7 +144,7 @@ fn same_requests_write_the_same_bytes_as_kafka() {
             ..Default::default()
         }),
     );
-    run.ask(
+    run.send(
         1_795_230_957_903,
         Request::LeaveGroup(LeaveGroupRequest {
             group_id: "classic1".into(),

@@ -79,7 +79,7 @@ impl Reader {
     }
 
     /// Handles a request and returns one line per effect.
-    fn ask(&mut self, api_version: i16, request: Request) -> Vec<String> {
+    fn send(&mut self, api_version: i16, request: Request) -> Vec<String> {
         let client = Client { id: "c", host: "/10.0.0.1", api_version };
         self.shard.handle(0, client, 0, request);
         let mut lines = Vec::new();
@@ -104,11 +104,11 @@ impl Reader {
             topics: Some(vec![topic]),
             ..Default::default()
         };
-        self.ask(9, Request::OffsetFetch { group, require_stable }).remove(0)
+        self.send(9, Request::OffsetFetch { group, require_stable }).remove(0)
     }
 
     fn list(&mut self) -> String {
-        self.ask(5, Request::ListGroups(ListGroupsRequest::default())).remove(0)
+        self.send(5, Request::ListGroups(ListGroupsRequest::default())).remove(0)
     }
 
     fn join(&mut self, group: &str, member_id: &str) -> Vec<String> {
@@ -121,7 +121,7 @@ impl Reader {
             protocols: vec![JoinGroupRequestProtocol { name: "range".into(), metadata: "m".into() }],
             ..Default::default()
         };
-        self.ask(9, Request::JoinGroup { request, fresh: uuid(1) })
+        self.send(9, Request::JoinGroup { request, fresh: uuid(1) })
     }
 
     fn commit(&mut self, group: &str, member_id: &str, generation: i32) -> Vec<String> {
@@ -129,7 +129,7 @@ impl Reader {
             OffsetCommitRequestPartition { partition_index: 0, committed_offset: 9, ..Default::default() };
         let topic =
             OffsetCommitRequestTopic { name: "t".into(), partitions: vec![partition], ..Default::default() };
-        self.ask(
+        self.send(
             9,
             Request::OffsetCommit(OffsetCommitRequest {
                 group_id: group.into(),
@@ -144,7 +144,7 @@ impl Reader {
     fn delete_offset(&mut self, group: &str) -> Vec<String> {
         let partitions = vec![OffsetDeleteRequestPartition { partition_index: 0 }];
         let topics = vec![OffsetDeleteRequestTopic { name: "t".into(), partitions }];
-        self.ask(0, Request::OffsetDelete(OffsetDeleteRequest { group_id: group.into(), topics }))
+        self.send(0, Request::OffsetDelete(OffsetDeleteRequest { group_id: group.into(), topics }))
     }
 }
 
@@ -173,11 +173,11 @@ fn a_consumer_group_is_kept_with_its_members_and_offsets() {
     assert_eq!(reader.commit("k848", "", -1), ["OffsetCommit [t-0 UNKNOWN_MEMBER_ID]"]);
     assert_eq!(reader.delete_offset("k848"), ["OffsetDelete NONE [t-0 GROUP_SUBSCRIBED_TO_TOPIC]"]);
     assert_eq!(
-        reader.ask(2, Request::DeleteGroups(vec!["k848".into()])),
+        reader.send(2, Request::DeleteGroups(vec!["k848".into()])),
         ["DeleteGroups [k848 NON_EMPTY_GROUP]"]
     );
     assert_eq!(
-        reader.ask(6, Request::DescribeGroups(vec!["k848".into()])),
+        reader.send(6, Request::DescribeGroups(vec!["k848".into()])),
         ["DescribeGroups k848: GROUP_ID_NOT_FOUND Group k848 is not a classic group. 'Dead' type='' data=''"]
     );
 
@@ -245,7 +245,7 @@ fn deleting_an_empty_consumer_group_leaves_nothing_of_it() {
     consumer_group(&mut reader, 3);
     reader.read(&of_member(5, "k848", "m", None::<&ConsumerGroupMetadataValue>));
     reader.shard.loaded(0);
-    let done = reader.ask(2, Request::DeleteGroups(vec!["k848".into()]));
+    let done = reader.send(2, Request::DeleteGroups(vec!["k848".into()]));
     assert_eq!(
         done,
         [
@@ -278,8 +278,8 @@ fn share_and_streams_groups_are_not_treated_as_classic() {
     assert_eq!(reader.commit("share", "", -1), ["OffsetCommit [t-0 GROUP_ID_NOT_FOUND]"]);
     let delete = Request::DeleteGroups(vec!["share".into(), "streams".into()]);
     let gone = [12, 15, 11].map(|kind| format!("\n  type {kind} \\x00\\x05share tombstone")).concat();
-    let answer = "DeleteGroups [share NONE] [streams NON_EMPTY_GROUP]".to_owned();
-    assert_eq!(reader.ask(2, delete), [format!("append 1{gone}"), answer]);
+    let response = "DeleteGroups [share NONE] [streams NON_EMPTY_GROUP]".to_owned();
+    assert_eq!(reader.send(2, delete), [format!("append 1{gone}"), response]);
 }
 
 fn member_of_streams() -> impl Message {
@@ -316,7 +316,7 @@ fn transactional_offsets_wait_for_their_marker() {
     // A group created only by an open transaction can be deleted, along with its pending offsets.
     reader.read_as(80, &offset("h", 0, Some(7))).unwrap();
     assert_eq!(
-        reader.ask(2, Request::DeleteGroups(vec!["h".into()])),
+        reader.send(2, Request::DeleteGroups(vec!["h".into()])),
         ["append 1\n  offset h t-0 tombstone\n  group h tombstone", "DeleteGroups [h NONE]"]
     );
     reader.shard.replay_marker(80, true);
@@ -432,6 +432,6 @@ fn unknown_record_type_is_ignored() {
     reader.read(&Record { key: vec![0, 99].into(), value: None });
     reader.shard.loaded(0);
     assert!(reader.shard.dump().is_empty());
-    let groups = reader.ask(5, Request::ListGroups(ListGroupsRequest::default()));
+    let groups = reader.send(5, Request::ListGroups(ListGroupsRequest::default()));
     assert_eq!(groups, ["ListGroups NONE"]);
 }

@@ -147,9 +147,9 @@ impl Stage {
                 self.configure(&words);
                 let reloaded = self.log.reload(self.config.clone(), self.now_ms);
                 let lines = reloaded.dump();
-                let verdict = if lines == self.shard.dump() { "as it was" } else { "different" };
+                let result = if lines == self.shard.dump() { "as it was" } else { "different" };
                 self.shard = reloaded;
-                return format!("{verdict}\n{}", self.effects());
+                return format!("{result}\n{}", self.effects());
             }
             _ => self.request(&words),
         }

@@ -323,7 +323,7 @@ mod tests {
         assert_eq!(
             after(3, 45),
             [(1, 0), (2, 41), (3, 45)],
-            "what the file says of later offsets is older still"
+            "checkpoint entries for later offsets are stale too"
         );
         assert_eq!(after(5, 41), [(1, 0), (5, 41)], "epoch 2 was cut off and newer records took its place");
         assert_eq!(after(-1, 41), [(1, 0), (2, 41), (4, 60)], "a batch of before there were epochs");

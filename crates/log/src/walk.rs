@@ -114,7 +114,7 @@ fn head(bytes: &[u8], position: u32) -> Result<Head, EntryError> {
 }
 
 /// A file position, and the batch at it or the parse error.
-pub(crate) type Found<'a> = (u32, Result<Entry<'a>, EntryError>);
+pub(crate) type PositionedEntry<'a> = (u32, Result<Entry<'a>, EntryError>);
 
 /// Iterates over the whole batches of a segment file that may be corrupt.
 pub(crate) struct Batches<'a> {
@@ -161,7 +161,7 @@ impl<'a> Batches<'a> {
 
     /// Returns the next batch, unverified, and its position. The inner error means that the batch is
     /// truncated or malformed.
-    pub(crate) fn next(&mut self) -> Result<Option<Found<'_>>, Error> {
+    pub(crate) fn next(&mut self) -> Result<Option<PositionedEntry<'_>>, Error> {
         while let Some(gap) = self.gaps.pop_if(|gap| u64::from(gap.start) == self.position) {
             self.position = gap.end.into();
             (self.start, self.filled) = (self.position, 0);

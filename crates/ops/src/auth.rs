@@ -291,10 +291,10 @@ impl Sessions {
         format!("ottla-{}", self.node.standing().node_id)
     }
 
-    fn cookie(&self, session: &str, from: Peer, life: Duration) -> String {
+    fn cookie(&self, session: &str, from: Peer, max_age: Duration) -> String {
         let secure = if from.is_encrypted { "; Secure" } else { "" };
-        let (name, life) = (self.name(), life.as_secs());
-        format!("{name}={session}; Path=/; Max-Age={life}; HttpOnly; SameSite=Strict{secure}")
+        let (name, max_age) = (self.name(), max_age.as_secs());
+        format!("{name}={session}; Path=/; Max-Age={max_age}; HttpOnly; SameSite=Strict{secure}")
     }
 
     fn session(&self, headers: &HeaderMap) -> Option<String> {

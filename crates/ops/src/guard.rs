@@ -287,10 +287,10 @@ mod tests {
         for same in ["/api/groups/a/%6Fffsets", "/%61pi/groups/a/offsets", "/api/groups//offsets"] {
             assert_eq!((moved("GET", same, &[]), moved("POST", same, &[])), (Err(405), Err(403)), "{same}");
         }
-        for question in
+        for read_path in
             ["/api/groups/offsets", "/api/groups/a/b/offsets", "/api/groups/a", "/api/groups/a%2Foffsets"]
         {
-            assert_eq!((moved("GET", question, &[]), moved("POST", question, &[own])), (Ok(()), Err(405)));
+            assert_eq!((moved("GET", read_path, &[]), moved("POST", read_path, &[own])), (Ok(()), Err(405)));
         }
     }
 

@@ -121,6 +121,6 @@ mod tests {
         }
         assert!(attempts.by_address.len() <= MAX_ADDRESSES);
         attempts.failed(IpAddr::V6((7u128 << 64).into()), "ann", 10_000 * SECOND);
-        assert_eq!(attempts.by_address.len(), 1, "what is long ago is forgotten");
+        assert_eq!(attempts.by_address.len(), 1, "old attempts expire");
     }
 }

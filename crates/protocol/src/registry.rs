@@ -32,7 +32,7 @@ fn decode<M: Message>(bytes: &[u8], version: i16) -> Result<(), DecodeError> {
 
 fn recode<M: Message>(bytes: &[u8], version: i16) -> Result<Vec<u8>, DecodeError> {
     let message = M::decode(bytes, version)?;
-    Ok(message.to_vec(version).expect("what was decoded in a version can be encoded in it"))
+    Ok(message.to_vec(version).expect("a decoded message encodes in the same version"))
 }
 
 /// Every message of the schema.

@@ -17,7 +17,7 @@ const ONLY_IN_THEIR_TABLE: [(&str, i16); 3] =
     [("InitProducerIdRequest", 6), ("OffsetCommitRequest", 10), ("OffsetFetchRequest", 10)];
 
 /// The result of decoding and re-encoding a value with `kafka-protocol`.
-type Verdict = anyhow::Result<BytesMut>;
+type OracleResult = anyhow::Result<BytesMut>;
 
 #[test]
 fn requests_and_responses_agree() {
@@ -29,7 +29,7 @@ fn requests_and_responses_agree() {
             return;
         }
         let mut input = Bytes::copy_from_slice(value);
-        let verdict = match message.kind.as_str() {
+        let oracle_result = match message.kind.as_str() {
             "request" => {
                 requests += 1;
                 RequestKind::decode(api, &mut input, version)
@@ -42,13 +42,13 @@ fn requests_and_responses_agree() {
             }
             _ => return,
         };
-        if let Err(error) = &verdict
+        if let Err(error) = &oracle_result
             && error.root_cause().to_string().contains("version not supported")
         {
             lacking.insert((message.name.clone(), version));
             return;
         }
-        wrong.extend(judge(&message.name, entry, version, value, verdict, &input));
+        wrong.extend(compare(&message.name, entry, version, value, oracle_result, &input));
     });
     finish(&wrong, requests + responses);
     let lacking: Vec<(&str, i16)> = lacking.iter().map(|(name, version)| (name.as_str(), *version)).collect();
@@ -62,7 +62,7 @@ fn headers_and_records_agree() {
     each_value(VALUES, |message, entry, version, value| {
         let mut input = Bytes::copy_from_slice(value);
         let input = &mut input;
-        let verdict = match message.name.as_str() {
+        let oracle_result = match message.name.as_str() {
             "RequestHeader" => recode::<theirs::RequestHeader>(input, version),
             "ResponseHeader" => recode::<theirs::ResponseHeader>(input, version),
             "ConsumerProtocolSubscription" => recode::<theirs::ConsumerProtocolSubscription>(input, version),
@@ -77,33 +77,33 @@ fn headers_and_records_agree() {
             _ => return,
         };
         count += 1;
-        wrong.extend(judge(&message.name, entry, version, value, verdict, input));
+        wrong.extend(compare(&message.name, entry, version, value, oracle_result, input));
     });
     finish(&wrong, count);
     assert_eq!(count, VALUES * 17, "messages and versions");
 }
 
-fn recode<M: Decodable + Encodable>(input: &mut Bytes, version: i16) -> Verdict {
+fn recode<M: Decodable + Encodable>(input: &mut Bytes, version: i16) -> OracleResult {
     let message = M::decode(input, version)?;
     written(|out| message.encode(out, version))
 }
 
-fn written(write: impl FnOnce(&mut BytesMut) -> anyhow::Result<()>) -> Verdict {
+fn written(write: impl FnOnce(&mut BytesMut) -> anyhow::Result<()>) -> OracleResult {
     let mut out = BytesMut::new();
     write(&mut out)?;
     Ok(out)
 }
 
-fn judge(
+fn compare(
     name: &str,
     entry: &ottla_protocol::registry::Entry,
     version: i16,
     value: &[u8],
-    verdict: Verdict,
+    oracle_result: OracleResult,
     unread: &Bytes,
 ) -> Option<String> {
     let ours = (entry.recode)(value, version).unwrap_or_else(|e| panic!("{name} v{version}: {e}"));
-    match verdict {
+    match oracle_result {
         Err(error) => Some(format!("{name} v{version}: {error:#}")),
         Ok(_) if !unread.is_empty() => Some(format!("{name} v{version}: {} bytes not read", unread.len())),
         Ok(theirs) if theirs != ours => {

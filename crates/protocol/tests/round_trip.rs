@@ -109,11 +109,7 @@ fn shared_decoding_copies_no_records() {
                     }
                     response.to_vec(version)
                 };
-                assert_eq!(
-                    hex(&again.expect("what was decoded can be encoded")),
-                    hex(&owner),
-                    "{name} v{version}"
-                );
+                assert_eq!(hex(&again.expect("a decoded message encodes")), hex(&owner), "{name} v{version}");
             }
         }
     }

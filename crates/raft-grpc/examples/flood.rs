@@ -86,8 +86,8 @@ async fn flood(node: &Node<Count>, proposals: u64) -> Done<u64> {
     }
     go.send_replace(true);
     let mut applied = 0;
-    while let Some(answer) = tasks.join_next().await {
-        match answer? {
+    while let Some(result) = tasks.join_next().await {
+        match result? {
             Ok(_) => applied += 1,
             Err(Error::Busy) => {}
             Err(error) => return Err(error.into()),

@@ -61,10 +61,10 @@ pub(crate) struct Progress {
 
 impl Progress {
     pub(crate) fn new(proposals: Arc<Proposals>) -> Arc<Progress> {
-        let nobody = Leadership { leader: None, epoch: 0, active: false };
+        let no_leader = Leadership { leader: None, epoch: 0, active: false };
         Arc::new(Progress {
             applied: watch::Sender::new(Applied::default()),
-            leadership: watch::Sender::new(nobody),
+            leadership: watch::Sender::new(no_leader),
             proposals,
             quorum: OnceLock::new(),
             backlog: AtomicUsize::new(0),

@@ -58,11 +58,11 @@ pub(crate) async fn agree(peers: Arc<Peers>, own: Voter, members: &[(i32, HostPo
     loop {
         let mut voters = vec![own.clone()];
         for (id, at) in &others {
-            let Ok(answer) = peers.identify(at).await else { continue };
-            if answer.founded {
+            let Ok(identity) = peers.identify(at).await else { continue };
+            if identity.founded {
                 return None;
             }
-            if let (true, Ok(directory)) = (answer.id == *id, Uuid::from_slice(&answer.directory_id)) {
+            if let (true, Ok(directory)) = (identity.id == *id, Uuid::from_slice(&identity.directory_id)) {
                 voters.push(voter(*id, directory, at));
             }
         }

@@ -84,7 +84,7 @@ impl Client {
         loop {
             let request = ProposeRequest { command: command.clone(), forwarded: false };
             match search.member().propose(request).await {
-                Ok(answer) => return Ok(answer.into_inner().answer),
+                Ok(response) => return Ok(response.into_inner().answer),
                 Err(status) => search.try_next_member(status, false).await?,
             }
         }
@@ -99,7 +99,7 @@ impl Client {
         let mut search = Retry::new(self);
         loop {
             match search.member().query(QueryRequest { query: query.clone() }).await {
-                Ok(answer) => return Ok(answer.into_inner().answer),
+                Ok(response) => return Ok(response.into_inner().answer),
                 Err(status) => search.try_next_member(status, true).await?,
             }
         }

@@ -115,7 +115,7 @@ impl<M: StateMachine> Node<M> {
         if self.member.leads() {
             match self.member.propose_here(command.clone()).await {
                 Err(Error::NoLeader) => {}
-                answer => return answer,
+                result => return result,
             }
         }
         let member = self.member.clone();

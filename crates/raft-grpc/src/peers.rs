@@ -98,11 +98,11 @@ impl Peers {
             .ok_or_else(|| Status::internal("this request type is not sent between members"))?;
         let mut client = self.raft(at)?;
         let result = self.with_timeout(client.exchange(request)).await;
-        let result = result.and_then(|answer| {
-            let answer = answer.into_inner();
-            let promised_ms = promised_ms(&answer);
+        let result = result.and_then(|response| {
+            let response = response.into_inner();
+            let promised_ms = promised_ms(&response);
             let response =
-                response_from_wire(answer).map_err(|error| Status::data_loss(error.to_string()))?;
+                response_from_wire(response).map_err(|error| Status::data_loss(error.to_string()))?;
             Ok((response, promised_ms))
         });
         self.record_outcome(at, result)
@@ -113,9 +113,11 @@ impl Peers {
         let request = IdentifyRequest { cluster_id: self.cluster_id.clone() };
         let mut client = self.raft(at)?;
         let result = self.with_timeout(client.identify(request)).await.map(tonic::Response::into_inner);
-        let result = result.and_then(|answer| match answer.cluster_id == self.cluster_id {
-            true => Ok(answer),
-            false => Err(Status::failed_precondition(format!("belongs to cluster '{}'", answer.cluster_id))),
+        let result = result.and_then(|response| match response.cluster_id == self.cluster_id {
+            true => Ok(response),
+            false => {
+                Err(Status::failed_precondition(format!("belongs to cluster '{}'", response.cluster_id)))
+            }
         });
         self.record_outcome(at, result)
     }
@@ -126,7 +128,7 @@ impl Peers {
         let mut client = self.raft(at).map_err(|_| Error::NoLeader)?;
         // The request has no side effects, so any error can be retried on the next leader.
         match client.read_index(request).await {
-            Ok(answer) => Ok(answer.into_inner().index),
+            Ok(response) => Ok(response.into_inner().index),
             Err(_) => Err(Error::NoLeader),
         }
     }
@@ -137,7 +139,7 @@ impl Peers {
         // The command's size was already checked, and the state machine's result has no limit.
         let mut client = StateMachineClient::new(connection).max_decoding_message_size(usize::MAX);
         match client.propose(ProposeRequest { command, forwarded: true }).await {
-            Ok(answer) => Ok(answer.into_inner().answer),
+            Ok(response) => Ok(response.into_inner().answer),
             Err(status) => Err(failure(&status)),
         }
     }

@@ -141,12 +141,14 @@ impl Routes {
     fn with_size_limit_error(mut self, limit: usize) -> Routes {
         let Some((name, route)) = self.0.pop() else { return self };
         let wrapped: Route = Arc::new(move |request| {
-            let answer = route(request);
+            let response = route(request);
             Box::pin(async move {
-                let Ok(answer) = answer.await;
+                let Ok(response) = response.await;
                 let rejection =
-                    Status::from_header_map(answer.headers()).and_then(|status| too_large(&status, limit));
-                Ok::<_, Infallible>(rejection.map_or(answer, |rejection| Status::from(rejection).into_http()))
+                    Status::from_header_map(response.headers()).and_then(|status| too_large(&status, limit));
+                Ok::<_, Infallible>(
+                    rejection.map_or(response, |rejection| Status::from(rejection).into_http()),
+                )
             })
         });
         self.0.push((name, wrapped));
@@ -217,10 +219,11 @@ impl Peer for PeerService {
         };
         let mut response = response_to_wire(response)
             .ok_or_else(|| Status::internal("this response type is not sent between members"))?;
-        if let (Some((leader, epoch)), Some(ResponseBody::BeginEpoch(answer))) = (begun, &mut response.body)
+        if let (Some((leader, epoch)), Some(ResponseBody::BeginEpoch(begin_epoch))) =
+            (begun, &mut response.body)
             && response.error == 0
         {
-            answer.promised_ms = self.0.promise(leader, epoch).await;
+            begin_epoch.promised_ms = self.0.promise(leader, epoch).await;
         }
         Ok(Response::new(response))
     }

@@ -67,8 +67,8 @@ pub(crate) fn keeps_committed(high_watermark: Option<Offset>, to: Offset) {
 }
 
 /// 6: leaders only append.
-pub(crate) fn not_leading(is_leader: bool, what: &str) {
-    invariant!(6, !is_leader, "a leader must not {what}");
+pub(crate) fn not_leading(is_leader: bool, action: &str) {
+    invariant!(6, !is_leader, "a leader must not {action}");
 }
 
 /// 7: a snapshot covers everything before the log start offset.

@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn inline_config_is_parsed_like_a_file_entry() {
+    fn entry_round_trips_through_its_line() {
         let read = entry("username=\"a\\\"b\\\\\" password='x\\ny' \"user_a@b\"=\"${file:/a:b}\";").unwrap();
         assert_eq!(read.option("password"), Some("x\ny"));
         assert_eq!(Entry::parse(&read.line()), Ok(read));

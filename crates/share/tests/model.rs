@@ -29,7 +29,7 @@ struct Known {
 }
 
 /// The time of an acknowledgement, its records below the start offset, and its other records.
-type Asked = (i64, Vec<(i64, i8)>, Vec<(i64, i8)>);
+type PendingRequest = (i64, Vec<(i64, i8)>, Vec<(i64, i8)>);
 
 struct World {
     random: Random,
@@ -41,7 +41,7 @@ struct World {
     stored: (i64, BTreeMap<i64, (i16, i8)>),
     writing: Option<WriteState>,
     /// Pending acknowledgements, with their times and the type of each record.
-    asked: BTreeMap<u64, Asked>,
+    pending: BTreeMap<u64, PendingRequest>,
     tokens: u64,
     log_end: i64,
     handed_out: usize,
@@ -54,7 +54,7 @@ struct Letters {
     /// Requested by this leader and not written yet.
     wanted: Vec<DeadLetters>,
     /// Everything this leader has requested.
-    told: BTreeSet<i64>,
+    reported: BTreeSet<i64>,
     /// The records whose write has finished, successfully or not.
     written: BTreeSet<i64>,
     /// Offsets acknowledged as gaps, which never go to the queue.
@@ -71,7 +71,7 @@ impl World {
             records: BTreeMap::new(),
             stored: (0, BTreeMap::new()),
             writing: None,
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             tokens: 0,
             log_end: 0,
             handed_out: 0,
@@ -173,7 +173,7 @@ impl World {
             each.partition(|(offset, _)| *offset < self.partition.start_offset());
         self.letters.absent.extend(each.iter().filter(|(_, kind)| *kind == 0).map(|(offset, _)| offset));
         self.tokens += 1;
-        self.asked.insert(self.tokens, (self.now_ms, past, each));
+        self.pending.insert(self.tokens, (self.now_ms, past, each));
         let ranges = [Acknowledged { first, last, types }];
         self.partition.acknowledge(self.now_ms, self.tokens, MEMBERS[member], &ranges, &self.settings);
     }
@@ -230,13 +230,13 @@ impl World {
                 Effect::DeadLetter(letters) => {
                     assert!(self.settings.dead_letters);
                     for offset in letters.first..=letters.last {
-                        assert!(self.letters.told.insert(offset), "{offset} goes to the queue twice");
+                        assert!(self.letters.reported.insert(offset), "{offset} goes to the queue twice");
                     }
                     self.letters.wanted.push(letters);
                 }
                 Effect::Write(write) => assert!(self.writing.replace(write).is_none(), "one write at a time"),
                 Effect::Reply { token, outcome } => {
-                    let (asked_ms, past, each) = self.asked.remove(&token).expect("one answer");
+                    let (sent_ms, past, each) = self.pending.remove(&token).expect("one response");
                     if outcome.is_err() {
                         continue;
                     }
@@ -251,11 +251,11 @@ impl World {
                     for (offset, kind) in each {
                         let known = self.records.entry(offset).or_default();
                         match (kind, &mut known.holder) {
-                            (4, Some((_, until_ms))) => *until_ms = asked_ms + SETTINGS.lock_ms,
+                            (4, Some((_, until_ms))) => *until_ms = sent_ms + SETTINGS.lock_ms,
                             (4, None) => {}
                             _ => known.holder = None,
                         }
-                        let is_dead = kind != 3 || self.letters.told.contains(&offset);
+                        let is_dead = kind != 3 || self.letters.reported.contains(&offset);
                         assert!(is_dead || !self.settings.dead_letters, "{offset} is rejected, and lost");
                         let is_settled = matches!(kind, 2 | 4) || known.is_over || offset < self.stored.0;
                         assert!(is_settled, "{offset} is acknowledged, and not stored");
@@ -280,9 +280,9 @@ impl World {
             delivery_count: *delivery_count,
         };
         let stored: Vec<StateBatch> = self.stored.1.iter().map(batch).collect();
-        (self.letters.wanted, self.letters.told) = Default::default();
+        (self.letters.wanted, self.letters.reported) = Default::default();
         self.partition = SharePartition::new(self.stored.0, &stored);
-        self.asked.clear();
+        self.pending.clear();
         for (offset, known) in &mut self.records {
             // Owners are not stored, nor are deliveries since the last write.
             known.holder = None;

@@ -12,7 +12,7 @@ use ottla_protocol::messages::{
 };
 use ottla_records::uuid_text;
 
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::runtime::{self, Out, Stop, Thrown, java};
 use crate::shared;
 
@@ -50,61 +50,59 @@ pub(crate) fn parser() -> Parser {
 
 fn client_metrics(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
-    let found = match p.parse(args) {
-        Ok(found) => found,
+    let opts = match p.parse(args) {
+        Ok(opts) => opts,
         Err(misuse) => return Err(p.usage(misuse.message()).and_err(misuse.more())),
     };
-    check(&p, &found, out)?;
-    let properties = runtime::properties(found.value("command-config"))?;
-    let server = found.value("bootstrap-server").unwrap_or_default();
+    check(&p, &opts, out)?;
+    let properties = runtime::properties(opts.value("command-config"))?;
+    let server = opts.value("bootstrap-server").unwrap_or_default();
     runtime::block_on(async {
-        let call = if found.has("alter") { "incrementalAlterConfigs" } else { "listConfigResources" };
+        let call = if opts.has("alter") { "incrementalAlterConfigs" } else { "listConfigResources" };
         let cluster =
             runtime::open(server, &properties).await.map_err(|thrown| report_error(&thrown.calling(call)))?;
-        let lines = if found.has("alter") {
-            alter(&cluster, &found).await
-        } else if found.has("describe") {
-            describe(&cluster, found.value("name")).await
-        } else if found.has("delete") {
-            delete(&cluster, found.value("name").unwrap_or_default()).await
+        let lines = if opts.has("alter") {
+            alter(&cluster, &opts).await
+        } else if opts.has("describe") {
+            describe(&cluster, opts.value("name")).await
+        } else if opts.has("delete") {
+            delete(&cluster, opts.value("name").unwrap_or_default()).await
         } else {
             names(&cluster).await.map(|names| names.join("\n"))
         };
         let lines = lines.map_err(|thrown| report_error(&thrown))?;
         // An empty `--describe` prints nothing, but an empty `--list` prints an empty line.
-        if !(lines.is_empty() && found.has("describe")) {
+        if !(lines.is_empty() && opts.has("describe")) {
             writeln!(out, "{lines}")?;
         }
         Ok(())
     })
 }
 
-fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
-    p.help_or_version(found, ABOUT, out)?;
-    if ["alter", "delete", "describe", "list"].iter().filter(|action| found.has(action)).count() != 1 {
+fn check(p: &Parser, opts: &ParsedOptions, out: &mut Out) -> Result<(), Stop> {
+    p.help_or_version(opts, ABOUT, out)?;
+    if ["alter", "delete", "describe", "list"].iter().filter(|action| opts.has(action)).count() != 1 {
         return Err(
             p.usage("Command must include exactly one action: --alter, --delete, --describe or --list.")
         );
     }
-    if !found.has("bootstrap-server") {
+    if !opts.has("bootstrap-server") {
         return Err(Stop::error("--bootstrap-server must be specified."));
     }
     let alter_options = ["generate-name", "interval", "match", "metrics"];
-    p.check_invalid(found, "delete", &alter_options)?;
-    p.check_invalid(found, "describe", &alter_options)?;
-    p.check_invalid(found, "list", &["name", "generate-name", "interval", "match", "metrics"])?;
-    if found.has("alter") {
-        if found.has("name") == found.has("generate-name") {
+    p.check_invalid(opts, "delete", &alter_options)?;
+    p.check_invalid(opts, "describe", &alter_options)?;
+    p.check_invalid(opts, "list", &["name", "generate-name", "interval", "match", "metrics"])?;
+    if opts.has("alter") {
+        if opts.has("name") == opts.has("generate-name") {
             return Err(Stop::error("One of --name or --generate-name must be specified with --alter."));
         }
-        if found
-            .value("interval")
-            .is_some_and(|interval| !interval.is_empty() && java::int(interval).is_err())
+        if opts.value("interval").is_some_and(|interval| !interval.is_empty() && java::int(interval).is_err())
         {
             return Err(Stop::error("Invalid interval value. Enter an integer, or leave empty to reset."));
         }
     }
-    if found.has("delete") && !found.has("name") {
+    if opts.has("delete") && !opts.has("name") {
         return Err(Stop::error("A client metrics resource name must be specified with --delete."));
     }
     Ok(())
@@ -114,7 +112,7 @@ fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
 fn report_error(thrown: &Thrown) -> Stop {
     let line = format!("{}: {}", thrown.class, thrown.message);
     runtime::log("ERROR", &line, "org.apache.kafka.tools.ClientMetricsCommand");
-    Stop::said(format!("Error while executing client metrics command : {}", thrown.message))
+    Stop::on_stdout(format!("Error while executing client metrics command : {}", thrown.message))
         .and_err(&thrown.causes)
 }
 
@@ -169,20 +167,20 @@ async fn set(cluster: &Cluster, name: &str, configs: Vec<AlterableConfig>) -> Re
     response.responses.iter().try_for_each(|of| Thrown::of_item(of.error_code, of.error_message.as_deref()))
 }
 
-async fn alter(cluster: &Cluster, found: &Found) -> Result<String, Thrown> {
+async fn alter(cluster: &Cluster, opts: &ParsedOptions) -> Result<String, Thrown> {
     let generated = uuid_text::encode(&uuid_text::random());
-    let name = found.value("name").unwrap_or(&generated);
-    set(cluster, name, requested_changes(found)).await?;
+    let name = opts.value("name").unwrap_or(&generated);
+    set(cluster, name, requested_changes(opts)).await?;
     Ok(format!("Altered client metrics config for {name}."))
 }
 
 /// Returns the configuration changes. An empty value resets a key to its default.
-fn requested_changes(found: &Found) -> Vec<AlterableConfig> {
+fn requested_changes(opts: &ParsedOptions) -> Vec<AlterableConfig> {
     let lists = [("interval.ms", "interval"), ("metrics", "metrics"), ("match", "match")];
-    let given = lists.into_iter().filter(|(_, option)| found.has(option));
+    let given = lists.into_iter().filter(|(_, option)| opts.has(option));
     given
         .map(|(name, option)| {
-            let value = found.values(option).join(",");
+            let value = opts.values(option).join(",");
             let config_operation = if value.is_empty() { DELETE } else { SET };
             AlterableConfig { name: name.to_owned(), config_operation, value: Some(value) }
         })
@@ -200,15 +198,15 @@ async fn delete(cluster: &Cluster, name: &str) -> Result<String, Thrown> {
 mod tests {
     use super::*;
 
-    fn found(args: &[&str]) -> Found {
+    fn parse_args(args: &[&str]) -> ParsedOptions {
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
         parser().parse(&args).expect("good arguments")
     }
 
     #[test]
     fn lists_are_joined_and_an_empty_value_deletes() {
-        let found = found(&["--alter", "--interval", "", "--metrics", "a.,b.", "--match", "client_id=x"]);
-        let requested_changes: Vec<_> = requested_changes(&found)
+        let opts = parse_args(&["--alter", "--interval", "", "--metrics", "a.,b.", "--match", "client_id=x"]);
+        let requested_changes: Vec<_> = requested_changes(&opts)
             .into_iter()
             .map(|config| (config.name, config.config_operation, config.value.unwrap_or_default()))
             .collect();
@@ -224,8 +222,9 @@ mod tests {
 
     #[test]
     fn invalid_option_combinations_match_kafka() {
-        let refused =
-            |args: &[&str]| check(&parser(), &found(args), &mut Out::new_for_test()).expect_err("refused");
+        let refused = |args: &[&str]| {
+            check(&parser(), &parse_args(args), &mut Out::new_for_test()).expect_err("refused")
+        };
         let err = |args: &[&str]| refused(args).err.lines().next().unwrap_or_default().to_owned();
         assert_eq!(err(&["--list"]), "--bootstrap-server must be specified.");
         assert_eq!(

@@ -13,7 +13,7 @@ use ottla_config::value::split_list;
 use ottla_config::{Loaded, NodeConfig, OWN_ADDRESS, Problem, Problems, text};
 
 use crate::machine;
-use crate::runtime::elsewhere::{self, Elsewhere};
+use crate::runtime::elsewhere::{self, ProcessEnvironment};
 
 /// The keys that name directories.
 const DIRECTORIES: [&str; 4] = ["log.dirs", "log.dir", "metadata.log.dir", "cordoned.log.dirs"];
@@ -86,13 +86,13 @@ fn try_read(path: &Path, overrides: &[(String, String)]) -> Result<Result<Loaded
     let jaas = |settings: &Settings| {
         elsewhere::jaas_settings(settings).map_err(|error| jaas_error.set(Some(error))).unwrap_or_default()
     };
-    let loaded = NodeConfig::load_from(&shown, &bytes, &[], overrides, &Elsewhere, &jaas);
+    let loaded = NodeConfig::load_from(&shown, &bytes, &[], overrides, &ProcessEnvironment, &jaas);
     Ok(loaded.map(resolve_latin1_directories).map(|mut loaded| {
         // A server must not start without its JAAS file; `kafka-storage` does not need it.
         loaded.unserved.extend(jaas_error.take().map(Problem::new));
         let warnings = ambiguous_secrets(loaded.config.settings(), &bytes);
         loaded.warnings.extend(warnings);
-        loaded.config = loaded.config.reaching(Arc::new(Elsewhere));
+        loaded.config = loaded.config.with_provider_environment(Arc::new(ProcessEnvironment));
         loaded
     }))
 }

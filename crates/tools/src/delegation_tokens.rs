@@ -19,7 +19,7 @@ use ottla_protocol::messages::{
 use time::{OffsetDateTime, UtcOffset};
 
 use crate::acls::types::principal;
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::executed;
 use crate::runtime::{self, Out, Stop, Thrown};
 
@@ -66,13 +66,13 @@ pub(crate) fn parser() -> Parser {
     Parser::of(&[OPTIONS])
 }
 
-fn check(p: &Parser, found: &Found) -> Result<(), Stop> {
-    if ACTIONS.iter().filter(|action| found.has(action)).count() != 1 {
+fn check(p: &Parser, opts: &ParsedOptions) -> Result<(), Stop> {
+    if ACTIONS.iter().filter(|action| opts.has(action)).count() != 1 {
         return Err(
             p.usage("Command must include exactly one action: --create, --renew, --expire or --describe")
         );
     }
-    p.check_required(found, &["bootstrap-server", "command-config"])?;
+    p.check_required(opts, &["bootstrap-server", "command-config"])?;
     for (action, required, invalid) in [
         ("create", &["max-life-time-period"][..], &["hmac", "renew-time-period", "expiry-time-period"][..]),
         (
@@ -87,15 +87,15 @@ fn check(p: &Parser, found: &Found) -> Result<(), Stop> {
         ),
         ("describe", &[], &["renew-time-period", "max-life-time-period", "hmac", "expiry-time-period"]),
     ] {
-        if found.has(action) {
-            p.check_required(found, required)?;
-            p.check_invalid(found, action, invalid)?;
+        if opts.has(action) {
+            p.check_required(opts, required)?;
+            p.check_invalid(opts, action, invalid)?;
         }
     }
     // These options take an optional value, but the actions need one. Kafka's tool throws a
     // NullPointerException instead.
     for option in ["max-life-time-period", "renew-time-period", "expiry-time-period", "hmac"] {
-        if found.has(option) && !found.has_argument(option) {
+        if opts.has(option) && !opts.has_argument(option) {
             return Err(Stop::error(format!("Option {option} requires an argument")));
         }
     }
@@ -105,22 +105,22 @@ fn check(p: &Parser, found: &Found) -> Result<(), Stop> {
 fn delegation_tokens(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
     // Kafka's tool does not catch joptsimple's exceptions, so only their message is printed.
-    let found = p.parse(args).map_err(|misuse| Stop::error(misuse.message()).and_err(misuse.more()))?;
-    p.help_or_version(&found, ABOUT, out)?;
-    check(&p, &found)?;
-    let properties = runtime::properties(found.value("command-config"))?;
-    let server = found.value("bootstrap-server").unwrap_or_default();
-    let owners = principals(&found, "owner-principal")?;
-    let renewers = principals(&found, "renewer-principal")?;
+    let opts = p.parse(args).map_err(|misuse| Stop::error(misuse.message()).and_err(misuse.more()))?;
+    p.help_or_version(&opts, ABOUT, out)?;
+    check(&p, &opts)?;
+    let properties = runtime::properties(opts.value("command-config"))?;
+    let server = opts.value("bootstrap-server").unwrap_or_default();
+    let owners = principals(&opts, "owner-principal")?;
+    let renewers = principals(&opts, "renewer-principal")?;
     runtime::block_on(async {
         let to_stop = |thrown: Thrown| Stop::error(&thrown.message).and_err(thrown.causes);
         let connect = async |call| {
             runtime::open(server, &properties).await.map_err(|thrown| to_stop(executed(thrown.calling(call))))
         };
         // Like Kafka's tool, announce the operation before sending it.
-        let period = |name: &str| found.long(name).unwrap_or_default();
-        let hmac = found.value("hmac").unwrap_or_default();
-        if found.has("create") {
+        let period = |name: &str| opts.long(name).unwrap_or_default();
+        let hmac = opts.value("hmac").unwrap_or_default();
+        if opts.has("create") {
             let longest = period("max-life-time-period");
             let list = runtime::java_list(renewers.iter().map(|(kind, name)| format!("{kind}:{name}")));
             writeln!(
@@ -129,7 +129,7 @@ fn delegation_tokens(args: &[String], out: &mut Out) -> Result<(), Stop> {
             )?;
             let cluster = connect("createDelegationToken").await?;
             create(&cluster, &owners, renewers, longest, out).await.map_err(to_stop)
-        } else if found.has("renew") {
+        } else if opts.has("renew") {
             let period = period("renew-time-period");
             writeln!(out, "Calling renew token operation with hmac :{hmac} , renew-time-period :{period}")?;
             let request = RenewDelegationTokenRequest { hmac: decoded(hmac)?, renew_period_ms: period };
@@ -139,7 +139,7 @@ fn delegation_tokens(args: &[String], out: &mut Out) -> Result<(), Stop> {
             let at = date(response.expiry_timestamp_ms);
             write!(out, "Completed renew operation. New expiry date : {at}")?;
             Ok(())
-        } else if found.has("expire") {
+        } else if opts.has("expire") {
             let period = period("expiry-time-period");
             writeln!(out, "Calling expire token operation with hmac :{hmac} , expire-time-period :{period}")?;
             let request =
@@ -175,11 +175,11 @@ fn explained(thrown: Thrown) -> Thrown {
     thrown
 }
 
-fn principals(found: &Found, option: &str) -> Result<Vec<(String, String)>, Stop> {
+fn principals(opts: &ParsedOptions, option: &str) -> Result<Vec<(String, String)>, Stop> {
     let parse = |text: &str| {
         principal(text.trim()).map_err(|thrown| Stop::error(thrown.message).and_err(thrown.causes))
     };
-    found.values(option).into_iter().map(parse).collect()
+    opts.values(option).into_iter().map(parse).collect()
 }
 
 fn decoded(hmac: &str) -> Result<Bytes, Stop> {
@@ -333,7 +333,7 @@ fn date(timestamp_ms: i64) -> String {
 mod tests {
     use super::*;
 
-    fn refused(line: &str) -> String {
+    fn usage_error(line: &str) -> String {
         let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let stop = delegation_tokens(&args, &mut Out::new_for_test()).expect_err("refused");
         assert_eq!(stop.code, 1, "{line}");
@@ -343,26 +343,26 @@ mod tests {
     #[test]
     fn invalid_option_combinations_match_kafka() {
         let one = "Command must include exactly one action: --create, --renew, --expire or --describe";
-        assert_eq!(refused("--bootstrap-server h:1"), one);
-        assert_eq!(refused("--create --describe"), one);
+        assert_eq!(usage_error("--bootstrap-server h:1"), one);
+        assert_eq!(usage_error("--create --describe"), one);
         assert_eq!(
-            refused("--create --bootstrap-server h:1"),
+            usage_error("--create --bootstrap-server h:1"),
             "Missing required argument \"[command-config]\""
         );
         let begin = "--bootstrap-server h:1 --command-config f";
         assert_eq!(
-            refused(&format!("{begin} --create")),
+            usage_error(&format!("{begin} --create")),
             "Missing required argument \"[max-life-time-period]\""
         );
         assert_eq!(
-            refused(&format!("{begin} --describe --hmac x")),
+            usage_error(&format!("{begin} --describe --hmac x")),
             "Option \"[describe]\" can't be used with option \"[hmac]\""
         );
         assert_eq!(
-            refused(&format!("{begin} --create --max-life-time-period x")),
+            usage_error(&format!("{begin} --create --max-life-time-period x")),
             "Option max-life-time-period requires an argument"
         );
-        assert_eq!(refused("--nonsense"), "nonsense is not a recognized option");
+        assert_eq!(usage_error("--nonsense"), "nonsense is not a recognized option");
     }
 
     #[test]

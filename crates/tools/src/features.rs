@@ -304,11 +304,11 @@ async fn update(
             Err(thrown) => {
                 failures += 1;
                 let could_not = if dry_run { "Can not" } else { "Could not" };
-                let what = match command {
+                let action = match command {
                     "disable" => format!("disable {feature}"),
                     _ => format!("{command} {feature} to {level}"),
                 };
-                writeln!(out, "{could_not} {what}. {}", thrown.message)?;
+                writeln!(out, "{could_not} {action}. {}", thrown.message)?;
             }
             Ok(()) => {
                 let was = if dry_run { "can be" } else { "was" };

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::command::no_brokers;
 use crate::consumer_groups::server::{self, TYPES};
 use crate::runtime::{self, Out, Stop, Thrown};
@@ -43,31 +43,31 @@ pub(crate) fn parser() -> Parser {
 
 fn groups(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
-    let found = match p.parse(args) {
-        Ok(found) => found,
+    let opts = match p.parse(args) {
+        Ok(opts) => opts,
         Err(misuse) => return Err(p.usage(misuse.message()).and_err(misuse.more())),
     };
-    p.help_or_version(&found, ABOUT, out)?;
-    if !found.has("list") {
+    p.help_or_version(&opts, ABOUT, out)?;
+    if !opts.has("list") {
         return Err(p.usage("Command must include exactly one action: --list."));
     }
-    let wanted = found.value("group-type").map(known_type);
+    let wanted = opts.value("group-type").map(known_type);
     if wanted == Some(None) {
         return Err(Stop::error("--group-type must be a valid group type.")
             .and_err("    next: --group-type classic, consumer, share or streams"));
     }
-    p.check_invalid(&found, "consumer", &["group-type", "protocol", "share", "streams"])?;
-    p.check_invalid(&found, "share", &["consumer", "group-type", "protocol", "streams"])?;
-    p.check_invalid(&found, "streams", &["consumer", "group-type", "protocol", "share"])?;
-    let properties = runtime::properties(found.value("command-config"))?;
-    let server = found.value("bootstrap-server").unwrap_or_default();
+    p.check_invalid(&opts, "consumer", &["group-type", "protocol", "share", "streams"])?;
+    p.check_invalid(&opts, "share", &["consumer", "group-type", "protocol", "streams"])?;
+    p.check_invalid(&opts, "streams", &["consumer", "group-type", "protocol", "share"])?;
+    let properties = runtime::properties(opts.value("command-config"))?;
+    let server = opts.value("bootstrap-server").unwrap_or_default();
     runtime::block_on(async {
         let done = async {
             let cluster = runtime::open(server, &properties).await.map_err(|thrown| no_brokers(&thrown))?;
             server::list(&cluster, &[], &[], None).await
         };
         let groups = done.await.map_err(|thrown| report_error(&thrown))?;
-        let filter = Filter::of(&found);
+        let filter = Filter::of(&opts);
         let groups: Vec<ListedGroup> = groups.into_iter().filter(|group| filter.passes(group)).collect();
         write!(out, "{}", table(&groups))?;
         Ok(())
@@ -78,7 +78,8 @@ fn groups(args: &[String], out: &mut Out) -> Result<(), Stop> {
 fn report_error(thrown: &Thrown) -> Stop {
     let line = format!("{}: {}", thrown.class, thrown.message);
     runtime::log("ERROR", &line, "org.apache.kafka.tools.GroupsCommand");
-    Stop::said(format!("Error while executing groups command : {}", thrown.message)).and_err(&thrown.causes)
+    Stop::on_stdout(format!("Error while executing groups command : {}", thrown.message))
+        .and_err(&thrown.causes)
 }
 
 fn known_type(text: &str) -> Option<&'static str> {
@@ -96,13 +97,13 @@ struct Filter<'a> {
 }
 
 impl Filter<'_> {
-    fn of(found: &Found) -> Filter<'_> {
+    fn of(opts: &ParsedOptions) -> Filter<'_> {
         Filter {
-            group_type: found.value("group-type").and_then(known_type),
-            protocol: found.value("protocol"),
-            consumer: found.has("consumer"),
-            share: found.has("share"),
-            streams: found.has("streams"),
+            group_type: opts.value("group-type").and_then(known_type),
+            protocol: opts.value("protocol"),
+            consumer: opts.has("consumer"),
+            share: opts.has("share"),
+            streams: opts.has("streams"),
         }
     }
 

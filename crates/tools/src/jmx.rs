@@ -40,7 +40,7 @@ mod tests {
     #[test]
     fn prints_alternatives_and_fails() {
         let stop = jmx(&["--object-name".into(), "kafka.server:*".into()], &mut Out::new_for_test());
-        let stop = stop.expect_err("there is nothing to ask");
+        let stop = stop.expect_err("JMX is not supported");
         assert_eq!(stop.code, 1);
         assert!(stop.err.contains("ottla status") && stop.out.is_empty());
         let mut out = Out::new_for_test();

@@ -11,7 +11,7 @@ use ottla_protocol::messages::ElectLeadersRequest;
 use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
 use serde_json::Value;
 
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::{java_order, rethrown};
 use crate::reassign::json;
 use crate::runtime::{self, Out, Stop, Thrown};
@@ -77,10 +77,10 @@ impl Election {
 
 fn leader_election(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
-    let found = p.parse(args).map_err(|misuse| Stop::error(misuse.message()).and_err(misuse.more()))?;
-    p.help_or_version(&found, ABOUT, out)?;
-    validate(&p, &found)?;
-    let text = found.value("election-type").unwrap_or_default();
+    let opts = p.parse(args).map_err(|misuse| Stop::error(misuse.message()).and_err(misuse.more()))?;
+    p.help_or_version(&opts, ABOUT, out)?;
+    validate(&p, &opts)?;
+    let text = opts.value("election-type").unwrap_or_default();
     let election = match text.to_ascii_lowercase().as_str() {
         "preferred" => Election::Preferred,
         "unclean" => Election::Unclean,
@@ -90,23 +90,20 @@ fn leader_election(args: &[String], out: &mut Out) -> Result<(), Stop> {
                 .and_err("    next: --election-type preferred or --election-type unclean"));
         }
     };
-    let partitions =
-        match (found.value("path-to-json-file"), found.value("topic"), found.integer("partition")) {
-            (Some(path), ..) => {
-                Some(from_json(&json::read(path).map_err(read_failed)?, path).map_err(failed)?)
-            }
-            (None, Some(topic), Some(partition)) => Some(vec![TopicPartition::new(topic, partition)]),
-            _ => None,
-        };
-    let config = found.value("admin.config").inspect(|_| {
+    let partitions = match (opts.value("path-to-json-file"), opts.value("topic"), opts.integer("partition")) {
+        (Some(path), ..) => Some(from_json(&json::read(path).map_err(read_failed)?, path).map_err(failed)?),
+        (None, Some(topic), Some(partition)) => Some(vec![TopicPartition::new(topic, partition)]),
+        _ => None,
+    };
+    let config = opts.value("admin.config").inspect(|_| {
         runtime::deprecated(
             "Option --admin.config has been deprecated and will be removed in a future version. Use --command-config instead.",
         );
     });
-    let mut properties = runtime::properties(config.or(found.value("command-config")))?;
+    let mut properties = runtime::properties(config.or(opts.value("command-config")))?;
     properties.set_default("default.api.timeout.ms", "30000");
     properties.set_default("request.timeout.ms", "15000");
-    let server = found.value("bootstrap-server").unwrap_or_default();
+    let server = opts.value("bootstrap-server").unwrap_or_default();
     runtime::block_on(async {
         let cluster = match runtime::open(server, &properties).await {
             Ok(cluster) => cluster,
@@ -116,24 +113,24 @@ fn leader_election(args: &[String], out: &mut Out) -> Result<(), Stop> {
     })
 }
 
-fn validate(p: &Parser, found: &Found) -> Result<(), Stop> {
+fn validate(p: &Parser, opts: &ParsedOptions) -> Result<(), Stop> {
     let missing: Vec<&str> =
-        ["bootstrap-server", "election-type"].into_iter().filter(|name| !found.has(name)).collect();
+        ["bootstrap-server", "election-type"].into_iter().filter(|name| !opts.has(name)).collect();
     if !missing.is_empty() {
         return Err(Stop::error(format!("Missing required option(s): {}", missing.join(", "))));
     }
-    p.check_invalid(found, "admin.config", &["command-config"])?;
+    p.check_invalid(opts, "admin.config", &["command-config"])?;
     let scopes = ["topic", "all-topic-partitions", "path-to-json-file"];
-    if scopes.iter().filter(|name| found.has(name)).count() != 1 {
+    if scopes.iter().filter(|name| opts.has(name)).count() != 1 {
         return Err(Stop::error(format!(
             "One and only one of the following options is required: {}",
             scopes.join(", ")
         )));
     }
-    if found.has("topic") && !found.has("partition") {
+    if opts.has("topic") && !opts.has("partition") {
         return Err(Stop::error("Missing required option(s): partition"));
     }
-    if !found.has("topic") && found.has("partition") {
+    if !opts.has("topic") && opts.has("partition") {
         return Err(Stop::error("Option partition is only allowed if topic is used"));
     }
     Ok(())

@@ -18,7 +18,7 @@ use crate::shared;
 
 /// The tool's JSON output, with keys in Kafka's order.
 #[derive(Serialize)]
-struct Described {
+struct LogDirsReport {
     brokers: Vec<Broker>,
     version: i32,
 }
@@ -113,7 +113,7 @@ async fn described(
     cluster: &Cluster,
     brokers: &BTreeSet<i32>,
     topics: &BTreeSet<String>,
-) -> Result<Described, Stop> {
+) -> Result<LogDirsReport, Stop> {
     let mut described = Vec::new();
     for &broker in brokers {
         let response = cluster.node(broker, &DescribeLogDirsRequest { topics: None }).await?;
@@ -121,7 +121,7 @@ async fn described(
         let log_dirs = response.results.iter().map(|dir| log_dir(dir, topics)).collect();
         described.push(Broker { broker, log_dirs });
     }
-    Ok(Described { brokers: described, version: 1 })
+    Ok(LogDirsReport { brokers: described, version: 1 })
 }
 
 fn log_dir(dir: &DescribeLogDirsResult, topics: &BTreeSet<String>) -> LogDir {

@@ -250,7 +250,7 @@ fn replication(
         .chain(quorum.observers.iter().map(|observer| (observer, "Observer")));
     let mut rows = Vec::new();
     for (replica, status) in all {
-        let when = |at: i64, what| if at < 0 { Ok("-1".to_owned()) } else { time(at, human, what) };
+        let when = |at: i64, label| if at < 0 { Ok("-1".to_owned()) } else { time(at, human, label) };
         rows.push(vec![
             replica.replica_id.to_string(),
             uuid_text::encode(&replica.replica_directory_id),
@@ -273,14 +273,14 @@ fn replication(
     Ok(runtime::table(out, &headers, &rows)?)
 }
 
-fn time(at: i64, human: bool, what: &str) -> Result<String, Stop> {
+fn time(at: i64, human: bool, label: &str) -> Result<String, Stop> {
     if !human {
         return Ok(at.to_string());
     }
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
     if at <= 0 || at > now {
         return Err(Stop::error(format!(
-            "Error while computing relative time, possible drift in system clock.\nCurrent timestamp is {now}, {what} timestamp is {at}"
+            "Error while computing relative time, possible drift in system clock.\nCurrent timestamp is {now}, {label} timestamp is {at}"
         )));
     }
     Ok(format!("{} ms ago", now - at))
@@ -297,7 +297,7 @@ struct NewController {
 impl NewController {
     fn of(properties: &Properties) -> Result<NewController, Stop> {
         const FILE: &str = "Is this a valid controller configuration file?";
-        let missing = |what: &str| Stop::error(format!("{what} {FILE}"));
+        let missing = |label: &str| Stop::error(format!("{label} {FILE}"));
         let id = properties.get("node.id").or(properties.get("broker.id"));
         let id = id.ok_or_else(|| missing("node.id not found in configuration file."))?;
         let id: i32 = id.trim().parse().map_err(|_| Stop::error(format!("For input string: \"{id}\"")))?;

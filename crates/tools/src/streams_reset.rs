@@ -12,7 +12,7 @@ use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
 use ottla_protocol::messages::{DeleteTopicsRequest, LeaveGroupRequest};
 
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::server::{self, Group};
 use crate::consumer_groups::{plan, reset};
 use crate::files;
@@ -84,22 +84,22 @@ pub(crate) fn parser() -> Parser {
 
 fn application_reset(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
-    let found = p.parse(args).map_err(|misuse| p.usage(misuse.message()).and_err(misuse.more()))?;
-    p.help_or_version(&found, ABOUT, out)?;
+    let opts = p.parse(args).map_err(|misuse| p.usage(misuse.message()).and_err(misuse.more()))?;
+    p.help_or_version(&opts, ABOUT, out)?;
     for scenario in SCENARIOS {
         let others: Vec<&str> = SCENARIOS.into_iter().filter(|other| *other != scenario).collect();
-        p.check_invalid(&found, scenario, &others)?;
+        p.check_invalid(&opts, scenario, &others)?;
     }
-    p.check_invalid(&found, "config-file", &["command-config"])?;
-    let config = found.value("config-file").inspect(|_| {
+    p.check_invalid(&opts, "config-file", &["command-config"])?;
+    let config = opts.value("config-file").inspect(|_| {
         runtime::deprecated("Option --config-file has been deprecated and will be removed in a future version. Use --command-config instead.");
     });
-    let properties = runtime::properties(config.or(found.value("command-config")))?;
-    let server = found.value("bootstrap-server").unwrap_or("localhost:9092");
+    let properties = runtime::properties(config.or(opts.value("command-config")))?;
+    let server = opts.value("bootstrap-server").unwrap_or("localhost:9092");
     runtime::block_on(async {
         let cluster = runtime::open(server, &properties).await;
         let cluster = cluster.map_err(|thrown| failed(&thrown.calling("findCoordinator")))?;
-        let mut application = Application { cluster: &cluster, found: &found, topics: Vec::new() };
+        let mut application = Application { cluster: &cluster, opts: &opts, topics: Vec::new() };
         match application.reset(out).await {
             Ok(true) => Ok(()),
             // A topic was missing; the others have been reset.
@@ -133,18 +133,18 @@ impl From<std::io::Error> for Failure {
 
 struct Application<'a> {
     cluster: &'a Cluster,
-    found: &'a Found,
+    opts: &'a ParsedOptions,
     /// All topics of the cluster except Kafka's internal ones.
     topics: Vec<String>,
 }
 
 impl Application<'_> {
     fn id(&self) -> &str {
-        self.found.value("application-id").unwrap_or_default()
+        self.opts.value("application-id").unwrap_or_default()
     }
 
     fn is_dry(&self) -> bool {
-        self.found.has("dry-run")
+        self.opts.has("dry-run")
     }
 
     /// Runs the reset and returns whether all named topics exist.
@@ -183,7 +183,7 @@ impl Application<'_> {
         if group.members.is_empty() {
             return Ok(());
         }
-        if !self.found.has("force") {
+        if !self.opts.has("force") {
             let members: Vec<String> =
                 group.members.iter().map(|member| format!("{} ({})", member.id, member.client)).collect();
             return Err(Thrown::new(
@@ -224,8 +224,8 @@ impl Application<'_> {
 
     async fn move_offsets(&self, out: &mut Out) -> Result<bool, Failure> {
         let (inputs, intermediate) =
-            (self.found.values("input-topics"), self.found.values("intermediate-topics"));
-        if self.found.has("intermediate-topics") {
+            (self.opts.values("input-topics"), self.opts.values("intermediate-topics"));
+        if self.opts.has("intermediate-topics") {
             runtime::deprecated(
                 "WARN: `--intermediate-topics` is deprecated and will be removed in a future release",
             );
@@ -312,14 +312,14 @@ impl Application<'_> {
 
     /// Computes the new offsets of the input topics.
     async fn targets(&self, partitions: &[TopicPartition], out: &mut Out) -> Result<Offsets, Failure> {
-        let found = self.found;
+        let opts = self.opts;
         let at = async |spec| server::offsets(self.cluster, partitions, spec).await;
-        if found.has("to-latest") {
+        if opts.has("to-latest") {
             return Ok(at(OffsetSpec::Latest).await?);
         }
-        let requested: Offsets = if let Some(offset) = found.long("to-offset") {
+        let requested: Offsets = if let Some(offset) = opts.long("to-offset") {
             partitions.iter().map(|at| (at.clone(), offset)).collect()
-        } else if let Some(by) = found.long("shift-by") {
+        } else if let Some(by) = opts.long("shift-by") {
             // Shift from the committed offset, or without one from the end, like a consumer's default
             // auto.offset.reset.
             let committed = server::committed(self.cluster, self.id()).await?;
@@ -328,11 +328,11 @@ impl Application<'_> {
                 committed.get(at).map(|(offset, _)| *offset).or_else(|| ends.get(at).copied())
             };
             partitions.iter().filter_map(|at| Some((at.clone(), position(at)?.saturating_add(by)))).collect()
-        } else if let Some(file) = found.value("from-file") {
+        } else if let Some(file) = opts.value("from-file") {
             from_csv(&files::read(file)?)?
-        } else if let Some(text) = found.value("to-datetime") {
+        } else if let Some(text) = opts.value("to-datetime") {
             return self.at_time(partitions, plan::date_time(text).map_err(unwrapped)?, out).await;
-        } else if let Some(text) = found.value("by-duration") {
+        } else if let Some(text) = opts.value("by-duration") {
             let then = reset::now_ms().saturating_sub(plan::duration_ms(text)?);
             return self.at_time(partitions, then, out).await;
         } else {
@@ -350,9 +350,9 @@ impl Application<'_> {
         timestamp: i64,
         out: &mut Out,
     ) -> Result<Offsets, Failure> {
-        let mut found = server::offsets(self.cluster, partitions, OffsetSpec::Timestamp(timestamp)).await?;
+        let mut listed = server::offsets(self.cluster, partitions, OffsetSpec::Timestamp(timestamp)).await?;
         let ends = server::offsets(self.cluster, partitions, OffsetSpec::Latest).await?;
-        for (at, offset) in found.iter_mut().filter(|(_, offset)| **offset < 0) {
+        for (at, offset) in listed.iter_mut().filter(|(_, offset)| **offset < 0) {
             *offset = ends.get(at).copied().unwrap_or_default();
             writeln!(
                 out,
@@ -360,12 +360,12 @@ impl Application<'_> {
                 at.partition, at.topic
             )?;
         }
-        Ok(found)
+        Ok(listed)
     }
 
     async fn delete_topics(&self, out: &mut Out) -> Result<(), Failure> {
         let (inputs, intermediate) =
-            (self.found.values("input-topics"), self.found.values("intermediate-topics"));
+            (self.opts.values("input-topics"), self.opts.values("intermediate-topics"));
         let named_by_user = |topic: &str| inputs.contains(&topic) || intermediate.contains(&topic);
         let inferred: Vec<&str> = self
             .topics
@@ -373,7 +373,7 @@ impl Application<'_> {
             .map(String::as_str)
             .filter(|topic| !named_by_user(topic) && is_internal(topic, self.id()))
             .collect();
-        let requested = self.found.values("internal-topics");
+        let requested = self.opts.values("internal-topics");
         let (kind, topics) = if requested.is_empty() {
             ("inferred", inferred)
         } else {

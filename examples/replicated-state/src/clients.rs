@@ -16,25 +16,25 @@ const MIN_RESPONSES: usize = 3;
 
 /// The recorded operations by key, and the time of each response.
 #[derive(Default)]
-pub(crate) struct Seen {
+pub(crate) struct Observations {
     pub(crate) histories: HashMap<&'static str, Vec<Event>>,
-    pub(crate) answers: Vec<Instant>,
+    pub(crate) responses: Vec<Instant>,
     pub(crate) unknown: usize,
 }
 
-impl Seen {
-    pub(crate) fn add(&mut self, other: Seen) {
+impl Observations {
+    pub(crate) fn add(&mut self, other: Observations) {
         for (name, events) in other.histories {
             self.histories.entry(name).or_default().extend(events);
         }
-        self.answers.extend(other.answers);
+        self.responses.extend(other.responses);
         self.unknown += other.unknown;
     }
 
     /// Returns the longest time in which no client got a response.
     pub(crate) fn longest_silence(&mut self) -> Duration {
-        self.answers.sort_unstable();
-        self.answers.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
+        self.responses.sort_unstable();
+        self.responses.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
     }
 }
 
@@ -44,14 +44,14 @@ pub(crate) async fn count(
     members: Vec<String>,
     start: Instant,
     stop: Arc<AtomicBool>,
-) -> Result<Seen> {
+) -> Result<Observations> {
     let client = Client::new(&members)?.retry_timeout(Duration::from_secs(10));
-    let (mut seen, mut turn) = (Seen::default(), number);
+    let (mut seen, mut turn) = (Observations::default(), number);
     let mut last_running = Instant::now();
     loop {
         if !stop.load(Ordering::Relaxed) {
             last_running = Instant::now();
-        } else if seen.answers.len() >= MIN_RESPONSES || last_running.elapsed() > Duration::from_secs(60) {
+        } else if seen.responses.len() >= MIN_RESPONSES || last_running.elapsed() > Duration::from_secs(60) {
             break;
         }
         turn = turn.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -62,27 +62,27 @@ pub(crate) async fn count(
             5 => client.propose(format!("set {name} {}", turn >> 44)).await,
             _ => client.query(name).await,
         };
-        let answered = start.elapsed().as_nanos() as u64;
-        let answer = match outcome {
+        let returned = start.elapsed().as_nanos() as u64;
+        let result = match outcome {
             Ok(text) => Some(std::str::from_utf8(&text)?.parse().context("the response is not a number")?),
             Err(Error::Unknown) => None,
             // The operation was definitely not applied, so there is nothing to record.
             Err(Error::NoLeader | Error::Busy | Error::Stopped(_)) => continue,
             Err(error) => bail!("{error}"),
         };
-        let operation = match (kind, answer) {
-            (0..5, answer) => Operation::Add(1, answer),
+        let operation = match (kind, result) {
+            (0..5, result) => Operation::Add(1, result),
             (5, _) => Operation::Set((turn >> 44) as i64),
-            (_, Some(answer)) => Operation::Get(answer),
+            (_, Some(result)) => Operation::Get(result),
             // A read without a response constrains nothing.
             (_, None) => continue,
         };
-        if answer.is_some() {
-            seen.answers.push(Instant::now());
+        if result.is_some() {
+            seen.responses.push(Instant::now());
         } else {
             seen.unknown += 1;
         }
-        let event = Event { operation, called, answered: answer.map(|_| answered) };
+        let event = Event { operation, called, returned: result.map(|_| returned) };
         seen.histories.entry(name).or_default().push(event);
     }
     Ok(seen)

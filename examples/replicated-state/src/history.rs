@@ -24,7 +24,7 @@ pub(crate) struct Event {
     /// The time of the call, on a clock that all clients share.
     pub(crate) called: u64,
     /// The time of the response, or `None` if the outcome is unknown.
-    pub(crate) answered: Option<u64>,
+    pub(crate) returned: Option<u64>,
 }
 
 impl Operation {
@@ -32,11 +32,11 @@ impl Operation {
     fn done_to(self, before: i64) -> Option<i64> {
         match self {
             Operation::Set(value) => Some(value),
-            Operation::Add(amount, answer) => {
+            Operation::Add(amount, result) => {
                 let sum = before.wrapping_add(amount);
-                answer.is_none_or(|answer| answer == sum).then_some(sum)
+                result.is_none_or(|result| result == sum).then_some(sum)
             }
-            Operation::Get(answer) => (answer == before).then_some(before),
+            Operation::Get(result) => (result == before).then_some(before),
         }
     }
 }
@@ -56,10 +56,10 @@ impl Points {
     fn new(events: &[Event]) -> Points {
         // An operation without a response may take effect at any time after its call. Ordering it last covers
         // "never".
-        let answered = |event: &Event| event.answered.unwrap_or(u64::MAX);
+        let returned = |event: &Event| event.returned.unwrap_or(u64::MAX);
         let calls = events.iter().enumerate().map(|(at, event)| (event.called, 0, at));
-        let answers = events.iter().enumerate().map(|(at, event)| (answered(event), 1, at));
-        let mut order: Vec<_> = calls.chain(answers).collect();
+        let responses = events.iter().enumerate().map(|(at, event)| (returned(event), 1, at));
+        let mut order: Vec<_> = calls.chain(responses).collect();
         order.sort_unstable();
         let count = order.len() + 1;
         let point = |(at, (event, is_call)): (usize, (usize, bool))| Point {
@@ -89,7 +89,7 @@ impl Points {
         let mut point = self.0[0].next;
         while point != at {
             let other = &events[self.0[point].event];
-            if other.answered.is_none() && other.operation == events[self.0[at].event].operation {
+            if other.returned.is_none() && other.operation == events[self.0[at].event].operation {
                 return true;
             }
             point = self.0[point].next;
@@ -101,45 +101,45 @@ impl Points {
 /// Returns whether the history is linearizable for a counter that starts at 0.
 pub(crate) fn is_linearizable(events: &[Event]) -> bool {
     let mut points = Points::new(events);
-    let mut answer_of = vec![0; events.len()];
+    let mut return_of = vec![0; events.len()];
     for (at, point) in points.0.iter().enumerate().skip(1).filter(|(_, point)| !point.is_call) {
-        answer_of[point.event] = at;
+        return_of[point.event] = at;
     }
     let mut done = vec![0u64; events.len().div_ceil(64)];
     let (mut value, mut at) = (0, points.0[0].next);
     // Try operations with a response first, because the others may never have taken effect.
-    let mut unanswered = false;
+    let mut pending = false;
     let mut tried = HashSet::new();
     let mut order: Vec<(usize, i64, bool)> = Vec::new();
     while points.0[0].next != 0 {
         let Point { event, is_call, next, .. } = points.0[at];
         if is_call {
-            if events[event].answered.is_none() == unanswered
-                && !(unanswered && points.has_equal_before(at, events))
+            if events[event].returned.is_none() == pending
+                && !(pending && points.has_equal_before(at, events))
                 && let Some(after) = events[event].operation.done_to(value)
             {
                 done[event / 64] |= 1 << (event % 64);
                 if tried.insert((done.clone(), after)) {
-                    order.push((at, value, unanswered));
+                    order.push((at, value, pending));
                     value = after;
                     points.unlink(at);
-                    points.unlink(answer_of[event]);
-                    (at, unanswered) = (points.0[0].next, false);
+                    points.unlink(return_of[event]);
+                    (at, pending) = (points.0[0].next, false);
                     continue;
                 }
                 done[event / 64] &= !(1 << (event % 64));
             }
             at = next;
-        } else if !unanswered {
-            (at, unanswered) = (points.0[0].next, true);
+        } else if !pending {
+            (at, pending) = (points.0[0].next, true);
         } else {
             // No remaining call explains this response, so backtrack.
             let Some((last, before, was_unanswered)) = order.pop() else { return false };
             let event = points.0[last].event;
             done[event / 64] &= !(1 << (event % 64));
-            points.link(answer_of[event]);
+            points.link(return_of[event]);
             points.link(last);
-            (value, at, unanswered) = (before, points.0[last].next, was_unanswered);
+            (value, at, pending) = (before, points.0[last].next, was_unanswered);
         }
     }
     true
@@ -151,10 +151,10 @@ mod tests {
     use super::*;
 
     fn check(events: &[(Operation, u64, u64)]) -> bool {
-        let event = |(operation, called, answered): &(Operation, u64, u64)| Event {
+        let event = |(operation, called, returned): &(Operation, u64, u64)| Event {
             operation: *operation,
             called: *called,
-            answered: (*answered > 0).then_some(*answered),
+            returned: (*returned > 0).then_some(*returned),
         };
         is_linearizable(&events.iter().map(event).collect::<Vec<_>>())
     }
@@ -198,9 +198,9 @@ mod tests {
                 }
             };
             // The operation takes effect at 10 * i, between its call and its response.
-            let (called, answered) = (10 * i - (i * 7 % 40).min(10 * i), 10 * i + 1 + i * 13 % 40);
-            let answered = (i % 97 != 0 || i % 3 == 0).then_some(answered);
-            events.push(Event { operation, called, answered });
+            let (called, returned) = (10 * i - (i * 7 % 40).min(10 * i), 10 * i + 1 + i * 13 % 40);
+            let returned = (i % 97 != 0 || i % 3 == 0).then_some(returned);
+            events.push(Event { operation, called, returned });
         }
         assert!(is_linearizable(&events));
         events[3_000].operation = Get(7);

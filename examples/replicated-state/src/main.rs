@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use clients::Seen;
+use clients::Observations;
 use members::Members;
 use ottla_raft_grpc::Client;
 
@@ -72,21 +72,21 @@ async fn run(seconds: u64) -> Result<()> {
     }
     tokio::time::sleep(Duration::from_millis(500)).await;
     stop.store(true, Ordering::Relaxed);
-    let mut seen = Seen::default();
+    let mut seen = Observations::default();
     for client in clients {
         seen.add(client.await??);
     }
     check_history(seen, kills)
 }
 
-fn check_history(mut seen: Seen, kills: usize) -> Result<()> {
+fn check_history(mut seen: Observations, kills: usize) -> Result<()> {
     let operations: usize = seen.histories.values().map(Vec::len).sum();
     println!("{operations} operations, {} with an unknown outcome, {kills} kills", seen.unknown);
     println!("longest silence: {} ms", seen.longest_silence().as_millis());
     for (name, history) in &seen.histories {
         ensure!(history::is_linearizable(history), "the history of key '{name}' is not linearizable");
     }
-    ensure!(seen.answers.len() > 20, "only {} operations got a response", seen.answers.len());
+    ensure!(seen.responses.len() > 20, "only {} operations got a response", seen.responses.len());
     println!("linearizable: yes");
     Ok(())
 }

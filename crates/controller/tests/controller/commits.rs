@@ -22,17 +22,17 @@ fn config(name: &str, value: &str) -> (MetadataRecord, i16) {
 fn responses_are_sent_on_commit_in_order() {
     let mut node = Node::start(NEVER);
     node.lead(1);
-    assert_eq!(node.answers(), []);
+    assert_eq!(node.responses(), []);
     let first = node.decide(Decision::of(vec![config("retention.ms", "1")], "first"));
     let second = node.decide(Decision::of(vec![config("retention.ms", "2")], "second"));
     node.decide(Decision::read("read"));
-    assert_eq!(node.answers(), [], "what was read is not committed either");
+    assert_eq!(node.responses(), [], "what was read is not committed either");
     node.commit_next();
-    assert_eq!(node.answers(), [("first", Ok(first))]);
+    assert_eq!(node.responses(), [("first", Ok(first))]);
     node.commit_next();
-    assert_eq!(node.answers(), [("second", Ok(second)), ("read", Ok(second))]);
+    assert_eq!(node.responses(), [("second", Ok(second)), ("read", Ok(second))]);
     node.decide(Decision::read("at rest"));
-    assert_eq!(node.answers(), [("at rest", Ok(second))]);
+    assert_eq!(node.responses(), [("at rest", Ok(second))]);
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn losing_leadership_fails_pending_responses_and_reverts() {
     node.decide(Decision::of(vec![config("retention.ms", "1")], "lost"));
     assert_ne!(node.controller.controller().image(), &committed);
     node.quorum_elects(Some(2), 2, false);
-    assert_eq!(node.answers(), [("lost", Err(NotCommitted::NotController))]);
+    assert_eq!(node.responses(), [("lost", Err(NotCommitted::NotController))]);
     assert_eq!(node.controller.controller().image(), &committed);
 }
 
@@ -68,11 +68,11 @@ fn a_failed_append_makes_the_controller_resign() {
     node.decide(Decision::of(vec![config("retention.ms", "1")], "refused"));
     node.controller.append_failed(6, &"of a former lead");
     node.carry_out();
-    assert_eq!((node.answers(), node.resigned.clone()), (vec![], vec![]));
+    assert_eq!((node.responses(), node.resigned.clone()), (vec![], vec![]));
     node.controller.append_failed(7, &"the batch was not appended");
     node.controller.append_failed(7, &"nor was the one after it");
     node.carry_out();
-    assert_eq!(node.answers(), [("refused", Err(NotCommitted::NotController))]);
+    assert_eq!(node.responses(), [("refused", Err(NotCommitted::NotController))]);
     assert_eq!((node.resigned.clone(), node.active.last()), (vec![7], Some(&None)));
     assert_eq!(node.controller.controller().image(), &committed);
 }
@@ -85,7 +85,7 @@ fn an_oversized_decision_changes_nothing() {
     let value = "x".repeat(30_000);
     let records = (0..300).map(|number| config(&number.to_string(), &value)).collect();
     node.decide(Decision::atomic(records, "too large"));
-    assert_eq!(node.answers(), [("too large", Err(NotCommitted::TooLarge))]);
+    assert_eq!(node.responses(), [("too large", Err(NotCommitted::TooLarge))]);
     assert_eq!((node.controller.controller().image(), node.controller.next_offset()), (&before, next));
 }
 
@@ -96,7 +96,7 @@ fn stopping_fails_pending_responses() {
     node.decide(Decision::of(vec![config("retention.ms", "1")], "waits"));
     node.controller.stop();
     node.carry_out();
-    assert_eq!(node.answers(), [("waits", Err(NotCommitted::Stopped))]);
+    assert_eq!(node.responses(), [("waits", Err(NotCommitted::Stopped))]);
 }
 
 #[test]

@@ -20,7 +20,7 @@ fn publishing_shows_the_committed_records() {
 }
 
 #[test]
-fn an_image_that_has_more_before_it_waits_for_that() {
+fn publishing_waits_for_the_backlog_to_drain() {
     let rules = SnapshotRules { after_bytes: 1, after_ms: None };
     let mut node = Node::with(PERIODS, Backlog::new(1), rules);
     node.lead(1);
@@ -34,7 +34,7 @@ fn an_image_that_has_more_before_it_waits_for_that() {
     assert!(node.listener.has_room());
     assert!(!node.loader.publish().is_empty());
     assert!(node.loader.snapshot_due(0).is_some_and(|why| why.contains("1 bytes")));
-    let id = snapshot_id(node.loader.image()).expect("it stands between batches");
+    let id = snapshot_id(node.loader.image()).expect("the image ends at a batch boundary");
     assert_eq!(id.end_offset, node.loader.last_offset() + 1);
     node.loader.snapshot_begun(0);
     assert_eq!(node.loader.snapshot_due(0), None);

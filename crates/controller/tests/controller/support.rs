@@ -11,14 +11,14 @@ use ottla_controller::{
 use ottla_metadata::decide::{Bootstrap, ConfigRules, EffectiveConfig, Settings};
 use ottla_metadata::image::ConfigResource;
 use ottla_metadata::image::config::ConfigMap;
-use ottla_metadata::{Controller, Decision, MetadataVersion, Refusal};
+use ottla_metadata::{ApiError, Controller, Decision, MetadataVersion};
 use ottla_quorum::{Committed, Leadership, Listener};
 use parking_lot::Mutex;
 
 struct AnyConfig;
 
 impl ConfigRules for AnyConfig {
-    fn validate(&self, _: &ConfigResource, _: &ConfigMap, _: &ConfigMap) -> Result<(), Refusal> {
+    fn validate(&self, _: &ConfigResource, _: &ConfigMap, _: &ConfigMap) -> Result<(), ApiError> {
         Ok(())
     }
 
@@ -45,7 +45,7 @@ pub(crate) struct Node {
     events: Arc<Mutex<Vec<QuorumEvent>>>,
     appended: VecDeque<(i32, Vec<Bytes>)>,
     end: i64,
-    answers: Vec<Reply>,
+    responses: Vec<Reply>,
     pub(crate) active: Vec<Option<i32>>,
     pub(crate) resigned: Vec<i32>,
 }
@@ -57,7 +57,7 @@ impl Node {
 
     pub(crate) fn with(periods: Periods, backlog: Backlog, rules: SnapshotRules) -> Node {
         let (backlog, events) = (Arc::new(backlog), Arc::<Mutex<Vec<QuorumEvent>>>::default());
-        let told = events.clone();
+        let received = events.clone();
         let mut settings = Settings::new(1, "a-cluster");
         settings.session_timeout_ms = i64::MAX / 2;
         let decides = Controller::new(settings, Box::new(AnyConfig));
@@ -65,11 +65,11 @@ impl Node {
         Node {
             controller: QuorumController::new(decides, bootstrap, 7, periods),
             loader: MetadataLoader::new(backlog.clone(), rules, 0),
-            listener: QuorumListener::new(backlog, move |event| told.lock().push(event)),
+            listener: QuorumListener::new(backlog, move |event| received.lock().push(event)),
             events,
             appended: VecDeque::new(),
             end: 0,
-            answers: Vec::new(),
+            responses: Vec::new(),
             active: Vec::new(),
             resigned: Vec::new(),
         }
@@ -79,12 +79,12 @@ impl Node {
     pub(crate) fn carry_out(&mut self) {
         for event in std::mem::take(&mut *self.events.lock()) {
             self.controller.handle(&event, 0);
-            self.loader.handle(&event, 0).expect("what was decided can be replayed");
+            self.loader.handle(&event, 0).expect("committed records replay");
         }
         while let Some(effect) = self.controller.poll_effect() {
             match effect {
                 Effect::Append { epoch, values } => self.appended.push_back((epoch, values)),
-                Effect::Answer { answer, outcome } => self.answers.push((answer, outcome)),
+                Effect::Answer { answer, outcome } => self.responses.push((answer, outcome)),
                 Effect::Active(epoch) => self.active.push(epoch),
                 Effect::Resign { epoch } => self.resigned.push(epoch),
             }
@@ -128,7 +128,7 @@ impl Node {
     }
 
     /// Returns the responses sent since the last call.
-    pub(crate) fn answers(&mut self) -> Vec<Reply> {
-        std::mem::take(&mut self.answers)
+    pub(crate) fn responses(&mut self) -> Vec<Reply> {
+        std::mem::take(&mut self.responses)
     }
 }

@@ -94,8 +94,10 @@ impl AssignmentBuilder<'_> {
 
     /// Takes the last partition of a topic from a member that has some of it.
     fn take(&mut self, from: usize, topic: Uuid) -> i32 {
-        let held = self.assigned[from].get_mut(&topic).expect("GROUPS-24 a member gives what it has");
-        let partition = held.pop_last().expect("GROUPS-24 a member gives what it has");
+        let held = self.assigned[from]
+            .get_mut(&topic)
+            .expect("GROUPS-24 a member gives up only partitions that it owns");
+        let partition = held.pop_last().expect("GROUPS-24 a member gives up only partitions that it owns");
         if held.is_empty() {
             self.assigned[from].remove(&topic);
         }

@@ -56,7 +56,7 @@ impl CoordinatorShard for Shard {
             ShardEffect::Append(append) => Effect::Append(append),
             ShardEffect::Reply(token, response) => Effect::Say(ShardOutput::Reply { token, response }),
             ShardEffect::Notice(notice) => Effect::Say(ShardOutput::Notice(notice)),
-            ShardEffect::Task(errand) => Effect::Say(ShardOutput::Errand(errand)),
+            ShardEffect::Task(background_task) => Effect::Say(ShardOutput::Errand(background_task)),
         })
     }
 

@@ -112,7 +112,7 @@ impl fmt::Debug for Rollback {
 }
 
 /// The append that a heartbeat response waits for, the response, and the follow-up work.
-type HeartbeatResult<K> = (Option<AppendId>, <K as Kind>::Response, <K as Kind>::Errand);
+type HeartbeatResult<K> = (Option<AppendId>, <K as Kind>::Response, <K as Kind>::BackgroundTask);
 
 impl Shard {
     /// Returns the group id as an `Arc`, shared with the group table if the group exists.
@@ -199,7 +199,7 @@ impl Shard {
             _ => {}
         }
         context.follow_rebalance(id, &member, step.rebalance_timer);
-        let (mut response, errand) = (step.response.clone(), step.errand.clone());
+        let (mut response, background_task) = (step.response.clone(), step.background_task.clone());
         let default_ms = *K::heartbeat_interval_ms(&mut response);
         let is_early = context.settings.early_heartbeats && epoch >= 0;
         if is_early {
@@ -212,7 +212,7 @@ impl Shard {
             // constantly.
             *K::heartbeat_interval_ms(&mut response) = (default_ms / 100).max(1);
         }
-        Ok((append, response, errand))
+        Ok((append, response, background_task))
     }
 
     /// Appends a step's records and registers its rollback. `gone` lists the members that it removes.

@@ -51,8 +51,8 @@ impl ShareGroup {
             step.raise_epoch(metadata_hash);
         }
         let start = |topic, partition| offsets.get(&(topic, partition)).map_or(-1, |(_, offset)| *offset);
-        let errand = step.begin(wall_ms, &mut state, fresh, start);
-        Step { errand, ..step.done() }
+        let background_task = step.begin(wall_ms, &mut state, fresh, start);
+        Step { background_task, ..step.done() }
     }
 
     /// Starts deleting the share state of `topics`, or of all topics if `None`. Returns the partitions to

@@ -80,7 +80,7 @@ impl ShareGroup {
         // A deleted topic raises the group epoch, and is revoked without waiting for the next target assignment.
         let has_new_epoch = step.group.epoch() != epoch_before;
         step.reconcile_member(id, has_new_epoch, topics);
-        let errand = step.begin_new(sender.wall_ms, topics, config);
+        let background_task = step.begin_new(sender.wall_ms, topics, config);
         let current = step.group.currents.get(id).expect("GROUPS-33 a reconciled member exists");
         let reads = plain(&current.assigned);
         let sends_assignment =
@@ -96,7 +96,7 @@ impl ShareGroup {
             assignment,
             ..Default::default()
         };
-        Ok(Step { response, errand, ..step.done() })
+        Ok(Step { response, background_task, ..step.done() })
     }
 
     /// Checks that the sender is a member or may join.

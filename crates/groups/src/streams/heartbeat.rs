@@ -110,7 +110,7 @@ impl StreamsGroup {
         }
         let is_known = group.own.endpoint_epoch == request.endpoint_information_epoch;
         statuses.extend(group.blocking_statuses());
-        let errand = group.own.configured.as_ref().map(|it| it.missing.clone()).unwrap_or_default();
+        let background_task = group.own.configured.as_ref().map(|it| it.missing.clone()).unwrap_or_default();
         let response = StreamsGroupHeartbeatResponse {
             member_id: id.to_owned(),
             member_epoch,
@@ -126,7 +126,7 @@ impl StreamsGroup {
             partitions_by_user_endpoint: (!is_known).then(|| group.endpoints(topics)),
             ..Default::default()
         };
-        Ok(Step { response, rebalance_timer, errand, ..step.done() })
+        Ok(Step { response, rebalance_timer, background_task, ..step.done() })
     }
 
     /// Checks that the sender is a member or may join. Returns the static member that it replaces, if any.

@@ -1,7 +1,7 @@
 //! Tests consumer groups on a shard: replay, rollback of failed writes, and groups with members of both
 //! protocols.
 
-mod elsewhere;
+mod offloaded_assignment;
 mod random;
 mod stage;
 
@@ -75,9 +75,9 @@ fn group_configs_and_regex_subscriptions_apply() {
 #[test]
 fn a_group_changes_its_protocol_while_members_are_in_it() {
     let mut stage = Stage::new();
-    let said = stage.join_classic("");
-    assert_eq!(said.error_code, ErrorCode::MemberIdRequired.code());
-    let member = said.member_id;
+    let output = stage.join_classic("");
+    assert_eq!(output.error_code, ErrorCode::MemberIdRequired.code());
+    let member = output.member_id;
     assert_eq!(stage.join_classic(&member).generation_id, 1);
     let all = vec![(member.clone(), vec![0, 1, 2, 3])];
     assert_eq!(stage.sync_classic(&member, 1, &all), (0, vec![0, 1, 2, 3]));
@@ -215,7 +215,7 @@ fn classic_members_that_are_left_alone_in_a_consumer_group_get_all_partitions() 
         });
         let wait = |stage: &mut Stage| {
             stage.pass(1_000);
-            (0..stage.errands.len()).for_each(|_| stage.compute());
+            (0..stage.background_tasks.len()).for_each(|_| stage.compute());
         };
         let member = stage.join_classic("").member_id;
         stage.join_classic(&member);

@@ -36,11 +36,11 @@ impl Member {
                 ..heartbeat(&self.id, epoch)
             },
         };
-        let said = stage.send(request);
-        match ErrorCode::from_i16(said.error_code).expect("a known code") {
+        let output = stage.send(request);
+        match ErrorCode::from_i16(output.error_code).expect("a known code") {
             ErrorCode::None => {
-                self.epoch = said.member_epoch;
-                if let Some(assignment) = said.assignment {
+                self.epoch = output.member_epoch;
+                if let Some(assignment) = output.assignment {
                     let partitions = assignment.topic_partitions.into_iter().flat_map(|it| it.partitions);
                     self.owned = partitions.collect();
                 }
@@ -64,27 +64,27 @@ impl Member {
         }
         // It revokes all partitions before it joins.
         (self.epoch, self.owned) = (0, BTreeSet::new());
-        let mut said = stage.join_classic(&self.id);
-        if said.error_code == ErrorCode::MemberIdRequired.code() {
-            self.id = said.member_id;
-            said = stage.join_classic(&self.id);
+        let mut output = stage.join_classic(&self.id);
+        if output.error_code == ErrorCode::MemberIdRequired.code() {
+            self.id = output.member_id;
+            output = stage.join_classic(&self.id);
         }
-        match ErrorCode::from_i16(said.error_code).expect("a known code") {
+        match ErrorCode::from_i16(output.error_code).expect("a known code") {
             ErrorCode::None => {}
             ErrorCode::UnknownMemberId => return self.id.clear(),
             _ => return,
         }
-        self.id = said.member_id;
+        self.id = output.member_id;
         // The leader of a classic group assigns partitions round-robin.
         let mut assigned: Vec<(String, Vec<i32>)> =
-            said.members.into_iter().map(|member| (member.member_id, Vec::new())).collect();
+            output.members.into_iter().map(|member| (member.member_id, Vec::new())).collect();
         let count = assigned.len();
         for partition in (0..4).filter(|_| count > 0) {
             assigned[partition as usize % count].1.push(partition);
         }
-        let (error, owned) = stage.sync_classic(&self.id, said.generation_id, &assigned);
+        let (error, owned) = stage.sync_classic(&self.id, output.generation_id, &assigned);
         if error == 0 {
-            (self.epoch, self.owned) = (said.generation_id, owned.into_iter().collect());
+            (self.epoch, self.owned) = (output.generation_id, owned.into_iter().collect());
         }
     }
 }
@@ -125,7 +125,7 @@ fn run(seed: u64, offload_from: usize) {
                 stage.send(heartbeat(&gone.id, -1));
             }
         }
-        if !stage.errands.is_empty() && random.one_in(4) {
+        if !stage.background_tasks.is_empty() && random.one_in(4) {
             stage.compute();
         }
         if !members.is_empty() {
@@ -137,7 +137,7 @@ fn run(seed: u64, offload_from: usize) {
     stage.is_full = false;
     for _ in 0..60 {
         stage.pass(3_000);
-        while !stage.errands.is_empty() {
+        while !stage.background_tasks.is_empty() {
             stage.compute();
         }
         members.iter_mut().for_each(|member| member.act(&mut stage));

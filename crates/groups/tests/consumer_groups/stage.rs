@@ -82,7 +82,7 @@ pub(crate) struct Stage {
     /// Whether every append fails.
     pub(crate) is_full: bool,
     /// The offloaded assignments in progress.
-    pub(crate) errands: Vec<Assign>,
+    pub(crate) background_tasks: Vec<Assign>,
     settings: Settings,
     drawn: u128,
 }
@@ -98,8 +98,8 @@ impl Stage {
         change(&mut settings);
         let mut shard = Shard::with(settings.clone());
         shard.loaded(0);
-        let (log, errands) = (Vec::new(), Vec::new());
-        Stage { shard, log, now_ms: 100_000, is_full: false, errands, settings, drawn: 0 }
+        let (log, background_tasks) = (Vec::new(), Vec::new());
+        Stage { shard, log, now_ms: 100_000, is_full: false, background_tasks, settings, drawn: 0 }
     }
 
     /// Creates a harness with early heartbeats enabled.
@@ -109,7 +109,7 @@ impl Stage {
 
     /// Completes the oldest offloaded assignment.
     pub(crate) fn compute(&mut self) {
-        let assigned = self.errands.remove(0).run();
+        let assigned = self.background_tasks.remove(0).run();
         self.shard.assigned(self.now_ms, assigned);
         self.settle();
     }
@@ -125,7 +125,7 @@ impl Stage {
     }
 
     fn settle(&mut self) -> Option<GroupResponse> {
-        let mut answer = None;
+        let mut reply = None;
         while let Some(effect) = self.shard.next_effect() {
             match effect {
                 Effect::Append(Append { id, records, .. }) => {
@@ -136,19 +136,21 @@ impl Stage {
                     }
                     self.shard.appended(self.now_ms, id, outcome);
                 }
-                Effect::Say(ShardOutput::Reply { response, .. }) => answer = Some(response),
+                Effect::Say(ShardOutput::Reply { response, .. }) => reply = Some(response),
                 Effect::Say(ShardOutput::Errand(BackgroundTask::Resolve(resolve))) => {
                     let found = resolve.run(self.now_ms);
                     self.shard.resolved(self.now_ms, &resolve.group, found);
                 }
-                Effect::Say(ShardOutput::Errand(BackgroundTask::Assign(assign))) => self.errands.push(assign),
+                Effect::Say(ShardOutput::Errand(BackgroundTask::Assign(assign))) => {
+                    self.background_tasks.push(assign)
+                }
                 Effect::Say(ShardOutput::Notice(_)) => {}
             }
         }
-        answer
+        reply
     }
 
-    fn ask(&mut self, request: Request) -> Option<Response> {
+    fn call(&mut self, request: Request) -> Option<Response> {
         self.shard.handle(self.now_ms, CLIENT, 1, request);
         self.settle().map(classic)
     }
@@ -156,21 +158,21 @@ impl Stage {
     pub(crate) fn send(&mut self, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
         self.shard.consumer_group_heartbeat(self.now_ms, CLIENT, 1, &request, VisibleTopics::default());
         match self.settle() {
-            Some(GroupResponse::ConsumerGroupHeartbeat(said)) => said,
+            Some(GroupResponse::ConsumerGroupHeartbeat(output)) => output,
             other => panic!("{other:?}"),
         }
     }
 
     /// Returns the error, or the response's epoch and partitions.
     pub(crate) fn beat(&mut self, request: ConsumerGroupHeartbeatRequest) -> String {
-        let said = self.send(request);
-        let Some(error) = ErrorCode::from_i16(said.error_code).filter(|error| *error != ErrorCode::None)
+        let output = self.send(request);
+        let Some(error) = ErrorCode::from_i16(output.error_code).filter(|error| *error != ErrorCode::None)
         else {
-            let shown = said.assignment.map(|all| {
+            let shown = output.assignment.map(|all| {
                 let of = all.topic_partitions.into_iter();
                 of.map(|it| (id_name(it.topic_id), it.partitions)).collect::<BTreeMap<_, _>>()
             });
-            return format!("{} {shown:?}", said.member_epoch);
+            return format!("{} {shown:?}", output.member_epoch);
         };
         error.name().to_owned()
     }
@@ -188,9 +190,9 @@ impl Stage {
 
     /// Joins, advancing the clock until the response arrives.
     pub(crate) fn join_classic(&mut self, member: &str) -> JoinGroupResponse {
-        let said = ConsumerProtocolSubscription { topics: vec!["t".into()], ..Default::default() };
+        let output = ConsumerProtocolSubscription { topics: vec!["t".into()], ..Default::default() };
         let mut metadata = vec![0, 3];
-        said.encode(&mut metadata, 3).unwrap();
+        output.encode(&mut metadata, 3).unwrap();
         let request = JoinGroupRequest {
             group_id: "g".into(),
             member_id: member.into(),
@@ -201,13 +203,13 @@ impl Stage {
             ..Default::default()
         };
         self.drawn += 1;
-        let mut answer = self.ask(Request::JoinGroup { request, fresh: Uuid::from_u128(self.drawn) });
-        if answer.is_none() {
+        let mut reply = self.call(Request::JoinGroup { request, fresh: Uuid::from_u128(self.drawn) });
+        if reply.is_none() {
             self.shard.tick(self.now_ms);
-            answer = self.settle().map(classic);
+            reply = self.settle().map(classic);
         }
-        match answer {
-            Some(Response::JoinGroup(said)) => said,
+        match reply {
+            Some(Response::JoinGroup(output)) => output,
             None => JoinGroupResponse {
                 error_code: ErrorCode::RequestTimedOut.code(),
                 member_id: member.into(),
@@ -241,23 +243,23 @@ impl Stage {
             assignments: assignments.collect(),
             ..Default::default()
         };
-        let said = match self.ask(Request::SyncGroup(request)) {
-            Some(Response::SyncGroup(said)) => said,
+        let output = match self.call(Request::SyncGroup(request)) {
+            Some(Response::SyncGroup(output)) => output,
             None => return (ErrorCode::RequestTimedOut.code(), Vec::new()),
             other => panic!("{other:?}"),
         };
-        if said.assignment.is_empty() {
-            return (said.error_code, Vec::new());
+        if output.assignment.is_empty() {
+            return (output.error_code, Vec::new());
         }
-        let assignment = ConsumerProtocolAssignment::decode_front(&said.assignment[2..], 3).unwrap();
-        (said.error_code, assignment.assigned_partitions.into_iter().flat_map(|it| it.partitions).collect())
+        let assignment = ConsumerProtocolAssignment::decode_front(&output.assignment[2..], 3).unwrap();
+        (output.error_code, assignment.assigned_partitions.into_iter().flat_map(|it| it.partitions).collect())
     }
 
     /// The leader assigns itself these bytes.
     pub(crate) fn sync_classic_bytes(&mut self, member: &str, assignment: &[u8]) {
         let own =
             SyncGroupRequestAssignment { member_id: member.into(), assignment: assignment.to_vec().into() };
-        self.ask(Request::SyncGroup(SyncGroupRequest {
+        self.call(Request::SyncGroup(SyncGroupRequest {
             group_id: "g".into(),
             member_id: member.into(),
             generation_id: 1,
@@ -275,8 +277,8 @@ impl Stage {
             generation_id,
             ..Default::default()
         };
-        match self.ask(Request::Heartbeat(request)) {
-            Some(Response::Heartbeat(said)) => said.error_code,
+        match self.call(Request::Heartbeat(request)) {
+            Some(Response::Heartbeat(output)) => output.error_code,
             other => panic!("{other:?}"),
         }
     }

@@ -19,7 +19,7 @@ enum Event {
     /// A request arrives.
     Request { token: u64, from: usize, request: Request },
     /// A response arrives.
-    Answer { to: usize, token: u64, response: Response },
+    Response { to: usize, token: u64, response: Response },
     /// A client takes its next action.
     Step(usize),
     /// The oldest append completes.
@@ -117,8 +117,8 @@ impl World {
         self.check_at_rest();
         self.shard.unload();
         self.carry_out();
-        self.checks.all_answered();
-        assert!(self.checks.assigned > 0 && self.checks.answered > 100, "the run did something");
+        self.checks.all_responded();
+        assert!(self.checks.assigned > 0 && self.checks.responded > 100, "the run did something");
         self.trace.finish()
     }
 
@@ -145,7 +145,7 @@ impl World {
     fn happen(&mut self, event: Event) {
         match event {
             Event::Request { token, from, request } => self.receive(token, from, request),
-            Event::Answer { to, token, response } => {
+            Event::Response { to, token, response } => {
                 let client = &mut self.clients[to];
                 if client.waits.is_some_and(|(waited, _)| waited == token) && client.stage != Stage::Off {
                     client.waits = None;
@@ -170,13 +170,13 @@ impl World {
             Request::SyncGroup(r) => r.group_instance_id.clone().unwrap_or_else(|| r.member_id.clone()),
             _ => client.identity(),
         };
-        self.checks.asked(token, client.group.clone(), identity, request.clone());
-        let asker = ottla_groups::Client {
+        self.checks.requested(token, client.group.clone(), identity, request.clone());
+        let requester = ottla_groups::Client {
             id: &client.name,
             host: "/10.0.0.1",
             api_version: version(client, &request),
         };
-        self.shard.handle(self.now_ms, asker, token, request);
+        self.shard.handle(self.now_ms, requester, token, request);
     }
 
     fn step(&mut self, i: usize) {
@@ -196,14 +196,14 @@ impl World {
         }
         self.drawn += 1;
         let request = client.request(self.drawn);
-        let patience_ms = match client.stage {
+        let timeout_ms = match client.stage {
             Stage::Joining => i64::from(REBALANCE_MS) + 15_000,
             Stage::Syncing => i64::from(REBALANCE_MS) + 5_000,
             _ => 6_000,
         };
         self.token += 1;
-        client.waits = Some((self.token, now_ms + patience_ms));
-        self.plan(patience_ms, Event::Step(i));
+        client.waits = Some((self.token, now_ms + timeout_ms));
+        self.plan(timeout_ms, Event::Step(i));
         self.send(self.token, i, request);
     }
 
@@ -234,13 +234,13 @@ impl World {
     }
 
     fn reply(&mut self, token: u64, response: Response) {
-        self.checks.answered(token, &response);
+        self.checks.responded(token, &response);
         let waiting = self.clients.iter().position(|c| c.waits.is_some_and(|(waited, _)| waited == token));
         let Some(to) = waiting else { return };
         check_encodable(&response, version_of(&self.clients[to], &response));
         if self.is_quiet || !self.random.one_in(50) {
             let delay = self.random.below(30);
-            self.plan(delay, Event::Answer { to, token, response });
+            self.plan(delay, Event::Response { to, token, response });
         }
     }
 
@@ -319,10 +319,10 @@ impl World {
                 topics: Some(vec![topic]),
                 ..Default::default()
             };
-            let asker = ottla_groups::Client { id: "", host: "", api_version: 8 };
+            let requester = ottla_groups::Client { id: "", host: "", api_version: 8 };
             let mut waiting = Vec::new();
             let request = Request::OffsetFetch { group: wanted, require_stable: false };
-            self.shard.handle(self.now_ms, asker, 0, request);
+            self.shard.handle(self.now_ms, requester, 0, request);
             while let Some(effect) = self.shard.poll_effect() {
                 match effect {
                     Effect::Reply { token: 0, response: Response::OffsetFetch(response) } => {

@@ -137,14 +137,18 @@ mod tests {
         }
 
         fn measure(&self, emit: &mut dyn FnMut(MetricSample<'_>)) {
-            let mut say = |name, labels: &[(&str, &str)], value| {
+            let mut emit_gauge = |name, labels: &[(&str, &str)], value| {
                 emit(MetricSample { name, help: "", kind: MetricType::Gauge, labels, value });
             };
-            say("kafka_brokers", &[], 1.0);
-            say(CLIENT, &[(ID, "A"), ("client_id", "orders"), ("client_software_name", "java")], 1.0);
-            say(AGE, &[(ID, "A")], 2.5);
+            emit_gauge("kafka_brokers", &[], 1.0);
+            emit_gauge(CLIENT, &[(ID, "A"), ("client_id", "orders"), ("client_software_name", "java")], 1.0);
+            emit_gauge(AGE, &[(ID, "A")], 2.5);
             for topic in ["open", "secret"] {
-                say(TOTAL, &[("client_id", "orders"), (ID, "A"), ("metric", "sent"), (TOPIC, topic)], 7.0);
+                emit_gauge(
+                    TOTAL,
+                    &[("client_id", "orders"), (ID, "A"), ("metric", "sent"), (TOPIC, topic)],
+                    7.0,
+                );
             }
         }
 

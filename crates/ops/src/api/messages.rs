@@ -43,8 +43,8 @@ pub(super) enum Origin {
 impl Origin {
     pub(super) fn read(key: &str, text: Option<&str>) -> Result<Origin, ApiError> {
         let wrong = || {
-            let what = "latest, earliest, an offset, or @ and milliseconds since 1970";
-            ApiError::bad_request(format!("invalid {key}={}: use {what}", text.unwrap_or_default()))
+            let expected = "latest, earliest, an offset, or @ and milliseconds since 1970";
+            ApiError::bad_request(format!("invalid {key}={}: use {expected}", text.unwrap_or_default()))
         };
         match text {
             None | Some("latest") => Ok(Origin::Latest),

@@ -121,8 +121,9 @@ pub(crate) async fn offset_ranges(
     cluster: &Cluster,
     partitions: &[TopicPartition],
 ) -> Result<BTreeMap<TopicPartition, (i64, i64)>, ApiError> {
-    let ask = |spec: OffsetSpec| partitions.iter().map(move |at| (at.clone(), spec)).collect::<Vec<_>>();
-    let (first, next) = (ask(OffsetSpec::Earliest), ask(OffsetSpec::Latest));
+    let queries_for =
+        |spec: OffsetSpec| partitions.iter().map(move |at| (at.clone(), spec)).collect::<Vec<_>>();
+    let (first, next) = (queries_for(OffsetSpec::Earliest), queries_for(OffsetSpec::Latest));
     let isolation = Isolation::ReadUncommitted;
     let (first, next) =
         tokio::join!(cluster.list_offsets(&first, isolation), cluster.list_offsets(&next, isolation));

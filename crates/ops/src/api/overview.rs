@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use ottla_client::overview::{self, Survey, Trouble};
+use ottla_client::overview::{self, PartitionHealth, Survey};
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -132,23 +132,23 @@ impl ClusterView {
         let troubles =
             view.troubles.iter().take(MAX_LISTED_PARTITIONS).map(|((topic, partition), trouble)| {
                 let trouble = match trouble {
-                    Trouble::Offline => "offline",
-                    Trouble::UnderMinIsr => "under_min_isr",
-                    Trouble::UnderReplicated => "under_replicated",
+                    PartitionHealth::Offline => "offline",
+                    PartitionHealth::UnderMinIsr => "under_min_isr",
+                    PartitionHealth::UnderReplicated => "under_replicated",
                 };
                 UnhealthyPartition { topic: topic.clone(), partition: *partition, trouble }
             });
         ClusterView {
             id: view.cluster_id.clone(),
             health: (!of_controllers).then(|| view.health().word()),
-            complaints: view.complaints().into_iter().map(|(_, what)| what).collect(),
+            complaints: view.complaints().into_iter().map(|(_, problem)| problem).collect(),
             brokers: view.brokers.iter().map(Broker::of).collect(),
             quorum: view.quorum.as_ref().map(|quorum| Quorum::of(quorum, view.survives())),
             topics: of_brokers(view.topics),
             partitions: of_brokers(view.partitions),
-            offline: view.count(Trouble::Offline),
-            under_min_isr: view.count(Trouble::UnderMinIsr),
-            under_replicated: view.count(Trouble::UnderReplicated),
+            offline: view.count(PartitionHealth::Offline),
+            under_min_isr: view.count(PartitionHealth::UnderMinIsr),
+            under_replicated: view.count(PartitionHealth::UnderReplicated),
             troubles: troubles.collect(),
         }
     }
@@ -204,7 +204,7 @@ mod tests {
             troubles: Default::default(),
         });
         assert_eq!(ClusterView::of(&view, false).health, Some("healthy"));
-        let told = ClusterView::of(&view, true);
-        assert_eq!((told.health, told.partitions), (None, None));
+        let cluster_view = ClusterView::of(&view, true);
+        assert_eq!((cluster_view.health, cluster_view.partitions), (None, None));
     }
 }

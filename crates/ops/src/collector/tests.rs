@@ -24,16 +24,18 @@ impl UnaryService<ExportMetricsServiceRequest> for Takes {
     type Future = BoxFuture<tonic::Response<ExportMetricsServiceResponse>, Status>;
 
     fn call(&mut self, request: tonic::Request<ExportMetricsServiceRequest>) -> Self::Future {
-        let said = self.1.map_err(|code| Status::new(code, "no"));
+        let logged = self.1.map_err(|code| Status::new(code, "no"));
         let _ = self.0.send(request.into_inner());
-        Box::pin(async move { said.map(|()| tonic::Response::new(ExportMetricsServiceResponse::default())) })
+        Box::pin(
+            async move { logged.map(|()| tonic::Response::new(ExportMetricsServiceResponse::default())) },
+        )
     }
 }
 
 async fn serve(listener: TcpListener, takes: Takes) {
     while let Ok((stream, _)) = listener.accept().await {
         let takes = takes.clone();
-        let answers = service_fn(move |request: Request<Incoming>| {
+        let responses = service_fn(move |request: Request<Incoming>| {
             let takes = takes.clone();
             async move {
                 assert_eq!(request.uri().path(), EXPORT);
@@ -43,7 +45,7 @@ async fn serve(listener: TcpListener, takes: Takes) {
             }
         });
         tokio::spawn(
-            http2::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), answers),
+            http2::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), responses),
         );
     }
 }
@@ -62,9 +64,9 @@ async fn client_metrics_are_exported_once_the_collector_is_up() {
     let intake = collector.intake();
     assert!(intake(push("one").encode_to_vec()) && intake(push("two").encode_to_vec()));
     sleep(INITIAL_BACKOFF / 2).await;
-    let (told, mut came) = mpsc::unbounded_channel();
+    let (reported, mut came) = mpsc::unbounded_channel();
     let listener = socket.listen(16).expect("it listens");
-    tokio::spawn(serve(listener, Takes(told, Ok(()))));
+    tokio::spawn(serve(listener, Takes(reported, Ok(()))));
     for expected in ["one", "two"] {
         assert_eq!(came.recv().await, Some(push(expected)));
     }
@@ -74,8 +76,8 @@ async fn client_metrics_are_exported_once_the_collector_is_up() {
 async fn non_retriable_errors_do_not_block_the_queue() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("its address");
-    let (told, mut came) = mpsc::unbounded_channel();
-    tokio::spawn(serve(listener, Takes(told, Err(Code::InvalidArgument))));
+    let (reported, mut came) = mpsc::unbounded_channel();
+    tokio::spawn(serve(listener, Takes(reported, Err(Code::InvalidArgument))));
     let collector = Collector::start(address.to_string()).expect("a thread");
     let intake = collector.intake();
     assert!(intake(push("one").encode_to_vec()) && intake(push("two").encode_to_vec()));

@@ -59,10 +59,10 @@ async fn health_is_public_and_streams_changes() {
     let (connection, origin) = connection(ops.address()).await;
     let mut client = HealthClient::with_origin(connection, origin);
     let of = |service: &str| HealthCheckRequest { service: service.to_owned() };
-    let told = client.check(of("")).await.expect("an answer").into_inner();
-    assert_eq!(told.status(), ServingStatus::Serving);
+    let response = client.check(of("")).await.expect("a response").into_inner();
+    assert_eq!(response.status(), ServingStatus::Serving);
     assert_eq!(client.check(of("other")).await.expect_err("there is none").code(), Code::NotFound);
-    let mut changes = client.watch(of("readiness")).await.expect("an answer").into_inner();
+    let mut changes = client.watch(of("readiness")).await.expect("a response").into_inner();
     for expected in [ServingStatus::Serving, ServingStatus::NotServing] {
         let change = timeout(Duration::from_secs(120), changes.message()).await.expect("a status update");
         assert_eq!(change.expect("no error").expect("a change").status(), expected);

@@ -14,20 +14,20 @@ use listener::Listener;
 mod listener;
 
 /// A node with no reachable cluster.
-struct Alone(NodeStatus);
+struct UnsecuredNode(NodeStatus);
 
 /// A node that requires authentication, with an optional SASL listener.
-struct Asking(PublicEndpoints, Option<SaslListener>);
+struct SecuredNode(PublicEndpoints, Option<SaslListener>);
 
 const OPEN: PublicEndpoints = PublicEndpoints { health: true, metrics: true };
 
-impl MonitoredNode for Asking {
+impl MonitoredNode for SecuredNode {
     fn standing(&self) -> NodeStatus {
         starting()
     }
 
     fn measure(&self, emit: &mut dyn FnMut(MetricSample<'_>)) {
-        Alone(starting()).measure(emit);
+        UnsecuredNode(starting()).measure(emit);
     }
 
     fn way_in(&self) -> Option<LocalEndpoint> {
@@ -49,7 +49,7 @@ impl MonitoredNode for Asking {
 
 const HERE: Peer = Peer { address: std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), is_encrypted: false };
 
-impl MonitoredNode for Alone {
+impl MonitoredNode for UnsecuredNode {
     fn standing(&self) -> NodeStatus {
         self.0.clone()
     }
@@ -79,31 +79,31 @@ fn starting() -> NodeStatus {
     NodeStatus { state: State::Starting, obstacles, leader: None, ..standing() }
 }
 
-async fn asked_with(at: NodeStatus, request: hyper::http::request::Builder) -> (HttpResponse, String) {
-    asked_of(Arc::new(Alone(at)), request).await
+async fn send_with(at: NodeStatus, request: hyper::http::request::Builder) -> (HttpResponse, String) {
+    get_from(Arc::new(UnsecuredNode(at)), request).await
 }
 
-async fn asked_of(
+async fn get_from(
     node: Arc<dyn MonitoredNode>,
     request: hyper::http::request::Builder,
 ) -> (HttpResponse, String) {
     let shared = Shared::new(Names::new([]), node);
     let (head, ()) = request.body(()).expect("a request").into_parts();
-    let answer = handle(&shared, &head, HERE).await;
-    let (head, body) = answer.into_parts();
+    let response = handle(&shared, &head, HERE).await;
+    let (head, body) = response.into_parts();
     let body = body.collect().await.expect("it is all there").to_bytes();
     let text = String::from_utf8(body.to_vec()).expect("text");
     (Response::from_parts(head, Body::new(Full::new(body))), text)
 }
 
-async fn asked(at: NodeStatus, path: &str) -> (u16, String) {
-    let (answer, text) = asked_with(at, Request::get(path).header("host", "localhost")).await;
-    (answer.status().as_u16(), text)
+async fn fetch(at: NodeStatus, path: &str) -> (u16, String) {
+    let (response, text) = send_with(at, Request::get(path).header("host", "localhost")).await;
+    (response.status().as_u16(), text)
 }
 
 #[tokio::test]
 async fn a_client_at_a_host_that_acls_restrict_cannot_borrow_the_nodes_address() {
-    let shared = Shared::new(Names::new([]), Arc::new(Alone(starting())));
+    let shared = Shared::new(Names::new([]), Arc::new(UnsecuredNode(starting())));
     for (address, path, status) in [
         ([10, 0, 0, 1], "/api/node", 200),
         ([10, 0, 0, 2], "/api/node", 403),
@@ -119,37 +119,37 @@ async fn a_client_at_a_host_that_acls_restrict_cannot_borrow_the_nodes_address()
 
 #[tokio::test]
 async fn waiting_node_is_live_but_not_ready() {
-    assert_eq!(asked(starting(), "/livez").await, (200, "ok: node 1 STARTING\n".to_owned()));
+    assert_eq!(fetch(starting(), "/livez").await, (200, "ok: node 1 STARTING\n".to_owned()));
     let why = "not ready\nWaiting for controller quorum: 1 of 2 reachable, need 2.\n".to_owned();
-    assert_eq!(asked(starting(), "/readyz").await, (503, why.clone()));
-    assert_eq!(asked(starting(), "/healthz").await, (503, why));
-    let (status, verbose) = asked(starting(), "/healthz?verbose").await;
+    assert_eq!(fetch(starting(), "/readyz").await, (503, why.clone()));
+    assert_eq!(fetch(starting(), "/healthz").await, (503, why));
+    let (status, verbose) = fetch(starting(), "/healthz?verbose").await;
     let verbose: Value = serde_json::from_str(&verbose).expect("JSON");
     assert_eq!((status, &verbose["is_ready"], &verbose["state"]), (503, &json!(false), &json!("STARTING")));
-    assert_eq!(asked(starting(), "/v1/broker-state").await, (200, "1\n".to_owned()));
-    assert_eq!(asked(standing(), "/readyz").await, (200, "ready\n".to_owned()));
-    assert_eq!(asked(standing(), "/healthz").await.0, 200);
-    let (status, node) = asked(starting(), "/api/node").await;
+    assert_eq!(fetch(starting(), "/v1/broker-state").await, (200, "1\n".to_owned()));
+    assert_eq!(fetch(standing(), "/readyz").await, (200, "ready\n".to_owned()));
+    assert_eq!(fetch(standing(), "/healthz").await.0, 200);
+    let (status, node) = fetch(starting(), "/api/node").await;
     assert_eq!((status, serde_json::from_str::<Value>(&node).expect("JSON")), (200, verbose));
 }
 
 #[tokio::test]
 async fn starting_node_reports_why_without_querying_the_cluster() {
-    let (status, text) = asked(starting(), "/api/topics").await;
-    let said: Value = serde_json::from_str(&text).expect("JSON");
-    assert_eq!((status, &said["error"]), (503, &json!(starting().obstacles[0])));
-    let (status, text) = asked(starting(), "/api/overview").await;
-    let said: Value = serde_json::from_str(&text).expect("JSON");
+    let (status, text) = fetch(starting(), "/api/topics").await;
+    let body_text: Value = serde_json::from_str(&text).expect("JSON");
+    assert_eq!((status, &body_text["error"]), (503, &json!(starting().obstacles[0])));
+    let (status, text) = fetch(starting(), "/api/overview").await;
+    let body_text: Value = serde_json::from_str(&text).expect("JSON");
     assert_eq!(
-        (status, &said["cluster"], &said["error"]),
+        (status, &body_text["cluster"], &body_text["error"]),
         (200, &Value::Null, &json!(starting().obstacles[0]))
     );
     assert_eq!(
-        (&said["traffic"]["messages_in"], &said["traffic"]["bytes_in"]),
+        (&body_text["traffic"]["messages_in"], &body_text["traffic"]["bytes_in"]),
         (&json!(7), &json!(0)),
         "of all topics"
     );
-    assert_eq!(said["node"]["state"], json!("STARTING"));
+    assert_eq!(body_text["node"]["state"], json!("STARTING"));
 }
 
 #[tokio::test]
@@ -157,9 +157,9 @@ async fn every_response_has_security_headers() {
     for (path, status) in
         [("/", 200), ("/metrics", 200), ("/api", 200), ("/nothing", 404), ("/%ff", 400), ("/api/x", 404)]
     {
-        let (answer, _) = asked_with(standing(), Request::get(path).header("host", "localhost")).await;
-        assert_eq!(answer.status().as_u16(), status, "{path}");
-        let has = |name: &str| answer.headers()[name].to_str().expect("text").to_owned();
+        let (response, _) = send_with(standing(), Request::get(path).header("host", "localhost")).await;
+        assert_eq!(response.status().as_u16(), status, "{path}");
+        let has = |name: &str| response.headers()[name].to_str().expect("text").to_owned();
         assert!(has("content-security-policy").contains("frame-ancestors 'none'"), "{path}");
         assert_eq!(has("cache-control"), "no-store", "{path}");
         assert_eq!(
@@ -173,12 +173,12 @@ async fn every_response_has_security_headers() {
 #[tokio::test]
 async fn rejected_requests_get_no_data() {
     let foreign = Request::get("/api/node").header("host", "evil.example");
-    let (answer, text) = asked_with(standing(), foreign).await;
-    assert_eq!(answer.status(), StatusCode::MISDIRECTED_REQUEST);
+    let (response, text) = send_with(standing(), foreign).await;
+    assert_eq!(response.status(), StatusCode::MISDIRECTED_REQUEST);
     assert!(!text.contains("is_ready"), "{text}");
-    let (answer, _) = asked_with(standing(), Request::post("/livez")).await;
-    assert_eq!(answer.status(), StatusCode::METHOD_NOT_ALLOWED);
-    assert_eq!(answer.headers()[ALLOW], "GET, HEAD");
+    let (response, _) = send_with(standing(), Request::post("/livez")).await;
+    assert_eq!(response.status(), StatusCode::METHOD_NOT_ALLOWED);
+    assert_eq!(response.headers()[ALLOW], "GET, HEAD");
 }
 
 #[tokio::test]
@@ -188,37 +188,37 @@ async fn metrics_format_follows_the_accept_header() {
         ("application/openmetrics-text", "application/openmetrics-text; version=1.0.0", "# EOF\n"),
     ] {
         let request = Request::get("/metrics").header("accept", accept);
-        let (answer, text) = asked_with(standing(), request).await;
-        let told = answer.headers()[CONTENT_TYPE].to_str().expect("text");
-        assert!(told.starts_with(kind) && text.ends_with(end), "{told}: {text}");
+        let (response, text) = send_with(standing(), request).await;
+        let reported = response.headers()[CONTENT_TYPE].to_str().expect("text");
+        assert!(reported.starts_with(kind) && text.ends_with(end), "{reported}: {text}");
     }
 }
 
 #[tokio::test]
 async fn node_and_cluster_metrics_can_be_scraped_separately() {
-    let told = async |query: &str| asked(starting(), &format!("/metrics{query}")).await;
+    let reported = async |query: &str| fetch(starting(), &format!("/metrics{query}")).await;
     let has = |text: &str| (text.contains("messagesin_total{"), text.contains("kafka_brokers 1"));
     for (query, wanted) in
         [("", (true, true)), ("?only=node", (true, false)), ("?only=cluster", (false, true))]
     {
-        let (status, text) = told(query).await;
+        let (status, text) = reported(query).await;
         assert_eq!((status, has(&text)), (200, wanted), "{query}: {text}");
     }
-    let (status, text) = told("?only=all").await;
+    let (status, text) = reported("?only=all").await;
     assert!(status == 400 && text.contains("node or cluster"), "{text}");
 }
 
 #[tokio::test]
 async fn the_console_is_in_the_binary() {
-    let (status, page) = asked(standing(), "/").await;
+    let (status, page) = fetch(standing(), "/").await;
     assert_eq!(status, 200);
     for file in ["/console.css", "/console.js"] {
         assert!(page.contains(file.trim_start_matches('/')), "the page loads {file}");
     }
     for (path, kind, body) in PAGE {
-        let (answer, text) = asked_with(standing(), Request::get(*path).header("host", "localhost")).await;
+        let (response, text) = send_with(standing(), Request::get(*path).header("host", "localhost")).await;
         assert_eq!(
-            (&answer.headers()[CONTENT_TYPE], text.as_str()),
+            (&response.headers()[CONTENT_TYPE], text.as_str()),
             (&HeaderValue::from_static(kind), *body),
             "{path}"
         );
@@ -228,30 +228,34 @@ async fn the_console_is_in_the_binary() {
 #[tokio::test]
 async fn unauthenticated_clients_get_only_public_information() {
     let listener = Listener::start().await;
-    let told = async |open: PublicEndpoints, path: &str| {
+    let reported = async |open: PublicEndpoints, path: &str| {
         let request = Request::get(path).header("host", "localhost");
-        let (answer, text) = asked_of(Arc::new(Asking(open, Some(listener.door()))), request).await;
-        (answer.status().as_u16(), answer.headers().contains_key(WWW_AUTHENTICATE), text)
+        let (response, text) =
+            get_from(Arc::new(SecuredNode(open, Some(listener.sasl_listener()))), request).await;
+        (response.status().as_u16(), response.headers().contains_key(WWW_AUTHENTICATE), text)
     };
     let (open, shut) =
         (PublicEndpoints { health: true, metrics: true }, PublicEndpoints { health: false, metrics: false });
     for path in ["/api", "/api/node", "/api/topics", "/api/overview"] {
-        assert_eq!((told(open, path).await.0, told(open, path).await.1), (401, true), "{path}");
+        assert_eq!((reported(open, path).await.0, reported(open, path).await.1), (401, true), "{path}");
     }
-    assert_eq!((told(open, "/metrics").await.0, told(shut, "/metrics").await.0), (200, 401));
-    assert_eq!((told(open, "/healthz?verbose").await.0, told(shut, "/healthz?verbose").await.0), (503, 401));
-    assert!(told(open, "/readyz").await.2.contains("quorum"));
+    assert_eq!((reported(open, "/metrics").await.0, reported(shut, "/metrics").await.0), (200, 401));
     assert_eq!(
-        told(shut, "/readyz").await,
+        (reported(open, "/healthz?verbose").await.0, reported(shut, "/healthz?verbose").await.0),
+        (503, 401)
+    );
+    assert!(reported(open, "/readyz").await.2.contains("quorum"));
+    assert_eq!(
+        reported(shut, "/readyz").await,
         (503, false, "not ready\n".to_owned()),
         "probes have no password"
     );
-    assert_eq!((told(shut, "/livez").await.0, told(shut, "/").await.0), (200, 200));
+    assert_eq!((reported(shut, "/livez").await.0, reported(shut, "/").await.0), (200, 200));
 }
 
 #[tokio::test]
 async fn without_authentication_only_local_clients_can_make_changes() {
-    let shared = Shared::new(Names::new([]), Arc::new(Alone(standing())));
+    let shared = Shared::new(Names::new([]), Arc::new(UnsecuredNode(standing())));
     let moved = async |from: Peer, forwarded: &str| {
         let request = Request::post("/api/groups/g/offsets?to=earliest").header("host", "localhost");
         let request =
@@ -268,16 +272,17 @@ async fn without_authentication_only_local_clients_can_make_changes() {
 #[tokio::test]
 async fn failed_logins_are_delayed_and_rate_limited() {
     let listener = Listener::start().await;
-    let shared = Shared::new(Names::new([]), Arc::new(Asking(OPEN, Some(listener.door()))));
+    let shared = Shared::new(Names::new([]), Arc::new(SecuredNode(OPEN, Some(listener.sasl_listener()))));
     let guess = async |from: Peer| {
         let request = Request::post("/login").header("host", "localhost").header(CONSOLE_HEADER, "1");
         let request = request.header("authorization", "Basic YWxpY2U6YTpi").body(()).expect("a request");
         let began = tokio::time::Instant::now();
-        let answer = handle(&shared, &request.into_parts().0, from).await;
+        let response = handle(&shared, &request.into_parts().0, from).await;
         assert!(
-            !answer.headers().contains_key(WWW_AUTHENTICATE) && !answer.headers().contains_key(SET_COOKIE)
+            !response.headers().contains_key(WWW_AUTHENTICATE)
+                && !response.headers().contains_key(SET_COOKIE)
         );
-        (answer.status().as_u16(), began.elapsed() >= Duration::from_millis(500))
+        (response.status().as_u16(), began.elapsed() >= Duration::from_millis(500))
     };
     for _ in 0..5 {
         assert_eq!(guess(HERE).await, (401, true));
@@ -292,50 +297,53 @@ async fn failed_logins_are_delayed_and_rate_limited() {
 #[tokio::test]
 async fn logout_clears_the_cookie() {
     let request = Request::post("/logout").header("host", "localhost");
-    let (answer, _) = asked_of(Arc::new(Asking(OPEN, None)), request).await;
-    let cookie = answer.headers()[SET_COOKIE].to_str().expect("text");
+    let (response, _) = get_from(Arc::new(SecuredNode(OPEN, None)), request).await;
+    let cookie = response.headers()[SET_COOKIE].to_str().expect("text");
     assert_eq!(
-        (answer.status(), cookie),
+        (response.status(), cookie),
         (StatusCode::NO_CONTENT, "ottla-1=; Path=/; Max-Age=0; HttpOnly; SameSite=Strict")
     );
 }
 
 #[tokio::test]
 async fn only_public_information_without_a_sasl_listener() {
-    let told = async |metrics: bool, request: hyper::http::request::Builder| {
-        let node = Arc::new(Asking(PublicEndpoints { metrics, ..OPEN }, None));
-        let (answer, text) = asked_of(node, request.header("host", "localhost")).await;
-        assert!(!answer.headers().contains_key(WWW_AUTHENTICATE), "no password would help");
-        (answer.status().as_u16(), text.contains("no listener of this node accepts passwords"))
+    let reported = async |metrics: bool, request: hyper::http::request::Builder| {
+        let node = Arc::new(SecuredNode(PublicEndpoints { metrics, ..OPEN }, None));
+        let (response, text) = get_from(node, request.header("host", "localhost")).await;
+        assert!(!response.headers().contains_key(WWW_AUTHENTICATE), "no password would help");
+        (response.status().as_u16(), text.contains("no listener of this node accepts passwords"))
     };
     for path in ["/metrics", "/api/clients", "/api/overview", "/api/watch"] {
-        assert_eq!(told(false, Request::get(path)).await, (503, true), "{path}");
+        assert_eq!(reported(false, Request::get(path)).await, (503, true), "{path}");
     }
-    assert_eq!(told(true, Request::get("/metrics")).await, (200, false));
-    assert_eq!(told(true, Request::get("/api/clients")).await, (503, true));
-    assert_eq!(told(true, Request::post("/login").header("authorization", listener::ANN)).await, (503, true));
+    assert_eq!(reported(true, Request::get("/metrics")).await, (200, false));
+    assert_eq!(reported(true, Request::get("/api/clients")).await, (503, true));
+    assert_eq!(
+        reported(true, Request::post("/login").header("authorization", listener::ANN)).await,
+        (503, true)
+    );
 }
 
 #[tokio::test]
 async fn revoked_password_cannot_make_changes() {
     let listener = Listener::start().await;
-    let shared = Shared::new(Names::new([]), Arc::new(Asking(OPEN, Some(listener.door()))));
-    let ask = async |request: hyper::http::request::Builder| {
+    let shared = Shared::new(Names::new([]), Arc::new(SecuredNode(OPEN, Some(listener.sasl_listener()))));
+    let send = async |request: hyper::http::request::Builder| {
         let request =
             request.header("host", "localhost").header(CONSOLE_HEADER, "1").body(()).expect("a request");
         handle(&shared, &request.into_parts().0, HERE).await
     };
-    let welcome = ask(Request::post("/login").header("authorization", listener::ANN)).await;
+    let welcome = send(Request::post("/login").header("authorization", listener::ANN)).await;
     assert_eq!(welcome.status(), StatusCode::NO_CONTENT);
     let cookie = welcome.headers()[SET_COOKIE].to_str().expect("text");
     let look = || Request::get("/api/node").header("cookie", cookie);
     let change = || Request::post("/api/groups/g/offsets?to=earliest").header("cookie", cookie);
     // The request is authorized, and fails only because the node is not serving yet.
-    assert_eq!(ask(change()).await.status(), StatusCode::SERVICE_UNAVAILABLE);
-    assert_eq!(ask(look()).await.status(), StatusCode::OK);
+    assert_eq!(send(change()).await.status(), StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(send(look()).await.status(), StatusCode::OK);
     listener.delete_ann();
-    assert_eq!(ask(change()).await.status(), StatusCode::UNAUTHORIZED);
-    assert_eq!(ask(look()).await.status(), StatusCode::UNAUTHORIZED, "the visit is over");
+    assert_eq!(send(change()).await.status(), StatusCode::UNAUTHORIZED);
+    assert_eq!(send(look()).await.status(), StatusCode::UNAUTHORIZED, "the visit is over");
 }
 
 /// A running node that requires a password.
@@ -364,7 +372,7 @@ impl MonitoredNode for Serving {
 #[tokio::test]
 async fn sessions_and_watches_end_after_revocation() {
     let listener = Listener::start().await;
-    let shared = Shared::new(Names::new([]), Arc::new(Serving(listener.door())));
+    let shared = Shared::new(Names::new([]), Arc::new(Serving(listener.sasl_listener())));
     let head = |request: hyper::http::request::Builder| {
         request
             .header("host", "localhost")

@@ -62,9 +62,9 @@ fn many_partitions_come_in_several_messages() {
     let partition = |index| (index, Partition { index, ..Default::default() });
     let topic = |name: &str, count| (name.to_owned(), (0..count).map(partition).collect());
     let topics = BTreeMap::from([topic("a", 3), topic("b", 2 * MAX_PARTITIONS as i32), topic("c", 5)]);
-    let told = ClusterSnapshot { topics, ..ClusterSnapshot::default() }.since(None);
+    let sent = ClusterSnapshot { topics, ..ClusterSnapshot::default() }.since(None);
     let counts: Vec<usize> =
-        told.iter().map(|message| message.topics.iter().map(|topic| topic.partitions.len()).sum()).collect();
+        sent.iter().map(|message| message.topics.iter().map(|topic| topic.partitions.len()).sum()).collect();
     assert!(counts.iter().all(|count| *count <= MAX_PARTITIONS), "{counts:?}");
     assert_eq!(counts.iter().sum::<usize>(), 2 * MAX_PARTITIONS + 8);
 }

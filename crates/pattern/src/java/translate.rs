@@ -122,8 +122,8 @@ impl Translator<'_> {
         class::write(class, &mut self.out.text);
     }
 
-    fn unsupported(&self, what: &str) -> PatternError {
-        self.cursor.error(format!("{what} is not supported"))
+    fn unsupported(&self, feature: &str) -> PatternError {
+        self.cursor.error(format!("{feature} is not supported"))
     }
 
     /// Translates up to a closing parenthesis or the end.

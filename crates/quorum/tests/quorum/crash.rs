@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use crate::node::{Recorder, config_on, fixed};
 
-type Life = Replica<Recorder, Nowhere>;
+type Incarnation = Replica<Recorder, Nowhere>;
 
 struct Nowhere;
 
@@ -27,7 +27,7 @@ fn now(tick: i64) -> Time {
     Time { monotonic: tick, wall: 1_700_000_000_000 + tick }
 }
 
-fn open(disk: &SimDisk, tick: i64) -> Option<(Life, Recorder)> {
+fn open(disk: &SimDisk, tick: i64) -> Option<(Incarnation, Recorder)> {
     let options = DirOptions { disk: Arc::new(disk.clone()), ..DirOptions::default() };
     let log_dir = LogDir::open(Path::new("/d"), options).ok()?;
     let retention = Retention { bytes: 0, ms: -1 };
@@ -53,7 +53,7 @@ struct Ledger {
 }
 
 /// Proposes, writes a snapshot, applies retention and proposes again, until the power fails.
-fn live(replica: &mut Life, recorder: &Recorder, ledger: &Rc<RefCell<Ledger>>) -> Option<()> {
+fn live(replica: &mut Incarnation, recorder: &Recorder, ledger: &Rc<RefCell<Ledger>>) -> Option<()> {
     for round in 0..6i64 {
         for i in 0..2 {
             let text = format!("{round}.{i}.{}", "x".repeat(40));
@@ -183,7 +183,7 @@ fn a_vote_in_a_new_directory_is_durable() {
     };
     replica.request(now(1), "CONTROLLER", Request::Vote(vote), Box::new(reply));
     replica.process_effects(now(1)).expect("the disk works");
-    let (granted, text) = granted.lock().take().expect("answered");
+    let (granted, text) = granted.lock().take().expect("a response");
     assert!(granted);
     assert!(text.is_some_and(|text| text.contains("\"votedId\":2")), "the vote could be forgotten");
 }

@@ -8,7 +8,7 @@ use ottla_quorum::{METADATA_DIRECTORY, format};
 
 const BOOTSTRAP: &[u8] = include_bytes!("fixtures/kafka-4.3.1-bootstrap.checkpoint");
 const FIRST_VOTERS: &[u8] = include_bytes!("fixtures/kafka-4.3.1-first-voters.checkpoint");
-/// What 4.4.0 leaves in place of both.
+/// The file that Kafka 4.4.0 writes in place of both.
 const FIRST: &[u8] = include_bytes!("fixtures/kafka-4.4.0-first.checkpoint");
 const FIRST_VOTERS_FILE: &str = "00000000000000000000-0000000000.checkpoint";
 

@@ -16,9 +16,9 @@ use ottla_raft::{Config, Destination, Endpoints, HostPort, Request, VersionRange
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-/// What a listener has seen.
+/// The events that a listener has received.
 #[derive(Debug, Default)]
-pub struct Seen {
+pub struct Observations {
     /// Values by offset, snapshots included (those have no offsets of their own).
     pub values: Vec<Bytes>,
     pub batches: Vec<Committed>,
@@ -31,7 +31,7 @@ pub struct Seen {
 }
 
 #[derive(Clone, Default)]
-pub struct Recorder(pub Arc<Mutex<Seen>>);
+pub struct Recorder(pub Arc<Mutex<Observations>>);
 
 impl Listener for Recorder {
     fn load_snapshot(
@@ -146,7 +146,7 @@ pub fn config_on(disk: Arc<dyn Disk>, directory: &Path, raft: Config) -> Replica
 pub struct Node {
     pub driver: Driver,
     pub handle: Handle,
-    pub seen: Arc<Mutex<Seen>>,
+    pub seen: Arc<Mutex<Observations>>,
 }
 
 impl Node {
@@ -207,10 +207,10 @@ impl Node {
 }
 
 /// Waits until something holds, for two minutes at most.
-pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+pub fn eventually(description: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(120);
     while !holds() {
-        assert!(Instant::now() < deadline, "never: {what}");
+        assert!(Instant::now() < deadline, "never: {description}");
         std::thread::sleep(Duration::from_millis(2));
     }
 }

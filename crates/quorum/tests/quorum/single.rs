@@ -73,7 +73,7 @@ fn delivery_resumes_after_backpressure() {
     assert!(outcome.try_recv().is_err(), "an answer follows what the listener has seen");
     node.seen.lock().most = None;
     node.handle.resume_delivery();
-    assert!(outcome.recv().expect("an answer").is_ok());
+    assert!(outcome.recv().expect("a response").is_ok());
     let texts = node.texts();
     assert!(texts.len() == 11 && texts[10] == "last" && node.is_active());
     node.stop();
@@ -133,8 +133,8 @@ fn a_resigned_lone_voter_comes_back_in_a_new_epoch() {
     let node = Node::start(directory.path(), config);
     node.handle.resign(1);
     eventually("a new lead", || node.is_active() && node.handle.status().epoch > 1);
-    let told = node.seen.lock().leadership.clone();
-    assert!(told.iter().any(|change| !change.active), "the loss was told: {told:?}");
+    let reported = node.seen.lock().leadership.clone();
+    assert!(reported.iter().any(|change| !change.active), "the loss was told: {reported:?}");
     node.propose(&["after"]);
     node.stop();
 }
@@ -174,11 +174,11 @@ fn a_snapshot_begins_in_the_turn_of_the_next_proposal() {
     let ((stands, is_standing), (resume_delivery, goes_on)) = (channel(), channel::<()>());
     node.handle.hold(move || _ = (stands.send(()), goes_on.recv()));
     is_standing.recv().expect("held");
-    let (answer, header) = channel();
+    let (response, header) = channel();
     node.handle.propose(None, vec![Bytes::from_static(b"b")], drop);
-    node.handle.snapshot_header(id, move |header| _ = answer.send(header));
+    node.handle.snapshot_header(id, move |header| _ = response.send(header));
     drop(resume_delivery);
-    header.recv().expect("answered").expect("committed and between batches");
+    header.recv().expect("a response").expect("committed and between batches");
     node.stop();
 }
 
@@ -247,12 +247,12 @@ impl Gather for Two {
 fn gathered_values_form_one_batch_and_learn_their_offsets() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = Node::start(directory.path(), fixed(1, &[1]));
-    let (sender, told) = channel();
+    let (sender, reported) = channel();
     node.handle.propose_gathered(Two(sender.clone()));
-    assert_eq!(told.iter().take(2).collect::<Vec<_>>(), ["appended 1..=2", "settled true"]);
+    assert_eq!(reported.iter().take(2).collect::<Vec<_>>(), ["appended 1..=2", "settled true"]);
     assert_eq!(node.seen.lock().batches.last().map(|batch| batch.values.len()), Some(2));
     let handle = node.handle.clone();
     node.stop();
     handle.propose_gathered(Two(sender));
-    assert_eq!(told.recv().as_deref(), Ok("settled false"));
+    assert_eq!(reported.recv().as_deref(), Ok("settled false"));
 }

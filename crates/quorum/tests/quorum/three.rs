@@ -183,7 +183,7 @@ fn a_cut_off_leader_commits_nothing() {
     trio.node(first).handle.propose(None, values, move |result| {
         let _ = sender.send(result);
     });
-    let result = outcome.recv_timeout(std::time::Duration::from_secs(120)).expect("an answer");
+    let result = outcome.recv_timeout(std::time::Duration::from_secs(120)).expect("a response");
     assert!(result.is_err(), "{result:?}");
     assert_eq!(trio.node(first).texts(), committed);
 }
@@ -194,9 +194,9 @@ fn a_linearizable_read_needs_a_majority() {
     let trio = Trio::with_fetch_timeout(300);
     let (leader, last) = trio.commit("a");
     let read = |id: i32| {
-        let (sender, answer) = std::sync::mpsc::channel();
+        let (sender, reply) = std::sync::mpsc::channel();
         trio.node(id).handle.read_index(move |index| _ = sender.send(index));
-        answer.recv_timeout(std::time::Duration::from_secs(120)).expect("an answer")
+        reply.recv_timeout(std::time::Duration::from_secs(120)).expect("a response")
     };
     // The leader may change on a busy machine.
     if let Ok(index) = read(leader) {

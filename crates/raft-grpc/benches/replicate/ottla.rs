@@ -86,7 +86,7 @@ impl measure::Cluster for Cluster {
     }
 
     async fn lose_leader(&mut self) -> Done {
-        let leader = self.leader().ok_or("nobody leads")?;
+        let leader = self.leader().ok_or("no leader")?;
         self.nodes[leader] = None;
         Ok(())
     }

@@ -78,7 +78,7 @@ pub fn start(place: &Path) -> Done<Cluster> {
     Ok(cluster)
 }
 
-async fn call<A, B>(channel: &Channel, path: &'static str, ask: A) -> Done<B>
+async fn call<A, B>(channel: &Channel, path: &'static str, rpc: A) -> Done<B>
 where
     A: Message + 'static,
     B: Message + Default + 'static,
@@ -86,8 +86,8 @@ where
     let mut grpc = Grpc::new(channel.clone());
     grpc.ready().await?;
     let codec = ProstCodec::<A, B>::default();
-    let answer = grpc.unary(tonic::Request::new(ask), PathAndQuery::from_static(path), codec).await?;
-    Ok(answer.into_inner())
+    let response = grpc.unary(tonic::Request::new(rpc), PathAndQuery::from_static(path), codec).await?;
+    Ok(response.into_inner())
 }
 
 impl Cluster {

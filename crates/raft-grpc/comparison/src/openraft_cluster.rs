@@ -24,7 +24,7 @@ use crate::net;
 use crate::openraft_store::{Log, Machine, Types, encode};
 
 #[derive(Serialize, Deserialize)]
-enum Ask {
+enum Rpc {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest<u64>),
     Snapshot(InstallSnapshotRequest<Types>),
@@ -47,23 +47,23 @@ impl RaftNetworkFactory<Types> for Connections {
 }
 
 impl Connection {
-    async fn exchange<T: DeserializeOwned>(&mut self, ask: &Ask) -> std::io::Result<T> {
+    async fn exchange<T: DeserializeOwned>(&mut self, rpc: &Rpc) -> std::io::Result<T> {
         // Take the stream, so that the next call reconnects after an error.
         let mut stream = match self.stream.take() {
             Some(stream) => stream,
             None => net::connect(self.port).await?,
         };
-        net::send(&mut stream, &encode(ask)).await?;
-        let answer = net::receive(&mut stream).await?;
+        net::send(&mut stream, &encode(rpc)).await?;
+        let response = net::receive(&mut stream).await?;
         self.stream = Some(stream);
-        postcard::from_bytes(&answer).map_err(std::io::Error::other)
+        postcard::from_bytes(&response).map_err(std::io::Error::other)
     }
 
-    async fn ask<T: DeserializeOwned, E: std::error::Error>(
+    async fn call<T: DeserializeOwned, E: std::error::Error>(
         &mut self,
-        ask: Ask,
+        rpc: Rpc,
     ) -> Result<T, RPCError<u64, BasicNode, E>> {
-        self.exchange(&ask).await.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
+        self.exchange(&rpc).await.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
     }
 }
 
@@ -73,7 +73,7 @@ impl RaftNetwork<Types> for Connection {
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RPCError<u64, BasicNode, RaftError<u64>>> {
-        self.ask(Ask::Append(request)).await
+        self.call(Rpc::Append(request)).await
     }
 
     async fn vote(
@@ -81,7 +81,7 @@ impl RaftNetwork<Types> for Connection {
         request: VoteRequest<u64>,
         _: RPCOption,
     ) -> Result<VoteResponse<u64>, RPCError<u64, BasicNode, RaftError<u64>>> {
-        self.ask(Ask::Vote(request)).await
+        self.call(Rpc::Vote(request)).await
     }
 
     async fn install_snapshot(
@@ -90,7 +90,7 @@ impl RaftNetwork<Types> for Connection {
         _: RPCOption,
     ) -> Result<InstallSnapshotResponse<u64>, RPCError<u64, BasicNode, RaftError<u64, InstallSnapshotError>>>
     {
-        self.ask(Ask::Snapshot(request)).await
+        self.call(Rpc::Snapshot(request)).await
     }
 }
 
@@ -101,19 +101,19 @@ async fn serve(listener: TcpListener, raft: Raft<Types>) {
         connections.spawn(async move {
             stream.get_ref().set_nodelay(true)?;
             loop {
-                let ask = net::receive(&mut stream).await?;
+                let rpc = net::receive(&mut stream).await?;
                 // Without a response, the peer retries.
-                let answer = match postcard::from_bytes(&ask).map_err(std::io::Error::other)? {
-                    Ask::Append(request) => {
-                        raft.append_entries(request).await.map(|answer| encode(&answer)).ok()
+                let response = match postcard::from_bytes(&rpc).map_err(std::io::Error::other)? {
+                    Rpc::Append(request) => {
+                        raft.append_entries(request).await.map(|response| encode(&response)).ok()
                     }
-                    Ask::Vote(request) => raft.vote(request).await.map(|answer| encode(&answer)).ok(),
-                    Ask::Snapshot(request) => {
-                        raft.install_snapshot(request).await.map(|answer| encode(&answer)).ok()
+                    Rpc::Vote(request) => raft.vote(request).await.map(|response| encode(&response)).ok(),
+                    Rpc::Snapshot(request) => {
+                        raft.install_snapshot(request).await.map(|response| encode(&response)).ok()
                     }
                 };
-                let Some(answer) = answer else { return std::io::Result::Ok(()) };
-                net::send(&mut stream, &answer).await?;
+                let Some(response) = response else { return std::io::Result::Ok(()) };
+                net::send(&mut stream, &response).await?;
             }
         });
     }

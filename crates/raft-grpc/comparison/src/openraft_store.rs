@@ -133,15 +133,15 @@ impl RaftStateMachine<Types> for Machine {
         I::IntoIter: OptionalSend,
     {
         let mut state = self.0.lock().expect("the lock is not poisoned");
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for entry in entries {
             state.0 = Some(entry.log_id);
             if let EntryPayload::Membership(membership) = entry.payload {
                 state.1 = StoredMembership::new(Some(entry.log_id), membership);
             }
-            answers.push(());
+            responses.push(());
         }
-        Ok(answers)
+        Ok(responses)
     }
 
     async fn get_snapshot_builder(&mut self) -> Machine {

@@ -144,7 +144,7 @@ mod tests {
             Request::ApiVersions,
         ];
         for request in requests {
-            let sent = request_to_wire("c", request.clone()).expect("a peer is asked this");
+            let sent = request_to_wire("c", request.clone()).expect("a request between peers");
             assert_eq!(request_from_wire(sent), Ok(request));
         }
         assert!(request_to_wire("c", Request::DescribeQuorum).is_none());
@@ -153,13 +153,13 @@ mod tests {
     #[test]
     fn responses_arrive_as_they_were_sent() {
         let leader = Leader { id: Some(1), epoch: 3, at: Some(HostPort::new("h", 7)) };
-        let nobody = Leader { id: None, epoch: 3, at: None };
+        let no_leader = Leader { id: None, epoch: 3, at: None };
         let snapshot = Some(SnapshotId { epoch: 2, end_offset: 9 });
         let change = ChangeResponse { error: Fault::VoterNotFound, message: Some("no".into()) };
         let responses = [
             Response::Refused(Fault::InconsistentClusterId),
-            Response::Vote(VoteResponse { error: Fault::None, leader: nobody.clone(), granted: true }),
-            Response::BeginQuorumEpoch(EpochResponse { error: Fault::FencedLeaderEpoch, leader: nobody }),
+            Response::Vote(VoteResponse { error: Fault::None, leader: no_leader.clone(), granted: true }),
+            Response::BeginQuorumEpoch(EpochResponse { error: Fault::FencedLeaderEpoch, leader: no_leader }),
             Response::EndQuorumEpoch(EpochResponse { error: Fault::None, leader: leader.clone() }),
             Response::Fetch(FetchResponse {
                 error: Fault::None,
@@ -188,7 +188,7 @@ mod tests {
             }),
         ];
         for response in responses {
-            let sent = response_to_wire(response.clone()).expect("a peer is answered this");
+            let sent = response_to_wire(response.clone()).expect("a response between peers");
             assert_eq!(response_from_wire(sent), Ok(response));
         }
     }

@@ -15,33 +15,33 @@ use crate::Error;
 
 /// The history of all clients, in order.
 #[derive(Default)]
-pub(super) struct Seen {
+pub(super) struct Observations {
     events: Mutex<Vec<Event>>,
-    answers: Mutex<BTreeMap<i32, usize>>,
+    responses: Mutex<BTreeMap<i32, usize>>,
     moments: AtomicU64,
     is_over: AtomicBool,
 }
 
-impl Seen {
+impl Observations {
     fn moment(&self) -> u64 {
         self.moments.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    fn add(&self, client: i32, operation: Operation, called: u64, answered: Option<u64>) {
-        self.events.lock().push(Event { operation, called, answered });
-        if answered.is_some() {
-            *self.answers.lock().entry(client).or_default() += 1;
+    fn add(&self, client: i32, operation: Operation, called: u64, returned: Option<u64>) {
+        self.events.lock().push(Event { operation, called, returned });
+        if returned.is_some() {
+            *self.responses.lock().entry(client).or_default() += 1;
         }
     }
 
     /// Returns the number of responses for each client.
-    pub(super) fn answers(&self) -> BTreeMap<i32, usize> {
-        self.answers.lock().clone()
+    pub(super) fn responses(&self) -> BTreeMap<i32, usize> {
+        self.responses.lock().clone()
     }
 
     pub(super) fn has_served_all_since(&self, before: &BTreeMap<i32, usize>) -> bool {
-        let answers = self.answers();
-        (1..=4).all(|client| answers.get(&client) > before.get(&client).map(|count| count + 5).as_ref())
+        let responses = self.responses();
+        (1..=4).all(|client| responses.get(&client) > before.get(&client).map(|count| count + 5).as_ref())
     }
 
     pub(super) fn stop(&self) {
@@ -54,7 +54,7 @@ impl Seen {
 }
 
 /// Adds and reads on one member while it is up, until the run stops.
-pub(super) async fn count(host: Arc<Host>, seen: Arc<Seen>, seed: u64) {
+pub(super) async fn count(host: Arc<Host>, seen: Arc<Observations>, seed: u64) {
     let mut random = Random::new(seed);
     while !seen.is_over.load(Ordering::Relaxed) {
         sleep(Duration::from_millis(1 + random.below(12) as u64)).await;

@@ -58,11 +58,11 @@ impl Faults {
         sleep(ms(50 + self.random.below(400))).await;
         self.check().await;
         let victim = self.victim();
-        let what = match victim.plan.shrinks {
+        let fault = match victim.plan.shrinks {
             true => [2, 10, 11, 11, 13][self.random.index(5)],
             false => self.random.below(14),
         };
-        match what {
+        match fault {
             0 => victim.kill().await,
             1 => victim.cut_power().await,
             2 => {

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use clients::Seen;
+use clients::Observations;
 use faults::Faults;
 use host::Host;
 use net::Net;
@@ -65,7 +65,7 @@ fn run(seed: u64, plan: Plan) {
         let start = Instant::now();
         let hosts: Vec<Arc<Host>> =
             (1..=4).map(|id| Arc::new(Host::new(id, start, plan, net.clone(), random.bits()))).collect();
-        let seen = Arc::new(Seen::default());
+        let seen = Arc::new(Observations::default());
         let clients: Vec<_> = hosts
             .iter()
             .map(|host| tokio::spawn(clients::count(host.clone(), seen.clone(), random.bits())))
@@ -75,7 +75,7 @@ fn run(seed: u64, plan: Plan) {
             faults.next().await;
         }
         faults.end().await;
-        let (healed, before) = (Instant::now(), seen.answers());
+        let (healed, before) = (Instant::now(), seen.responses());
         while !seen.has_served_all_since(&before) {
             assert!(
                 healed.elapsed() < RECOVERY,
@@ -89,7 +89,7 @@ fn run(seed: u64, plan: Plan) {
         for client in clients {
             client.await.expect("a client ends");
         }
-        assert!(seen.is_linearizable(), "seed {seed}: what clients saw is not linearizable ({plan:?})");
+        assert!(seen.is_linearizable(), "seed {seed}: the client history is not linearizable ({plan:?})");
     });
 }
 

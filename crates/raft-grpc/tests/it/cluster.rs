@@ -134,10 +134,10 @@ pub async fn with_leader<T, F: Future<Output = Result<T, Error>>>(call: impl Fn(
 }
 
 /// Waits until something holds, for two minutes at most.
-pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+pub fn eventually(description: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     while !holds() {
-        assert!(Instant::now() < deadline, "never: {what}");
+        assert!(Instant::now() < deadline, "never: {description}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

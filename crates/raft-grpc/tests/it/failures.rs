@@ -136,7 +136,7 @@ async fn member_of_another_cluster_is_rejected() {
     cluster.up_with(1, settings);
     eventually("the trouble is told", || {
         let troubles = cluster.node(1).metrics().troubles;
-        troubles.values().any(|what| what.contains("belongs to cluster 'others'"))
+        troubles.values().any(|description| description.contains("belongs to cluster 'others'"))
     });
     assert_eq!(cluster.node(1).propose("a").await, Err(Error::NoLeader));
     cluster.node(2).propose("b").await.expect("the other cluster goes on");
@@ -166,8 +166,8 @@ async fn a_peer_with_another_protocol_is_reported_and_retried() {
         let listener = second.listener.as_ref().expect("its own").try_clone().expect("cloned");
         listener.set_nonblocking(true).expect("set");
         let shared = Arc::new((AtomicBool::new(false), AtomicUsize::new(0)));
-        let (is_over, answered) = &*shared;
-        let stranger = std::thread::spawn({
+        let (is_over, completed) = &*shared;
+        let outsider = std::thread::spawn({
             let shared = shared.clone();
             move || {
                 // Keep the connections open: the fault is the invalid response.
@@ -187,7 +187,7 @@ async fn a_peer_with_another_protocol_is_reported_and_retried() {
         first.patience = patience;
         cluster.up_with(1, first);
         eventually("the trouble is told, and it is tried again", || {
-            answered.load(Ordering::Relaxed) > 1
+            completed.load(Ordering::Relaxed) > 1
                 && cluster.node(1).metrics().troubles.contains_key(&second.address)
         });
         assert_eq!(cluster.node(1).propose("a").await, Err(Error::NoLeader));
@@ -195,7 +195,7 @@ async fn a_peer_with_another_protocol_is_reported_and_retried() {
         assert_eq!(client.query("last").await, Err(Error::Unknown));
 
         is_over.store(true, Ordering::Relaxed);
-        stranger.join().expect("no panic");
+        outsider.join().expect("no panic");
         cluster.up_with(2, second);
         assert_eq!(cluster.node(2).read(|journal| journal.0.len()).await, Ok(0), "the cluster begins");
     }

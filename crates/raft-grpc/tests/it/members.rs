@@ -56,10 +56,15 @@ async fn member_needed_for_a_majority_is_not_removed() {
     let leader = cluster.leader();
     let (other, dead) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     cluster.drop(dead);
-    for asked in [leader, other] {
+    for requested in [leader, other] {
         for id in [leader, other] {
-            let refused = cluster.node(asked).remove(id).await.expect_err("two members, one of them dead");
-            assert_eq!(refused, Error::NoMajority { id, left: 2, silent: vec![dead] }, "asked at {asked}");
+            let refused =
+                cluster.node(requested).remove(id).await.expect_err("two members, one of them dead");
+            assert_eq!(
+                refused,
+                Error::NoMajority { id, left: 2, silent: vec![dead] },
+                "asked at {requested}"
+            );
             let text = refused.to_string();
             assert!(text.contains("2 of the 2 remaining members must be reachable"), "{text}");
             assert!(text.contains(&format!("these are not: {dead}. Restart them, or remove")), "{text}");

@@ -21,7 +21,7 @@ async fn remote_clients_propose_and_query() {
         .expect("addresses")
         .retry_timeout(TIMEOUT);
     assert_eq!(client.propose("a").await.expect("applied"), "1");
-    assert_eq!(client.query("last").await.expect("answered"), "a");
+    assert_eq!(client.query("last").await.expect("a response"), "a");
     assert_eq!(client.query("what?").await, Err(Error::NoQueries));
     assert_eq!(client.propose("panic").await, Err(Error::Panicked("as it was told".to_owned())));
     // The client's current member is gone, so it fails over.
@@ -56,11 +56,11 @@ async fn health_and_reflection_are_served() {
         // 1 is SERVING. It may be reported shortly after the leader is known.
         while leader_changes.message().await.expect("read").expect("it goes on").status != 1 {}
     }
-    let ask = MessageRequest::ListServices(String::new());
-    let request = ServerReflectionRequest { host: String::new(), message_request: Some(ask) };
+    let send = MessageRequest::ListServices(String::new());
+    let request = ServerReflectionRequest { host: String::new(), message_request: Some(send) };
     let mut reflection = ServerReflectionClient::new(channel.clone());
     let stream = reflection.server_reflection_info(once(request));
-    let answer = stream.await.expect("answered").into_inner().message().await.expect("read").expect("one");
+    let answer = stream.await.expect("a response").into_inner().message().await.expect("read").expect("one");
     let Some(MessageResponse::ListServicesResponse(list)) = answer.message_response else {
         panic!("{answer:?}")
     };
@@ -70,11 +70,11 @@ async fn health_and_reflection_are_served() {
         "{names:?}"
     );
 
-    let mut nobody = tonic::client::Grpc::new(channel);
-    nobody.ready().await.expect("ready");
+    let mut anonymous = tonic::client::Grpc::new(channel);
+    anonymous.ready().await.expect("ready");
     let codec = tonic_prost::ProstCodec::<HealthCheckRequest, HealthCheckRequest>::default();
     let path = tonic::codegen::http::uri::PathAndQuery::from_static("/no.Service/Call");
-    let refused = nobody.unary(tonic::Request::new(HealthCheckRequest::default()), path, codec).await;
+    let refused = anonymous.unary(tonic::Request::new(HealthCheckRequest::default()), path, codec).await;
     assert_eq!(refused.expect_err("there is no such service").code(), Code::Unimplemented);
 }
 
@@ -116,11 +116,11 @@ async fn mtls_requires_a_client_certificate() {
     cluster.everybody_has(&["a"]).await;
     let addresses = || cluster.members.iter().map(|(_, address)| address);
     let known = Client::with_tls(addresses(), &authority.tls()).expect("certificates").retry_timeout(TIMEOUT);
-    assert_eq!(known.query("last").await.expect("answered"), "a");
+    assert_eq!(known.query("last").await.expect("a response"), "a");
     let patience = std::time::Duration::from_millis(200);
-    let stranger =
+    let outsider =
         Client::with_tls(addresses(), &Authority::new().tls()).expect("certificates").retry_timeout(patience);
-    assert!(stranger.query("last").await.is_err());
+    assert!(outsider.query("last").await.is_err());
     let plain = Client::new(addresses()).expect("addresses").retry_timeout(patience);
     assert!(plain.query("last").await.is_err());
     eventually("no trouble among members", || cluster.node(1).metrics().troubles.is_empty());

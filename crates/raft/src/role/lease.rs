@@ -103,8 +103,8 @@ impl Node {
         if now >= lease.until {
             return false;
         }
-        let answer = |read: ReadId| (read, Ok::<Offset, _>(index));
-        self.completed_reads.extend(role.reads.take_all().map(answer));
+        let result = |read: ReadId| (read, Ok::<Offset, _>(index));
+        self.completed_reads.extend(role.reads.take_all().map(result));
         if now >= lease.renew_at {
             let is_old = |id: &i32| role.reads.promises.get(id).is_none_or(|it| now >= it.renew_at);
             let voters = role.voters.values().map(|voter| voter.key);

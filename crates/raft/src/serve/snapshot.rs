@@ -18,7 +18,7 @@ impl Node {
         if self.is_other_cluster(&fetch.cluster_id) {
             return self.reply(request, Response::Refused(Fault::InconsistentClusterId));
         }
-        let mut answer = FetchSnapshotResponse {
+        let mut body = FetchSnapshotResponse {
             error: self.check_leader_request(fetch.epoch),
             leader: self.leader_info(listener),
             snapshot: None,
@@ -27,26 +27,26 @@ impl Node {
             bytes: Bytes::new(),
         };
         let mut read = None;
-        if answer.error.is_none() {
+        if body.error.is_none() {
             let size = match self.log.snapshot_size(fetch.snapshot) {
                 // The bootstrap checkpoint is local to each node and is never served.
                 Some(size) if fetch.snapshot != SnapshotId::BOOTSTRAP => Some(size),
                 _ => None,
             };
             match (size, u64::try_from(fetch.position)) {
-                (None, _) => answer.error = Fault::SnapshotNotFound,
+                (None, _) => body.error = Fault::SnapshotNotFound,
                 (Some(size), Ok(position)) if position < size => {
-                    answer.snapshot = Some(fetch.snapshot);
-                    answer.size = size as i64;
-                    answer.position = fetch.position;
+                    body.snapshot = Some(fetch.snapshot);
+                    body.size = size as i64;
+                    body.position = fetch.position;
                     let max_bytes = fetch.max_bytes.max(0);
                     read = Some(Read::Snapshot { id: fetch.snapshot, position, max_bytes });
                     self.snapshot_fetched(now, &fetch);
                 }
-                (Some(_), _) => answer.error = Fault::PositionOutOfRange,
+                (Some(_), _) => body.error = Fault::PositionOutOfRange,
             }
         }
-        self.effects.push_back(Effect::Reply { request, response: Response::FetchSnapshot(answer), read });
+        self.effects.push_back(Effect::Reply { request, response: Response::FetchSnapshot(body), read });
     }
 
     fn snapshot_fetched(&mut self, now: Millis, fetch: &FetchSnapshotRequest) {

@@ -20,7 +20,7 @@ pub struct Checks {
     pub committed_end: i64,
     /// For each pending read, the committed offset when it was requested.
     reads: HashMap<u64, i64>,
-    pub reads_answered: usize,
+    pub reads_completed: usize,
     /// A hash of all events, for comparing two runs.
     trace: Option<DefaultHasher>,
 }
@@ -35,7 +35,7 @@ impl Checks {
             committed: BTreeMap::new(),
             committed_end: 0,
             reads: HashMap::new(),
-            reads_answered: 0,
+            reads_completed: 0,
             trace: None,
         }
     }
@@ -128,15 +128,15 @@ impl Checks {
         self.committed_end = self.committed_end.max(to);
     }
 
-    pub fn read_asked(&mut self, read: ReadId) {
+    pub fn read_started(&mut self, read: ReadId) {
         self.reads.insert(read.0, self.committed_end);
     }
 
     /// A linearizable read sees everything that any node committed before the read was requested.
-    pub fn read_answered(&mut self, index: usize, read: ReadId, answer: Result<i64, NotLeader>) {
-        let committed = self.reads.remove(&read.0).expect("one answer for each read");
-        if let Ok(up_to) = answer {
-            self.reads_answered += 1;
+    pub fn read_completed(&mut self, index: usize, read: ReadId, result: Result<i64, NotLeader>) {
+        let committed = self.reads.remove(&read.0).expect("one response for each read");
+        if let Ok(up_to) = result {
+            self.reads_completed += 1;
             assert!(
                 up_to >= committed,
                 "seed {}: node {index} would read at {up_to} what was {committed} before",

@@ -246,18 +246,18 @@ impl Cluster {
         self.with(index, |node, now| node.resign(now, epoch));
     }
 
-    /// Asks a node for a linearizable read, whether it leads or not.
+    /// Requests a linearizable read from a node, leader or not.
     pub fn read(&mut self, index: usize) {
         if self.is_up(index) {
             self.sequence += 1;
             let read = ReadId(self.sequence);
-            self.checks.read_asked(read);
+            self.checks.read_started(read);
             self.with(index, |node, now| node.read_index(now, read));
         }
     }
 
     /// Sends a client request and ignores the response.
-    pub fn ask(&mut self, index: usize, request: Request) {
+    pub fn request_read(&mut self, index: usize, request: Request) {
         self.sequence += 1;
         let id = RequestId(self.sequence);
         self.with(index, |node, now| node.handle_request(now, id, "CONTROLLER", request));
@@ -303,8 +303,8 @@ impl Cluster {
                 self.checks.look(index, node);
             }
         }
-        while let Some((read, answer)) = self.peers[index].node.as_mut().and_then(Node::poll_read) {
-            self.checks.read_answered(index, read, answer);
+        while let Some((read, result)) = self.peers[index].node.as_mut().and_then(Node::poll_read) {
+            self.checks.read_completed(index, read, result);
         }
         let Some(node) = &self.peers[index].node else { return };
         let (wake, incarnation) = (node.next_timeout(), self.peers[index].incarnation);
@@ -494,8 +494,8 @@ impl Cluster {
                 if request == Request::ApiVersions && self.is_up(to) {
                     // The host responds to ApiVersions from its own feature ranges.
                     let kraft_versions = Some(VersionRange { min: 0, max: 1 });
-                    let answer = ApiVersionsResponse { error: Fault::None, kraft_versions };
-                    let response = Some(Response::ApiVersions(answer));
+                    let result = ApiVersionsResponse { error: Fault::None, kraft_versions };
+                    let response = Some(Response::ApiVersions(result));
                     let promised_ms = 0;
                     self.post(
                         1,
@@ -515,7 +515,7 @@ impl Cluster {
                     }
                     self.with(to, |node, now| node.handle_request(now, RequestId(id), "CONTROLLER", request));
                 } else {
-                    // A refused connection is noticed at once.
+                    // A refused connection is noticed immediately.
                     let (response, promised_ms) = (None, 0);
                     self.post(
                         1,

@@ -73,7 +73,7 @@ impl Arena {
     }
 }
 
-/// What one node has stored.
+/// The persistent state of one node.
 #[derive(Clone, Default)]
 pub struct Disk {
     pub election: Option<Election>,
@@ -146,7 +146,7 @@ impl Disk {
         content
     }
 
-    /// What a node finds when it starts; `bootstrap` is the control state of a dynamic quorum's first
+    /// Returns the state a node starts from; `bootstrap` is the control state of a dynamic quorum's first
     /// checkpoint.
     pub fn restore(&self, arena: &Arena, bootstrap: &SnapshotContent) -> Restored {
         let mut epochs: Vec<(i32, i64)> = Vec::new();

@@ -111,11 +111,11 @@ fn a_partitioned_leader_serves_no_read() {
         let mut cluster = Cluster::new(seed, Setup::fixed(3));
         workload::heal_and_expect_progress(&mut cluster);
         let leader = cluster.leader().expect("a leader after a quiet start");
-        let answered = cluster.checks.reads_answered;
+        let completed = cluster.checks.reads_completed;
         cluster.isolate(leader);
         cluster.read(leader);
         cluster.run_for(10_000);
-        assert_eq!(cluster.checks.reads_answered, answered, "seed {seed}");
+        assert_eq!(cluster.checks.reads_completed, completed, "seed {seed}");
     }
 }
 
@@ -136,16 +136,16 @@ fn a_lease_avoids_the_round_trip_until_it_expires() {
     let leader = cluster.leader().expect("a leader after a quiet start");
     cluster.read(leader);
     cluster.run_for(100);
-    let mut answered = cluster.checks.reads_answered;
+    let mut completed = cluster.checks.reads_completed;
     cluster.isolate(leader);
     for _ in 0..3 {
         cluster.read(leader);
-        answered += 1;
-        assert_eq!(cluster.checks.reads_answered, answered, "at once, and without a word to anybody");
+        completed += 1;
+        assert_eq!(cluster.checks.reads_completed, completed, "at once, and without a word to anybody");
     }
     cluster.run_for(1_150);
     cluster.read(leader);
-    assert_eq!(cluster.checks.reads_answered, answered, "by now another may lead");
+    assert_eq!(cluster.checks.reads_completed, completed, "by now another may lead");
 }
 
 /// The simulation detects each broken lease assumption: a lease longer than granted, too much clock drift,

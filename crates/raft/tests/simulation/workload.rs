@@ -79,22 +79,22 @@ fn write(cluster: &mut Cluster) {
 fn change_voters(cluster: &mut Cluster, index: usize) {
     let Some(leader) = cluster.leader() else { return };
     let node = cluster.peers[leader].node.as_ref().expect("leaders are up");
-    let who = voter(index);
-    let request = if node.voters().contains(&who.key) {
-        Request::RemoveVoter(RemoveVoterRequest { cluster_id: None, voter: who.key })
+    let node_id = voter(index);
+    let request = if node.voters().contains(&node_id.key) {
+        Request::RemoveVoter(RemoveVoterRequest { cluster_id: None, voter: node_id.key })
     } else {
         Request::AddVoter(AddVoterRequest {
             cluster_id: None,
             timeout_ms: 1000,
-            voter: who.key,
-            endpoints: who.endpoints,
+            voter: node_id.key,
+            endpoints: node_id.endpoints,
             ack_when_committed: true,
         })
     };
-    cluster.ask(leader, request);
+    cluster.request_read(leader, request);
 }
 
-/// 10: with everybody up and a quiet network there is a leader soon, new records commit, and all nodes
+/// 10: with all nodes up and a quiet network there is a leader soon, new records commit, and all nodes
 /// come to the same end.
 pub fn heal_and_expect_progress(cluster: &mut Cluster) {
     cluster.heal();
@@ -116,10 +116,10 @@ pub fn heal_and_expect_progress(cluster: &mut Cluster) {
     cluster.run_for(3_000);
     assert!(cluster.checks.committed_end > before, "commits do not advance");
     assert!(cluster.checks.committed_end > proposed.last_offset, "the last record is not committed");
-    let answered = cluster.checks.reads_answered;
+    let completed = cluster.checks.reads_completed;
     cluster.read(leader);
     cluster.run_for(1_000);
-    assert!(cluster.checks.reads_answered > answered, "a read on a quiet network is not answered");
+    assert!(cluster.checks.reads_completed > completed, "a read on a quiet network is not answered");
     let history = cluster.peers[leader].disk.history(&cluster.arena);
     for index in 0..cluster.peers.len() {
         let theirs = cluster.peers[index].disk.history(&cluster.arena);
@@ -128,7 +128,7 @@ pub fn heal_and_expect_progress(cluster: &mut Cluster) {
     describe(cluster, leader);
 }
 
-/// The leader's report names every voter and shows nobody ahead of it.
+/// The leader's report names every voter and shows no replica ahead of it.
 fn describe(cluster: &mut Cluster, leader: usize) {
     let id = ottla_raft::RequestId(u64::MAX);
     let now = cluster.now;

@@ -86,7 +86,7 @@ pub fn voter(id: i32) -> Voter {
 struct Stage {
     node: Option<Node>,
     now: i64,
-    /// Requests that wait for an answer: (peer, correlation).
+    /// Requests that await a response: (peer, correlation).
     sent: Vec<(i32, u64)>,
     requests: u64,
     tokens: Vec<u64>,
@@ -103,7 +103,7 @@ impl Stage {
                 self.node().handle_timeout(now);
             }
             "flushed" => {
-                let (now, token) = (self.now, self.tokens.pop().expect("a flush was asked for"));
+                let (now, token) = (self.now, self.tokens.pop().expect("a pending flush"));
                 self.node().handle_flushed(now, token);
             }
             "propose" => {
@@ -158,7 +158,7 @@ impl Stage {
                     self.node().log_start_raised(end_offset);
                 }
             }
-            "answer" | "fail" => self.answer(line),
+            "answer" | "fail" => self.respond(line),
             _ => {
                 let request = self.request(line);
                 self.requests += 1;
@@ -294,13 +294,13 @@ impl Stage {
         }
     }
 
-    fn answer(&mut self, line: &Line) {
+    fn respond(&mut self, line: &Line) {
         // Without `from` it is the request that was sent last.
         let at = match line.get::<i32>("from") {
             Some(from) => self.sent.iter().position(|(peer, _)| *peer == from),
             None => self.sent.len().checked_sub(1),
         };
-        let at = at.expect("a request to answer");
+        let at = at.expect("a pending request");
         let (_, correlation) = self.sent.remove(at);
         let response = (line.verb == "answer").then(|| self.response(line));
         let now = self.now;
@@ -317,7 +317,7 @@ impl Stage {
             ["vote", "begin", "end", "fetch", "fetch-snapshot", "update", "versions", "refused", "change"]
                 .into_iter()
                 .find(|kind| line.has(kind))
-                .expect("a kind of answer");
+                .expect("a known response kind");
         match kind {
             "vote" => {
                 Response::Vote(VoteResponse { error, leader, granted: line.text("vote") == Some("yes") })
@@ -371,10 +371,10 @@ impl Stage {
             }
             out.push(words::effect(&effect));
         }
-        while let Some((ReadId(id), answer)) = self.node().poll_read() {
-            out.push(match answer {
+        while let Some((ReadId(id), respond)) = self.node().poll_read() {
+            out.push(match respond {
                 Ok(index) => format!("read {id}: what is applied up to {index} will do"),
-                Err(refusal) => format!("read {id}: {refusal}"),
+                Err(rejection) => format!("read {id}: {rejection}"),
             });
         }
     }

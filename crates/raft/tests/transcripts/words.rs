@@ -82,10 +82,12 @@ fn response(response: &Response) -> String {
             fault(vote.error),
             leader(&vote.leader)
         ),
-        Response::BeginQuorumEpoch(answer) => {
-            format!("begin{}{}", fault(answer.error), leader(&answer.leader))
+        Response::BeginQuorumEpoch(respond) => {
+            format!("begin{}{}", fault(respond.error), leader(&respond.leader))
         }
-        Response::EndQuorumEpoch(answer) => format!("end{}{}", fault(answer.error), leader(&answer.leader)),
+        Response::EndQuorumEpoch(respond) => {
+            format!("end{}{}", fault(respond.error), leader(&respond.leader))
+        }
         Response::Fetch(fetch) => {
             let mut out = format!("fetch{}{}", fault(fetch.error), leader(&fetch.leader));
             out += &format!(" hw {} start {}", fetch.high_watermark, fetch.log_start);

@@ -36,9 +36,9 @@ fn filter(
 }
 
 /// Offset, timestamp, sequence, key and value of each record.
-type Seen = Vec<(i64, i64, i32, Vec<u8>, Option<Vec<u8>>, usize)>;
+type RecordFields = Vec<(i64, i64, i32, Vec<u8>, Option<Vec<u8>>, usize)>;
 
-fn records(bytes: &[u8]) -> Seen {
+fn records(bytes: &[u8]) -> RecordFields {
     let batch = Batch::parse(bytes).unwrap();
     batch.verify().unwrap();
     let mut decompressor = Decompressor::new();
@@ -60,7 +60,7 @@ fn retained_records_and_the_batch_keep_their_offsets() {
         for kept in [vec![1], vec![0, 2], vec![3], vec![1, 2, 3]] {
             let (filtered, out) = filter(&bytes, HORIZON, |record| kept.contains(&(record.offset - 100)));
             assert_eq!(filtered, FilterResult::Rebuilt);
-            let expected: Seen = kept.iter().map(|at| all[*at as usize].clone()).collect();
+            let expected: RecordFields = kept.iter().map(|at| all[*at as usize].clone()).collect();
             assert_eq!(records(&out), expected, "{codec} {kept:?}");
             let (old, new) = (Batch::parse(&bytes).unwrap(), Batch::parse(&out).unwrap());
             assert_eq!((new.base_offset, new.last_offset()), (100, 103));

@@ -50,15 +50,15 @@ fn a_response_has_partition_results_or_a_top_level_error() {
         topics: vec![TopicData { topic_id: TOPIC, partitions }],
         ..Default::default()
     };
-    let answers = altered_partitions(&response);
+    let responses = altered_partitions(&response);
     let committed = AlterPartitionResult::Committed {
         leader_epoch: 3,
         partition_epoch: 5,
         isr: vec![1],
         recovery: Recovery::Recovered,
     };
-    assert_eq!(answers[&(TOPIC, 0)], committed);
-    assert_eq!(answers[&(TOPIC, 1)], AlterPartitionResult::Refused(AlterIsrError::InvalidUpdateVersion));
+    assert_eq!(responses[&(TOPIC, 0)], committed);
+    assert_eq!(responses[&(TOPIC, 1)], AlterPartitionResult::Refused(AlterIsrError::InvalidUpdateVersion));
     response.error_code = ErrorCode::StaleBrokerEpoch.code();
     assert!(altered_partitions(&response).is_empty(), "nothing is known of any");
 }

@@ -133,19 +133,19 @@ fn a_new_leader_withholds_the_latest_offset_until_it_is_known() {
     two.fetch(&mut one).unwrap();
     // The new leader's high watermark is below what broker 1 may have reported to clients.
     two.lead(2, &[2, 3]);
-    let asks = |member: &mut Member, requester| {
+    let requests = |member: &mut Member, requester| {
         member.replica.offset_of(OffsetSpec::Latest, requester, -1).map(|found| found.map(|f| f.offset))
     };
     let consumer = Requester::Consumer { read_committed: false };
-    assert_eq!(asks(&mut two, consumer), Err(ErrorCode::OffsetNotAvailable));
-    assert_eq!(asks(&mut two, Requester::Broker), Ok(Some(end)), "a replica is told");
+    assert_eq!(requests(&mut two, consumer), Err(ErrorCode::OffsetNotAvailable));
+    assert_eq!(requests(&mut two, Requester::Broker), Ok(Some(end)), "a replica is told");
     // A follower responds only to debugging tools.
     three.follow(2, 2);
-    assert_eq!(asks(&mut three, Requester::Broker), Err(ErrorCode::NotLeaderOrFollower));
-    assert_eq!(asks(&mut three, Requester::Debugger), Ok(Some(0)));
+    assert_eq!(requests(&mut three, Requester::Broker), Err(ErrorCode::NotLeaderOrFollower));
+    assert_eq!(requests(&mut three, Requester::Debugger), Ok(Some(0)));
     three.fetch(&mut two).unwrap();
     three.fetch(&mut two).unwrap();
-    assert_eq!(asks(&mut two, consumer), Ok(Some(end)));
+    assert_eq!(requests(&mut two, consumer), Ok(Some(end)));
 }
 
 #[test]
@@ -193,11 +193,13 @@ fn a_response_from_before_a_leader_change_is_ignored() {
     one.lead(1, &[1, 2, 3]);
     one.append(1, "of 1");
     three.follow(1, 1);
-    let FollowerRequest::Fetch(asked) = three.replica.next_request(&three.node) else { panic!("it fetches") };
+    let FollowerRequest::Fetch(requested) = three.replica.next_request(&three.node) else {
+        panic!("it fetches")
+    };
     let records = one.bytes();
     two.lead(2, &[2, 3]);
     three.follow(2, 2);
     let late = ottla_replica::Fetched { records: &records, ..Default::default() };
-    assert_eq!(three.replica.fetched(&asked, Ok(late), &three.node), 0);
+    assert_eq!(three.replica.fetched(&requested, Ok(late), &three.node), 0);
     assert_eq!(three.end(), 0);
 }

@@ -126,11 +126,11 @@ impl Member {
     /// Fetches once from `leader` and applies the response. Returns the leader's error, if any.
     pub(crate) fn fetch(&mut self, leader: &mut Member) -> Result<(), ErrorCode> {
         let id = self.node.id;
-        let FollowerRequest::Fetch(asked) = self.replica.next_request(&self.node) else {
+        let FollowerRequest::Fetch(requested) = self.replica.next_request(&self.node) else {
             panic!("{id} does not fetch")
         };
         let reader = Reader::Replica { id, broker_epoch: epoch_of(id), counts: true };
-        let read = leader.replica.fetch(&asked, 1 << 20, true, reader, &leader.node)?;
+        let read = leader.replica.fetch(&requested, 1 << 20, true, reader, &leader.node)?;
         let records = read.slice.map_or_else(Vec::new, |slice| slice.to_vec().expect("readable"));
         let fetched = Fetched {
             diverging: read.diverging,
@@ -138,7 +138,7 @@ impl Member {
             high_watermark: read.high_watermark,
             log_start: read.log_start_offset,
         };
-        self.replica.fetched(&asked, Ok(fetched), &self.node);
+        self.replica.fetched(&requested, Ok(fetched), &self.node);
         Ok(())
     }
 

@@ -165,11 +165,11 @@ impl Follower {
         if let Some(until_ms) = self.delayed_until.filter(|until| *until > now_ms) {
             return Next::Wait { until_ms };
         }
-        let ask = |which| Next::AskOffset(OffsetQuery { leader_epoch: self.leader_epoch, which });
+        let query_offset = |which| Next::AskOffset(OffsetQuery { leader_epoch: self.leader_epoch, which });
         match self.state {
             State::Truncating(to) => Next::Truncate { to },
-            State::OutOfRange(None) => ask(LeaderOffset::Latest),
-            State::OutOfRange(Some(_)) => ask(LeaderOffset::Earliest),
+            State::OutOfRange(None) => query_offset(LeaderOffset::Latest),
+            State::OutOfRange(Some(_)) => query_offset(LeaderOffset::Earliest),
             State::Fetching | State::Failed(_) => Next::Fetch(self.fetch()),
         }
     }

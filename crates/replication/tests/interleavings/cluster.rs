@@ -23,7 +23,7 @@ pub enum Event {
     ServeFetch {
         which: u8,
     },
-    TakeAnswer {
+    DeliverResponse {
         which: u8,
     },
     LoseMessage {
@@ -73,12 +73,12 @@ struct Response {
     to: BrokerId,
     broker_epoch: i64,
     fetch: Fetch,
-    answer: follower::FetchResult,
+    response: follower::FetchResult,
     records: Vec<Record>,
 }
 
 #[derive(Debug, Default)]
-pub struct Seen {
+pub struct Coverage {
     pub acked: usize,
     pub elections: usize,
     pub eligible_elections: usize,
@@ -92,8 +92,8 @@ pub struct Seen {
     pub power_cuts: usize,
 }
 
-impl Seen {
-    pub fn add(&mut self, other: &Seen) {
+impl Coverage {
+    pub fn add(&mut self, other: &Coverage) {
         self.acked += other.acked;
         self.elections += other.elections;
         self.eligible_elections += other.eligible_elections;
@@ -122,7 +122,7 @@ pub struct Cluster {
     committed: Vec<Record>,
     /// The offset up to which acks=all produces were acknowledged.
     acked: i64,
-    pub seen: Seen,
+    pub seen: Coverage,
 }
 
 impl Cluster {
@@ -141,7 +141,7 @@ impl Cluster {
             values: 0,
             committed: Vec::new(),
             acked: 0,
-            seen: Seen::default(),
+            seen: Coverage::default(),
         };
         (1..=3).for_each(|id| cluster.apply(id));
         cluster
@@ -161,9 +161,9 @@ impl Cluster {
                     self.serve_fetch(at);
                 }
             }
-            Event::TakeAnswer { which } => {
+            Event::DeliverResponse { which } => {
                 if let Some(at) = pick(which, self.responses.len()) {
-                    self.take_answer(at);
+                    self.deliver_response(at);
                 }
             }
             Event::LoseMessage { which } => {
@@ -320,7 +320,7 @@ impl Cluster {
         let mut records = Vec::new();
         let mut progress = Progress::default();
         let error = follower::FetchResult::Error;
-        let answer = match &mut node.role {
+        let response = match &mut node.role {
             Role::Leader(leader) if leader.leader_epoch() == fetch.leader_epoch => {
                 let log = &node.log;
                 let ends =
@@ -356,12 +356,12 @@ impl Cluster {
             _ => error(FetchError::NotLeaderOrFollower),
         };
         self.came(to, progress);
-        self.responses.push(Response { to: from, broker_epoch, fetch, answer, records });
+        self.responses.push(Response { to: from, broker_epoch, fetch, response, records });
     }
 
-    fn take_answer(&mut self, at: usize) {
+    fn deliver_response(&mut self, at: usize) {
         let now = self.now;
-        let Response { to, broker_epoch, fetch, answer, records } = self.responses.remove(at);
+        let Response { to, broker_epoch, fetch, response, records } = self.responses.remove(at);
         let node = self.nodes.get_mut(&to).expect("a node");
         let Role::Follower(follower) = &mut node.role else {
             return;
@@ -370,7 +370,7 @@ impl Cluster {
             return; // the connection belonged to a dead process
         }
         let log = &node.log;
-        match follower.fetched(&fetch, answer, |epoch| log.end_of_epoch(epoch), now) {
+        match follower.fetched(&fetch, response, |epoch| log.end_of_epoch(epoch), now) {
             Step::Stale | Step::Nothing => {}
             Step::Append(append) => {
                 let advance = node.append_fetched(append, &records);
@@ -400,27 +400,27 @@ impl Cluster {
         if self.controller.image().brokers[&from].epoch != broker_epoch {
             return; // STALE_BROKER_EPOCH to a process that is gone
         }
-        let answer = self.controller.alter(from, &proposal);
-        match answer {
+        let response = self.controller.alter(from, &proposal);
+        match response {
             AlterPartitionResult::Refused(AlterIsrError::IneligibleReplica) => self.seen.ineligible += 1,
             AlterPartitionResult::Refused(AlterIsrError::InvalidUpdateVersion) => {
                 self.seen.stale_versions += 1
             }
             _ => {}
         }
-        self.decisions.push((from, broker_epoch, proposal, answer));
+        self.decisions.push((from, broker_epoch, proposal, response));
     }
 
     fn take_decision(&mut self, at: usize) {
         let now = self.now;
-        let (to, broker_epoch, proposal, answer) = self.decisions.remove(at);
+        let (to, broker_epoch, proposal, response) = self.decisions.remove(at);
         let node = self.node(to);
         let Role::Leader(leader) = &mut node.role else {
             return;
         };
         if node.broker_epoch == broker_epoch {
             let progress =
-                leader.handle_alter_partition_response(&proposal, answer, &Node::brokers(&node.image), now);
+                leader.handle_alter_partition_response(&proposal, response, &Node::brokers(&node.image), now);
             self.came(to, progress);
         }
     }
@@ -460,7 +460,7 @@ impl Cluster {
             self.serve_fetch(0);
         }
         while !self.responses.is_empty() {
-            self.take_answer(0);
+            self.deliver_response(0);
         }
         while !self.proposals.is_empty() {
             self.serve_proposal(0);

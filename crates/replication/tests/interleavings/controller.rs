@@ -164,13 +164,13 @@ impl Controller {
         image.partition.isr = proposal.isr.iter().map(|it| it.id).collect();
         self.keep_eligible(&mut image, &old);
         image.partition.partition_epoch += 1;
-        let answer = AlterPartitionResult::Committed {
+        let response = AlterPartitionResult::Committed {
             leader_epoch: image.partition.leader_epoch,
             partition_epoch: image.partition.partition_epoch,
             isr: image.partition.isr.clone(),
             recovery: image.partition.recovery,
         };
         self.images.push(image);
-        answer
+        response
     }
 }

@@ -19,7 +19,7 @@ fn event() -> impl Strategy<Value = Event> {
         16 => (broker.clone(), 1..4u8).prop_map(|(at, count)| Event::Produce { at, count }),
         24 => broker.clone().prop_map(|from| Event::SendFetch { from }),
         26 => any::<u8>().prop_map(|which| Event::ServeFetch { which }),
-        26 => any::<u8>().prop_map(|which| Event::TakeAnswer { which }),
+        26 => any::<u8>().prop_map(|which| Event::DeliverResponse { which }),
         3 => any::<u8>().prop_map(|which| Event::LoseMessage { which }),
         14 => broker.clone().prop_map(|at| Event::ApplyImage { at }),
         8 => any::<u8>().prop_map(|which| Event::ServeProposal { which }),
@@ -64,7 +64,7 @@ fn generated_events_cover_the_important_faults() {
     use proptest::test_runner::TestRunner;
 
     let mut runner = TestRunner::deterministic();
-    let mut seen = cluster::Seen::default();
+    let mut seen = cluster::Coverage::default();
     for round in 0..150 {
         let events =
             prop::collection::vec(event(), 800..1000).new_tree(&mut runner).expect("events").current();

@@ -15,7 +15,7 @@ pub struct Following {
     /// (epoch, first offset)
     history: Vec<(LeaderEpoch, Offset)>,
     now: i64,
-    asked: Option<Next>,
+    requested: Option<Next>,
 }
 
 fn error(name: &str) -> FetchError {
@@ -46,7 +46,7 @@ impl Following {
         self.history.last().map(|(epoch, _)| *epoch)
     }
 
-    fn ask(&mut self, out: &mut Vec<String>) {
+    fn request(&mut self, out: &mut Vec<String>) {
         let now = self.now;
         let next = self.follower().next(now);
         out.push(match next {
@@ -63,20 +63,20 @@ impl Following {
             Next::Wait { until_ms } => format!("wait {} ms", until_ms - now),
             Next::Stopped(why) => format!("stopped: {why:?}"),
         });
-        self.asked = Some(next);
+        self.requested = Some(next);
     }
 
-    fn fetched(&mut self, answer: FetchResult, line: &Line, out: &mut Vec<String>) {
-        let asked = match self.asked {
+    fn fetched(&mut self, response: FetchResult, line: &Line, out: &mut Vec<String>) {
+        let requested = match self.requested {
             Some(Next::Fetch(fetch)) => fetch,
             _ => panic!("no fetch was asked for"),
         };
-        let asked = Fetch { leader_epoch: line.or("asked-epoch", asked.leader_epoch), ..asked };
-        let asked = Fetch { offset: line.or("asked-offset", asked.offset), ..asked };
-        let asked = Fetch { last_epoch: line.get("asked-last").or(asked.last_epoch), ..asked };
+        let requested = Fetch { leader_epoch: line.or("asked-epoch", requested.leader_epoch), ..requested };
+        let requested = Fetch { offset: line.or("asked-offset", requested.offset), ..requested };
+        let requested = Fetch { last_epoch: line.get("asked-last").or(requested.last_epoch), ..requested };
         let (history, now) = (self.history.clone(), self.now);
         let end = self.follower().log().end;
-        let step = self.follower().fetched(&asked, answer, |epoch| end_of(&history, epoch, end), now);
+        let step = self.follower().fetched(&requested, response, |epoch| end_of(&history, epoch, end), now);
         self.step(step, out);
     }
 
@@ -132,16 +132,16 @@ impl Stage for Following {
                 let (leader, epoch) = (line.or("leader", 2), line.need("epoch"));
                 self.follower = Some(Follower::new(leader, epoch, settings, log, line.or("hw", start)));
             }
-            "next" => self.ask(out),
+            "next" => self.request(out),
             "wait" => self.now += line.need::<i64>("ms"),
             "delay" => self.follower().delay(now),
             "records" => {
-                let answer = FetchResult::Records {
+                let response = FetchResult::Records {
                     span: line.range("span"),
                     high_watermark: line.or("hw", 0),
                     log_start: line.or("start", 0),
                 };
-                self.fetched(answer, line, out);
+                self.fetched(response, line, out);
             }
             "diverging" => {
                 let end = EpochEnd { epoch: line.need("epoch"), end_offset: line.need("end") };
@@ -181,17 +181,18 @@ impl Stage for Following {
                 self.follower().restarted(line.need("at"));
             }
             "offset" => {
-                let asked = match self.asked {
+                let requested = match self.requested {
                     Some(Next::AskOffset(query)) => query,
                     _ => panic!("no offset was asked for"),
                 };
-                let asked = OffsetQuery { leader_epoch: line.or("asked-epoch", asked.leader_epoch), ..asked };
-                let answer = match line.text("error") {
+                let requested =
+                    OffsetQuery { leader_epoch: line.or("asked-epoch", requested.leader_epoch), ..requested };
+                let response = match line.text("error") {
                     None => Ok(line.need("is")),
                     Some("fenced") => Err(OffsetsError::FencedLeaderEpoch),
                     Some(_) => Err(OffsetsError::Other),
                 };
-                let step = self.follower().handle_list_offsets_response(&asked, answer, now);
+                let step = self.follower().handle_list_offsets_response(&requested, response, now);
                 self.step(step, out);
             }
             "retention" => self.follower().log_start_raised(line.need("to")),

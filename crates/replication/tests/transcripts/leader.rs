@@ -51,7 +51,7 @@ fn progress(progress: Progress, out: &mut Vec<String>, sent: &mut Vec<Proposal>)
     sent.extend(progress.proposal);
 }
 
-fn refusal(name: &str) -> AlterIsrError {
+fn rejection(name: &str) -> AlterIsrError {
     match name {
         "not-attempted" => AlterIsrError::OperationNotAttempted,
         "ineligible" => AlterIsrError::IneligibleReplica,
@@ -142,8 +142,8 @@ impl Stage for Leading {
             "wait" => {}
             "poll" => progress(leader.poll(&brokers, now), out, &mut self.sent),
             "answer" => {
-                let answer = match line.text("refused") {
-                    Some(name) => AlterPartitionResult::Refused(refusal(name)),
+                let response = match line.text("refused") {
+                    Some(name) => AlterPartitionResult::Refused(rejection(name)),
                     None => AlterPartitionResult::Committed {
                         leader_epoch: line.or("epoch", leader.leader_epoch()),
                         partition_epoch: line.need("version"),
@@ -157,7 +157,7 @@ impl Stage for Leading {
                     it.number == number && it.leader_epoch == line.or("of", leader.leader_epoch())
                 }) {
                     progress(
-                        leader.handle_alter_partition_response(proposal, answer, &brokers, now),
+                        leader.handle_alter_partition_response(proposal, response, &brokers, now),
                         out,
                         &mut Vec::new(),
                     );

@@ -65,5 +65,5 @@ macro_rules! transcripts {
     )*};
 }
 
-transcripts! { leader::Leading: watermark acks shrink expand answers image reassignment low_watermark read_replica }
+transcripts! { leader::Leading: watermark acks shrink expand responses image reassignment low_watermark read_replica }
 transcripts! { follower::Following: fetching diverging out_of_range errors }

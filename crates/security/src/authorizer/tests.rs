@@ -90,11 +90,11 @@ fn implied_operations() {
 #[test]
 fn allow_everyone_if_no_acl_found() {
     let mut access = access("a", acls(&[(ALLOW, "b", 3, "t")]));
-    let says = |access: &Access, topic| access.authorize(Operation::Read, Resource::Topic(topic));
-    assert!(!says(&access, "other") && !says(&access, "t"));
+    let logs = |access: &Access, topic| access.authorize(Operation::Read, Resource::Topic(topic));
+    assert!(!logs(&access, "other") && !logs(&access, "t"));
     Arc::get_mut(&mut access.authorizer).unwrap().allows_without_entries = true;
-    assert!(says(&access, "other"));
-    assert!(!says(&access, "t"), "somebody has an entry there");
+    assert!(logs(&access, "other"));
+    assert!(!logs(&access, "t"), "somebody has an entry there");
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn a_host_is_a_block_of_addresses() {
 }
 
 #[test]
-fn some_topic() {
+fn authorization_by_resource_type() {
     let some =
         |lines: &[(i8, &str, i8, &str)]| access("a", acls(lines)).authorize_any_topic(Operation::Write);
     assert!(some(&[(ALLOW, "a", 4, "t")]) && some(&[(ALLOW, "*", 2, "x~")]));
@@ -161,30 +161,30 @@ fn operations_are_bits() {
 
 #[test]
 fn allowed_operations_are_logged_if_enabled() {
-    let said = Arc::new(Mutex::new(Vec::new()));
+    let logged = Arc::new(Mutex::new(Vec::new()));
     let mut access = access_by("alice", &[(ALLOW, "alice", 3, "t")]);
-    let hears = said.clone();
+    let hears = logged.clone();
     Arc::get_mut(&mut access.authorizer).unwrap().audit_allowed =
         Some(Box::new(move |line| hears.lock().unwrap().push(line.to_string())));
     assert!(access.authorize(Operation::Read, Resource::Topic("t")));
     assert!(!access.authorize(Operation::Write, Resource::Topic("t")));
     assert_ne!(access.operations(Resource::Topic("t")), 0, "which is nothing that she does");
-    let said = said.lock().unwrap();
+    let logged = logged.lock().unwrap();
     let begins = "Principal = User:alice is Allowed operation = READ from host = 10.0.0.1 on resource = Topic:LITERAL:t for";
-    assert!(said.len() == 1 && said[0].starts_with(begins), "{said:?}");
+    assert!(logged.len() == 1 && logged[0].starts_with(begins), "{logged:?}");
 }
 
 #[test]
 fn denials_are_logged_unless_silent() {
-    let said = Arc::new(Mutex::new(Vec::new()));
+    let logged = Arc::new(Mutex::new(Vec::new()));
     let mut access = access("alice", Acls::default());
-    let hears = said.clone();
+    let hears = logged.clone();
     Arc::get_mut(&mut access.authorizer).unwrap().audit =
         Box::new(move |line| hears.lock().unwrap().push(line.to_string()));
     assert!(!access.authorize_silently(Operation::Create, Resource::Topic("t2")));
     assert!(!access.authorize(Operation::Create, Resource::Topic("t2")));
     assert_eq!(
-        *said.lock().unwrap(),
+        *logged.lock().unwrap(),
         [
             "Principal = User:alice is Denied operation = CREATE from host = 10.0.0.1 on resource = Topic:LITERAL:t2 for request = Metadata with resourceRefCount = 1 based on rule DefaultDeny"
         ]

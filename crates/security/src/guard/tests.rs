@@ -48,7 +48,7 @@ impl Topics for Two {
 }
 
 /// Authorizes a request from Alice, passes the allowed part to `handler`, and returns the final response.
-fn ask<R: Request>(
+fn authorize_request<R: Request>(
     version: i16,
     request: &R,
     entries: &[(i8, &str, i8, &str)],
@@ -99,7 +99,7 @@ fn taken(request: ProduceRequest) -> ProduceResponse {
 #[test]
 fn produce_is_denied_per_topic() {
     let codes = |request: &ProduceRequest| {
-        let response = ask(9, request, &[(ALLOW, "alice", WRITE, "t")], taken)?;
+        let response = authorize_request(9, request, &[(ALLOW, "alice", WRITE, "t")], taken)?;
         let topics = response.responses.into_iter();
         Some(topics.map(|topic| (topic.name, topic.partition_responses[0].error_code)).collect::<Vec<_>>())
     };
@@ -124,28 +124,28 @@ fn consumer_fetch_is_sessionless_and_requires_read() {
         ..Default::default()
     };
     let entries = [(ALLOW, "alice", READ, "t")];
-    let response = ask(12, &fetch(0, &["t", "u"]), &entries, |request| {
+    let response = authorize_request(12, &fetch(0, &["t", "u"]), &entries, |request| {
         assert_eq!((request.session_id, request.session_epoch, request.topics.len()), (0, -1, 1));
         FetchResponse::default()
     });
     let denied = &response.unwrap().responses[0];
     assert_eq!((denied.topic.as_str(), denied.partitions[0].error_code), ("u", 29));
-    let response = ask(12, &fetch(3, &[]), &entries, |_| panic!("somebody's session"));
+    let response = authorize_request(12, &fetch(3, &[]), &entries, |_| panic!("somebody's session"));
     assert_eq!(response.unwrap().error_code, ErrorCode::FetchSessionIdNotFound.code());
     let replica = FetchRequest { replica_id: 2, ..fetch(0, &["t"]) };
-    let response = ask(12, &replica, &entries, |_| panic!("no broker"));
+    let response = authorize_request(12, &replica, &entries, |_| panic!("no broker"));
     assert_eq!(response.unwrap().responses[0].partitions[0].error_code, 29);
 }
 
 #[test]
 fn metadata_requires_describe() {
     let entries = [(ALLOW, "alice", READ, "t"), (ALLOW, "alice", READ, "new")];
-    let ask = |names: Option<&[&str]>| {
+    let authorize_request = |names: Option<&[&str]>| {
         let topic =
             |name: &&str| MetadataRequestTopic { name: Some((*name).to_owned()), ..Default::default() };
         let topics = names.map(|names| names.iter().map(topic).collect());
         let request = MetadataRequest { topics, allow_auto_topic_creation: true, ..Default::default() };
-        let response = super::tests::ask(9, &request, &entries, |request| {
+        let response = super::tests::authorize_request(9, &request, &entries, |request| {
             let all = || vec!["t".to_owned(), "u".to_owned()];
             let names = request
                 .topics
@@ -157,23 +157,23 @@ fn metadata_requires_describe() {
         let topics = response.unwrap().topics.into_iter();
         topics.map(|topic| (topic.name.unwrap(), topic.error_code)).collect::<Vec<_>>()
     };
-    let said = |name: &str, code| (name.to_owned(), code);
-    assert_eq!(ask(None), [said("t", 0)], "others are left out in silence");
-    assert_eq!(ask(Some(&["u", "t"])), [said("t", 0), said("u", 29)]);
+    let summary = |name: &str, code| (name.to_owned(), code);
+    assert_eq!(authorize_request(None), [summary("t", 0)], "others are left out in silence");
+    assert_eq!(authorize_request(Some(&["u", "t"])), [summary("t", 0), summary("u", 29)]);
     assert_eq!(
-        ask(Some(&["new", "nothing"])),
-        [said("new", 29), said("nothing", 29)],
+        authorize_request(Some(&["new", "nothing"])),
+        [summary("new", 29), summary("nothing", 29)],
         "whether it exists or not"
     );
 }
 
 #[test]
 fn metadata_by_id_is_authorized_by_the_id_and_ignores_the_name() {
-    let ask = |name: Option<&str>, id| {
+    let authorize_request = |name: Option<&str>, id| {
         let topic_id = Uuid::from_u128(id);
         let topic = MetadataRequestTopic { name: name.map(str::to_owned), topic_id };
         let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
-        let response = ask(12, &request, &[(ALLOW, "alice", READ, "t")], |request| {
+        let response = authorize_request(12, &request, &[(ALLOW, "alice", READ, "t")], |request| {
             let topic = |topic: MetadataRequestTopic| MetadataResponseTopic {
                 name: Two.name(topic.topic_id),
                 ..Default::default()
@@ -184,8 +184,8 @@ fn metadata_by_id_is_authorized_by_the_id_and_ignores_the_name() {
         response.unwrap().topics.into_iter().map(|topic| (topic.name, topic.error_code)).collect::<Vec<_>>()
     };
     for name in [None, Some(""), Some("t"), Some("u")] {
-        assert_eq!(ask(name, 1), [(Some("t".to_owned()), 0)], "{name:?}");
-        assert_eq!(ask(name, 2), [(None, 29)], "{name:?}");
+        assert_eq!(authorize_request(name, 1), [(Some("t".to_owned()), 0)], "{name:?}");
+        assert_eq!(authorize_request(name, 2), [(None, 29)], "{name:?}");
     }
 }
 
@@ -194,7 +194,7 @@ fn topics_are_created_one_by_one() {
     let topic = |name: &str| CreatableTopic { name: name.to_owned(), ..Default::default() };
     let request = CreateTopicsRequest { topics: vec![topic("a-1"), topic("b")], ..Default::default() };
     let create = 5;
-    let response = ask(7, &request, &[(ALLOW, "alice", create, "a-~")], |request| {
+    let response = authorize_request(7, &request, &[(ALLOW, "alice", create, "a-~")], |request| {
         assert_eq!(request.topics.len(), 1);
         let result =
             create_topics_response::CreatableTopicResult { name: "a-1".to_owned(), ..Default::default() };
@@ -219,7 +219,9 @@ fn consumer_heartbeat_requires_describe_on_topics() {
             subscribed_topic_regex: Some(pattern.to_owned()),
             ..Default::default()
         };
-        ask(1, &request, &entries, |_| ConsumerGroupHeartbeatResponse::default()).unwrap().error_code
+        authorize_request(1, &request, &entries, |_| ConsumerGroupHeartbeatResponse::default())
+            .unwrap()
+            .error_code
     };
     assert_eq!((join("g", &["t"], ""), join("h", &["t"], "")), (0, 30));
     assert_eq!((join("g", &["t", "u"], ""), join("g", &[], ".*")), (29, 0));
@@ -229,7 +231,7 @@ fn consumer_heartbeat_requires_describe_on_topics() {
 /// because it is harmless or the request names nothing to deny.
 #[test]
 fn every_api_denies_by_default() {
-    let nobody = access("alice", &[]);
+    let no_acls = access("alice", &[]);
     let topics: Arc<dyn Topics> = Arc::new(Two);
     // All zeros decode as any request: no topics, no groups, empty names.
     let body = [0; 256];
@@ -238,7 +240,7 @@ fn every_api_denies_by_default() {
             (api.min_version..=api.max_version).filter(|_| api.on(listener)).any(|version| {
                 let context =
                     RequestContext { api: api.key, version, body: &body, listener, topics: &topics };
-                matches!(check(context, &nobody), Ok(AuthorizationResult::Allowed))
+                matches!(check(context, &no_acls), Ok(AuthorizationResult::Allowed))
             })
         });
         allowed.map(|api| api.name).collect::<Vec<_>>()
@@ -288,9 +290,9 @@ fn denied_reassignment_has_an_error_per_partition() {
     let partitions = [4, 7].map(|partition_index| ReassignablePartition { partition_index, replicas: None });
     let topic = ReassignableTopic { name: "t".to_owned(), partitions: partitions.into() };
     let request = AlterPartitionReassignmentsRequest { topics: vec![topic], ..Default::default() };
-    let response = ask(1, &request, &[], |_| panic!("it is denied")).unwrap();
-    let said = "Request AlterPartitionReassignments needs ALTER permission.";
-    assert_eq!((response.error_code, response.error_message.as_deref()), (CLUSTER_DENIED, Some(said)));
-    let told = response.responses[0].partitions.iter().map(|it| (it.partition_index, it.error_code));
-    assert_eq!(told.collect::<Vec<_>>(), [(4, CLUSTER_DENIED), (7, CLUSTER_DENIED)]);
+    let response = authorize_request(1, &request, &[], |_| panic!("it is denied")).unwrap();
+    let summary = "Request AlterPartitionReassignments needs ALTER permission.";
+    assert_eq!((response.error_code, response.error_message.as_deref()), (CLUSTER_DENIED, Some(summary)));
+    let denial = response.responses[0].partitions.iter().map(|it| (it.partition_index, it.error_code));
+    assert_eq!(denial.collect::<Vec<_>>(), [(4, CLUSTER_DENIED), (7, CLUSTER_DENIED)]);
 }

@@ -99,9 +99,9 @@ impl MechanismState {
 impl SaslServerContext<'_> {
     /// Returns the session lifetime: the listener's limit or the credential's remaining lifetime, whichever
     /// is shorter.
-    fn lifetime_ms(&self, mechanism: Mechanism, who: &Identity) -> Option<i64> {
+    fn lifetime_ms(&self, mechanism: Mechanism, identity: &Identity) -> Option<i64> {
         let max_lifetime = self.mechanisms.iter().find(|(known, _)| *known == mechanism).map(|(_, ms)| *ms);
-        let left = who.expires_ms.map(|end| (end - self.now_ms).max(0));
+        let left = identity.expires_ms.map(|end| (end - self.now_ms).max(0));
         max_lifetime.filter(|ms| *ms > 0).into_iter().chain(left).min()
     }
 }
@@ -281,7 +281,7 @@ impl Authenticator {
             }
             Err(denied) => {
                 let again = if self.previous.is_some() { "re-" } else { "" };
-                let told = match &denied {
+                let client_message = match &denied {
                     AuthenticationError::Told(text) | AuthenticationError::Both { told: text, .. } => {
                         text.clone()
                     }
@@ -291,7 +291,7 @@ impl Authenticator {
                 };
                 let answer = to.with(&SaslAuthenticateResponse {
                     error_code: ErrorCode::SaslAuthenticationFailed.code(),
-                    error_message: Some(told),
+                    error_message: Some(client_message),
                     ..Default::default()
                 });
                 SaslStep::Refused { answer, why: denied.to_string(), is_late: true }
@@ -313,32 +313,32 @@ impl Authenticator {
                 "the client changed its SASL mechanism during re-authentication",
             ));
         }
-        let (answer, who) = match machine {
+        let (token, identity) = match machine {
             MechanismState::Plain => (Vec::new(), Identity::of(plain::verify(token, at.users)?)),
             MechanismState::Scram(hash, mut machine) => match machine.receive(token, at.users, at.decoy)? {
-                scram::Step::Challenge(answer) => {
+                scram::Step::Challenge(token) => {
                     self.state = State::Tokens { machine: MechanismState::Scram(hash, machine), is_bare };
-                    return Ok((answer, None));
+                    return Ok((token, None));
                 }
-                scram::Step::Done { answer, user, token_ms } => {
+                scram::Step::Done { answer: token, user, token_ms } => {
                     let expires_ms = token_ms.map(|left| at.now_ms.saturating_add(left));
-                    (answer, Identity { user, expires_ms, by_token: token_ms.is_some() })
+                    (token, Identity { user, expires_ms, by_token: token_ms.is_some() })
                 }
             },
             MechanismState::Bearer(mut machine) => match machine.receive(token, at.users, at.now_ms)? {
-                oauthbearer::Step::Challenge(answer) => {
+                oauthbearer::Step::Challenge(token) => {
                     self.state = State::Tokens { machine: MechanismState::Bearer(machine), is_bare };
-                    return Ok((answer, None));
+                    return Ok((token, None));
                 }
-                oauthbearer::Step::Done(who) => (Vec::new(), who),
+                oauthbearer::Step::Done(identity) => (Vec::new(), identity),
             },
         };
         match &self.previous {
-            Some((_, previous)) if *previous != who.user => Err(AuthenticationError::Told(format!(
+            Some((_, previous)) if *previous != identity.user => Err(AuthenticationError::Told(format!(
                 "Cannot change principals during re-authentication from User.{previous}: User.{}",
-                who.user
+                identity.user
             ))),
-            _ => Ok((answer, Some(who))),
+            _ => Ok((token, Some(identity))),
         }
     }
 }

@@ -76,10 +76,10 @@ mod tests {
 
     #[test]
     fn credentials_are_verified_with_kafka_error_messages() {
-        let said = |message: &[u8]| verify(message, &Bob).map_err(|denied| denied.to_string());
-        assert_eq!(said(&message("bob", "bob-secret")).as_deref(), Ok("bob"));
-        assert_eq!(said(b"bob\0bob\0bob-secret").as_deref(), Ok("bob"));
-        for (sent, answer) in [
+        let outcome_of = |message: &[u8]| verify(message, &Bob).map_err(|denied| denied.to_string());
+        assert_eq!(outcome_of(&message("bob", "bob-secret")).as_deref(), Ok("bob"));
+        assert_eq!(outcome_of(b"bob\0bob\0bob-secret").as_deref(), Ok("bob"));
+        for (sent, expected) in [
             (&b"\0bob"[..], "Invalid SASL/PLAIN response: expected 3 tokens, got 2"),
             (b"\0bob\0x\0y\0z", "Invalid SASL/PLAIN response: expected 3 tokens, got 4"),
             (b"\0\0x", "Authentication failed: username not specified"),
@@ -91,7 +91,7 @@ mod tests {
                 "Authentication failed: Client requested an authorization id that is different from username",
             ),
         ] {
-            assert_eq!(said(sent), Err(answer.to_owned()));
+            assert_eq!(outcome_of(sent), Err(expected.to_owned()));
         }
     }
 

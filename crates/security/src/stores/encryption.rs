@@ -15,8 +15,8 @@ use crate::der::{Der, tag};
 const MAX_ITERATIONS: u32 = 10_000_000;
 const CONVERT: &str = "encrypt it again with AES (openssl pkcs8 -topk8 -v2 aes-256-cbc for a PEM key, keytool -importkeystore for a store)";
 
-fn unsupported(what: &str, id: &str) -> ReadError {
-    Unsupported(format!("it uses the unsupported {what} {id}: {CONVERT}"))
+fn unsupported(kind: &str, id: &str) -> ReadError {
+    Unsupported(format!("it uses the unsupported {kind} {id}: {CONVERT}"))
 }
 
 /// Decrypts an `EncryptedPrivateKeyInfo` to PKCS#8.

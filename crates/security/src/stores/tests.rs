@@ -66,7 +66,7 @@ fn trust_stores_from_every_tool_are_read() {
 
 #[test]
 fn errors_contain_no_secrets() {
-    for (lines, said) in [
+    for (lines, message) in [
         (
             "keystore.location=$java.p12",
             "SSL key store is specified, but key store password is not specified.",
@@ -93,7 +93,7 @@ fn errors_contain_no_secrets() {
     ] {
         let error = key(lines).unwrap_err();
         assert!(
-            error.contains(said) && error.starts_with("ssl.") && !error.contains("wrong-one"),
+            error.contains(message) && error.starts_with("ssl.") && !error.contains("wrong-one"),
             "{lines}: {error}"
         );
     }

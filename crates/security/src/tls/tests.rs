@@ -17,7 +17,7 @@ fn meet(
     client: &Arc<ClientConfig>,
     host: &'static str,
 ) -> Result<ServerConnection, String> {
-    let said = |who: &str, error: Error| format!("{who}: {error}");
+    let message = |peer_name: &str, error: Error| format!("{peer_name}: {error}");
     let mut client = ClientConnection::new(client.clone(), ServerName::try_from(host).unwrap()).unwrap();
     let mut bytes = Vec::new();
     client.write_tls(&mut bytes).unwrap();
@@ -25,7 +25,7 @@ fn meet(
     acceptor.read_tls(&mut &bytes[..]).unwrap();
     let Ok(Some(accepted)) = acceptor.accept() else { panic!("no whole hello") };
     let config = listener.for_client(&accepted.client_hello()).clone();
-    let mut server = accepted.into_connection(config).map_err(|(error, _)| said("server", error))?;
+    let mut server = accepted.into_connection(config).map_err(|(error, _)| message("server", error))?;
     for _ in 0..4 {
         let mut bytes = Vec::new();
         while server.wants_write() {
@@ -34,7 +34,7 @@ fn meet(
         let mut from = &bytes[..];
         while !from.is_empty() {
             client.read_tls(&mut from).unwrap();
-            client.process_new_packets().map_err(|error| said("client", error))?;
+            client.process_new_packets().map_err(|error| message("client", error))?;
         }
         let mut bytes = Vec::new();
         while client.wants_write() {
@@ -43,7 +43,7 @@ fn meet(
         let mut from = &bytes[..];
         while !from.is_empty() {
             server.read_tls(&mut from).unwrap();
-            server.process_new_packets().map_err(|error| said("server", error))?;
+            server.process_new_packets().map_err(|error| message("server", error))?;
         }
     }
     assert!(!client.is_handshaking() && !server.is_handshaking());
@@ -52,11 +52,12 @@ fn meet(
 
 /// Performs a handshake and returns the client's name as the server sees it.
 fn shake(
-    (on_server, asks): (&str, ClientAuth),
+    (on_server, requests_certificate): (&str, ClientAuth),
     on_client: &str,
     host: &'static str,
 ) -> Result<Option<String>, String> {
-    let server = Server::load(&settings(on_server), asks).map_err(|error| error.to_string())?;
+    let server =
+        Server::load(&settings(on_server), requests_certificate).map_err(|error| error.to_string())?;
     let client = client(&settings(on_client)).map_err(|error| error.to_string())?;
     let server = meet(&server, &client, host)?;
     Ok(server.peer_certificates().and_then(|chain| distinguished_name(&chain[0])))
@@ -64,17 +65,25 @@ fn shake(
 
 #[test]
 fn server_is_verified_by_ca_and_host_name() {
-    let asks = (JAVA, ClientAuth::None);
-    assert_eq!(shake(asks, TRUST, "localhost"), Ok(None));
-    assert_eq!(shake(asks, TRUST, "127.0.0.1"), Ok(None));
-    assert!(shake(asks, TRUST, "example.com").unwrap_err().contains("client: invalid peer certificate"));
+    let requests_certificate = (JAVA, ClientAuth::None);
+    assert_eq!(shake(requests_certificate, TRUST, "localhost"), Ok(None));
+    assert_eq!(shake(requests_certificate, TRUST, "127.0.0.1"), Ok(None));
+    assert!(
+        shake(requests_certificate, TRUST, "example.com")
+            .unwrap_err()
+            .contains("client: invalid peer certificate")
+    );
     assert_eq!(
-        shake(asks, "truststore.location=$trust.jks", "example.com"),
+        shake(requests_certificate, "truststore.location=$trust.jks", "example.com"),
         Ok(None),
         "names are not compared"
     );
     let other = "truststore.type=PEM truststore.location=$self-signed.pem";
-    assert!(shake(asks, other, "localhost").unwrap_err().contains("client: invalid peer certificate"));
+    assert!(
+        shake(requests_certificate, other, "localhost")
+            .unwrap_err()
+            .contains("client: invalid peer certificate")
+    );
     let jks = "keystore.location=$java.jks keystore.password=jks-secret key.password=key-secret enabled.protocols=TLSv1.2";
     assert_eq!(shake((jks, ClientAuth::None), TRUST, "localhost"), Ok(None));
 }
@@ -91,18 +100,21 @@ fn self_signed_certificate_in_the_trust_store_is_trusted() {
 
 #[test]
 fn mtls_identifies_clients() {
-    let asking = format!("{JAVA} truststore.location=$trust.jks");
+    let requesting = format!("{JAVA} truststore.location=$trust.jks");
     let alice =
         format!("{TRUST} keystore.type=PEM keystore.location=$client-encrypted.pem key.password=key-secret");
     let name = Some("CN=Alice,OU=Dev,O=Acme\\, Inc.,L=Bonn,C=DE".to_owned());
-    for asks in [ClientAuth::Requested, ClientAuth::Required] {
-        assert_eq!(shake((&asking, asks), &alice, "localhost"), Ok(name.clone()));
+    for requests_certificate in [ClientAuth::Requested, ClientAuth::Required] {
+        assert_eq!(shake((&requesting, requests_certificate), &alice, "localhost"), Ok(name.clone()));
     }
-    assert_eq!(shake((&asking, ClientAuth::None), &alice, "localhost"), Ok(None));
-    assert_eq!(shake((&asking, ClientAuth::Requested), TRUST, "localhost"), Ok(None));
-    assert!(shake((&asking, ClientAuth::Required), TRUST, "localhost").is_err(), "nobody comes in without");
-    let stranger = format!("{TRUST} keystore.type=PEM keystore.location=$self-signed.pem");
-    assert!(shake((&asking, ClientAuth::Requested), &stranger, "localhost").is_err());
+    assert_eq!(shake((&requesting, ClientAuth::None), &alice, "localhost"), Ok(None));
+    assert_eq!(shake((&requesting, ClientAuth::Requested), TRUST, "localhost"), Ok(None));
+    assert!(
+        shake((&requesting, ClientAuth::Required), TRUST, "localhost").is_err(),
+        "nobody comes in without"
+    );
+    let untrusted = format!("{TRUST} keystore.type=PEM keystore.location=$self-signed.pem");
+    assert!(shake((&requesting, ClientAuth::Requested), &untrusted, "localhost").is_err());
 }
 
 const OLD: &str = "keystore.type=PEM keystore.location=$version-1.pem";
@@ -113,12 +125,16 @@ fn v1_certificates_work_for_clients_and_servers() {
     for protocol in ["TLSv1.3", "TLSv1.2"] {
         let both =
             format!("{OLD} {OLD_TRUST} endpoint.identification.algorithm=https enabled.protocols={protocol}");
-        let asks = (&*both, ClientAuth::Required);
-        assert_eq!(shake(asks, &both, "localhost"), Ok(Some("CN=localhost".to_owned())));
-        assert!(shake(asks, &both, "example.com").unwrap_err().starts_with("client: invalid peer"));
+        let requests_certificate = (&*both, ClientAuth::Required);
+        assert_eq!(shake(requests_certificate, &both, "localhost"), Ok(Some("CN=localhost".to_owned())));
+        assert!(
+            shake(requests_certificate, &both, "example.com")
+                .unwrap_err()
+                .starts_with("client: invalid peer")
+        );
         let doubting = format!("{OLD} {TRUST}");
-        let unknown = |who| Err(format!("{who}: invalid peer certificate: UnknownIssuer"));
-        assert_eq!(shake(asks, &doubting, "localhost"), unknown("client"));
+        let unknown = |peer_name| Err(format!("{peer_name}: invalid peer certificate: UnknownIssuer"));
+        assert_eq!(shake(requests_certificate, &doubting, "localhost"), unknown("client"));
         assert_eq!(shake((&doubting, ClientAuth::Required), &both, "localhost"), unknown("server"));
     }
 }

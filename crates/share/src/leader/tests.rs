@@ -59,7 +59,7 @@ fn acknowledgement_completes_when_it_is_stored() {
 
 #[test]
 fn pending_acknowledgements_fail_when_the_partition_stops() {
-    for (error, told, ends) in [
+    for (error, result, ends) in [
         (ErrorCode::FencedLeaderEpoch, ErrorCode::NotLeaderOrFollower, true),
         (ErrorCode::GroupIdNotFound, ErrorCode::GroupIdNotFound, true),
         (ErrorCode::NotCoordinator, ErrorCode::CoordinatorNotAvailable, false),
@@ -69,12 +69,12 @@ fn pending_acknowledgements_fail_when_the_partition_stops() {
         led.acknowledge(1, "m", &accepted(0), "waits", &SETTINGS);
         effects(&mut led);
         led.stored(2, Err(error), &SETTINGS);
-        assert_eq!(effects(&mut led), [LeaderEffect::Reply { to: "waits", outcome: Err(told) }], "{error}");
-        assert_eq!(led.ended(), ends.then_some(told));
+        assert_eq!(effects(&mut led), [LeaderEffect::Reply { to: "waits", outcome: Err(result) }], "{error}");
+        assert_eq!(led.ended(), ends.then_some(result));
         led.acknowledge(3, "m", &accepted(0), "late", &SETTINGS);
         if ends {
-            assert_eq!(effects(&mut led), [LeaderEffect::Reply { to: "late", outcome: Err(told) }]);
-            assert_eq!(led.take(3, "m", WANTED, &SETTINGS, read(0, 20)).map(|_| ()), Err(told));
+            assert_eq!(effects(&mut led), [LeaderEffect::Reply { to: "late", outcome: Err(result) }]);
+            assert_eq!(led.take(3, "m", WANTED, &SETTINGS, read(0, 20)).map(|_| ()), Err(result));
         }
     }
 }

@@ -18,29 +18,29 @@ struct World {
     log: Vec<Record>,
     refuses: Option<ErrorCode>,
     tokens: Token,
-    errands: Vec<BackgroundTask>,
+    background_tasks: Vec<BackgroundTask>,
 }
 
 impl World {
     fn new(config: Config) -> World {
         let mut shard = Shard::build(config, 0);
         shard.on_loaded(NOW);
-        World { shard, log: Vec::new(), refuses: None, tokens: 0, errands: Vec::new() }
+        World { shard, log: Vec::new(), refuses: None, tokens: 0, background_tasks: Vec::new() }
     }
 
-    fn ask(&mut self, of: i32, request: Request) -> Response {
+    fn send(&mut self, of: i32, request: Request) -> Response {
         self.tokens += 1;
         let token = self.tokens;
         self.shard.handle(NOW, token, &key(of), request);
-        let mut answers = self.settle(NOW);
-        assert_eq!(answers.len(), 1);
-        let (answered, response) = answers.remove(0);
-        assert_eq!(answered, token);
+        let mut responses = self.settle(NOW);
+        assert_eq!(responses.len(), 1);
+        let (responded, response) = responses.remove(0);
+        assert_eq!(responded, token);
         response
     }
 
     fn settle(&mut self, now: Moment) -> Vec<(Token, Response)> {
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         while let Some(effect) = self.shard.next_effect() {
             match effect {
                 Effect::Append(append) => {
@@ -51,12 +51,12 @@ impl World {
                     }
                     self.shard.on_appended(now, append.id, outcome);
                 }
-                Effect::Say(ShardOutput::Reply { token, response }) => answers.push((token, response)),
-                Effect::Say(ShardOutput::Errand(errand)) => self.errands.push(errand),
+                Effect::Say(ShardOutput::Reply { token, response }) => responses.push((token, response)),
+                Effect::Say(ShardOutput::Errand(task)) => self.background_tasks.push(task),
                 Effect::Say(ShardOutput::Notice(_)) => {}
             }
         }
-        answers
+        responses
     }
 
     fn records(&self) -> Vec<Parsed> {
@@ -92,8 +92,8 @@ fn write(start_offset: i64, done: i32, batches: &[StateBatch]) -> Request {
 fn begun() -> World {
     let mut world = World::new(Config::default());
     let initialize = Request::Initialize { state_epoch: 2, start_offset: -1 };
-    assert_eq!(world.ask(0, initialize), Ok(StoredState::default()));
-    let read = world.ask(0, Request::Read { leader_epoch: 3 }).unwrap();
+    assert_eq!(world.send(0, initialize), Ok(StoredState::default()));
+    let read = world.send(0, Request::Read { leader_epoch: 3 }).unwrap();
     assert_eq!((read.start_offset, read.state_epoch, read.batches), (-1, 2, vec![]));
     world
 }
@@ -121,7 +121,7 @@ fn a_response_that_waits_for_a_timed_out_write_times_out_too() {
 fn state_is_written_as_a_snapshot_followed_by_updates() {
     let mut world = begun();
     let stored = [batch(0, 1, 2, 1), batch(2, 2, 0, 1), batch(3, 3, 4, 1)];
-    assert_eq!(world.ask(0, write(0, 3, &stored)), Ok(StoredState::default()));
+    assert_eq!(world.send(0, write(0, 3, &stored)), Ok(StoredState::default()));
     let records = world.records();
     let [Parsed::Snapshot(_, Some(snapshot)), Parsed::Update(_, Some(read)), Parsed::Update(_, Some(update))] =
         &records[..]
@@ -134,42 +134,42 @@ fn state_is_written_as_a_snapshot_followed_by_updates() {
     assert_eq!((read.leader_epoch, read.start_offset, read.delivery_complete_count), (3, -1, -1));
     assert_eq!((update.snapshot_epoch, update.leader_epoch, update.start_offset), (0, 3, 0));
     assert_eq!((update.delivery_complete_count, update.state_batches.len()), (3, 3));
-    let read = world.ask(0, Request::Read { leader_epoch: 3 }).unwrap();
+    let read = world.send(0, Request::Read { leader_epoch: 3 }).unwrap();
     assert_eq!((read.start_offset, &read.batches[..]), (0, &stored[..]));
     assert_eq!(world.log.len(), 3, "the same leader writes nothing");
-    let summary = world.ask(0, Request::Summarize).unwrap();
+    let summary = world.send(0, Request::Summarize).unwrap();
     assert_eq!((summary.start_offset, summary.delivery_complete_count, summary.leader_epoch), (0, 3, 3));
-    assert_eq!(world.ask(9, Request::Summarize), Ok(StoredState::default()));
+    assert_eq!(world.send(9, Request::Summarize), Ok(StoredState::default()));
 }
 
 #[test]
 fn late_write_does_not_move_the_start_offset_back() {
     let mut world = begun();
-    world.ask(0, write(7, 0, &[batch(7, 8, 2, 1)])).unwrap();
-    assert!(world.ask(0, Request::Initialize { state_epoch: 2, start_offset: -1 }).is_ok());
-    assert!(world.ask(0, write(3, 0, &[batch(3, 4, 0, 1), batch(7, 7, 0, 1)])).is_ok());
-    let read = world.ask(0, Request::Read { leader_epoch: 3 }).unwrap();
+    world.send(0, write(7, 0, &[batch(7, 8, 2, 1)])).unwrap();
+    assert!(world.send(0, Request::Initialize { state_epoch: 2, start_offset: -1 }).is_ok());
+    assert!(world.send(0, write(3, 0, &[batch(3, 4, 0, 1), batch(7, 7, 0, 1)])).is_ok());
+    let read = world.send(0, Request::Read { leader_epoch: 3 }).unwrap();
     assert_eq!((read.start_offset, &read.batches[..]), (7, &[batch(7, 8, 2, 1)][..]));
 }
 
 #[test]
 fn stale_epochs_are_fenced() {
     let mut world = begun();
-    assert_eq!(world.ask(1, write(0, 0, &[])), Err(ErrorCode::InvalidRequest), "it was never initialized");
-    assert_eq!(world.ask(0, Request::Read { leader_epoch: 2 }), Err(ErrorCode::FencedLeaderEpoch));
-    assert!(world.ask(0, Request::Read { leader_epoch: -1 }).is_ok());
+    assert_eq!(world.send(1, write(0, 0, &[])), Err(ErrorCode::InvalidRequest), "it was never initialized");
+    assert_eq!(world.send(0, Request::Read { leader_epoch: 2 }), Err(ErrorCode::FencedLeaderEpoch));
+    assert!(world.send(0, Request::Read { leader_epoch: -1 }).is_ok());
     let late = Request::Initialize { state_epoch: 1, start_offset: 0 };
-    assert_eq!(world.ask(0, late), Err(ErrorCode::FencedStateEpoch));
-    assert!(world.ask(0, Request::Initialize { state_epoch: 5, start_offset: 0 }).is_ok());
-    assert_eq!(world.ask(0, write(0, 0, &[])), Err(ErrorCode::FencedStateEpoch));
+    assert_eq!(world.send(0, late), Err(ErrorCode::FencedStateEpoch));
+    assert!(world.send(0, Request::Initialize { state_epoch: 5, start_offset: 0 }).is_ok());
+    assert_eq!(world.send(0, write(0, 0, &[])), Err(ErrorCode::FencedStateEpoch));
 }
 
 #[test]
 fn snapshot_is_written_after_many_updates() {
     let mut world = World::new(Config { updates_per_snapshot: 3, ..Config::default() });
-    world.ask(0, Request::Initialize { state_epoch: 2, start_offset: 0 }).unwrap();
+    world.send(0, Request::Initialize { state_epoch: 2, start_offset: 0 }).unwrap();
     for offset in 0..8 {
-        world.ask(0, write(0, 0, &[batch(offset, offset, 0, 1)])).unwrap();
+        world.send(0, write(0, 0, &[batch(offset, offset, 0, 1)])).unwrap();
     }
     let is_snapshot = |it: &Parsed| matches!(it, Parsed::Snapshot(..));
     let kinds: Vec<bool> = world.records().iter().map(is_snapshot).collect();
@@ -184,7 +184,7 @@ fn snapshot_is_written_after_many_updates() {
     );
     world.shard.on_timer(Moment { running_ms: 300_010, wall_ms: 1_001 });
     world.settle(NOW);
-    assert_eq!(world.errands, [BackgroundTask::Prune(8)]);
+    assert_eq!(world.background_tasks, [BackgroundTask::Prune(8)]);
 }
 
 #[test]
@@ -192,19 +192,19 @@ fn failed_write_is_rolled_back() {
     let mut world = begun();
     let before = world.shard.dump();
     world.refuses = Some(ErrorCode::NotEnoughReplicas);
-    assert_eq!(world.ask(0, write(5, 0, &[])), Err(ErrorCode::CoordinatorNotAvailable));
-    assert_eq!(world.ask(0, Request::Delete), Err(ErrorCode::CoordinatorNotAvailable));
+    assert_eq!(world.send(0, write(5, 0, &[])), Err(ErrorCode::CoordinatorNotAvailable));
+    assert_eq!(world.send(0, Request::Delete), Err(ErrorCode::CoordinatorNotAvailable));
     let initialize = Request::Initialize { state_epoch: 2, start_offset: -1 };
-    assert_eq!(world.ask(4, initialize), Err(ErrorCode::CoordinatorNotAvailable));
+    assert_eq!(world.send(4, initialize), Err(ErrorCode::CoordinatorNotAvailable));
     assert_eq!(world.shard.dump(), before);
 }
 
 #[test]
 fn deleted_state_is_removed() {
     let mut world = begun();
-    world.ask(1, Request::Initialize { state_epoch: 2, start_offset: 0 }).unwrap();
-    assert!(world.ask(0, Request::Delete).is_ok() && world.ask(0, Request::Delete).is_ok());
-    assert_eq!(world.ask(0, Request::Read { leader_epoch: 9 }), Err(ErrorCode::InvalidRequest));
+    world.send(1, Request::Initialize { state_epoch: 2, start_offset: 0 }).unwrap();
+    assert!(world.send(0, Request::Delete).is_ok() && world.send(0, Request::Delete).is_ok());
+    assert_eq!(world.send(0, Request::Read { leader_epoch: 9 }), Err(ErrorCode::InvalidRequest));
     world.shard.topics_deleted(NOW, &[Uuid::from_u128(7)]);
     world.settle(NOW);
     assert_eq!(world.shard.dump(), [] as [String; 0]);
@@ -229,7 +229,7 @@ fn cold_partitions_are_snapshotted_while_others_are_active() {
 #[test]
 fn an_update_without_its_snapshot_is_the_state() {
     let mut world = begun();
-    world.ask(0, write(4, 1, &[batch(4, 4, 0, 1), batch(5, 5, 2, 1)])).unwrap();
+    world.send(0, write(4, 1, &[batch(4, 4, 0, 1), batch(5, 5, 2, 1)])).unwrap();
     let read = {
         let shard = world.reloaded(2);
         shard.held[&key(0)].batches.clone()

@@ -20,7 +20,7 @@ use ottla_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use ottla_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use ottla_protocol::wire::Request;
 
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::executed;
 use crate::runtime::{self, Out, Stop, Thrown};
 use rules::Rules;
@@ -61,7 +61,7 @@ impl From<Failure> for Stop {
         match failure {
             Failure::Stop(stop) => stop,
             Failure::Thrown(thrown) => {
-                Stop::said(format!("Error while executing ACL command: {}", thrown.message))
+                Stop::on_stdout(format!("Error while executing ACL command: {}", thrown.message))
                     .and_err(thrown.causes)
             }
         }
@@ -70,19 +70,19 @@ impl From<Failure> for Stop {
 
 fn acls(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = options::parser();
-    let found = p.parse(args).map_err(|misuse| p.usage(misuse.message()).and_err(misuse.more()))?;
-    options::check(&p, &found, out)?;
-    let properties = runtime::properties(found.value("command-config"))?;
-    let (server, controller) = (found.value("bootstrap-server"), found.value("bootstrap-controller"));
+    let opts = p.parse(args).map_err(|misuse| p.usage(misuse.message()).and_err(misuse.more()))?;
+    options::check(&p, &opts, out)?;
+    let properties = runtime::properties(opts.value("command-config"))?;
+    let (server, controller) = (opts.value("bootstrap-server"), opts.value("bootstrap-controller"));
     // Validate the options before connecting.
-    let plan = Plan::of(&p, &found)?;
+    let plan = Plan::of(&p, &opts)?;
     runtime::block_on(async {
         let cluster = runtime::open_either(server, controller, &properties).await;
         let cluster =
             cluster.map_err(|thrown| Failure::Thrown(executed(thrown.calling(plan.first_call()))))?;
         match &plan {
             Plan::Add(rules) => add(&cluster, rules, out).await,
-            Plan::Remove(rules) => remove(&cluster, rules, found.has("force"), out).await,
+            Plan::Remove(rules) => remove(&cluster, rules, opts.has("force"), out).await,
             Plan::List(resources, principals) => list(&cluster, resources, principals, out).await,
         }
         .map_err(Stop::from)
@@ -96,13 +96,13 @@ enum Plan {
 }
 
 impl Plan {
-    fn of(p: &Parser, found: &Found) -> Result<Plan, Failure> {
-        Ok(if found.has("add") {
-            Plan::Add(rules::to_add(p, found)?)
-        } else if found.has("remove") {
-            Plan::Remove(rules::rules(p, found)?)
+    fn of(p: &Parser, opts: &ParsedOptions) -> Result<Plan, Failure> {
+        Ok(if opts.has("add") {
+            Plan::Add(rules::to_add(p, opts)?)
+        } else if opts.has("remove") {
+            Plan::Remove(rules::rules(p, opts)?)
         } else {
-            Plan::List(rules::resources(p, found, false)?, rules::principals(found, "principal")?)
+            Plan::List(rules::resources(p, opts, false)?, rules::principals(opts, "principal")?)
         })
     }
 

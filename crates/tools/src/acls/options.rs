@@ -1,7 +1,7 @@
 //! The options of `kafka-acls` and their validation.
 
 use super::types::Operation;
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::runtime::{Out, Stop};
 
 const ABOUT: &str = "This tool helps to manage acls on kafka.";
@@ -90,10 +90,10 @@ pub(crate) fn parser() -> Parser {
     Parser::of(&[OPTIONS])
 }
 
-pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
-    p.help_or_version(found, ABOUT, out)?;
+pub(super) fn check(p: &Parser, opts: &ParsedOptions, out: &mut Out) -> Result<(), Stop> {
+    p.help_or_version(opts, ABOUT, out)?;
     let reject_if = |wrong: bool, message: &str| if wrong { Err(p.usage(message)) } else { Ok(()) };
-    let has = |name: &str| found.has(name);
+    let has = |name: &str| opts.has(name);
     reject_if(
         has("bootstrap-server") && has("bootstrap-controller"),
         "Only one of --bootstrap-server or --bootstrap-controller must be specified",
@@ -105,12 +105,12 @@ pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop
     let actions = ["add", "remove", "list"].iter().filter(|action| has(action)).count();
     reject_if(actions != 1, "Command must include exactly one action: --list, --add, --remove. ")?;
     p.check_invalid(
-        found,
+        opts,
         "list",
         &["producer", "consumer", "allow-host", "allow-principal", "deny-host", "deny-principal"],
     )?;
-    p.check_invalid(found, "producer", &["operation", "deny-principal", "deny-host"])?;
-    p.check_invalid(found, "consumer", &["operation", "deny-principal", "deny-host"])?;
+    p.check_invalid(opts, "producer", &["operation", "deny-principal", "deny-host"])?;
+    p.check_invalid(opts, "consumer", &["operation", "deny-principal", "deny-host"])?;
     reject_if(has("principal") && !has("list"), "The --principal option is only available if --list is set")?;
     reject_if(has("producer") && !has("topic"), "With --producer you must specify a --topic")?;
     reject_if(

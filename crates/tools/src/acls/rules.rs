@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Failure;
 use super::types::{Entry, Operation, Pattern, Permission, Resource, ResourcePattern, principal};
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::args::nearest;
 use crate::runtime::{self, Thrown};
 
@@ -16,8 +16,8 @@ const CLUSTER: &str = "kafka-cluster";
 const EVERY_HOST: &str = "*";
 
 /// Parses `--resource-pattern-type`.
-pub(super) fn pattern(found: &Found) -> Result<Pattern, Thrown> {
-    let text = found.value("resource-pattern-type").unwrap_or_default();
+pub(super) fn pattern(opts: &ParsedOptions) -> Result<Pattern, Thrown> {
+    let text = opts.value("resource-pattern-type").unwrap_or_default();
     let known = Pattern::VALUES.iter().copied();
     let mut named = known.filter(|pattern| pattern.name().eq_ignore_ascii_case(text));
     match named.next() {
@@ -33,10 +33,10 @@ pub(super) fn pattern(found: &Found) -> Result<Pattern, Thrown> {
 /// Returns the resources named by the options. With `must_name_one`, naming none is a usage error.
 pub(super) fn resources(
     p: &Parser,
-    found: &Found,
+    opts: &ParsedOptions,
     must_name_one: bool,
 ) -> Result<BTreeSet<ResourcePattern>, Failure> {
-    let pattern = pattern(found)?;
+    let pattern = pattern(opts)?;
     let mut resources = BTreeSet::new();
     for (option, resource) in [
         ("topic", Resource::Topic),
@@ -45,13 +45,13 @@ pub(super) fn resources(
         ("delegation-token", Resource::DelegationToken),
         ("user-principal", Resource::User),
     ] {
-        for name in found.values(option) {
+        for name in opts.values(option) {
             // Kafka trims every name but this one.
             let name = if resource == Resource::TransactionalId { name } else { name.trim() };
             resources.insert(ResourcePattern { resource, name: name.to_owned(), pattern });
         }
     }
-    if pattern == Pattern::Literal && (found.has("cluster") || found.has("idempotent")) {
+    if pattern == Pattern::Literal && (opts.has("cluster") || opts.has("idempotent")) {
         resources.insert(cluster());
     }
     if resources.is_empty() && must_name_one {
@@ -67,14 +67,14 @@ fn cluster() -> ResourcePattern {
 }
 
 /// Returns the ACLs to add. Every resource needs at least one allowed or denied principal.
-pub(super) fn to_add(p: &Parser, found: &Found) -> Result<Rules, Failure> {
-    let pattern = pattern(found)?;
+pub(super) fn to_add(p: &Parser, opts: &ParsedOptions) -> Result<Rules, Failure> {
+    let pattern = pattern(opts)?;
     if !matches!(pattern, Pattern::Literal | Pattern::Prefixed) {
         let message =
             format!("A '--resource-pattern-type' value of '{pattern}' is not valid when adding acls.");
         return Err(p.usage(message).into());
     }
-    let rules = rules(p, found)?;
+    let rules = rules(p, opts)?;
     if rules.values().any(BTreeSet::is_empty) {
         let message = "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.";
         return Err(p.usage(message).into());
@@ -83,14 +83,14 @@ pub(super) fn to_add(p: &Parser, found: &Found) -> Result<Rules, Failure> {
 }
 
 /// Returns the ACLs described by the options. A resource without entries stands for all of its ACLs.
-pub(super) fn rules(p: &Parser, found: &Found) -> Result<Rules, Failure> {
+pub(super) fn rules(p: &Parser, opts: &ParsedOptions) -> Result<Rules, Failure> {
     use Operation::{Create, Describe, IdempotentWrite, Read, Write};
     let mut rules = Rules::new();
-    let named = || resources(p, found, true);
-    if !found.has("producer") && !found.has("consumer") {
+    let named = || resources(p, opts, true);
+    if !opts.has("producer") && !opts.has("consumer") {
         let operations: Vec<Operation> =
-            found.values("operation").into_iter().map(|text| Operation::named(text.trim())).collect();
-        let entries = entries(found, &operations)?;
+            opts.values("operation").into_iter().map(|text| Operation::named(text.trim())).collect();
+        let entries = entries(opts, &operations)?;
         for resource in named()? {
             rules.insert(resource, entries.clone());
         }
@@ -98,23 +98,23 @@ pub(super) fn rules(p: &Parser, found: &Found) -> Result<Rules, Failure> {
     let mut add = |resource: ResourcePattern, entries: BTreeSet<Entry>| {
         rules.entry(resource).or_default().extend(entries);
     };
-    if found.has("producer") {
+    if opts.has("producer") {
         for resource in named()? {
             match resource.resource {
-                Resource::Topic => add(resource, entries(found, &[Write, Describe, Create])?),
-                Resource::TransactionalId => add(resource, entries(found, &[Write, Describe])?),
+                Resource::Topic => add(resource, entries(opts, &[Write, Describe, Create])?),
+                Resource::TransactionalId => add(resource, entries(opts, &[Write, Describe])?),
                 _ => {}
             }
         }
-        if found.has("idempotent") {
-            add(cluster(), entries(found, &[IdempotentWrite])?);
+        if opts.has("idempotent") {
+            add(cluster(), entries(opts, &[IdempotentWrite])?);
         }
     }
-    if found.has("consumer") {
+    if opts.has("consumer") {
         for resource in named()? {
             match resource.resource {
-                Resource::Topic => add(resource, entries(found, &[Read, Describe])?),
-                Resource::Group => add(resource, entries(found, &[Read])?),
+                Resource::Topic => add(resource, entries(opts, &[Read, Describe])?),
+                Resource::Group => add(resource, entries(opts, &[Read])?),
                 _ => {}
             }
         }
@@ -127,7 +127,7 @@ pub(super) fn rules(p: &Parser, found: &Found) -> Result<Rules, Failure> {
                 resource.resource,
                 runtime::java_list(&supported)
             );
-            let typed: Vec<&str> = found.values("operation");
+            let typed: Vec<&str> = opts.values("operation");
             let unknown = typed.into_iter().find(|text| Operation::named(text.trim()) == Operation::Unknown);
             let names: Vec<String> = supported.iter().map(|it| it.pascal()).collect();
             let suggestion =
@@ -139,14 +139,14 @@ pub(super) fn rules(p: &Parser, found: &Found) -> Result<Rules, Failure> {
     Ok(rules)
 }
 
-fn entries(found: &Found, operations: &[Operation]) -> Result<BTreeSet<Entry>, Thrown> {
+fn entries(opts: &ParsedOptions, operations: &[Operation]) -> Result<BTreeSet<Entry>, Thrown> {
     let mut entries = BTreeSet::new();
     for (principal_option, from, permission) in [
         ("allow-principal", "allow-host", Permission::Allow),
         ("deny-principal", "deny-host", Permission::Deny),
     ] {
-        let hosts = if found.has(from) { found.values(from) } else { vec![EVERY_HOST] };
-        for principal in principals(found, principal_option)? {
+        let hosts = if opts.has(from) { opts.values(from) } else { vec![EVERY_HOST] };
+        for principal in principals(opts, principal_option)? {
             for host in &hosts {
                 for &operation in operations {
                     let (principal, host) = (principal.clone(), host.trim().to_owned());
@@ -159,9 +159,9 @@ fn entries(found: &Found, operations: &[Operation]) -> Result<BTreeSet<Entry>, T
 }
 
 /// Returns the distinct principals of an option, in command-line order.
-pub(super) fn principals(found: &Found, option: &str) -> Result<Vec<String>, Thrown> {
+pub(super) fn principals(opts: &ParsedOptions, option: &str) -> Result<Vec<String>, Thrown> {
     let mut principals = Vec::new();
-    for text in found.values(option) {
+    for text in opts.values(option) {
         let (kind, name) = principal(text.trim())?;
         let principal = format!("{kind}:{name}");
         if !principals.contains(&principal) {

@@ -36,11 +36,11 @@ fn rules(line: &str) -> Vec<String> {
     }
 }
 
-fn refused(line: &str) -> String {
+fn usage_error(line: &str) -> String {
     let stop = plan(line).err().unwrap_or_else(|| panic!("taken: {line}"));
     assert_eq!(stop.code, 1);
-    let said = if stop.out.is_empty() { stop.err } else { stop.out };
-    said.lines().next().unwrap_or_default().to_owned()
+    let message = if stop.out.is_empty() { stop.err } else { stop.out };
+    message.lines().next().unwrap_or_default().to_owned()
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn each_principal_gets_each_operation_from_each_host() {
 
 #[test]
 fn usage_errors_match_kafka() {
-    for (line, said) in [
+    for (line, message) in [
         (
             "--add --topic t",
             "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.",
@@ -114,7 +114,7 @@ fn usage_errors_match_kafka() {
             "Only one of --bootstrap-server or --bootstrap-controller must be specified",
         ),
     ] {
-        assert_eq!(refused(line), said, "{line}");
+        assert_eq!(usage_error(line), message, "{line}");
     }
 }
 

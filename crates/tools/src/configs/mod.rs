@@ -16,7 +16,7 @@ use std::process::ExitCode;
 use ottla_client::{Cluster, ClusterError};
 use ottla_protocol::ApiKey;
 
-use crate::args::jopt::Found;
+use crate::args::jopt::ParsedOptions;
 use crate::runtime::{self, Out, Reason, Stop, Thrown};
 
 use options::{CLIENTS, Entities, IPS, USERS};
@@ -69,28 +69,27 @@ fn reject<T>(message: impl std::fmt::Display) -> Result<T, Failure> {
 
 fn configs(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut parser = options::parser();
-    let found = parser.parse(args)?;
-    parser.help_or_version(&found, ABOUT, out)?;
-    let entities = Entities::of(&found);
-    options::check(&parser, &found, &entities)?;
-    let properties = runtime::properties(found.value("command-config"))?;
+    let opts = parser.parse(args)?;
+    parser.help_or_version(&opts, ABOUT, out)?;
+    let entities = Entities::of(&opts);
+    options::check(&parser, &opts, &entities)?;
+    let properties = runtime::properties(opts.value("command-config"))?;
     let done = runtime::block_on(async {
-        let (server, controller) = (found.value("bootstrap-server"), found.value("bootstrap-controller"));
+        let (server, controller) = (opts.value("bootstrap-server"), opts.value("bootstrap-controller"));
         let cluster = runtime::open_either(server, controller, &properties)
             .await
             .map_err(|thrown| thrown.calling("listTopics"))?;
-        if found.has("alter") {
-            alter(&cluster, &found, &entities, out).await
+        if opts.has("alter") {
+            alter(&cluster, &opts, &entities, out).await
         } else {
-            describe(&cluster, &found, &entities, out).await
+            describe(&cluster, &opts, &entities, out).await
         }
     });
     done.map_err(|failure| match failure {
         Failure::Stop(stop) => stop,
         // Only brokers serve topic metadata: Kafka's admin client fails without contacting the controller.
         Failure::Thrown(thrown)
-            if found.has("bootstrap-controller")
-                && thrown.reason == Reason::Unsupported(ApiKey::Metadata) =>
+            if opts.has("bootstrap-controller") && thrown.reason == Reason::Unsupported(ApiKey::Metadata) =>
         {
             let unsupported = Thrown::new(
                 "org.apache.kafka.common.errors.UnsupportedEndpointTypeException",
@@ -116,9 +115,14 @@ fn while_executing(args: &[String], thrown: &Thrown) -> Stop {
     ))
 }
 
-async fn alter(cluster: &Cluster, found: &Found, entities: &Entities, out: &mut Out) -> Result<(), Failure> {
-    let add = pairs::to_add(found)?;
-    let delete = pairs::to_delete(found);
+async fn alter(
+    cluster: &Cluster,
+    opts: &ParsedOptions,
+    entities: &Entities,
+    out: &mut Out,
+) -> Result<(), Failure> {
+    let add = pairs::to_add(opts)?;
+    let delete = pairs::to_delete(opts);
     let kind = entities.types[0].as_str();
     match kind {
         USERS | CLIENTS | IPS => quotas::alter(cluster, entities, &add, &delete).await?,
@@ -135,7 +139,7 @@ async fn alter(cluster: &Cluster, found: &Found, entities: &Entities, out: &mut 
 
 async fn describe(
     cluster: &Cluster,
-    found: &Found,
+    opts: &ParsedOptions,
     entities: &Entities,
     out: &mut Out,
 ) -> Result<(), Failure> {
@@ -144,7 +148,7 @@ async fn describe(
         IPS => quotas::describe(cluster, entities, out).await,
         kind => {
             let name = entities.names.first().map(String::as_str);
-            resource::describe(cluster, kind, name, found.has("all"), out).await
+            resource::describe(cluster, kind, name, opts.has("all"), out).await
         }
     }
 }

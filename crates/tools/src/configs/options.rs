@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::ToSocketAddrs;
 
 use super::names;
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::runtime::Stop;
 use crate::topics::CONFIGS;
 
@@ -105,10 +105,10 @@ pub(super) struct Entities {
 }
 
 impl Entities {
-    pub(super) fn of(found: &Found) -> Entities {
-        let own = |list: &str| -> Vec<String> { found.values(list).into_iter().map(str::to_owned).collect() };
+    pub(super) fn of(opts: &ParsedOptions) -> Entities {
+        let own = |list: &str| -> Vec<String> { opts.values(list).into_iter().map(str::to_owned).collect() };
         let given = |flags: &[(&'static str, &'static str)]| -> Vec<(&'static str, &'static str)> {
-            flags.iter().copied().filter(|(flag, _)| found.has(flag)).collect()
+            flags.iter().copied().filter(|(flag, _)| opts.has(flag)).collect()
         };
         let (named, defaults) = (given(&NAMED), given(&DEFAULTS));
         let mut types = own("entity-type");
@@ -116,14 +116,14 @@ impl Entities {
         // Names and defaults are paired with the types in command-line order.
         let mut listed = own("entity-name").into_iter();
         let mut names: Vec<String> = Vec::new();
-        for option in found.order() {
+        for option in opts.order() {
             match *option {
                 "entity-name" => names.extend(listed.next()),
                 "entity-default" => names.push(String::new()),
                 _ => {}
             }
         }
-        names.extend(named.iter().filter_map(|(flag, _)| found.value(flag)).map(str::to_owned));
+        names.extend(named.iter().filter_map(|(flag, _)| opts.value(flag)).map(str::to_owned));
         names.extend(defaults.iter().map(|_| String::new()));
         Entities { types, names }
     }
@@ -134,19 +134,19 @@ impl Entities {
 }
 
 /// Performs the checks that Kafka's tool makes before it connects.
-pub(super) fn check(p: &Parser, found: &Found, entities: &Entities) -> Result<(), Stop> {
-    if found.has("alter") == found.has("describe") {
+pub(super) fn check(p: &Parser, opts: &ParsedOptions, entities: &Entities) -> Result<(), Stop> {
+    if opts.has("alter") == opts.has("describe") {
         return Err(p.usage("Command must include exactly one action: --describe, --alter"));
     }
-    p.check_invalid(found, "alter", &["describe"])?;
-    p.check_invalid(found, "describe", &["alter", "add-config", "delete-config"])?;
+    p.check_invalid(opts, "alter", &["describe"])?;
+    p.check_invalid(opts, "describe", &["alter", "add-config", "delete-config"])?;
     let types = &entities.types;
     let mut seen = BTreeSet::new();
     let twice: Vec<&str> = types.iter().map(String::as_str).filter(|kind| !seen.insert(*kind)).collect();
     if !twice.is_empty() {
         return reject(format!("Duplicate entity type(s) specified: {}", twice.join(",")));
     }
-    if !found.has("bootstrap-server") && !found.has("bootstrap-controller") {
+    if !opts.has("bootstrap-server") && !opts.has("bootstrap-controller") {
         return reject("Either --bootstrap-server or --bootstrap-controller must be specified.");
     }
     if let Some(wrong) = types.iter().find(|kind| !TYPES.contains(&kind.as_str())) {
@@ -162,17 +162,17 @@ pub(super) fn check(p: &Parser, found: &Found, entities: &Entities) -> Result<()
     if types.len() > 1 && !both {
         return reject(format!("Only '{USERS}' and '{CLIENTS}' entity types may be specified together"));
     }
-    let long = ["entity-name", "entity-type", "entity-default"].iter().any(|flag| found.has(flag));
-    if long && NAMED.iter().chain(&DEFAULTS).any(|(flag, _)| found.has(flag)) {
+    let long = ["entity-name", "entity-type", "entity-default"].iter().any(|flag| opts.has(flag));
+    if long && NAMED.iter().chain(&DEFAULTS).any(|(flag, _)| opts.has(flag)) {
         return reject(
             "--entity-{type,name,default} should not be used in conjunction with specific entity flags",
         );
     }
-    if found.has("bootstrap-server") && found.has("bootstrap-controller") {
+    if opts.has("bootstrap-server") && opts.has("bootstrap-controller") {
         return reject("Only one of --bootstrap-server or --bootstrap-controller can be specified");
     }
     check_names(entities)?;
-    if found.has("describe") { check_describe(found, entities) } else { check_alter(found, entities) }
+    if opts.has("describe") { check_describe(opts, entities) } else { check_alter(opts, entities) }
 }
 
 fn reject<T>(message: impl std::fmt::Display) -> Result<T, Stop> {
@@ -202,9 +202,9 @@ fn has_default(entities: &Entities) -> bool {
     [USERS, CLIENTS, BROKERS, IPS].iter().any(|kind| entities.has_type(kind))
 }
 
-fn check_describe(found: &Found, entities: &Entities) -> Result<(), Stop> {
+fn check_describe(opts: &ParsedOptions, entities: &Entities) -> Result<(), Stop> {
     let types = entities.types.join(",");
-    if !has_default(entities) && found.has("entity-default") {
+    if !has_default(entities) && opts.has("entity-default") {
         return reject(format!("--entity-default must not be specified with --describe of {types}"));
     }
     if entities.has_type(LOGGERS) && !entities.names.iter().any(|name| !name.is_empty()) {
@@ -213,7 +213,7 @@ fn check_describe(found: &Found, entities: &Entities) -> Result<(), Stop> {
     Ok(())
 }
 
-fn check_alter(found: &Found, entities: &Entities) -> Result<(), Stop> {
+fn check_alter(opts: &ParsedOptions, entities: &Entities) -> Result<(), Stop> {
     let named = entities.names.iter().any(|name| !name.is_empty());
     if has_default(entities) {
         if entities.names.is_empty() {
@@ -225,10 +225,10 @@ fn check_alter(found: &Found, entities: &Entities) -> Result<(), Stop> {
         let types = entities.types.join(",");
         return reject(format!("An entity name must be specified with --alter of {types}"));
     }
-    if found.has("add-config") && found.has("add-config-file") {
+    if opts.has("add-config") && opts.has("add-config-file") {
         return reject("Only one of --add-config or --add-config-file must be specified");
     }
-    if !["add-config", "add-config-file", "delete-config"].iter().any(|flag| found.has(flag)) {
+    if !["add-config", "add-config-file", "delete-config"].iter().any(|flag| opts.has(flag)) {
         return reject(
             "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter",
         );

@@ -2,18 +2,18 @@
 
 use ottla_client::Properties;
 
-use crate::args::jopt::Found;
+use crate::args::jopt::ParsedOptions;
 use crate::runtime::Stop;
 
 /// Returns the keys and values to set. The last value of a key wins.
-pub(super) fn to_add(found: &Found) -> Result<Vec<(String, String)>, Stop> {
+pub(super) fn to_add(opts: &ParsedOptions) -> Result<Vec<(String, String)>, Stop> {
     let mut pairs: Vec<(String, String)> = Vec::new();
-    if let Some(file) = found.value("add-config-file") {
+    if let Some(file) = opts.value("add-config-file") {
         let bytes = std::fs::read(file).map_err(|error| Stop::error(format!("{file}: {error}")))?;
         let properties = Properties::parse(file, &bytes).map_err(Stop::error)?;
         pairs.extend(properties.iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
     }
-    if let Some(text) = found.value("add-config") {
+    if let Some(text) = opts.value("add-config") {
         for (key, value) in parse(text)? {
             pairs.retain(|(other, _)| *other != key);
             pairs.push((key, value));
@@ -27,8 +27,8 @@ pub(super) fn to_add(found: &Found) -> Result<Vec<(String, String)>, Stop> {
 }
 
 /// Returns the keys to delete.
-pub(super) fn to_delete(found: &Found) -> Vec<String> {
-    found.values("delete-config").into_iter().map(|key| key.trim().to_owned()).collect()
+pub(super) fn to_delete(opts: &ParsedOptions) -> Vec<String> {
+    opts.values("delete-config").into_iter().map(|key| key.trim().to_owned()).collect()
 }
 
 fn parse(text: &str) -> Result<Vec<(String, String)>, Stop> {

@@ -65,10 +65,10 @@ pub(super) async fn alter(
         let unknown: Vec<&&str> =
             keys.iter().filter(|key| !is_quota(key) && (of_client || mechanism(key).is_none())).collect();
         if !unknown.is_empty() {
-            let (what, kind) =
+            let (config_kind, kind) =
                 if of_client { ("quota", CLIENTS) } else { ("quota and SCRAM credential", USERS) };
             return reject(format!(
-                "Only {what} configs can be {done} for '{kind}' using --bootstrap-server. Unexpected config names: Set{}",
+                "Only {config_kind} configs can be {done} for '{kind}' using --bootstrap-server. Unexpected config names: Set{}",
                 java_list(unknown).replace('[', "(").replace(']', ")")
             ));
         }

@@ -2,16 +2,16 @@
 
 use super::*;
 
-fn read(line: &str) -> (crate::args::jopt::Parser, Found) {
+fn read(line: &str) -> (crate::args::jopt::Parser, ParsedOptions) {
     let args: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
     let mut parser = options::parser();
-    let found = parser.parse(&args).expect("read");
-    (parser, found)
+    let opts = parser.parse(&args).expect("read");
+    (parser, opts)
 }
 
-fn refused(line: &str) -> String {
-    let (parser, found) = read(&format!("--bootstrap-server a:1 {line}"));
-    let stop = options::check(&parser, &found, &Entities::of(&found)).expect_err(line);
+fn usage_error(line: &str) -> String {
+    let (parser, opts) = read(&format!("--bootstrap-server a:1 {line}"));
+    let stop = options::check(&parser, &opts, &Entities::of(&opts)).expect_err(line);
     assert_eq!(stop.code, 1, "{line}");
     stop.err.lines().next().unwrap_or_default().to_owned()
 }
@@ -61,10 +61,10 @@ fn invalid_entity_errors_match_kafka() {
             "--entity-{type,name,default} should not be used in conjunction with specific entity flags",
         ),
     ] {
-        assert_eq!(refused(line), message, "{line}");
+        assert_eq!(usage_error(line), message, "{line}");
     }
     assert!(
-        refused("--describe --entity-type x")
+        usage_error("--describe --entity-type x")
             .starts_with("Invalid entity type x, the entity type must be one of")
     );
 }

@@ -9,7 +9,7 @@ use ottla_protocol::messages::list_groups_response::ListedGroup;
 
 use super::options::available;
 use super::{Failure, error_line, executed, rethrown, server};
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::runtime::{self, Out, Reason, Stop, Thrown};
 
 /// The description of one group tool.
@@ -18,37 +18,37 @@ pub(crate) struct Command {
     pub(crate) kind: &'static str,
     pub(crate) parser: fn() -> Parser,
     /// Validates the options, and handles `--help` and `--version`.
-    pub(crate) check: fn(&Parser, &Found, &mut Out) -> Result<(), Stop>,
+    pub(crate) check: fn(&Parser, &ParsedOptions, &mut Out) -> Result<(), Stop>,
     /// A hint added to the error when the cluster does not support this group type.
     pub(crate) unsupported_hint: Option<&'static str>,
 }
 
 impl Command {
     /// Parses and validates the command line. Kafka's group tools do not catch joptsimple's exceptions.
-    pub(crate) fn read(&self, args: &[String], out: &mut Out) -> Result<(Parser, Found), Stop> {
+    pub(crate) fn read(&self, args: &[String], out: &mut Out) -> Result<(Parser, ParsedOptions), Stop> {
         let mut parser = (self.parser)();
-        let found =
+        let opts =
             parser.parse(args).map_err(|misuse| Stop::error(misuse.message()).and_err(misuse.more()))?;
-        (self.check)(&parser, &found, out)?;
-        Ok((parser, found))
+        (self.check)(&parser, &opts, out)?;
+        Ok((parser, opts))
     }
 
     /// Connects to the cluster named by the options and runs `act`.
     pub(crate) fn on_cluster(
         &self,
         parser: &Parser,
-        found: &Found,
+        opts: &ParsedOptions,
         act: impl AsyncFnOnce(&Cluster) -> Result<(), Failure>,
     ) -> Result<(), Stop> {
-        let mut properties = runtime::properties(found.value("command-config"))?;
-        if let Some(timeout) = found.long("timeout") {
+        let mut properties = runtime::properties(opts.value("command-config"))?;
+        if let Some(timeout) = opts.long("timeout") {
             properties.set("default.api.timeout.ms", &timeout.to_string());
         }
-        let server = found.value("bootstrap-server").unwrap_or_default();
+        let server = opts.value("bootstrap-server").unwrap_or_default();
         runtime::block_on(async {
             let done = async {
                 let cluster = runtime::open(server, &properties).await;
-                let cluster = cluster.map_err(|thrown| self.unreached(thrown, found))?;
+                let cluster = cluster.map_err(|thrown| self.unreached(thrown, opts))?;
                 act(&cluster).await
             };
             done.await.map_err(|failure| self.stop(failure, parser))
@@ -56,18 +56,18 @@ impl Command {
     }
 
     /// Converts a connection failure to the exception that the action's first admin call throws in Kafka.
-    fn unreached(&self, thrown: Thrown, found: &Found) -> Thrown {
+    fn unreached(&self, thrown: Thrown, opts: &ParsedOptions) -> Thrown {
         if thrown.class == exception::CONFIG_EXCEPTION {
             let causes = thrown.text();
             return Thrown::new(KAFKA_EXCEPTION, "Failed to create new KafkaAdminClient").caused(&causes);
         }
-        if found.has("list") || found.has("all-groups") {
-            let named = found.has("state") || found.has("type");
+        if opts.has("list") || opts.has("all-groups") {
+            let named = opts.has("state") || opts.has("type");
             let thrown = no_brokers(&thrown);
             return if named { executed(thrown) } else { unlisted(self.kind, thrown) };
         }
         // The name of each action's first admin call.
-        let call = match (self.kind, found.has("delete")) {
+        let call = match (self.kind, opts.has("delete")) {
             (_, true) => "deleteConsumerGroups(api=FIND_COORDINATOR)".to_owned(),
             (kind, _) => format!("describe{}Groups(api=FIND_COORDINATOR)", capital(kind)),
         };
@@ -83,7 +83,7 @@ impl Command {
             Failure::Thrown(thrown) => {
                 let why = self.unsupported_hint.filter(|_| matches!(thrown.reason, Reason::Unsupported(_)));
                 let line = format!("Executing {} group command failed due to {}", self.kind, thrown.message);
-                let stop = Stop::said(error_line(&line)).and_err(thrown.causes);
+                let stop = Stop::on_stdout(error_line(&line)).and_err(thrown.causes);
                 match why {
                     Some(why) => stop.and_err(why),
                     None => stop,
@@ -126,29 +126,29 @@ pub(crate) async fn list(
     cluster: &Cluster,
     of: &str,
     states: &[&str],
-    found: &Found,
+    opts: &ParsedOptions,
     out: &mut Out,
 ) -> Result<(), Failure> {
     use crate::share_groups::layout;
-    if !found.has("state") {
+    if !opts.has("state") {
         for group in listed(cluster, of, &[]).await.map_err(|thrown| unlisted(of, thrown))? {
             writeln!(out, "{}", group.group_id)?;
         }
         return Ok(());
     }
-    let states = layout::states(found.value("state").unwrap_or_default(), states)?;
+    let states = layout::states(opts.value("state").unwrap_or_default(), states)?;
     let groups = listed(cluster, of, &states).await.map_err(executed)?;
     write!(out, "{}", layout::list(&groups))?;
     Ok(())
 }
 
 /// Returns the groups selected by `--all-groups` or `--group`.
-pub(crate) async fn names(cluster: &Cluster, of: &str, found: &Found) -> Result<Vec<String>, Failure> {
-    if found.has("all-groups") {
+pub(crate) async fn names(cluster: &Cluster, of: &str, opts: &ParsedOptions) -> Result<Vec<String>, Failure> {
+    if opts.has("all-groups") {
         let groups = listed(cluster, of, &[]).await.map_err(|thrown| unlisted(of, thrown))?;
         return Ok(groups.into_iter().map(|group| group.group_id).collect());
     }
-    Ok(found.values("group").into_iter().map(str::to_owned).collect())
+    Ok(opts.values("group").into_iter().map(str::to_owned).collect())
 }
 
 /// Deletes one group.
@@ -165,33 +165,33 @@ pub(crate) const VIEWS: [&str; 3] = ["members", "offsets", "state"];
 /// `--describe`.
 pub(crate) fn check_first(
     p: &Parser,
-    found: &Found,
+    opts: &ParsedOptions,
     about: &str,
     views: &[&str],
     out: &mut Out,
 ) -> Result<(), Stop> {
     for option in views.iter().copied().chain(["verbose"]) {
         let with: &[&str] = if option == "state" { &["describe", "list"] } else { &["describe"] };
-        available(found, &[(option, with)])?;
+        available(opts, &[(option, with)])?;
     }
-    p.help_or_version(found, about, out)?;
-    p.check_required(found, &["bootstrap-server"])?;
-    check_describe(p, found, views)
+    p.help_or_version(opts, about, out)?;
+    p.check_required(opts, &["bootstrap-server"])?;
+    check_describe(p, opts, views)
 }
 
 /// Validates the options of `--describe`.
-pub(crate) fn check_describe(p: &Parser, found: &Found, views: &[&str]) -> Result<(), Stop> {
-    if !found.has("describe") {
+pub(crate) fn check_describe(p: &Parser, opts: &ParsedOptions, views: &[&str]) -> Result<(), Stop> {
+    if !opts.has("describe") {
         return Ok(());
     }
-    if !found.has("group") && !found.has("all-groups") {
+    if !opts.has("group") && !opts.has("all-groups") {
         return Err(p.usage("Option [describe] takes one of these options: [all-groups], [group]"));
     }
-    if views.iter().filter(|option| found.has(option)).count() > 1 {
+    if views.iter().filter(|option| opts.has(option)).count() > 1 {
         let views = views.join("], [");
         return Err(p.usage(format!("Option [describe] takes at most one of these options: [{views}]")));
     }
-    if found.has_argument("state") {
+    if opts.has_argument("state") {
         return Err(p.usage("Option [describe] does not take a value for [state]"));
     }
     Ok(())
@@ -199,8 +199,8 @@ pub(crate) fn check_describe(p: &Parser, found: &Found, views: &[&str]) -> Resul
 
 /// Checks that `--reset-offsets` does not have both `--dry-run` and `--execute`, and has one unless
 /// `may_be_neither`.
-pub(crate) fn check_dry_or_real(p: &Parser, found: &Found, may_be_neither: bool) -> Result<(), Stop> {
-    match (found.has("dry-run"), found.has("execute")) {
+pub(crate) fn check_dry_or_real(p: &Parser, opts: &ParsedOptions, may_be_neither: bool) -> Result<(), Stop> {
+    match (opts.has("dry-run"), opts.has("execute")) {
         (true, true) => Err(p.usage("Option [reset-offsets] only accepts one of [execute] and [dry-run]")),
         (false, false) if !may_be_neither => {
             Err(p.usage("Option [reset-offsets] takes the option: [execute] or [dry-run]"))
@@ -210,17 +210,17 @@ pub(crate) fn check_dry_or_real(p: &Parser, found: &Found, may_be_neither: bool)
 }
 
 /// Checks that at most one of `scenarios` is given.
-pub(crate) fn check_scenarios(p: &Parser, found: &Found, scenarios: &[&str]) -> Result<(), Stop> {
+pub(crate) fn check_scenarios(p: &Parser, opts: &ParsedOptions, scenarios: &[&str]) -> Result<(), Stop> {
     for scenario in scenarios {
         let others: Vec<&str> = scenarios.iter().copied().filter(|other| other != scenario).collect();
-        p.check_invalid(found, scenario, &others)?;
+        p.check_invalid(opts, scenario, &others)?;
     }
     Ok(())
 }
 
 /// Returns the first line of a tool's error for an invalid command line.
 #[cfg(test)]
-pub(crate) fn refused(tool: fn(&[String], &mut Out) -> Result<(), Stop>, line: &str) -> String {
+pub(crate) fn usage_error(tool: fn(&[String], &mut Out) -> Result<(), Stop>, line: &str) -> String {
     let words = ["--bootstrap-server", "h:1"].into_iter().chain(line.split(' '));
     let args: Vec<String> = words.map(str::to_owned).collect();
     let stop = tool(&args, &mut Out::new_for_test()).expect_err("refused");

@@ -11,14 +11,14 @@ use ottla_protocol::messages::offset_delete_request::{
 };
 
 use super::{Failure, command, error_line, layout, plan, server};
-use crate::args::jopt::Found;
+use crate::args::jopt::ParsedOptions;
 use crate::runtime::{Out, Stop, java};
 
-pub(super) async fn groups(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    let names: BTreeSet<String> = if found.has("all-groups") {
+pub(super) async fn groups(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
+    let names: BTreeSet<String> = if opts.has("all-groups") {
         server::list_consumer_groups(cluster).await?.into_iter().collect()
     } else {
-        found.values("group").into_iter().map(str::to_owned).collect()
+        opts.values("group").into_iter().map(str::to_owned).collect()
     };
     let (mut deleted, mut failed) = (Vec::new(), Vec::new());
     for name in names {
@@ -45,8 +45,8 @@ pub(super) async fn groups(cluster: &Cluster, found: &Found, out: &mut Out) -> R
 
 type Results = BTreeMap<TopicPartition, Result<(), ErrorCode>>;
 
-pub(super) async fn offsets(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    of_topics(cluster, found.value("group").unwrap_or_default(), &found.values("topic"), out).await
+pub(super) async fn offsets(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
+    of_topics(cluster, opts.value("group").unwrap_or_default(), &opts.values("topic"), out).await
 }
 
 /// Deletes the offsets of a group in topics, or in some of their partitions (`topic:0,1`).

@@ -9,15 +9,15 @@ use ottla_protocol::ErrorCode;
 use super::layout::{self, OffsetRow};
 use super::server::{self, Group};
 use super::{Failure, error_line, executed, rethrown};
-use crate::args::jopt::Found;
+use crate::args::jopt::ParsedOptions;
 use crate::not_found;
 use crate::runtime::{Out, Thrown};
 
-pub(super) async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    let names = if found.has("all-groups") {
+pub(super) async fn describe(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
+    let names = if opts.has("all-groups") {
         server::list_consumer_groups(cluster).await?
     } else {
-        found.values("group").into_iter().map(str::to_owned).collect()
+        opts.values("group").into_iter().map(str::to_owned).collect()
     };
     let mut groups: BTreeMap<String, Group> = BTreeMap::new();
     for name in names {
@@ -29,15 +29,15 @@ pub(super) async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) ->
         };
         groups.insert(name, group);
     }
-    let verbose = found.has("verbose");
-    if found.has("members") {
+    let verbose = opts.has("verbose");
+    if opts.has("members") {
         for (name, group) in &groups {
             let shown = may_show(group, group.members.len(), out)?;
             write!(out, "{}", layout::members(name, &group.members, verbose, shown))?;
         }
         return Ok(());
     }
-    if found.has("state") {
+    if opts.has("state") {
         for group in groups.values() {
             if may_show(group, 1, out)? {
                 write!(out, "{}", layout::state(group, verbose))?;

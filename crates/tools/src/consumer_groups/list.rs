@@ -5,7 +5,7 @@ use std::io::Write;
 use ottla_client::Cluster;
 
 use super::{Failure, layout, server};
-use crate::args::jopt::Found;
+use crate::args::jopt::ParsedOptions;
 use crate::runtime::{Out, Thrown};
 
 /// States of consumer groups, as servers name them.
@@ -13,16 +13,16 @@ const STATES: [&str; 7] =
     ["PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Empty", "Assigning", "Reconciling"];
 const TYPES: [&str; 2] = ["Classic", "Consumer"];
 
-pub(super) async fn list(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    let (with_type, with_state) = (found.has("type"), found.has("state"));
+pub(super) async fn list(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
+    let (with_type, with_state) = (opts.has("type"), opts.has("state"));
     if !with_type && !with_state {
         for group in server::list_consumer_groups(cluster).await? {
             writeln!(out, "{group}")?;
         }
         return Ok(());
     }
-    let types = types(found.value("type").unwrap_or_default())?;
-    let states = states(found.value("state").unwrap_or_default())?;
+    let types = types(opts.value("type").unwrap_or_default())?;
+    let states = states(opts.value("state").unwrap_or_default())?;
     let groups = server::got(server::list(cluster, &types, &states, Some(&["", "consumer"])).await)?;
     write!(out, "{}", layout::list(&groups, with_type, with_state))?;
     Ok(())

@@ -23,7 +23,7 @@ use std::process::ExitCode;
 
 use ottla_client::{Cluster, ClusterError};
 
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::runtime::{self, Out, Stop, Thrown};
 
 /// Runs the tool.
@@ -39,24 +39,24 @@ const COMMAND: command::Command = command::Command {
 };
 
 fn consumer_groups(args: &[String], out: &mut Out) -> Result<(), Stop> {
-    let (parser, found) = COMMAND.read(args, out)?;
-    if let Some(pattern) = found.value("validate-regex") {
+    let (parser, opts) = COMMAND.read(args, out)?;
+    if let Some(pattern) = opts.value("validate-regex") {
         return validate(pattern, out);
     }
-    COMMAND.on_cluster(&parser, &found, async |cluster| act(cluster, &parser, &found, out).await)
+    COMMAND.on_cluster(&parser, &opts, async |cluster| act(cluster, &parser, &opts, out).await)
 }
 
-async fn act(cluster: &Cluster, parser: &Parser, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    if found.has("list") {
-        list::list(cluster, found, out).await
-    } else if found.has("describe") {
-        describe::describe(cluster, found, out).await
-    } else if found.has("delete") {
-        delete::groups(cluster, found, out).await
-    } else if found.has("reset-offsets") {
-        reset::reset(cluster, parser, found, out).await
+async fn act(cluster: &Cluster, parser: &Parser, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
+    if opts.has("list") {
+        list::list(cluster, opts, out).await
+    } else if opts.has("describe") {
+        describe::describe(cluster, opts, out).await
+    } else if opts.has("delete") {
+        delete::groups(cluster, opts, out).await
+    } else if opts.has("reset-offsets") {
+        reset::reset(cluster, parser, opts, out).await
     } else {
-        delete::offsets(cluster, found, out).await
+        delete::offsets(cluster, opts, out).await
     }
 }
 

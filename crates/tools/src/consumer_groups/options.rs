@@ -1,7 +1,7 @@
 //! The options of `kafka-consumer-groups` and their validation.
 
 use super::command;
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::runtime::{Out, Stop};
 use crate::shared;
 
@@ -93,13 +93,13 @@ pub(crate) fn parser() -> Parser {
     Parser::of(&[shared::TO_AN_END, shared::RESET, OPTIONS])
 }
 
-pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
-    p.help_or_version(found, ABOUT, out)?;
-    if !found.has("validate-regex") {
-        p.check_required(found, &["bootstrap-server"])?;
+pub(super) fn check(p: &Parser, opts: &ParsedOptions, out: &mut Out) -> Result<(), Stop> {
+    p.help_or_version(opts, ABOUT, out)?;
+    if !opts.has("validate-regex") {
+        p.check_required(opts, &["bootstrap-server"])?;
     }
     available(
-        found,
+        opts,
         &[
             ("members", &["describe"][..]),
             ("verbose", &["describe"]),
@@ -108,26 +108,26 @@ pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop
             ("type", &["list"]),
         ],
     )?;
-    let has_scope = found.has("group") || found.has("all-groups");
+    let has_scope = opts.has("group") || opts.has("all-groups");
     // In the order of the Java set that Kafka prints.
     let scopes = "[all-groups], [group]";
-    command::check_describe(p, found, &command::VIEWS)?;
-    if found.has("delete") {
+    command::check_describe(p, opts, &command::VIEWS)?;
+    if opts.has("delete") {
         if !has_scope {
             return Err(p.usage(format!("Option [delete] takes one of these options: {scopes}")));
         }
-        if found.has("topic") {
+        if opts.has("topic") {
             return Err(p.usage(
                 "The consumer does not support topic-specific offset deletion from a consumer group.",
             ));
         }
     }
-    if found.has("delete-offsets") && !(found.has("group") && found.has("topic")) {
+    if opts.has("delete-offsets") && !(opts.has("group") && opts.has("topic")) {
         return Err(p.usage("Option [delete-offsets] takes the following options: [topic], [group]"));
     }
-    if found.has("reset-offsets") {
-        command::check_dry_or_real(p, found, true)?;
-        if !found.has("dry-run") && !found.has("execute") {
+    if opts.has("reset-offsets") {
+        command::check_dry_or_real(p, opts, true)?;
+        if !opts.has("dry-run") && !opts.has("execute") {
             eprintln!(
                 "WARN: No action will be performed as the --execute option is missing. In version 5.0, this command will require either --dry-run or --execute to be specified. You should add the --dry-run option explicitly if you are scripting this command and want to keep the current default behavior without prompting."
             );
@@ -135,12 +135,12 @@ pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop
         if !has_scope {
             return Err(p.usage(format!("Option [reset-offsets] takes one of these options: {scopes}")));
         }
-        command::check_scenarios(p, found, &SCENARIOS)?;
+        command::check_scenarios(p, opts, &SCENARIOS)?;
     }
-    p.check_invalid(found, "group", &["all-groups"])?;
-    p.check_invalid(found, "group", &["list"])?;
-    p.check_invalid(found, "topic", &["list", "describe"])?;
-    if ACTIONS.iter().filter(|action| found.has(action)).count() != 1 {
+    p.check_invalid(opts, "group", &["all-groups"])?;
+    p.check_invalid(opts, "group", &["list"])?;
+    p.check_invalid(opts, "topic", &["list", "describe"])?;
+    if ACTIONS.iter().filter(|action| opts.has(action)).count() != 1 {
         let actions: Vec<String> = ACTIONS.iter().map(|action| format!("--{action}")).collect();
         return Err(p.usage(format!("Command must include exactly one action: {}", actions.join(", "))));
     }
@@ -148,9 +148,9 @@ pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop
 }
 
 /// Rejects options that are valid only together with one of some others, like joptsimple's `availableIf`.
-pub(crate) fn available(found: &Found, rules: &[(&str, &[&str])]) -> Result<(), Stop> {
+pub(crate) fn available(opts: &ParsedOptions, rules: &[(&str, &[&str])]) -> Result<(), Stop> {
     for (option, with) in rules {
-        if found.has(option) && !with.iter().any(|other| found.has(other)) {
+        if opts.has(option) && !with.iter().any(|other| opts.has(other)) {
             let message =
                 format!("Option(s) [{option}] are unavailable given other options on the command line");
             return Err(Stop::error(message)

@@ -101,10 +101,10 @@ pub(crate) fn from_csv(text: &str, groups: &[&str]) -> Result<BTreeMap<String, O
             Some(group) => group,
             None => from_text(fields.next().unwrap_or_default()),
         };
-        let bad = |what: &str| {
+        let bad = |reason: &str| {
             let columns =
                 if single.is_some() { "topic,partition,offset" } else { "group,topic,partition,offset" };
-            Thrown::new("java.lang.RuntimeException", format!("line {number}: {what}: \"{line}\""))
+            Thrown::new("java.lang.RuntimeException", format!("line {number}: {reason}: \"{line}\""))
                 .caused(&format!("    next: each line of the file must be {columns}, with no header line"))
         };
         let (Some(topic), Some(partition), Some(offset), None) =

@@ -13,14 +13,14 @@ use ottla_protocol::messages::{MetadataResponse, OffsetCommitRequest};
 
 use super::plan::{self, Offsets};
 use super::{Failure, error_line, layout, rethrown, server};
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::files;
 use crate::runtime::{self, Out, Stop, Thrown, java};
 
 struct Reset<'a> {
     cluster: &'a Cluster,
     parser: &'a Parser,
-    found: &'a Found,
+    opts: &'a ParsedOptions,
     /// Whether an error was reported for a group. The remaining groups are still processed.
     has_failed: bool,
 }
@@ -28,15 +28,15 @@ struct Reset<'a> {
 pub(super) async fn reset(
     cluster: &Cluster,
     parser: &Parser,
-    found: &Found,
+    opts: &ParsedOptions,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let groups: Vec<String> = if found.has("all-groups") {
+    let groups: Vec<String> = if opts.has("all-groups") {
         server::list_consumer_groups(cluster).await?
     } else {
-        found.values("group").into_iter().map(str::to_owned).collect()
+        opts.values("group").into_iter().map(str::to_owned).collect()
     };
-    let mut this = Reset { cluster, parser, found, has_failed: false };
+    let mut this = Reset { cluster, parser, opts, has_failed: false };
     let mut done: BTreeMap<String, Vec<(TopicPartition, i64)>> = BTreeMap::new();
     for group in groups {
         let state = match server::describe(cluster, &group).await {
@@ -58,8 +58,8 @@ pub(super) async fn reset(
         done.insert(group, plan::java_order(offsets.into_iter().collect()));
     }
     let done = java::hash_order(done.into_iter().collect(), |(group, _)| group);
-    if found.has("export") {
-        writeln!(out, "{}", plan::to_csv(&done, found.values("group").len() != 1))?;
+    if opts.has("export") {
+        writeln!(out, "{}", plan::to_csv(&done, opts.values("group").len() != 1))?;
     } else {
         write!(out, "{}", layout::resets(&done))?;
     }
@@ -71,7 +71,7 @@ impl Reset<'_> {
         let partitions = self.partitions(group).await?;
         let known = check(self.cluster, &partitions).await?;
         let offsets = self.prepare(group, &partitions, out).await?;
-        if self.found.has("execute") && !offsets.is_empty() {
+        if self.opts.has("execute") && !offsets.is_empty() {
             commit(self.cluster, group, &offsets, known).await?;
         }
         Ok(offsets)
@@ -79,18 +79,18 @@ impl Reset<'_> {
 
     /// Returns the partitions in the scope of the reset.
     async fn partitions(&self, group: &str) -> Result<Vec<TopicPartition>, Failure> {
-        if self.found.has("all-topics") {
+        if self.opts.has("all-topics") {
             let committed = server::committed(self.cluster, group).await.map_err(rethrown)?;
             return Ok(committed.into_keys().collect());
         }
-        if !self.found.has("topic") {
-            if !self.found.has("from-file") {
+        if !self.opts.has("topic") {
+            if !self.opts.has("from-file") {
                 let message = "One of the reset scopes should be defined: --all-topics, --topic.";
                 return Err(self.parser.usage(message).into());
             }
             return Ok(Vec::new());
         }
-        Ok(named(self.cluster, &self.found.values("topic")).await?)
+        Ok(named(self.cluster, &self.opts.values("topic")).await?)
     }
 
     async fn prepare(
@@ -99,30 +99,30 @@ impl Reset<'_> {
         partitions: &[TopicPartition],
         out: &mut Out,
     ) -> Result<Offsets, Failure> {
-        let found = self.found;
-        if let Some(offset) = found.long("to-offset") {
+        let opts = self.opts;
+        if let Some(offset) = opts.long("to-offset") {
             let requested = partitions.iter().map(|at| (at.clone(), offset)).collect();
             return Ok(within(self.cluster, &requested).await?);
         }
-        if found.has("to-earliest") {
+        if opts.has("to-earliest") {
             return Ok(server::offsets(self.cluster, partitions, OffsetSpec::Earliest).await?);
         }
-        if found.has("to-latest") {
+        if opts.has("to-latest") {
             return Ok(server::offsets(self.cluster, partitions, OffsetSpec::Latest).await?);
         }
-        if let Some(by) = found.long("shift-by") {
+        if let Some(by) = opts.long("shift-by") {
             let committed = server::committed(self.cluster, group).await.map_err(rethrown)?;
             return Ok(within(self.cluster, &plan::shifted(partitions, &committed, by)?).await?);
         }
-        if let Some(text) = found.value("to-datetime") {
+        if let Some(text) = opts.value("to-datetime") {
             return at_time(self.cluster, partitions, plan::date_time(text)?, out).await;
         }
-        if let Some(text) = found.value("by-duration") {
+        if let Some(text) = opts.value("by-duration") {
             let then = now_ms().saturating_sub(plan::duration_ms(text)?);
             return at_time(self.cluster, partitions, then, out).await;
         }
-        if let Some(path) = found.value("from-file") {
-            let mut plan = plan::from_csv(&file(path)?, &found.values("group"))?;
+        if let Some(path) = opts.value("from-file") {
+            let mut plan = plan::from_csv(&file(path)?, &opts.values("group"))?;
             let Some(requested) = plan.remove(group) else {
                 writeln!(out, "{}", error_line(&format!("No reset plan for group {group} found")))?;
                 self.has_failed = true;
@@ -130,7 +130,7 @@ impl Reset<'_> {
             };
             return Ok(within(self.cluster, &requested).await?);
         }
-        if found.has("to-current") {
+        if opts.has("to-current") {
             let committed = server::committed(self.cluster, group).await.map_err(rethrown)?;
             return Ok(current(self.cluster, partitions, &committed).await?);
         }
@@ -187,9 +187,9 @@ pub(crate) async fn at_time(
     timestamp: i64,
     out: &mut Out,
 ) -> Result<Offsets, Failure> {
-    let found = server::offsets(cluster, partitions, OffsetSpec::Timestamp(timestamp)).await?;
+    let listed = server::offsets(cluster, partitions, OffsetSpec::Timestamp(timestamp)).await?;
     let (mut offsets, mut without) = (Offsets::new(), Vec::new());
-    for (at, offset) in found {
+    for (at, offset) in listed {
         if offset >= 0 {
             offsets.insert(at, offset);
         } else {

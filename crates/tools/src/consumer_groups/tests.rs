@@ -163,7 +163,7 @@ fn exported_plan_round_trips() {
     assert_eq!(plan::to_csv(&groups, false), format!("t,0,5\n\"{long}\",1,6\n"));
     let text = plan::to_csv(&groups, true);
     assert!(text.starts_with("\"g 1\",t,0,5\n"), "{text}");
-    let plan = plan::from_csv(&text, &[]).expect("what was written");
+    let plan = plan::from_csv(&text, &[]).expect("the written text parses");
     assert_eq!(plan["g 1"].len(), 2);
 }
 

@@ -10,7 +10,7 @@ use std::process::ExitCode;
 
 use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition, exception};
 
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::console_producer::valid_bootstrap;
 use crate::runtime::{self, Out, Stop, Thrown};
 
@@ -53,25 +53,25 @@ pub(crate) fn parser() -> Parser {
 
 fn get_offsets(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
-    let found = p.parse(args).map_err(|misuse| occurred(misuse.message()).and_err(misuse.more()))?;
-    p.help_or_version(&found, "An interactive shell for getting topic-partition offsets.", out)?;
-    p.check_required(&found, &["bootstrap-server"])?;
-    valid_bootstrap(found.value("bootstrap-server").unwrap_or_default())
+    let opts = p.parse(args).map_err(|misuse| occurred(misuse.message()).and_err(misuse.more()))?;
+    p.help_or_version(&opts, "An interactive shell for getting topic-partition offsets.", out)?;
+    p.check_required(&opts, &["bootstrap-server"])?;
+    valid_bootstrap(opts.value("bootstrap-server").unwrap_or_default())
         .map_err(|message| p.usage(message))?;
-    if found.has("topic-partitions") && (found.has("topic") || found.has("partitions")) {
+    if opts.has("topic-partitions") && (opts.has("topic") || opts.has("partitions")) {
         return Err(occurred("--topic-partitions cannot be used with --topic or --partitions"));
     }
-    let spec = offset_spec(found.value("time").unwrap_or_default())?;
-    let filter = match found.value("topic-partitions") {
+    let spec = offset_spec(opts.value("time").unwrap_or_default())?;
+    let filter = match opts.value("topic-partitions") {
         Some(patterns) => PartitionFilter::of_patterns(patterns),
-        None => PartitionFilter::of_topic_and_partitions(found.value("topic"), found.value("partitions")),
+        None => PartitionFilter::of_topic_and_partitions(opts.value("topic"), opts.value("partitions")),
     };
     let filter = filter.map_err(|thrown| occurred(&thrown.message))?;
-    let properties = runtime::properties(found.value("command-config"))?;
-    let server = found.value("bootstrap-server").unwrap_or_default();
+    let properties = runtime::properties(opts.value("command-config"))?;
+    let server = opts.value("bootstrap-server").unwrap_or_default();
     runtime::block_on(async {
         let cluster = runtime::open(server, &properties).await.map_err(failed)?;
-        let offsets = offsets(&cluster, &found, &filter, spec).await?;
+        let offsets = offsets(&cluster, &opts, &filter, spec).await?;
         for (partition, offset) in offsets {
             writeln!(out, "{}:{}:{offset}", partition.topic, partition.partition)?;
         }
@@ -90,11 +90,11 @@ fn failed(thrown: Thrown) -> Stop {
 
 async fn offsets(
     cluster: &Cluster,
-    found: &Found,
+    opts: &ParsedOptions,
     filter: &PartitionFilter,
     spec: OffsetSpec,
 ) -> Result<Vec<(TopicPartition, i64)>, Stop> {
-    let exclude = found.has("exclude-internal-topics");
+    let exclude = opts.has("exclude-internal-topics");
     let all = cluster.metadata(None).await.map_err(|error| failed(error.into()))?;
     // Sorted as text, so t-10 comes before t-2.
     let mut selected: BTreeMap<String, TopicPartition> = BTreeMap::new();
@@ -117,7 +117,7 @@ async fn offsets(
     let mut offsets = Vec::new();
     for partition in selected.into_values() {
         match response.remove(&partition) {
-            Some(Ok(found)) if found.offset >= 0 => offsets.push((partition, found.offset)),
+            Some(Ok(listed)) if listed.offset >= 0 => offsets.push((partition, listed.offset)),
             Some(Err(code)) => eprintln!(
                 "Skip getting offsets for topic-partition {partition} due to error: {}",
                 exception::text(code, None)

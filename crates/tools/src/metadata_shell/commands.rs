@@ -406,22 +406,28 @@ mod tests {
 
     #[test]
     fn commands_are_chosen_as_argparse4j_chooses() {
-        let said = |interactive, line: &str| {
+        let output_of = |interactive, line: &str| {
             let mut out = Out::new_for_test();
             Shell::new(Image::default(), interactive).run(&words(line), &mut out).unwrap();
             String::from_utf8(out.into_test()).unwrap()
         };
-        assert_eq!(said(false, "foo"), "invalid choice: 'foo' (choose from 'cat', 'find', 'ls', 'tree')\n");
-        assert_eq!(said(false, "pwd"), "invalid choice: 'pwd' (choose from 'cat', 'find', 'ls', 'tree')\n");
-        assert_eq!(said(false, "l"), "invalid choice: 'l': did you mean 'ls'?\n");
-        assert_eq!(said(true, "cat"), "too few arguments\n");
-        assert_eq!(said(true, "exit 3"), "unrecognized arguments: '3'\n");
-        assert_eq!(said(true, "ls -l"), "unrecognized arguments: '-l'\n");
-        assert_eq!(said(true, "pwd"), "/\n");
-        assert_eq!(said(true, "ls /"), "image\nlocal\n");
-        assert_eq!(said(true, "ls"), "image\nlocal\n");
-        assert_eq!(said(true, "cat /image/producerIds/*"), "-1\n");
-        assert_eq!(said(true, "man exit"), "exit: Exit the metadata shell.\n\nusage: exit\n");
+        assert_eq!(
+            output_of(false, "foo"),
+            "invalid choice: 'foo' (choose from 'cat', 'find', 'ls', 'tree')\n"
+        );
+        assert_eq!(
+            output_of(false, "pwd"),
+            "invalid choice: 'pwd' (choose from 'cat', 'find', 'ls', 'tree')\n"
+        );
+        assert_eq!(output_of(false, "l"), "invalid choice: 'l': did you mean 'ls'?\n");
+        assert_eq!(output_of(true, "cat"), "too few arguments\n");
+        assert_eq!(output_of(true, "exit 3"), "unrecognized arguments: '3'\n");
+        assert_eq!(output_of(true, "ls -l"), "unrecognized arguments: '-l'\n");
+        assert_eq!(output_of(true, "pwd"), "/\n");
+        assert_eq!(output_of(true, "ls /"), "image\nlocal\n");
+        assert_eq!(output_of(true, "ls"), "image\nlocal\n");
+        assert_eq!(output_of(true, "cat /image/producerIds/*"), "-1\n");
+        assert_eq!(output_of(true, "man exit"), "exit: Exit the metadata shell.\n\nusage: exit\n");
     }
 
     #[test]

@@ -26,12 +26,12 @@ fn absolute(path: &str, working_directory: &str) -> Vec<String> {
 }
 
 /// A matching node and its path.
-pub(super) struct Found {
+pub(super) struct GlobMatch {
     pub(super) path: Vec<String>,
     pub(super) node: Node,
 }
 
-impl Found {
+impl GlobMatch {
     pub(super) fn last(&self) -> &str {
         self.path.last().map_or("/", String::as_str)
     }
@@ -42,12 +42,12 @@ impl Found {
 }
 
 /// Returns all nodes that match `path`, sorted by name.
-pub(super) fn find(image: &Image, path: &str, working_directory: &str) -> Vec<Found> {
-    let mut found = vec![Found { path: Vec::new(), node: Node::Root }];
+pub(super) fn find(image: &Image, path: &str, working_directory: &str) -> Vec<GlobMatch> {
+    let mut found = vec![GlobMatch { path: Vec::new(), node: Node::Root }];
     for component in absolute(path, working_directory) {
         let pattern = Pattern::parse(&component);
         let mut next = Vec::new();
-        for Found { path, node } in found {
+        for GlobMatch { path, node } in found {
             let names = match &pattern {
                 None => vec![component.clone()],
                 Some(pattern) => {
@@ -58,7 +58,7 @@ pub(super) fn find(image: &Image, path: &str, working_directory: &str) -> Vec<Fo
                 if let Some(child) = node.child(image, &name) {
                     let mut path = path.clone();
                     path.push(name);
-                    next.push(Found { path, node: child });
+                    next.push(GlobMatch { path, node: child });
                 }
             }
         }

@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use ottla_client::overview::Health;
-use ottla_client::{Cluster, http_get};
+use ottla_client::{Cluster, fetch_http};
 use ottla_config::describe::OPS_LISTENER;
 use ottla_config::node::fault_tolerance;
 use ottla_protocol::messages::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource};
@@ -31,7 +31,7 @@ pub(super) async fn of_all(cluster: &Cluster, known: &[(Health, String)]) -> Vec
     let of_one = |(id, results): (i32, Result<Vec<String>, String>)| match results {
         Ok(notices) => {
             let lines = notices.into_iter().map(|notice| format!("broker {id}: {notice}"));
-            lines.filter(|line| !known.iter().any(|(_, what)| what == line)).collect()
+            lines.filter(|line| !known.iter().any(|(_, problem)| problem == line)).collect()
         }
         Err(why) => vec![why],
     };
@@ -48,8 +48,9 @@ async fn of(cluster: &Cluster, id: i32, host: &str) -> Result<Vec<String>, Strin
     let Some(at) = reachable(reported, host).await else { return Ok(Vec::new()) };
     let failed =
         |why: String| format!("failed to get the health of broker {id} from its operations port {at}: {why}");
-    let (status, body) =
-        http_get(at, "/healthz?verbose", MAX_HEALTH_BYTES, REQUEST_TIMEOUT).await.map_err(failed)?;
+    let (status, body) = fetch_http(at, "/healthz?verbose", MAX_HEALTH_BYTES, REQUEST_TIMEOUT)
+        .await
+        .map_err(|error| failed(error.to_string()))?;
     // The health endpoint requires authentication. That is not a problem of the node.
     if status == 401 {
         return Ok(Vec::new());
@@ -85,7 +86,7 @@ async fn metrics(cluster: &Cluster, id: i32, host: &str) -> Result<String, Strin
     let at = reachable(reported, host)
         .await
         .ok_or("the broker's operations port is not reachable from this machine")?;
-    match http_get(at, "/metrics", MAX_METRICS_BYTES, REQUEST_TIMEOUT)
+    match fetch_http(at, "/metrics", MAX_METRICS_BYTES, REQUEST_TIMEOUT)
         .await
         .map_err(|why| format!("{at}: {why}"))?
     {
@@ -181,14 +182,14 @@ mod tests {
 
     #[test]
     fn connects_only_to_the_brokers_own_addresses() {
-        let asked = |results: &str, is_local| {
+        let requested = |results: &str, is_local| {
             let broker = ["10.0.0.7".parse().unwrap()];
             place(results.parse().unwrap(), &broker, |_| is_local).map(|at| at.to_string())
         };
-        assert_eq!(asked("0.0.0.0:8781", false).unwrap(), "10.0.0.7:8781");
-        assert_eq!(asked("10.0.0.7:8781", false).unwrap(), "10.0.0.7:8781");
-        assert_eq!(asked("127.0.0.1:8781", true).unwrap(), "127.0.0.1:8781");
-        assert_eq!(asked("127.0.0.1:8781", false), None, "the loopback address of another machine");
-        assert_eq!(asked("10.0.0.8:8781", true), None);
+        assert_eq!(requested("0.0.0.0:8781", false).unwrap(), "10.0.0.7:8781");
+        assert_eq!(requested("10.0.0.7:8781", false).unwrap(), "10.0.0.7:8781");
+        assert_eq!(requested("127.0.0.1:8781", true).unwrap(), "127.0.0.1:8781");
+        assert_eq!(requested("127.0.0.1:8781", false), None, "the loopback address of another machine");
+        assert_eq!(requested("10.0.0.8:8781", true), None);
     }
 }

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use ottla_client::{Cluster, ClusterError, TopicPartition};
 
-use crate::args::jopt::Found;
+use crate::args::jopt::ParsedOptions;
 use crate::consumer_groups::executed;
 use crate::runtime::{self, Out, Stop, Thrown, java};
 #[cfg(test)]
@@ -67,63 +67,65 @@ impl From<std::io::Error> for Failure {
 
 /// Kafka's TerseException: the message alone, on standard output.
 fn terse(message: impl std::fmt::Display) -> Failure {
-    Failure::Stop(Stop::said(message))
+    Failure::Stop(Stop::on_stdout(message))
 }
 
 fn reassign(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut parser = options::parser();
-    let found = parser.parse(args).map_err(|misuse| {
+    let opts = parser.parse(args).map_err(|misuse| {
         // Kafka's tool converts numbers only after it has started, so it reports an invalid one like a
         // runtime error.
         if misuse.is_conversion() {
-            Stop::said(format!("Error: {}", misuse.message()))
+            Stop::on_stdout(format!("Error: {}", misuse.message()))
         } else {
             Stop::error(misuse.message()).and_err(misuse.more())
         }
     })?;
-    options::check(&parser, &found, out)?;
-    let mut properties = runtime::properties(found.value("command-config"))?;
+    options::check(&parser, &opts, out)?;
+    let mut properties = runtime::properties(opts.value("command-config"))?;
     properties.set_default("client.id", "reassign-partitions-tool");
     let done = runtime::block_on(async {
-        let (server, controller) = (found.value("bootstrap-server"), found.value("bootstrap-controller"));
+        let (server, controller) = (opts.value("bootstrap-server"), opts.value("bootstrap-controller"));
         let cluster = runtime::open_either(server, controller, &properties).await;
         let cluster = cluster.map_err(|thrown| executed(thrown.calling("listPartitionReassignments")))?;
-        act(&cluster, &found, out).await
+        act(&cluster, &opts, out).await
     });
     done.map_err(|failure| match failure {
-        Failure::Thrown(thrown) => Stop::said(format!("Error: {}", thrown.message)).and_err(thrown.causes),
+        Failure::Thrown(thrown) => {
+            Stop::on_stdout(format!("Error: {}", thrown.message)).and_err(thrown.causes)
+        }
         Failure::Stop(stop) => stop,
     })
 }
 
-async fn act(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    if found.has("list") {
+async fn act(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
+    if opts.has("list") {
         writeln!(out, "{}", plan::listed(&server::ongoing(cluster).await?))?;
         return Ok(());
     }
-    if found.has("generate") {
-        return generate(cluster, found, out).await;
+    if opts.has("generate") {
+        return generate(cluster, opts, out).await;
     }
-    let path = found.value("reassignment-json-file").unwrap_or_default();
+    let path = opts.value("reassignment-json-file").unwrap_or_default();
     let spec = plan::reassignment(&json::read(path)?, path)?;
-    if found.has("verify") {
-        verify(cluster, found, &spec, out).await
-    } else if found.has("execute") {
-        execute(cluster, found, &spec, out).await
+    if opts.has("verify") {
+        verify(cluster, opts, &spec, out).await
+    } else if opts.has("execute") {
+        execute(cluster, opts, &spec, out).await
     } else {
-        cancel(cluster, found, &spec, out).await
+        cancel(cluster, opts, &spec, out).await
     }
 }
 
-async fn generate(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    let path = found.value("topics-to-move-json-file").unwrap_or_default();
-    let brokers = found.value("broker-list").unwrap_or_default();
+async fn generate(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
+    let path = opts.value("topics-to-move-json-file").unwrap_or_default();
+    let brokers = opts.value("broker-list").unwrap_or_default();
     let (brokers, topics) = plan::to_generate(&json::read(path)?, path, brokers)?;
     let current = server::replicas_of_topics(cluster, &topics.iter().map(String::as_str).collect()).await?;
     let dirs = server::dirs(cluster, &server::replicas(&current)).await?;
     let dirs: BTreeMap<Replica, String> =
         dirs.into_iter().filter_map(|(replica, dirs)| Some((replica, dirs.current?))).collect();
-    let proposed = server::propose(cluster, &current, &brokers, !found.has("disable-rack-aware"))?;
+    let proposed = server::propose(cluster, &current, &brokers, !opts.has("disable-rack-aware"))?;
     writeln!(out, "Current partition replica assignment\n{}\n", plan::to_json(&current, &dirs))?;
     let json = plan::to_json(&proposed, &BTreeMap::new());
     writeln!(out, "Proposed partition reassignment configuration\n{json}")?;
@@ -132,13 +134,13 @@ async fn generate(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(),
 
 async fn execute(
     cluster: &Cluster,
-    found: &Found,
+    opts: &ParsedOptions,
     spec: &ReassignmentSpec,
     out: &mut Out,
 ) -> Result<(), Failure> {
     let proposed = plan::executable(spec)?;
     let ongoing = server::ongoing(cluster).await?;
-    if !found.has("additional") && !ongoing.is_empty() {
+    if !opts.has("additional") && !ongoing.is_empty() {
         return Err(terse(EXISTING));
     }
     let known: BTreeSet<i32> = cluster.nodes().iter().map(|node| node.id).collect();
@@ -156,8 +158,8 @@ async fn execute(
         "Current partition replica assignment\n\n{}\n\nSave this to use as the --reassignment-json-file option during rollback",
         plan::to_json(&current, &dirs)
     )?;
-    let throttle = found.long("throttle").unwrap_or(-1);
-    let dir_throttle = found.long("replica-alter-log-dirs-throttle").unwrap_or(-1);
+    let throttle = opts.long("throttle").unwrap_or(-1);
+    let dir_throttle = opts.long("replica-alter-log-dirs-throttle").unwrap_or(-1);
     if throttle >= 0 || dir_throttle >= 0 {
         writeln!(out, "{VERIFY}")?;
     }
@@ -174,7 +176,7 @@ async fn execute(
         server::throttle_brokers(cluster, &brokers, &server::DIR_RATE, dir_throttle).await?;
         writeln!(out, "The replica-alter-dir throttle limit was set to {dir_throttle} B/s")?;
     }
-    let fixed = found.has("disallow-replication-factor-change");
+    let fixed = opts.has("disallow-replication-factor-change");
     let targets = proposed.iter().map(|(at, replicas)| (at.clone(), Some(replicas.clone()))).collect();
     let errors = server::alter(cluster, targets, !fixed).await?;
     if !errors.is_empty() {
@@ -190,7 +192,7 @@ async fn execute(
     if spec.dirs.is_empty() {
         return Ok(());
     }
-    move_dirs(cluster, found, spec.dirs.clone(), out).await
+    move_dirs(cluster, opts, spec.dirs.clone(), out).await
 }
 
 fn plural(count: usize) -> &'static str {
@@ -205,11 +207,11 @@ fn lines(errors: &BTreeMap<TopicPartition, String>) -> String {
 /// until `--timeout` expires.
 async fn move_dirs(
     cluster: &Cluster,
-    found: &Found,
+    opts: &ParsedOptions,
     mut pending: BTreeMap<Replica, String>,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let timeout = u64::try_from(found.long("timeout").unwrap_or(10_000)).unwrap_or(0);
+    let timeout = u64::try_from(opts.long("timeout").unwrap_or(10_000)).unwrap_or(0);
     let until = Instant::now() + Duration::from_millis(timeout);
     loop {
         for replica in server::alter_dirs(cluster, &pending).await? {
@@ -251,7 +253,7 @@ async fn dir_moves(
 
 async fn verify(
     cluster: &Cluster,
-    found: &Found,
+    opts: &ParsedOptions,
     spec: &ReassignmentSpec,
     out: &mut Out,
 ) -> Result<(), Failure> {
@@ -271,7 +273,7 @@ async fn verify(
     let status_lines = moves.iter().map(|(replica, of)| of.line(replica, &spec.dirs[replica]));
     writeln!(out, "{}", status_lines.collect::<Vec<_>>().join("\n"))?;
     let moving = moves.values().any(|of| matches!(of, DirMove::Active { .. }));
-    if ongoing.is_empty() && !moving && !found.has("preserve-throttles") {
+    if ongoing.is_empty() && !moving && !opts.has("preserve-throttles") {
         clear_throttles(cluster, spec, out).await?;
     }
     Ok(())
@@ -279,7 +281,7 @@ async fn verify(
 
 async fn cancel(
     cluster: &Cluster,
-    found: &Found,
+    opts: &ParsedOptions,
     spec: &ReassignmentSpec,
     out: &mut Out,
 ) -> Result<(), Failure> {
@@ -316,9 +318,9 @@ async fn cancel(
     if back.is_empty() {
         write!(out, "None of the specified partition moves are active.")?;
     } else {
-        move_dirs(cluster, found, back, out).await?;
+        move_dirs(cluster, opts, back, out).await?;
     }
-    if found.has("preserve-throttles") {
+    if opts.has("preserve-throttles") {
         return Ok(());
     }
     clear_throttles(cluster, spec, out).await

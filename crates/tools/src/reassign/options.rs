@@ -1,6 +1,6 @@
 //! The options of `kafka-reassign-partitions` and their validation for each action.
 
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::runtime::{Out, Stop};
 use crate::shared;
 
@@ -66,14 +66,14 @@ pub(crate) fn parser() -> Parser {
     Parser::of(&[shared::ADMIN_FILE, OPTIONS])
 }
 
-pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
-    p.help_or_version(found, ABOUT, out)?;
-    let given: Vec<&str> = ACTIONS.into_iter().filter(|action| found.has(action)).collect();
+pub(super) fn check(p: &Parser, opts: &ParsedOptions, out: &mut Out) -> Result<(), Stop> {
+    p.help_or_version(opts, ABOUT, out)?;
+    let given: Vec<&str> = ACTIONS.into_iter().filter(|action| opts.has(action)).collect();
     let [action] = given.as_slice() else {
         let actions: Vec<String> = ACTIONS.iter().map(|action| format!("--{action}")).collect();
         return Err(p.usage(format!("Command must include exactly one action: {}", actions.join(", "))));
     };
-    let (server, controller) = (found.has("bootstrap-server"), found.has("bootstrap-controller"));
+    let (server, controller) = (opts.has("bootstrap-server"), opts.has("bootstrap-controller"));
     if server && controller {
         return Err(p.usage("Please don't specify both --bootstrap-server and --bootstrap-controller"));
     }
@@ -106,8 +106,8 @@ pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop
         ),
         _ => (&[], &["bootstrap-server", "bootstrap-controller", "command-config"]),
     };
-    p.check_required(found, required)?;
-    for option in found.order() {
+    p.check_required(opts, required)?;
+    for option in opts.order() {
         if option != action && !required.contains(option) && !permitted.contains(option) {
             return Err(p.usage(format!("Option \"[{option}]\" can't be used with action \"[{action}]\"")));
         }

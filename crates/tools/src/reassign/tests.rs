@@ -30,7 +30,7 @@ fn reassignment_file_round_trips() {
         text,
         r#"{"version":1,"partitions":[{"topic":"t","partition":2,"replicas":[2,1],"log_dirs":["any","/data/\"1\""]},{"topic":"t","partition":10,"replicas":[1],"log_dirs":["any"]}]}"#
     );
-    let wanted = plan::reassignment(&text, "f.json").expect("what was written");
+    let wanted = plan::reassignment(&text, "f.json").expect("the written text parses");
     assert_eq!(wanted.dirs, dirs);
     assert_eq!(plan::executable(&wanted).expect("no duplicates"), assignment);
     assert_eq!(replica.to_string(), "t-2-1");

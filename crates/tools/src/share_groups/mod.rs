@@ -28,7 +28,7 @@ use ottla_protocol::messages::{
     ShareGroupDescribeRequest,
 };
 
-use crate::args::jopt::Found;
+use crate::args::jopt::ParsedOptions;
 use crate::consumer_groups::command::{self, Command};
 use crate::consumer_groups::{Failure, error_line, executed, java_order, server};
 use crate::runtime::{self, Out, Stop, Thrown};
@@ -54,21 +54,21 @@ const COMMAND: Command = Command {
 };
 
 fn share_groups(args: &[String], out: &mut Out) -> Result<(), Stop> {
-    let (parser, found) = COMMAND.read(args, out)?;
-    COMMAND.on_cluster(&parser, &found, async |cluster| act(cluster, &found, out).await)
+    let (parser, opts) = COMMAND.read(args, out)?;
+    COMMAND.on_cluster(&parser, &opts, async |cluster| act(cluster, &opts, out).await)
 }
 
-async fn act(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    if found.has("list") {
-        command::list(cluster, GROUP_TYPE, &STATES, found, out).await
-    } else if found.has("describe") {
-        describe(cluster, found, out).await
-    } else if found.has("delete") {
-        delete(cluster, found, out).await
-    } else if found.has("reset-offsets") {
-        reset::reset(cluster, found, out).await
+async fn act(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
+    if opts.has("list") {
+        command::list(cluster, GROUP_TYPE, &STATES, opts, out).await
+    } else if opts.has("describe") {
+        describe(cluster, opts, out).await
+    } else if opts.has("delete") {
+        delete(cluster, opts, out).await
+    } else if opts.has("reset-offsets") {
+        reset::reset(cluster, opts, out).await
     } else {
-        delete_offsets(cluster, found, out).await
+        delete_offsets(cluster, opts, out).await
     }
 }
 
@@ -132,20 +132,20 @@ pub(crate) async fn starts(
     Ok(offsets.filter_map(|(at, offset)| offset.map(|it| (at, (it.start, it.leader_epoch)))).collect())
 }
 
-async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
+async fn describe(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
     let mut groups = Vec::new();
-    let names: BTreeSet<String> = command::names(cluster, GROUP_TYPE, found).await?.into_iter().collect();
+    let names: BTreeSet<String> = command::names(cluster, GROUP_TYPE, opts).await?.into_iter().collect();
     for name in names {
         groups.push(described(cluster, &name).await.map_err(executed)?);
     }
-    let verbose = found.has("verbose");
+    let verbose = opts.has("verbose");
     for Group { described: group, coordinator } in &groups {
         let (name, state) = (&group.group_id, group.group_state.as_str());
-        if found.has("members") {
+        if opts.has("members") {
             if may_show(name, state, group.members.len(), out)? {
                 write!(out, "{}", layout::members(group, verbose))?;
             }
-        } else if found.has("state") {
+        } else if opts.has("state") {
             may_show(name, state, 1, out)?;
             write!(out, "{}", layout::state(group, coordinator, verbose))?;
         } else {
@@ -200,11 +200,11 @@ async fn offsets(cluster: &Cluster, name: &str) -> Result<BTreeMap<TopicPartitio
     Ok(offsets)
 }
 
-async fn delete(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
+async fn delete(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
     let existing = command::listed(cluster, GROUP_TYPE, &[]).await?;
-    let requested: Vec<String> = match found.has("all-groups") {
+    let requested: Vec<String> = match opts.has("all-groups") {
         true => existing.iter().map(|group| group.group_id.clone()).collect(),
-        false => found.values("group").into_iter().map(str::to_owned).collect(),
+        false => opts.values("group").into_iter().map(str::to_owned).collect(),
     };
     let mut results: BTreeMap<String, Result<(), Thrown>> = BTreeMap::new();
     for name in requested {
@@ -260,9 +260,9 @@ pub(crate) async fn alter(
     Err(Thrown { message, ..first.clone() })
 }
 
-async fn delete_offsets(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    let name = found.value("group").unwrap_or_default();
-    let topics: BTreeSet<&str> = found.values("topic").into_iter().collect();
+async fn delete_offsets(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
+    let name = opts.value("group").unwrap_or_default();
+    let topics: BTreeSet<&str> = opts.values("topic").into_iter().collect();
     let topic = |name: &&str| DeleteShareGroupOffsetsRequestTopic { topic_name: (*name).to_owned() };
     let request = DeleteShareGroupOffsetsRequest {
         group_id: name.to_owned(),

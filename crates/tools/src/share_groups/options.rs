@@ -1,7 +1,7 @@
 //! The options of `kafka-share-groups`, as of Apache Kafka 4.4, and their validation.
 
 use crate::args;
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::command;
 use crate::runtime::{Out, Stop};
 use crate::shared;
@@ -60,10 +60,10 @@ pub(crate) fn parser() -> Parser {
     ])
 }
 
-pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
-    command::check_first(p, found, ABOUT, &command::VIEWS, out)?;
+pub(super) fn check(p: &Parser, opts: &ParsedOptions, out: &mut Out) -> Result<(), Stop> {
+    command::check_first(p, opts, ABOUT, &command::VIEWS, out)?;
     let reject_if = |wrong: bool, message: &str| if wrong { Err(p.usage(message)) } else { Ok(()) };
-    let has = |name: &str| found.has(name);
+    let has = |name: &str| opts.has(name);
     let scoped = has("group") || has("all-groups");
     if has("delete") {
         reject_if(!scoped, "Option [delete] takes the options [group] or [all-groups].")?;
@@ -81,23 +81,23 @@ pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop
         "Option [delete-offsets] takes the following options: [group], [topic]",
     )?;
     if has("reset-offsets") {
-        command::check_dry_or_real(p, found, false)?;
+        command::check_dry_or_real(p, opts, false)?;
         reject_if(!has("group"), "Option [reset-offsets] takes the option: [group]")?;
         reject_if(
             !SCOPES.iter().any(|scope| has(scope)),
             "Option [reset-offsets] takes one of these options: [all-topics], [from-file], [topic]",
         )?;
-        command::check_scenarios(p, found, &SCOPES)?;
+        command::check_scenarios(p, opts, &SCOPES)?;
         reject_if(
             !SCENARIOS.iter().any(|scenario| has(scenario)),
             "Option [reset-offsets] takes one of these options: [from-file], [to-current], [to-datetime], \
              [to-earliest], [to-latest], [to-offset]",
         )?;
-        command::check_scenarios(p, found, &SCENARIOS)?;
+        command::check_scenarios(p, opts, &SCENARIOS)?;
     }
-    p.check_invalid(found, "group", &["all-groups"])?;
-    p.check_invalid(found, "group", &["list"])?;
-    p.check_invalid(found, "topic", &["list", "describe", "delete"])?;
+    p.check_invalid(opts, "group", &["all-groups"])?;
+    p.check_invalid(opts, "group", &["list"])?;
+    p.check_invalid(opts, "topic", &["list", "describe", "delete"])?;
     reject_if(
         ACTIONS.iter().filter(|action| has(action)).count() != 1,
         "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets.",

@@ -6,31 +6,31 @@ use ottla_client::{Cluster, OffsetSpec, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 
 use super::{alter, described, offsets, starts};
-use crate::args::jopt::Found;
+use crate::args::jopt::ParsedOptions;
 use crate::consumer_groups::plan::{self, Offsets};
 use crate::consumer_groups::reset::{at_time, check, current, file, named, within};
 use crate::consumer_groups::{Failure, error_line, executed, layout, server};
 use crate::runtime::{Out, Stop};
 
-pub(super) async fn reset(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    let name = found.value("group").unwrap_or_default();
+pub(super) async fn reset(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
+    let name = opts.value("group").unwrap_or_default();
     inactive(cluster, name).await?;
-    let partitions = if found.has("topic") {
-        named(cluster, &found.values("topic")).await?
+    let partitions = if opts.has("topic") {
+        named(cluster, &opts.values("topic")).await?
     } else {
         offsets(cluster, name).await?.into_keys().collect()
     };
     check(cluster, &partitions).await?;
-    let Some(targets) = targets(cluster, found, name, &partitions, out).await? else {
+    let Some(targets) = targets(cluster, opts, name, &partitions, out).await? else {
         writeln!(out, "{}\n", error_line(&format!("No reset plan for group {name} found.")))?;
         return Err(Stop::quiet(1).into());
     };
-    if found.has("execute") {
+    if opts.has("execute") {
         alter(cluster, name, &targets).await?;
     }
     let mut done = vec![(name.to_owned(), plan::java_order(targets.into_iter().collect()))];
     done.retain(|(_, targets)| !targets.is_empty());
-    match found.has("export") {
+    match opts.has("export") {
         true => writeln!(out, "{}", plan::to_csv(&done, false))?,
         false => write!(out, "{}", layout::resets(&done))?,
     }
@@ -53,23 +53,23 @@ async fn inactive(cluster: &Cluster, name: &str) -> Result<(), Failure> {
 /// Computes the new start offsets. Returns `None` if the plan file has no line for the group.
 async fn targets(
     cluster: &Cluster,
-    found: &Found,
+    opts: &ParsedOptions,
     name: &str,
     partitions: &[TopicPartition],
     out: &mut Out,
 ) -> Result<Option<Offsets>, Failure> {
-    let targets = if let Some(offset) = found.long("to-offset") {
+    let targets = if let Some(offset) = opts.long("to-offset") {
         let requested: Offsets = partitions.iter().map(|at| (at.clone(), offset)).collect();
         within(cluster, &requested).await?
-    } else if let Some(path) = found.value("from-file") {
+    } else if let Some(path) = opts.value("from-file") {
         let Some(requested) = plan::from_csv(&file(path)?, &[name])?.remove(name) else { return Ok(None) };
         within(cluster, &requested).await?
-    } else if let Some(text) = found.value("to-datetime") {
+    } else if let Some(text) = opts.value("to-datetime") {
         at_time(cluster, partitions, plan::date_time(text)?, out).await?
-    } else if found.has("to-current") {
+    } else if opts.has("to-current") {
         current(cluster, partitions, &starts(cluster, name).await?).await?
     } else {
-        let end = if found.has("to-earliest") { OffsetSpec::Earliest } else { OffsetSpec::Latest };
+        let end = if opts.has("to-earliest") { OffsetSpec::Earliest } else { OffsetSpec::Latest };
         server::offsets(cluster, partitions, end).await?
     };
     Ok(Some(targets))

@@ -10,12 +10,12 @@ use ottla_protocol::messages::share_group_describe_response::{
 
 use super::layout::{self, Offset};
 use super::share_groups;
-use crate::consumer_groups::command::refused;
+use crate::consumer_groups::command::usage_error;
 use crate::runtime::{Out, Reason, Thrown};
 
 #[test]
 fn usage_errors_match_kafka() {
-    for (line, said) in [
+    for (line, message) in [
         (
             "--list --describe --all-groups",
             "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets.",
@@ -60,7 +60,7 @@ fn usage_errors_match_kafka() {
         ),
         ("--list --members", "Option(s) [members] are unavailable given other options on the command line"),
     ] {
-        assert_eq!(refused(share_groups, line), said, "{line}");
+        assert_eq!(usage_error(share_groups, line), message, "{line}");
     }
     assert!(layout::states("stable,wrong", &super::STATES).is_err());
     assert_eq!(layout::states("EMPTY", &super::STATES).expect("known"), ["Empty"]);

@@ -33,7 +33,7 @@ pub enum Voters {
     /// (`--initial-controllers` or `--standalone`).
     First(Vec<(i32, String, u16, Uuid)>),
     /// A dynamic quorum whose initial voters are formatted on other nodes (`--no-initial-controllers`).
-    Elsewhere,
+    Discovered,
 }
 
 /// The input of [`format()`].
@@ -122,7 +122,7 @@ pub fn format(plan: &FormatPlan) -> Result<Vec<Formatted>, FormatError> {
                 Some(own) => ("dynamic metadata voter directory", own.3),
                 None => ("dynamic metadata directory", uuid_text::random()),
             },
-            Voters::Elsewhere => ("metadata directory", uuid_text::random()),
+            Voters::Discovered => ("metadata directory", uuid_text::random()),
         };
         let failed = |error: &dyn std::fmt::Display| FormatError(format!("{}: {error}", dir.display()));
         ottla_quorum::format::write_bootstrap(&disk, dir, &records, now_ms).map_err(|e| failed(&e))?;
@@ -150,14 +150,14 @@ fn voter_set(listener: &str, voters: &[(i32, String, u16, Uuid)]) -> VoterSet {
     }))
 }
 
-fn cannot(dir: &Path, what: &str, error: &std::io::Error) -> FormatError {
+fn cannot(dir: &Path, action: &str, error: &std::io::Error) -> FormatError {
     let user = rustix::process::geteuid().as_raw();
     let user_note = if error.kind() == std::io::ErrorKind::PermissionDenied {
         format!(" (running as user id {user})")
     } else {
         String::new()
     };
-    FormatError(format!("cannot {what} {}: {error}{user_note}", dir.display()))
+    FormatError(format!("cannot {action} {}: {error}{user_note}", dir.display()))
 }
 
 /// Returns Kafka's error plus a summary of the directory's contents, so that the user does not delete data by
@@ -198,9 +198,9 @@ fn contents(dir: &Path) -> (usize, u64) {
 
 /// Checks that a directory skipped by `--ignore-formatted` belongs to this cluster and node.
 fn check_same(plan: &FormatPlan, dir: &Path, found: &MetaProperties) -> Result<(), FormatError> {
-    let other = |what: &str, theirs: &str, ours: &str| {
+    let other = |field: &str, theirs: &str, ours: &str| {
         Err(FormatError(format!(
-            "Invalid {what} in: {}/meta.properties. Expected {ours}, but read {theirs}",
+            "Invalid {field} in: {}/meta.properties. Expected {ours}, but read {theirs}",
             dir.display()
         )))
     };
@@ -329,7 +329,7 @@ fn voters(config: &NodeConfig, options: &arguments::Format) -> Result<Voters, St
         return Ok(Voters::Static);
     }
     if options.no_initial_controllers {
-        return Ok(Voters::Elsewhere);
+        return Ok(Voters::Discovered);
     }
     if let Some(list) = &options.initial_controllers {
         return list
@@ -351,7 +351,7 @@ fn voters(config: &NodeConfig, options: &arguments::Format) -> Result<Voters, St
     if config.roles.controller {
         return Err("Because controller.quorum.voters is not set on this controller, you must specify one of the following: --standalone, --initial-controllers, or --no-initial-controllers.\n    next: for a first or only node: bin/kafka-storage.sh format --standalone -t ID -c FILE".into());
     }
-    Ok(Voters::Elsewhere)
+    Ok(Voters::Discovered)
 }
 
 /// `id@host:port:directory`.
@@ -370,10 +370,10 @@ fn initial_controller(text: &str) -> Result<(i32, String, u16, Uuid), String> {
 }
 
 fn bootstrap(options: &arguments::Format, voters: &Voters, config: &NodeConfig) -> Result<Bootstrap, String> {
-    let offer = features::Offer::of(config.settings().boolean("unstable.feature.versions.enable"));
+    let feature_set = features::FeatureSet::of(config.settings().boolean("unstable.feature.versions.enable"));
     let version = match options.release_version.as_deref() {
-        None => offer.newest(),
-        name => feature_flags::release(name, offer == features::Offer::Unstable)?,
+        None => feature_set.newest(),
+        name => feature_flags::release(name, feature_set == features::FeatureSet::Unstable)?,
     };
     let mut levels: BTreeMap<String, i16> = features::defaults(version);
     for text in &options.feature {
@@ -406,7 +406,7 @@ fn bootstrap(options: &arguments::Format, voters: &Voters, config: &NodeConfig) 
 
 fn check_kraft_version(level: i16, voters: &Voters) -> Result<(), String> {
     match (level, voters) {
-        (0, Voters::Static) | (1, Voters::First(_) | Voters::Elsewhere) => Ok(()),
+        (0, Voters::Static) | (1, Voters::First(_) | Voters::Discovered) => Ok(()),
         (0, _) => Err("Cannot set kraft.version to 0 if controller.quorum.voters is empty and one of the flags --standalone, --initial-controllers, or --no-initial-controllers is used. For dynamic controllers support, try removing the --feature flag for kraft.version.".into()),
         (1, _) => Err("Cannot set kraft.version to 1 unless controller.quorum.voters is empty and one of the flags --standalone, --initial-controllers, or --no-initial-controllers is used. For dynamic controllers support, try using one of --standalone, --initial-controllers, or --no-initial-controllers and removing controller.quorum.voters.".into()),
         (level, _) => Err(format!("No feature:kraft.version with feature level {level}")),

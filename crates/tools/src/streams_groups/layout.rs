@@ -41,9 +41,9 @@ fn or_missing(value: Option<impl ToString>) -> String {
 pub(super) fn read_by_tasks(group: &DescribedGroup) -> Result<BTreeSet<TopicPartition>, Thrown> {
     let mut partitions = BTreeSet::new();
     for member in &group.members {
-        let read = streams::read_by(group.topology.as_ref(), &member.assignment.active_tasks);
-        partitions.extend(read.map_err(|id| {
-            Thrown::illegal_argument(format!("Subtopology {id} not found in group description!"))
+        let read = streams::source_partitions(group.topology.as_ref(), &member.assignment.active_tasks);
+        partitions.extend(read.map_err(|error| {
+            Thrown::illegal_argument(format!("Subtopology {} not found in group description!", error.id))
         })?);
     }
     Ok(partitions)

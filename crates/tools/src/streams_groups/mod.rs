@@ -24,7 +24,7 @@ use ottla_protocol::messages::streams_group_describe_response::{
 };
 use ottla_protocol::messages::{DeleteTopicsRequest, StreamsGroupDescribeRequest};
 
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::command::{self, Command};
 use crate::consumer_groups::{self, Failure, error_line, executed, rethrown, server};
 use crate::runtime::{self, Out, Stop, Thrown};
@@ -55,23 +55,23 @@ const COMMAND: Command = Command {
 };
 
 fn streams_groups(args: &[String], out: &mut Out) -> Result<(), Stop> {
-    let (parser, found) = COMMAND.read(args, out)?;
-    COMMAND.on_cluster(&parser, &found, async |cluster| act(cluster, &parser, &found, out).await)
+    let (parser, opts) = COMMAND.read(args, out)?;
+    COMMAND.on_cluster(&parser, &opts, async |cluster| act(cluster, &parser, &opts, out).await)
 }
 
-async fn act(cluster: &Cluster, p: &Parser, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    if found.has("list") {
-        command::list(cluster, GROUP_TYPE, &STATES, found, out).await
-    } else if found.has("topology") {
-        topology::describe(cluster, found, out).await
-    } else if found.has("describe") {
-        describe(cluster, found, out).await
-    } else if found.has("reset-offsets") {
-        reset::reset(cluster, p, found, out).await
-    } else if found.has("delete") {
-        delete(cluster, found, out).await
+async fn act(cluster: &Cluster, p: &Parser, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
+    if opts.has("list") {
+        command::list(cluster, GROUP_TYPE, &STATES, opts, out).await
+    } else if opts.has("topology") {
+        topology::describe(cluster, opts, out).await
+    } else if opts.has("describe") {
+        describe(cluster, opts, out).await
+    } else if opts.has("reset-offsets") {
+        reset::reset(cluster, p, opts, out).await
+    } else if opts.has("delete") {
+        delete(cluster, opts, out).await
     } else {
-        delete_offsets(cluster, found, out).await
+        delete_offsets(cluster, opts, out).await
     }
 }
 
@@ -107,7 +107,7 @@ async fn described_with(
 pub(crate) async fn as_consumers(cluster: &Cluster, name: &str) -> Option<server::Group> {
     let (group, coordinator) = described(cluster, name).await.ok()?;
     let read = |tasks: &Assignment| {
-        let read = streams::read_by(group.topology.as_ref(), &tasks.active_tasks);
+        let read = streams::source_partitions(group.topology.as_ref(), &tasks.active_tasks);
         read.unwrap_or_default().into_iter().collect()
     };
     let member = |member: &Member| server::Member {
@@ -137,16 +137,16 @@ fn subtopologies(group: &DescribedGroup) -> &[Subtopology] {
     group.topology.as_ref().and_then(|topology| topology.subtopologies.as_deref()).unwrap_or_default()
 }
 
-async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    let verbose = found.has("verbose");
-    for name in command::names(cluster, GROUP_TYPE, found).await? {
+async fn describe(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
+    let verbose = opts.has("verbose");
+    for name in command::names(cluster, GROUP_TYPE, opts).await? {
         let (group, coordinator) = described(cluster, &name).await.map_err(executed)?;
-        if found.has("state") {
+        if opts.has("state") {
             notice(&group, out)?;
             write!(out, "{}", layout::state(&group, &coordinator, verbose))?;
             continue;
         }
-        let lags = match found.has("members") {
+        let lags = match opts.has("members") {
             true => BTreeMap::new(),
             false => lags(cluster, &group).await?,
         };
@@ -154,7 +154,7 @@ async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(),
             continue;
         }
         notice(&group, out)?;
-        match found.has("members") {
+        match opts.has("members") {
             true => write!(out, "{}", layout::members(&group, verbose))?,
             false => write!(out, "{}", layout::offsets(&name, &lags, verbose))?,
         }
@@ -265,14 +265,14 @@ async fn delete_topics(cluster: &Cluster, topics: &[String]) -> Result<Vec<(Stri
     Ok(failed.collect())
 }
 
-async fn delete(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
+async fn delete(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
     let existing = command::listed(cluster, GROUP_TYPE, &[]).await.map_err(rethrown)?;
-    let requested = command::names(cluster, GROUP_TYPE, found).await?;
+    let requested = command::names(cluster, GROUP_TYPE, opts).await?;
     let (mut results, mut topics) = (BTreeMap::new(), BTreeMap::new());
     for name in requested {
         let listed = existing.iter().find(|group| group.group_id == name);
         let may = shared::may_delete("Streams", &name, listed.map(|group| &*group.group_state));
-        if may.is_ok() && found.has("delete-all-internal-topics") {
+        if may.is_ok() && opts.has("delete-all-internal-topics") {
             let internal = internal_topics(cluster, &name, out).await?;
             if !internal.is_empty() {
                 topics.insert(name.clone(), internal);
@@ -308,11 +308,11 @@ async fn delete(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), F
     ended
 }
 
-async fn delete_offsets(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    let name = found.value("group").unwrap_or_default();
-    if found.has("all-input-topics") {
+async fn delete_offsets(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
+    let name = opts.value("group").unwrap_or_default();
+    if opts.has("all-input-topics") {
         let partitions = committed_inputs(cluster, name).await?.into_keys().collect();
         return consumer_groups::delete::of_partitions(cluster, name, partitions, out).await;
     }
-    consumer_groups::delete::of_topics(cluster, name, &found.values("input-topic"), out).await
+    consumer_groups::delete::of_topics(cluster, name, &opts.values("input-topic"), out).await
 }

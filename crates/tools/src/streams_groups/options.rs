@@ -1,7 +1,7 @@
 //! The options of `kafka-streams-groups`, as of Apache Kafka 4.4, and their validation.
 
 use crate::args;
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::command;
 pub(super) use crate::consumer_groups::options::SCENARIOS;
 use crate::runtime::{Out, Stop};
@@ -79,10 +79,10 @@ pub(crate) fn parser() -> Parser {
     ])
 }
 
-pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
-    command::check_first(p, found, ABOUT, &VIEWS, out)?;
+pub(super) fn check(p: &Parser, opts: &ParsedOptions, out: &mut Out) -> Result<(), Stop> {
+    command::check_first(p, opts, ABOUT, &VIEWS, out)?;
     let reject_if = |wrong: bool, message: &str| if wrong { Err(p.usage(message)) } else { Ok(()) };
-    let has = |name: &str| found.has(name);
+    let has = |name: &str| opts.has(name);
     let scoped = has("group") || has("all-groups");
     if has("delete") {
         reject_if(!scoped, "Option [delete] takes one of these options: [all-groups], [group]")?;
@@ -96,7 +96,7 @@ pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop
             !(has("input-topic") || has("all-input-topics")) || !has("group"),
             "Option [delete-offsets] takes the [group] and one of these options: [all-input-topics], [input-topic]",
         )?;
-        let groups = found.values("group");
+        let groups = opts.values("group");
         reject_if(
             groups.len() > 1,
             &format!(
@@ -106,9 +106,9 @@ pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop
         )?;
     }
     if has("reset-offsets") {
-        command::check_dry_or_real(p, found, false)?;
+        command::check_dry_or_real(p, opts, false)?;
         reject_if(!scoped, "Option [reset-offsets] takes one of these options: [all-groups], [group]")?;
-        command::check_scenarios(p, found, &SCENARIOS)?;
+        command::check_scenarios(p, opts, &SCENARIOS)?;
     }
     if has("delete-all-internal-topics") {
         reject_if(
@@ -129,10 +129,10 @@ pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop
         (has("dry-run") || has("execute")) && !has("reset-offsets"),
         "Only Option [reset-offsets] accepts [execute] or [dry-run]",
     )?;
-    p.check_invalid(found, "list", &["members", "offsets", "topology"])?;
-    p.check_invalid(found, "group", &["all-groups"])?;
-    p.check_invalid(found, "group", &["list"])?;
-    p.check_invalid(found, "input-topic", &["list", "describe", "delete"])?;
+    p.check_invalid(opts, "list", &["members", "offsets", "topology"])?;
+    p.check_invalid(opts, "group", &["all-groups"])?;
+    p.check_invalid(opts, "group", &["list"])?;
+    p.check_invalid(opts, "input-topic", &["list", "describe", "delete"])?;
     reject_if(
         ACTIONS.iter().filter(|action| has(action)).count() != 1,
         "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, or --delete-offsets.",

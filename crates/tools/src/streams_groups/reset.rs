@@ -7,7 +7,7 @@ use ottla_client::{Cluster, OffsetSpec, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 
 use super::{GROUP_TYPE, committed, committed_inputs, delete_topics, described, internal_topics, options};
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::command;
 use crate::consumer_groups::plan::{self, Offsets};
 use crate::consumer_groups::{self as groups, Failure, error_line, rethrown, server};
@@ -16,12 +16,12 @@ use crate::runtime::{self, Out, Stop, Thrown, java};
 pub(super) async fn reset(
     cluster: &Cluster,
     p: &Parser,
-    found: &Found,
+    opts: &ParsedOptions,
     out: &mut Out,
 ) -> Result<(), Failure> {
     let mut done: BTreeMap<String, Vec<(TopicPartition, i64)>> = BTreeMap::new();
     let mut has_failed = false;
-    for name in command::names(cluster, GROUP_TYPE, found).await? {
+    for name in command::names(cluster, GROUP_TYPE, opts).await? {
         let group = match described(cluster, &name).await {
             Ok((group, _)) => Some(group),
             Err(thrown) if thrown.class == exception::class(ErrorCode::GroupIdNotFound) => None,
@@ -37,20 +37,20 @@ pub(super) async fn reset(
             done.insert(name, Vec::new());
             continue;
         }
-        let partitions = partitions(cluster, p, found, &name, out).await?;
-        let targets = targets(cluster, p, found, &name, &partitions, out).await?;
-        if found.has("execute") {
+        let partitions = partitions(cluster, p, opts, &name, out).await?;
+        let targets = targets(cluster, p, opts, &name, &partitions, out).await?;
+        if opts.has("execute") {
             if !targets.is_empty() {
                 groups::reset::commit(cluster, &name, &targets, Default::default()).await?;
             }
             // A group that does not exist has no internal topics, so delete nothing for it.
-            has_failed |= group.is_some() && !delete_internal(cluster, found, &name, out).await?;
+            has_failed |= group.is_some() && !delete_internal(cluster, opts, &name, out).await?;
         }
         done.insert(name, plan::java_order(targets.into_iter().collect()));
     }
     let done = java::hash_order(done.into_iter().collect(), |(group, _)| group);
-    if found.has("export") {
-        writeln!(out, "{}", plan::to_csv(&done, found.values("group").len() != 1))?;
+    if opts.has("export") {
+        writeln!(out, "{}", plan::to_csv(&done, opts.values("group").len() != 1))?;
     } else {
         write!(out, "{}", super::layout::resets(&done))?;
     }
@@ -61,15 +61,15 @@ pub(super) async fn reset(
 async fn partitions(
     cluster: &Cluster,
     p: &Parser,
-    found: &Found,
+    opts: &ParsedOptions,
     name: &str,
     out: &mut Out,
 ) -> Result<Vec<TopicPartition>, Failure> {
-    if found.has("all-input-topics") {
+    if opts.has("all-input-topics") {
         return Ok(committed_inputs(cluster, name).await?.into_keys().collect());
     }
-    if found.has("input-topic") {
-        let partitions = groups::reset::named(cluster, &found.values("input-topic")).await?;
+    if opts.has("input-topic") {
+        let partitions = groups::reset::named(cluster, &opts.values("input-topic")).await?;
         groups::reset::check(cluster, &partitions).await?;
         let own = server::committed(cluster, name).await.map_err(rethrown)?;
         if partitions.iter().all(|at| own.contains_key(at)) {
@@ -79,7 +79,7 @@ async fn partitions(
         writeln!(out, "{}", error_line(&line))?;
         return Ok(Vec::new());
     }
-    if !found.has("from-file") {
+    if !opts.has("from-file") {
         return Err(p
             .usage("One of the reset scopes should be defined: --all-input-topics, --input-topic.")
             .into());
@@ -90,7 +90,7 @@ async fn partitions(
 async fn targets(
     cluster: &Cluster,
     p: &Parser,
-    found: &Found,
+    opts: &ParsedOptions,
     name: &str,
     partitions: &[TopicPartition],
     out: &mut Out,
@@ -99,12 +99,12 @@ async fn targets(
         let (group, _) = described(cluster, name).await.map_err(rethrown)?;
         committed(cluster, &group).await
     };
-    let requested = if let Some(offset) = found.long("to-offset") {
+    let requested = if let Some(offset) = opts.long("to-offset") {
         partitions.iter().map(|at| (at.clone(), offset)).collect()
-    } else if let Some(by) = found.long("shift-by") {
+    } else if let Some(by) = opts.long("shift-by") {
         plan::shifted(partitions, &own().await?, by)?
-    } else if let Some(path) = found.value("from-file") {
-        let mut plan = plan::from_csv(&groups::reset::file(path)?, &found.values("group"))?;
+    } else if let Some(path) = opts.value("from-file") {
+        let mut plan = plan::from_csv(&groups::reset::file(path)?, &opts.values("group"))?;
         match plan.remove(name) {
             Some(requested) => requested,
             None => {
@@ -112,16 +112,16 @@ async fn targets(
                 Offsets::new()
             }
         }
-    } else if found.has("to-earliest") {
+    } else if opts.has("to-earliest") {
         return Ok(server::offsets(cluster, partitions, OffsetSpec::Earliest).await?);
-    } else if found.has("to-latest") {
+    } else if opts.has("to-latest") {
         return Ok(server::offsets(cluster, partitions, OffsetSpec::Latest).await?);
-    } else if let Some(text) = found.value("to-datetime") {
+    } else if let Some(text) = opts.value("to-datetime") {
         return groups::reset::at_time(cluster, partitions, plan::date_time(text)?, out).await;
-    } else if let Some(text) = found.value("by-duration") {
+    } else if let Some(text) = opts.value("by-duration") {
         let then = groups::reset::now_ms().saturating_sub(plan::duration_ms(text)?);
         return groups::reset::at_time(cluster, partitions, then, out).await;
-    } else if found.has("to-current") {
+    } else if opts.has("to-current") {
         return Ok(groups::reset::current(cluster, partitions, &own().await?).await?);
     } else {
         let scenarios: Vec<String> = options::SCENARIOS.iter().map(|name| format!("[{name}]")).collect();
@@ -137,14 +137,14 @@ async fn targets(
 /// Deletes the selected internal topics and returns whether that succeeded.
 async fn delete_internal(
     cluster: &Cluster,
-    found: &Found,
+    opts: &ParsedOptions,
     name: &str,
     out: &mut Out,
 ) -> Result<bool, Failure> {
-    let topics = if found.has("delete-all-internal-topics") {
+    let topics = if opts.has("delete-all-internal-topics") {
         internal_topics(cluster, name, out).await?
     } else {
-        found.values("delete-internal-topic").into_iter().map(str::to_owned).collect()
+        opts.values("delete-internal-topic").into_iter().map(str::to_owned).collect()
     };
     if topics.is_empty() {
         return Ok(true);

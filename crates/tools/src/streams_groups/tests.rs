@@ -11,12 +11,12 @@ use ottla_protocol::messages::streams_group_describe_response::{
 
 use super::layout::{self, PartitionLag};
 use super::{streams_groups, topology};
-use crate::consumer_groups::command::refused;
+use crate::consumer_groups::command::usage_error;
 use crate::runtime::{Reason, Thrown};
 
 #[test]
 fn usage_errors_match_kafka() {
-    for (line, said) in [
+    for (line, message) in [
         (
             "--group g",
             "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, or --delete-offsets.",
@@ -51,7 +51,7 @@ fn usage_errors_match_kafka() {
         ),
         ("--list --verbose", "Option(s) [verbose] are unavailable given other options on the command line"),
     ] {
-        assert_eq!(refused(streams_groups, line), said, "{line}");
+        assert_eq!(usage_error(streams_groups, line), message, "{line}");
     }
 }
 
@@ -180,7 +180,7 @@ fn a_topology_is_shown_as_kafka_streams_prints_it() {
         [(0, "NOT_REQUESTED"), (1, "is stored for streams group 'g'"), (2, "failed to fetch")]
     {
         let without = DescribedGroup { topology_description_status: status, ..group() };
-        assert!(topology::shown(&without).is_err_and(|said| said.contains(why)), "{status}");
+        assert!(topology::shown(&without).is_err_and(|message| message.contains(why)), "{status}");
     }
 }
 

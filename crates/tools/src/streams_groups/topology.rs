@@ -9,7 +9,7 @@ use ottla_protocol::messages::streams_group_describe_response::{
 };
 
 use super::{GROUP_TYPE, described_with};
-use crate::args::jopt::Found;
+use crate::args::jopt::ParsedOptions;
 use crate::consumer_groups::{Failure, command, error_line, executed};
 use crate::runtime::{Out, Stop};
 
@@ -21,9 +21,9 @@ const ERROR: i8 = 2;
 const SOURCE: i8 = 1;
 const SINK: i8 = 3;
 
-pub(super) async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
+pub(super) async fn describe(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
     let mut has_failed = false;
-    for name in command::names(cluster, GROUP_TYPE, found).await? {
+    for name in command::names(cluster, GROUP_TYPE, opts).await? {
         let (group, _) = described_with(cluster, &name, true).await.map_err(executed)?;
         let shown = shown(&group);
         has_failed |= shown.is_err();

@@ -14,34 +14,34 @@ use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
 use ottla_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 
 use super::{Failure, must_exist, named, written};
-use crate::args::jopt::Found;
+use crate::args::jopt::ParsedOptions;
 use crate::runtime::{Out, Thrown, java};
 
 /// The timeout of controller requests.
 const TIMEOUT_MS: i32 = 30_000;
 
-pub(super) async fn create(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    let name = found.value("topic").unwrap_or_default();
-    let assignment = assignment(found)?;
-    let configs = configs(&found.values("config"))?;
+pub(super) async fn create(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
+    let name = opts.value("topic").unwrap_or_default();
+    let assignment = assignment(opts)?;
+    let configs = configs(&opts.values("config"))?;
     if name.contains(['.', '_']) {
         written(writeln!(
             out,
             "WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could collide. To avoid issues it is best to use either, but not both."
         ))?;
     }
-    let factor = found.integer("replication-factor");
+    let factor = opts.integer("replication-factor");
     if factor.is_some_and(|factor| !(1..=i32::from(i16::MAX)).contains(&factor)) {
         let message = format!("The replication factor must be between 1 and {} inclusive", i16::MAX);
         return Err(Thrown::illegal_argument(message).into());
     }
-    if found.integer("partitions").is_some_and(|partitions| partitions < 1) {
+    if opts.integer("partitions").is_some_and(|partitions| partitions < 1) {
         return Err(Thrown::illegal_argument("The partitions must be greater than 0").into());
     }
     let request = CreateTopicsRequest {
         topics: vec![CreatableTopic {
             name: name.to_owned(),
-            num_partitions: found.integer("partitions").unwrap_or(-1),
+            num_partitions: opts.integer("partitions").unwrap_or(-1),
             replication_factor: factor.and_then(|factor| factor.try_into().ok()).unwrap_or(-1),
             assignments: (0..)
                 .zip(assignment)
@@ -57,7 +57,7 @@ pub(super) async fn create(cluster: &Cluster, found: &Found, out: &mut Out) -> R
     };
     let response = cluster.controller(&request).await?;
     for topic in &response.topics {
-        if topic.error_code == ErrorCode::TopicAlreadyExists as i16 && found.has("if-not-exists") {
+        if topic.error_code == ErrorCode::TopicAlreadyExists as i16 && opts.has("if-not-exists") {
             return Ok(());
         }
         Thrown::of_item(topic.error_code, topic.error_message.as_deref())?;
@@ -65,14 +65,14 @@ pub(super) async fn create(cluster: &Cluster, found: &Found, out: &mut Out) -> R
     written(writeln!(out, "Created topic {name}."))
 }
 
-pub(super) async fn alter(cluster: &Cluster, found: &Found) -> Result<(), Failure> {
-    let assignment = assignment(found)?;
-    let topics = named(cluster, found).await?;
-    must_exist(cluster, &topics, found).await?;
+pub(super) async fn alter(cluster: &Cluster, opts: &ParsedOptions) -> Result<(), Failure> {
+    let assignment = assignment(opts)?;
+    let topics = named(cluster, opts).await?;
+    must_exist(cluster, &topics, opts).await?;
     if topics.is_empty() {
         return Ok(());
     }
-    let count = found.integer("partitions").unwrap_or_default();
+    let count = opts.integer("partitions").unwrap_or_default();
     let mut requested = Vec::with_capacity(topics.len());
     let names: Vec<&str> = topics.iter().map(String::as_str).collect();
     let has_assignment = !assignment.is_empty();
@@ -95,9 +95,9 @@ pub(super) async fn alter(cluster: &Cluster, found: &Found) -> Result<(), Failur
     Ok(())
 }
 
-pub(super) async fn delete(cluster: &Cluster, found: &Found) -> Result<(), Failure> {
-    let topics = named(cluster, found).await?;
-    must_exist(cluster, &topics, found).await?;
+pub(super) async fn delete(cluster: &Cluster, opts: &ParsedOptions) -> Result<(), Failure> {
+    let topics = named(cluster, opts).await?;
+    must_exist(cluster, &topics, opts).await?;
     if topics.is_empty() {
         return Ok(());
     }
@@ -117,9 +117,9 @@ pub(super) async fn delete(cluster: &Cluster, found: &Found) -> Result<(), Failu
 }
 
 /// Parses `--replica-assignment`, such as `1:2,2:3`, into the replicas of each partition.
-pub(super) fn assignment(found: &Found) -> Result<Vec<Vec<i32>>, Thrown> {
+pub(super) fn assignment(opts: &ParsedOptions) -> Result<Vec<Vec<i32>>, Thrown> {
     let mut partitions: Vec<Vec<i32>> = Vec::new();
-    let Some(text) = found.value("replica-assignment").filter(|text| !text.is_empty()) else {
+    let Some(text) = opts.value("replica-assignment").filter(|text| !text.is_empty()) else {
         return Ok(partitions);
     };
     for (i, list) in text.trim_end_matches(',').split(',').enumerate() {

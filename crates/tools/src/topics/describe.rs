@@ -19,7 +19,7 @@ use ottla_records::uuid_text;
 use uuid::Uuid;
 
 use super::{Failure, must_exist, named, written};
-use crate::args::jopt::Found;
+use crate::args::jopt::ParsedOptions;
 use crate::runtime::{Out, Thrown, java};
 
 /// A topic resource in DescribeConfigs.
@@ -45,8 +45,8 @@ struct Partition {
 
 type Reassignments = BTreeMap<(String, i32), OngoingPartitionReassignment>;
 
-pub(super) async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    let id = match found.value("topic-id") {
+pub(super) async fn describe(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
+    let id = match opts.value("topic-id") {
         Some(text) => {
             let id = uuid_text::decode(text).map_err(|error| {
                 // Java's Base64 decoder rejects a single trailing character before the UUID's length is
@@ -63,24 +63,24 @@ pub(super) async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) ->
         None => None,
     };
     let topics = match id {
-        Some(id) => by_id(cluster, found, id).await?,
-        None => by_name(cluster, found).await?,
+        Some(id) => by_id(cluster, opts, id).await?,
+        None => by_name(cluster, opts).await?,
     };
     let configs = configs(cluster, &topics).await?;
     let live: Vec<i32> = cluster.nodes().iter().map(|node| node.id).collect();
     let reassignments = reassignments(cluster, &topics).await?;
-    let report = Report { found, live };
+    let report = Report { opts, live };
     for (topic, configs) in topics.iter().zip(configs) {
         written(report.print(topic, &configs, &reassignments, out))?;
     }
     Ok(())
 }
 
-async fn by_id(cluster: &Cluster, found: &Found, id: Uuid) -> Result<Vec<Topic>, Failure> {
-    let exclude = found.has("exclude-internal");
+async fn by_id(cluster: &Cluster, opts: &ParsedOptions, id: Uuid) -> Result<Vec<Topic>, Failure> {
+    let exclude = opts.has("exclude-internal");
     let all = cluster.metadata(None).await?;
     let exists = all.topics.iter().any(|topic| topic.topic_id == id && !(exclude && topic.is_internal));
-    if !exists && found.has("if-exists") {
+    if !exists && opts.has("if-exists") {
         return Ok(Vec::new());
     }
     if !exists {
@@ -111,12 +111,12 @@ async fn by_id(cluster: &Cluster, found: &Found, id: Uuid) -> Result<Vec<Topic>,
     Ok(sorted(topics))
 }
 
-async fn by_name(cluster: &Cluster, found: &Found) -> Result<Vec<Topic>, Failure> {
-    let names = named(cluster, found).await?;
-    must_exist(cluster, &names, found).await?;
+async fn by_name(cluster: &Cluster, opts: &ParsedOptions) -> Result<Vec<Topic>, Failure> {
+    let names = named(cluster, opts).await?;
+    must_exist(cluster, &names, opts).await?;
     let mut topics: BTreeMap<String, Topic> = BTreeMap::new();
     let mut cursor = None;
-    let limit = found.integer("partition-size-limit-per-response").unwrap_or(2000);
+    let limit = opts.integer("partition-size-limit-per-response").unwrap_or(2000);
     while !names.is_empty() {
         let from: Option<&Cursor> = cursor.as_ref();
         let rest = names.iter().filter(|name| from.is_none_or(|from| **name >= from.topic_name));
@@ -252,7 +252,7 @@ fn is_unavailable(error: &ClusterError) -> bool {
 }
 
 struct Report<'a> {
-    found: &'a Found,
+    opts: &'a ParsedOptions,
     live: Vec<i32>,
 }
 
@@ -265,10 +265,10 @@ impl Report<'_> {
         out: &mut Out,
     ) -> io::Result<()> {
         let reports = ["unavailable", "under-replicated", "under-min-isr", "at-min-isr"];
-        let everything = reports.iter().all(|report| !self.found.has(&format!("{report}-partitions")));
+        let everything = reports.iter().all(|report| !self.opts.has(&format!("{report}-partitions")));
         let overridden: Vec<&DescribeConfigsResourceResult> =
             configs.iter().filter(|config| config.config_source != DEFAULT).collect();
-        let only_overridden = self.found.has("topics-with-overrides");
+        let only_overridden = self.opts.has("topics-with-overrides");
         let of = |partition: &Partition| reassignments.get(&(topic.name.clone(), partition.index));
         if everything && (!only_overridden || !overridden.is_empty()) {
             let factor = topic.partitions.first().map_or(0, |first| first.replication_factor(of(first)));
@@ -308,10 +308,10 @@ impl Report<'_> {
     ) -> bool {
         let in_sync = partition.isr.len();
         let leaderless = partition.leader < 0;
-        (self.found.has("under-replicated-partitions") && partition.replication_factor(moving) > in_sync)
-            || (self.found.has("unavailable-partitions") && !self.live.contains(&partition.leader))
-            || (self.found.has("under-min-isr-partitions") && (leaderless || in_sync < min_isr))
-            || (self.found.has("at-min-isr-partitions") && in_sync == min_isr)
+        (self.opts.has("under-replicated-partitions") && partition.replication_factor(moving) > in_sync)
+            || (self.opts.has("unavailable-partitions") && !self.live.contains(&partition.leader))
+            || (self.opts.has("under-min-isr-partitions") && (leaderless || in_sync < min_isr))
+            || (self.opts.has("at-min-isr-partitions") && in_sync == min_isr)
     }
 }
 

@@ -15,7 +15,7 @@ use ottla_client::{Cluster, exception};
 
 pub(crate) use options::CONFIGS;
 
-use crate::args::jopt::Found;
+use crate::args::jopt::ParsedOptions;
 use crate::not_found;
 use crate::runtime::{self, Out, Stop, Thrown};
 
@@ -29,23 +29,23 @@ pub fn run(args: &[OsString]) -> ExitCode {
 
 fn topics(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut parser = options::parser();
-    let found = parser.parse(args).map_err(|misuse| {
+    let opts = parser.parse(args).map_err(|misuse| {
         // Kafka's tool converts numbers only after it has started, so it reports an invalid one like a
         // runtime error.
         if misuse.is_conversion() {
-            Stop::said(format!("Error while executing topic command : {}", misuse.message()))
+            Stop::on_stdout(format!("Error while executing topic command : {}", misuse.message()))
         } else {
             misuse.into()
         }
     })?;
-    options::check(&parser, &found, out)?;
-    let properties = runtime::properties(found.value("command-config"))?;
-    let server = found.value("bootstrap-server").unwrap_or_default();
+    options::check(&parser, &opts, out)?;
+    let properties = runtime::properties(opts.value("command-config"))?;
+    let server = opts.value("bootstrap-server").unwrap_or_default();
     runtime::block_on(async {
         let done = async {
-            let call = if found.has("create") { "createTopics" } else { "listTopics" };
+            let call = if opts.has("create") { "createTopics" } else { "listTopics" };
             let cluster = runtime::open(server, &properties).await.map_err(|thrown| thrown.calling(call))?;
-            act(&cluster, &found, out).await
+            act(&cluster, &opts, out).await
         };
         done.await.map_err(|failure| match failure {
             Failure::Thrown(thrown) => report_error(&thrown),
@@ -77,21 +77,22 @@ fn report_error(thrown: &Thrown) -> Stop {
         &format!("{}: {}", thrown.class, thrown.message),
         "org.apache.kafka.tools.TopicCommand",
     );
-    Stop::said(format!("Error while executing topic command : {}", thrown.message)).and_err(&thrown.causes)
+    Stop::on_stdout(format!("Error while executing topic command : {}", thrown.message))
+        .and_err(&thrown.causes)
 }
 
-async fn act(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    if found.has("create") {
-        change::create(cluster, found, out).await
-    } else if found.has("alter") {
-        change::alter(cluster, found).await
-    } else if found.has("list") {
-        let topics = named(cluster, found).await?;
+async fn act(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
+    if opts.has("create") {
+        change::create(cluster, opts, out).await
+    } else if opts.has("alter") {
+        change::alter(cluster, opts).await
+    } else if opts.has("list") {
+        let topics = named(cluster, opts).await?;
         written(writeln!(out, "{}", topics.join("\n")))
-    } else if found.has("describe") {
-        describe::describe(cluster, found, out).await
+    } else if opts.has("describe") {
+        describe::describe(cluster, opts, out).await
     } else {
-        change::delete(cluster, found).await
+        change::delete(cluster, opts).await
     }
 }
 
@@ -101,9 +102,9 @@ pub(super) fn written(result: std::io::Result<()>) -> Result<(), Failure> {
 }
 
 /// Returns the selected topics, sorted.
-async fn named(cluster: &Cluster, found: &Found) -> Result<Vec<String>, Failure> {
-    let exclude = found.has("exclude-internal");
-    let pattern = found.value("topic").map(filter::TopicPattern::new).transpose()?;
+async fn named(cluster: &Cluster, opts: &ParsedOptions) -> Result<Vec<String>, Failure> {
+    let exclude = opts.has("exclude-internal");
+    let pattern = opts.value("topic").map(filter::TopicPattern::new).transpose()?;
     let all = cluster.metadata(None).await?;
     let names = all.topics.into_iter().filter(|topic| !(exclude && topic.is_internal)).filter_map(|t| t.name);
     let mut names: Vec<String> = names
@@ -117,9 +118,9 @@ async fn named(cluster: &Cluster, found: &Found) -> Result<Vec<String>, Failure>
 }
 
 /// Fails with Kafka's error, plus a suggestion, if `--topic` matches nothing.
-async fn must_exist(cluster: &Cluster, topics: &[String], found: &Found) -> Result<(), Thrown> {
-    match found.value("topic") {
-        Some(name) if !name.is_empty() && !found.has("if-exists") && topics.is_empty() => {
+async fn must_exist(cluster: &Cluster, topics: &[String], opts: &ParsedOptions) -> Result<(), Thrown> {
+    match opts.value("topic") {
+        Some(name) if !name.is_empty() && !opts.has("if-exists") && topics.is_empty() => {
             let hint = not_found::hint(name, &not_found::topics(cluster).await);
             Err(Thrown::illegal_argument(format!("Topic '{name}' does not exist as expected"))
                 .caused(hint.trim_start_matches('\n')))

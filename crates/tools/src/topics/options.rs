@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use crate::args::jopt::{Found, Parser};
+use crate::args::jopt::{ParsedOptions, Parser};
 use crate::runtime::{Out, Stop};
 use crate::shared;
 
@@ -118,66 +118,66 @@ pub(crate) fn parser() -> Parser {
 }
 
 /// Performs the checks that Kafka's tool makes before it connects.
-pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
+pub(super) fn check(p: &Parser, opts: &ParsedOptions, out: &mut Out) -> Result<(), Stop> {
     p.help_or_version(
-        found,
-        if found.is_empty() { "Create, delete, describe, or change a topic." } else { ABOUT },
+        opts,
+        if opts.is_empty() { "Create, delete, describe, or change a topic." } else { ABOUT },
         out,
     )?;
-    if ACTIONS.iter().filter(|action| found.has(action)).count() != 1 {
+    if ACTIONS.iter().filter(|action| opts.has(action)).count() != 1 {
         return Err(p.usage(
             "Command must include exactly one action: --list, --describe, --create, --alter or --delete",
         ));
     }
-    if found.has("delete-config") {
+    if opts.has("delete-config") {
         eprintln!(
             "delete-config option is no longer supported and deprecated since version 4.0. The config will be fully removed in future releases."
         );
     }
-    if !found.has("bootstrap-server") {
+    if !opts.has("bootstrap-server") {
         return Err(Stop::error("--bootstrap-server must be specified"));
     }
-    if found.has("describe") && found.has("if-exists") {
-        if !found.has("topic") && !found.has("topic-id") {
+    if opts.has("describe") && opts.has("if-exists") {
+        if !opts.has("topic") && !opts.has("topic-id") {
             return Err(p.usage("--topic or --topic-id is required to describe a topic"));
         }
-        if found.has("topic") && found.has("topic-id") {
+        if opts.has("topic") && opts.has("topic-id") {
             writeln!(
                 out,
                 "Only topic id will be used when both --topic and --topic-id are specified and topicId is not Uuid.ZERO_UUID"
             )?;
         }
     }
-    if !found.has("list") && !found.has("describe") {
-        p.check_required(found, &["topic"])?;
+    if !opts.has("list") && !opts.has("describe") {
+        p.check_required(opts, &["topic"])?;
     }
-    if found.has("alter") {
-        p.check_invalid_set(found, &["config", "bootstrap-server"], &["alter"], OTHER_TOOL)?;
-        p.check_required(found, &["partitions"])?;
+    if opts.has("alter") {
+        p.check_invalid_set(opts, &["config", "bootstrap-server"], &["alter"], OTHER_TOOL)?;
+        p.check_required(opts, &["partitions"])?;
     }
-    check_combinations(p, found)
+    check_combinations(p, opts)
 }
 
-fn check_combinations(p: &Parser, found: &Found) -> Result<(), Stop> {
+fn check_combinations(p: &Parser, opts: &ParsedOptions) -> Result<(), Stop> {
     let without = |allowed: &[&str]| -> Vec<&str> {
         ACTIONS.iter().copied().filter(|action| !allowed.contains(action)).collect()
     };
-    p.check_invalid(found, "config", &without(&["alter", "create"]))?;
-    p.check_invalid(found, "partitions", &without(&["alter", "create"]))?;
-    p.check_invalid(found, "replication-factor", &without(&["create"]))?;
-    p.check_invalid(found, "replica-assignment", &without(&["alter", "create"]))?;
-    if found.has("create") {
-        p.check_invalid(found, "replica-assignment", &["partitions", "replication-factor"])?;
+    p.check_invalid(opts, "config", &without(&["alter", "create"]))?;
+    p.check_invalid(opts, "partitions", &without(&["alter", "create"]))?;
+    p.check_invalid(opts, "replication-factor", &without(&["create"]))?;
+    p.check_invalid(opts, "replica-assignment", &without(&["alter", "create"]))?;
+    if opts.has("create") {
+        p.check_invalid(opts, "replica-assignment", &["partitions", "replication-factor"])?;
     }
     for report in REPORTS {
         let mut invalid = without(&["describe"]);
         invalid.push("topics-with-overrides");
-        p.check_invalid(found, report, &invalid)?;
+        p.check_invalid(opts, report, &invalid)?;
     }
     let mut invalid = without(&["describe"]);
     invalid.extend(REPORTS);
-    p.check_invalid(found, "topics-with-overrides", &invalid)?;
-    p.check_invalid(found, "if-exists", &without(&["alter", "delete", "describe"]))?;
-    p.check_invalid(found, "if-not-exists", &without(&["create"]))?;
-    p.check_invalid(found, "exclude-internal", &without(&["list", "describe"]))
+    p.check_invalid(opts, "topics-with-overrides", &invalid)?;
+    p.check_invalid(opts, "if-exists", &without(&["alter", "delete", "describe"]))?;
+    p.check_invalid(opts, "if-not-exists", &without(&["create"]))?;
+    p.check_invalid(opts, "exclude-internal", &without(&["list", "describe"]))
 }

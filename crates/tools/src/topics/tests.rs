@@ -3,16 +3,16 @@
 use super::*;
 use crate::args::jopt::Parser;
 
-fn read(line: &str) -> (Parser, Found) {
+fn read(line: &str) -> (Parser, ParsedOptions) {
     let args: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
     let mut parser = options::parser();
-    let found = parser.parse(&args).expect("read");
-    (parser, found)
+    let opts = parser.parse(&args).expect("read");
+    (parser, opts)
 }
 
-fn refused(line: &str) -> String {
-    let (parser, found) = read(line);
-    let stop = options::check(&parser, &found, &mut Out::new_for_test()).expect_err(line);
+fn usage_error(line: &str) -> String {
+    let (parser, opts) = read(line);
+    let stop = options::check(&parser, &opts, &mut Out::new_for_test()).expect_err(line);
     assert_eq!(stop.code, 1, "{line}");
     stop.err.lines().next().unwrap_or_default().to_owned()
 }
@@ -20,26 +20,26 @@ fn refused(line: &str) -> String {
 #[test]
 fn invalid_option_combinations_match_kafka() {
     let one = "Command must include exactly one action: --list, --describe, --create, --alter or --delete";
-    assert_eq!(refused("--topic a"), one);
-    assert_eq!(refused("--list --create"), one);
-    assert_eq!(refused("--list"), "--bootstrap-server must be specified");
+    assert_eq!(usage_error("--topic a"), one);
+    assert_eq!(usage_error("--list --create"), one);
+    assert_eq!(usage_error("--list"), "--bootstrap-server must be specified");
     let at = "--bootstrap-server a:1";
-    assert_eq!(refused(&format!("{at} --create")), "Missing required argument \"[topic]\"");
-    assert_eq!(refused(&format!("{at} --alter --topic a")), "Missing required argument \"[partitions]\"");
+    assert_eq!(usage_error(&format!("{at} --create")), "Missing required argument \"[topic]\"");
+    assert_eq!(usage_error(&format!("{at} --alter --topic a")), "Missing required argument \"[partitions]\"");
     assert_eq!(
-        refused(&format!("{at} --alter --topic a --partitions 3 --replication-factor 2")),
+        usage_error(&format!("{at} --alter --topic a --partitions 3 --replication-factor 2")),
         "Option \"[replication-factor]\" can't be used with option \"[alter]\""
     );
     assert_eq!(
-        refused(&format!("{at} --create --topic a --replica-assignment 1 --partitions 2")),
+        usage_error(&format!("{at} --create --topic a --replica-assignment 1 --partitions 2")),
         "Option \"[replica-assignment]\" can't be used with option \"[partitions]\""
     );
     assert_eq!(
-        refused(&format!("{at} --describe --under-replicated-partitions --topics-with-overrides")),
+        usage_error(&format!("{at} --describe --under-replicated-partitions --topics-with-overrides")),
         "Option \"[under-replicated-partitions]\" can't be used with option \"[topics-with-overrides]\""
     );
     assert_eq!(
-        refused(&format!("{at} --alter --topic a --config x=y --partitions 2")),
+        usage_error(&format!("{at} --alter --topic a --config x=y --partitions 2")),
         "Option combination \"[[config], [bootstrap-server]]\" can't be used with option \"[alter]\" (To alter topic configurations, the kafka-configs tool can be used.)"
     );
 }

@@ -62,8 +62,8 @@ async fn scope(cluster: &Cluster, ns: &Namespace, broker: Option<i32>) -> Result
     }
     let names = topic.map(|topic| vec![topic]);
     let metadata = cluster.metadata(names.as_deref()).await.map_err(|error| {
-        let what = if topic.is_some() { "Failed to describe 1 topics" } else { "Failed to list topics" };
-        failed(what.to_owned(), error.into())
+        let message = if topic.is_some() { "Failed to describe 1 topics" } else { "Failed to list topics" };
+        failed(message.to_owned(), error.into())
     })?;
     let mut partitions = Vec::new();
     for described in &metadata.topics {

@@ -40,7 +40,7 @@ const NOW: Moment = Moment { running_ms: 5, wall_ms: 1_000 };
 
 fn settle(keeper: &mut Keeper, log: &mut Memory) -> Vec<Said> {
     let mut all = Vec::new();
-    keeper.settle(Some(log), NOW, &mut |said| all.push(said));
+    keeper.settle(Some(log), NOW, &mut |output| all.push(output));
     all
 }
 
@@ -54,9 +54,10 @@ fn init(id: &str) -> Request {
     })
 }
 
-fn answers(said: &[Said]) -> Vec<(Token, i16, ProducerId, i16)> {
-    said.iter()
-        .filter_map(|said| match said {
+fn responses(output: &[Said]) -> Vec<(Token, i16, ProducerId, i16)> {
+    output
+        .iter()
+        .filter_map(|output| match output {
             Said::Reply { token, response: Response::InitProducerId(body) } => {
                 Some((*token, body.error_code, body.producer_id, body.producer_epoch))
             }
@@ -77,7 +78,7 @@ fn served(log: &mut Memory) -> Keeper {
 }
 
 /// Returns a driver that has received InitProducerId for "tx" with token 1, and will assign producer id 70.
-fn asked(log: &mut Memory) -> Keeper {
+fn with_pending_request(log: &mut Memory) -> Keeper {
     let mut keeper = served(log);
     keeper.stock(70);
     keeper.handle(NOW, 1, init("tx"));
@@ -88,46 +89,46 @@ fn asked(log: &mut Memory) -> Keeper {
 fn response_is_sent_when_the_high_watermark_passes_its_record() {
     let mut log = Memory::default();
     assert!(served(&mut log).lacks_producer_id());
-    let mut keeper = asked(&mut log);
-    assert_eq!(answers(&settle(&mut keeper, &mut log)), []);
+    let mut keeper = with_pending_request(&mut log);
+    assert_eq!(responses(&settle(&mut keeper, &mut log)), []);
     assert!(keeper.waits());
     log.high_watermark = log.end;
-    assert_eq!(answers(&settle(&mut keeper, &mut log)), [(1, 0, 70, 0)]);
+    assert_eq!(responses(&settle(&mut keeper, &mut log)), [(1, 0, 70, 0)]);
     assert!(!keeper.waits());
 }
 
 #[test]
 fn loaded_records_are_served_once_committed() {
     let mut log = Memory::default();
-    let mut before = asked(&mut log);
+    let mut before = with_pending_request(&mut log);
     settle(&mut before, &mut log);
 
     let mut keeper = served(&mut log);
     assert!(keeper.waits() && !keeper.lacks_producer_id());
     keeper.handle(NOW, 2, init("tx"));
     let loading = ErrorCode::CoordinatorLoadInProgress.code();
-    assert_eq!(answers(&settle(&mut keeper, &mut log)), [(2, loading, -1, -1)]);
+    assert_eq!(responses(&settle(&mut keeper, &mut log)), [(2, loading, -1, -1)]);
     log.high_watermark = log.end;
     settle(&mut keeper, &mut log);
     keeper.handle(NOW, 3, init("tx"));
     settle(&mut keeper, &mut log);
     log.high_watermark = log.end;
-    assert_eq!(answers(&settle(&mut keeper, &mut log)), [(3, 0, 70, 1)], "the next epoch, by the log");
+    assert_eq!(responses(&settle(&mut keeper, &mut log)), [(3, 0, 70, 1)], "the next epoch, by the log");
 }
 
 #[test]
 fn failed_write_leaves_no_state() {
     let mut log = Memory { is_full: true, ..Memory::default() };
-    let mut keeper = asked(&mut log);
+    let mut keeper = with_pending_request(&mut log);
     let unavailable = ErrorCode::CoordinatorNotAvailable.code();
-    assert_eq!(answers(&settle(&mut keeper, &mut log)), [(1, unavailable, -1, -1)]);
+    assert_eq!(responses(&settle(&mut keeper, &mut log)), [(1, unavailable, -1, -1)]);
     assert_eq!((keeper.size(), keeper.waits()), (0, false));
 }
 
 #[test]
 fn a_batch_has_the_header_that_kafkas_coordinator_writes() {
     let mut log = Memory::default();
-    let mut keeper = asked(&mut log);
+    let mut keeper = with_pending_request(&mut log);
     settle(&mut keeper, &mut log);
     let batch = Batch::parse(&log.bytes).unwrap();
     let header = batch.header();
@@ -139,19 +140,19 @@ fn a_batch_has_the_header_that_kafkas_coordinator_writes() {
 #[test]
 fn shard_stays_active_in_a_new_epoch_with_the_same_log() {
     let mut log = Memory::default();
-    let mut keeper = asked(&mut log);
+    let mut keeper = with_pending_request(&mut log);
     settle(&mut keeper, &mut log);
     // Another leader may have overwritten the records of epoch 3.
     log.later_epoch = 1;
     log.high_watermark = log.end;
-    assert_eq!(answers(&settle(&mut keeper, &mut log)), []);
+    assert_eq!(responses(&settle(&mut keeper, &mut log)), []);
     keeper.lead_on(4);
     assert_eq!(keeper.leader_epoch(), 4);
-    assert_eq!(answers(&settle(&mut keeper, &mut log)), [(1, 0, 70, 0)]);
+    assert_eq!(responses(&settle(&mut keeper, &mut log)), [(1, 0, 70, 0)]);
     keeper.handle(NOW, 2, init("tx"));
     settle(&mut keeper, &mut log);
     log.high_watermark = log.end;
-    assert_eq!(answers(&settle(&mut keeper, &mut log)), [(2, 0, 70, 1)], "appended in the new epoch");
+    assert_eq!(responses(&settle(&mut keeper, &mut log)), [(2, 0, 70, 1)], "appended in the new epoch");
     // Markers carry the new epoch too.
     let producer = Producer { transactional_id: "tx".into(), id: 70, epoch: 1 };
     let partitions = vec![TopicPartition::new("t", 0)];
@@ -164,8 +165,8 @@ fn shard_stays_active_in_a_new_epoch_with_the_same_log() {
     keeper.handle(NOW, 4, Request::EndTxn { request, client_version: 2 });
     settle(&mut keeper, &mut log);
     log.high_watermark = log.end;
-    let said = settle(&mut keeper, &mut log);
-    let marks = said.iter().filter_map(|said| match said {
+    let output = settle(&mut keeper, &mut log);
+    let marks = output.iter().filter_map(|output| match output {
         Said::Mark(markers) => Some(markers.coordinator_epoch),
         _ => None,
     });
@@ -174,22 +175,22 @@ fn shard_stays_active_in_a_new_epoch_with_the_same_log() {
 
 #[test]
 fn appends_fail_without_a_journal() {
-    let mut keeper = asked(&mut Memory::default());
-    let mut said = Vec::new();
-    keeper.settle(None, NOW, &mut |what| said.push(what));
-    assert_eq!(answers(&said), [(1, ErrorCode::NotCoordinator.code(), -1, -1)]);
+    let mut keeper = with_pending_request(&mut Memory::default());
+    let mut output = Vec::new();
+    keeper.settle(None, NOW, &mut |description| output.push(description));
+    assert_eq!(responses(&output), [(1, ErrorCode::NotCoordinator.code(), -1, -1)]);
 }
 
 #[test]
 fn shard_unloaded_before_its_log_commits_never_activates() {
     let mut log = Memory::default();
-    let mut before = asked(&mut log);
+    let mut before = with_pending_request(&mut log);
     settle(&mut before, &mut log);
     let mut keeper = served(&mut log);
     keeper.unload();
     log.high_watermark = log.end;
     keeper.handle(NOW, 2, init("tx"));
-    assert_eq!(answers(&settle(&mut keeper, &mut log)), [(2, ErrorCode::NotCoordinator.code(), -1, -1)]);
+    assert_eq!(responses(&settle(&mut keeper, &mut log)), [(2, ErrorCode::NotCoordinator.code(), -1, -1)]);
     assert!(!keeper.waits());
 }
 
@@ -212,5 +213,5 @@ fn other_settings_reach_the_shard() {
     keeper.configure(Config { max_timeout_ms: 59_999, ..Config::default() });
     keeper.handle(NOW, 1, init("tx"));
     let refused = ErrorCode::InvalidTransactionTimeout.code();
-    assert_eq!(answers(&settle(&mut keeper, &mut log)), [(1, refused, -1, -1)]);
+    assert_eq!(responses(&settle(&mut keeper, &mut log)), [(1, refused, -1, -1)]);
 }

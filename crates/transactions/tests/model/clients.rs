@@ -43,7 +43,7 @@ pub(crate) struct Client {
     pub(crate) step: Step,
     /// The pending request and the number of attempts of this step.
     pub(crate) waits: Option<u64>,
-    pub(crate) asked: u32,
+    pub(crate) requested: u32,
     /// The verification that a write waits for.
     pub(crate) guard: Option<u64>,
 }
@@ -58,7 +58,7 @@ impl Client {
             txn: None,
             step: Step::Init,
             waits: None,
-            asked: 0,
+            requested: 0,
             guard: None,
         }
     }
@@ -66,7 +66,7 @@ impl Client {
     pub(crate) fn go(&mut self, step: Step) {
         self.step = step;
         self.waits = None;
-        self.asked = 0;
+        self.requested = 0;
         self.guard = None;
     }
 

@@ -14,7 +14,7 @@ struct Producer {
     coordinator_epoch: i32,
     open: Option<Vec<Value>>,
     /// A pending verification: its number, the epoch, and whether each transaction bumps the epoch.
-    asked: Option<(u64, i16, bool)>,
+    requested: Option<(u64, i16, bool)>,
 }
 
 #[derive(Debug, Default)]
@@ -37,12 +37,12 @@ impl Partition {
         if producer.open.is_some() && producer.epoch == epoch {
             return None;
         }
-        if let Some((guard, of, _)) = &mut producer.asked {
+        if let Some((guard, of, _)) = &mut producer.requested {
             *of = (*of).max(epoch);
             return Some(*guard);
         }
         self.guards += 1;
-        producer.asked = Some((self.guards, epoch, bumps));
+        producer.requested = Some((self.guards, epoch, bumps));
         Some(self.guards)
     }
 
@@ -53,17 +53,17 @@ impl Partition {
         guard: Option<u64>,
         value: Value,
     ) -> Result<(), ErrorCode> {
-        let producer = self.producers.get_mut(&id).expect("the producer was asked for");
+        let producer = self.producers.get_mut(&id).expect("a known producer");
         if epoch < producer.epoch {
             return Err(ErrorCode::InvalidProducerEpoch);
         }
         let is_open = producer.open.is_some() && producer.epoch == epoch;
-        if !is_open && (guard.is_none() || producer.asked.map(|(guard, ..)| guard) != guard) {
+        if !is_open && (guard.is_none() || producer.requested.map(|(guard, ..)| guard) != guard) {
             return Err(ErrorCode::InvalidTxnState);
         }
         // A transaction of an older epoch is still open: its marker has to come first.
         assert!(is_open || producer.open.is_none(), "a transaction begins in another one");
-        producer.asked = None;
+        producer.requested = None;
         producer.epoch = epoch;
         producer.open.get_or_insert_default().push(value);
         Ok(())
@@ -88,7 +88,7 @@ impl Partition {
             return Err(ErrorCode::TransactionCoordinatorFenced);
         }
         (producer.epoch, producer.coordinator_epoch) = (markers.epoch, markers.coordinator_epoch);
-        producer.asked = producer.asked.filter(|(_, epoch, bumps)| *bumps && *epoch == markers.epoch);
+        producer.requested = producer.requested.filter(|(_, epoch, bumps)| *bumps && *epoch == markers.epoch);
         let ended = producer.open.take().unwrap_or_default();
         let of = if markers.commit { &mut self.visible } else { &mut self.aborted };
         of.extend(ended);

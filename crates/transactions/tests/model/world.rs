@@ -16,8 +16,8 @@ const PARTITIONS: usize = 4;
 /// A message in flight. Delivery order is arbitrary.
 #[derive(Debug)]
 enum Message {
-    Request { client: usize, question: u64, request: Request },
-    Reply { client: usize, question: u64, response: Response },
+    Request { client: usize, pending_request: u64, request: Request },
+    Reply { client: usize, pending_request: u64, response: Response },
     Markers { coordinator: i32, markers: Markers },
     Marked { coordinator: i32, markers: Markers, at: TopicPartition, error: ErrorCode },
 }
@@ -143,18 +143,18 @@ impl World {
         let message = self.messages.swap_remove(at);
         let is_lost = !self.is_quiet && self.random.one_in(15);
         match message {
-            Message::Request { client, question, request } => {
+            Message::Request { client, pending_request, request } => {
                 // An old client's request arrives in time or not at all, because it cannot be distinguished
                 // from a later one.
                 let is_late =
-                    self.clients[client].version == 0 && self.clients[client].waits != Some(question);
+                    self.clients[client].version == 0 && self.clients[client].waits != Some(pending_request);
                 if !is_lost && !is_late {
-                    self.ask(client, question, request);
+                    self.send(client, pending_request, request);
                 }
             }
-            Message::Reply { client, question, response } => {
-                if !is_lost && self.clients[client].waits == Some(question) {
-                    self.answered(client, &response);
+            Message::Reply { client, pending_request, response } => {
+                if !is_lost && self.clients[client].waits == Some(pending_request) {
+                    self.responded(client, &response);
                 }
             }
             Message::Markers { coordinator, markers } => {
@@ -182,21 +182,21 @@ impl World {
         }
     }
 
-    fn ask(&mut self, client: usize, question: u64, request: Request) {
+    fn send(&mut self, client: usize, pending_request: u64, request: Request) {
         if self.shard.lacks_producer_id() {
             self.producer_ids += 1;
             self.shard.add_producer_id(self.producer_ids);
         }
         self.tokens += 1;
-        self.waiting.insert(self.tokens, (client, question));
+        self.waiting.insert(self.tokens, (client, pending_request));
         self.shard.handle(self.now, self.tokens, request);
     }
 
     /// Commits the oldest append, or fails it if it is the only one.
     fn commit_one(&mut self) {
-        let is_refused = !self.is_quiet && self.tail.len() == 1 && self.random.one_in(25);
+        let is_rejected = !self.is_quiet && self.tail.len() == 1 && self.random.one_in(25);
         let Some(append) = self.tail.pop_front() else { return };
-        if is_refused {
+        if is_rejected {
             return self.shard.appended(self.now, append.id, Err(ErrorCode::NotEnoughReplicas));
         }
         self.log.extend(append.records);
@@ -208,9 +208,10 @@ impl World {
             match effect {
                 Effect::Append(append) => self.tail.push_back(append),
                 Effect::Reply { token, response } => {
-                    let (client, question) = self.waiting.remove(&token).expect("one reply for each request");
+                    let (client, pending_request) =
+                        self.waiting.remove(&token).expect("one reply for each request");
                     self.history.push(format!("{client} {response:?}"));
-                    self.messages.push(Message::Reply { client, question, response });
+                    self.messages.push(Message::Reply { client, pending_request, response });
                 }
                 Effect::Mark(markers) => {
                     if markers.transaction_version >= 2 {
@@ -275,7 +276,7 @@ impl World {
         self.questions += 1;
         let client = &mut self.clients[number];
         client.waits = Some(self.questions);
-        client.asked += 1;
+        client.requested += 1;
         if client.step == (Step::End { commit: true })
             && let Some(txn) = client.txn
         {
@@ -283,10 +284,10 @@ impl World {
         }
         let request = client.request();
         self.history.push(format!("{number} asks {request:?}"));
-        self.messages.push(Message::Request { client: number, question: self.questions, request });
+        self.messages.push(Message::Request { client: number, pending_request: self.questions, request });
     }
 
-    fn answered(&mut self, number: usize, response: &Response) {
+    fn responded(&mut self, number: usize, response: &Response) {
         let client = &mut self.clients[number];
         client.waits = None;
         let error = error_of(response);
@@ -312,7 +313,7 @@ impl World {
             }
             (Step::End { commit }, _) => {
                 // Its earlier request may have taken effect.
-                let is_definite = !commit || client.asked == 1;
+                let is_definite = !commit || client.requested == 1;
                 self.fenced(number, if is_definite { Outcome::NotCommitted } else { Outcome::Unknown });
             }
         }
@@ -371,7 +372,9 @@ impl World {
         let mut errors = Vec::new();
         while let Some(effect) = self.shard.poll_effect() {
             match effect {
-                Effect::Reply { token: of, response: Response::Verify(said) } if of == token => errors = said,
+                Effect::Reply { token: of, response: Response::Verify(output) } if of == token => {
+                    errors = output
+                }
                 other => others.push(other),
             }
         }

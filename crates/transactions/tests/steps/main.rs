@@ -10,7 +10,7 @@ use ottla_protocol::messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_protocol::messages::list_transactions_request::ListTransactionsRequest;
 use ottla_transactions::{Config, Effect, Moment, Producer, Request, Response, Shard, unknown_states};
 
-use stage::{LAST_EPOCH, Stage, ask, at, code};
+use stage::{LAST_EPOCH, Stage, at, code, send};
 
 use ErrorCode::{
     ConcurrentTransactions, InvalidProducerIdMapping, InvalidRequest, InvalidTransactionTimeout,
@@ -155,7 +155,7 @@ fn init_producer_id_honours_the_expected_epoch() {
     };
     for timeout_ms in [900_001, 0] {
         request.transaction_timeout_ms = timeout_ms;
-        let Response::InitProducerId(body) = stage.ask(Request::InitProducerId(request.clone())) else {
+        let Response::InitProducerId(body) = stage.send(Request::InitProducerId(request.clone())) else {
             panic!()
         };
         assert_eq!(code(body.error_code), InvalidTransactionTimeout);
@@ -299,7 +299,7 @@ fn partitions_are_verified_against_what_is_stored() {
     let mut stage = Stage::new(Config::default());
     let verify = |stage: &mut Stage, id: i64, epoch: i16| {
         let producer = Producer { transactional_id: "tx".into(), id, epoch };
-        match stage.ask(Request::Verify { producer, partitions: vec![at(0), at(1)] }) {
+        match stage.send(Request::Verify { producer, partitions: vec![at(0), at(1)] }) {
             Response::Verify(errors) => errors,
             other => panic!("{other:?}"),
         }
@@ -324,7 +324,7 @@ fn ids_are_described_and_listed() {
     stage.init("b");
     stage.add("b", (101, 0), &[4, 0], 2);
     let Response::Describe(described) =
-        stage.ask(Request::Describe(vec!["b".into(), "c".into(), String::new()]))
+        stage.send(Request::Describe(vec!["b".into(), "c".into(), String::new()]))
     else {
         panic!()
     };
@@ -335,7 +335,7 @@ fn ids_are_described_and_listed() {
     assert_eq!((code(c.error_code), code(none.error_code)), (TransactionalIdNotFound, InvalidRequest));
     let mut list = |request: ListTransactionsRequest| {
         stage.now.wall_ms = 1_000_500;
-        match stage.ask(Request::List(request)) {
+        match stage.send(Request::List(request)) {
             Response::List(body) => {
                 body.transaction_states.into_iter().map(|state| state.transactional_id).collect::<Vec<_>>()
             }
@@ -356,7 +356,7 @@ fn inactive_shard_rejects_requests() {
     let mut shard = Shard::new(Config::default(), 0);
     let now = Moment { running_ms: 0, wall_ms: 0 };
     let end = || Request::EndTxn { request: EndTxnRequest::default(), client_version: 2 };
-    let Response::EndTxn(loading) = ask(&mut shard, end()) else { panic!() };
+    let Response::EndTxn(loading) = send(&mut shard, end()) else { panic!() };
     assert_eq!(code(loading.error_code), ErrorCode::CoordinatorLoadInProgress);
     shard.loaded(now);
     shard.add_producer_id(100);
@@ -377,6 +377,6 @@ fn inactive_shard_rejects_requests() {
     assert_eq!(code(lost.error_code), ErrorCode::NotCoordinator);
     shard.appended(now, append.id, Ok(()));
     assert_eq!((shard.poll_effect(), shard.size()), (None, 0), "what comes late is of no interest");
-    let Response::EndTxn(gone) = ask(&mut shard, end()) else { panic!() };
+    let Response::EndTxn(gone) = send(&mut shard, end()) else { panic!() };
     assert_eq!(code(gone.error_code), ErrorCode::NotCoordinator);
 }

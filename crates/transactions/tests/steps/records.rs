@@ -5,7 +5,7 @@ use ottla_protocol::messages::end_txn_request::EndTxnRequest;
 use ottla_protocol::messages::list_transactions_request::ListTransactionsRequest;
 use ottla_transactions::{Config, Moment, Request, Response, Shard};
 
-use crate::stage::{Stage, add_request, ask, code, init_request};
+use crate::stage::{Stage, add_request, code, init_request, send};
 use ErrorCode::{
     ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable, None as Fine, NotCoordinator,
 };
@@ -52,20 +52,20 @@ fn no_response_or_state_change_before_the_record_is_committed() {
     for (step, mut stage, request) in steps() {
         let before = stage.shard.dump();
         let append = stage.begin(request.clone());
-        assert_eq!(stage.answered(), [], "{step}");
+        assert_eq!(stage.last_response(), [], "{step}");
         assert_eq!(stage.shard.dump(), before, "{step}");
-        assert_eq!(error_of(&stage.ask(request)), ConcurrentTransactions, "{step}: one at a time");
+        assert_eq!(error_of(&stage.send(request)), ConcurrentTransactions, "{step}: one at a time");
         stage.shard.appended(stage.now, append.id, Ok(()));
         assert_ne!(stage.shard.dump(), before, "{step}");
-        let told = if step == "take over" { ConcurrentTransactions } else { Fine };
-        assert_eq!(stage.answered().iter().map(error_of).collect::<Vec<_>>(), [told], "{step}");
+        let reported = if step == "take over" { ConcurrentTransactions } else { Fine };
+        assert_eq!(stage.last_response().iter().map(error_of).collect::<Vec<_>>(), [reported], "{step}");
     }
 }
 
 #[test]
 fn write_error_is_mapped_and_leaves_no_state() {
     use ErrorCode::*;
-    for (error, told) in [
+    for (error, reported) in [
         (UnknownTopicOrPartition, CoordinatorNotAvailable),
         (NotEnoughReplicas, CoordinatorNotAvailable),
         (NotEnoughReplicasAfterAppend, CoordinatorNotAvailable),
@@ -80,8 +80,8 @@ fn write_error_is_mapped_and_leaves_no_state() {
             let before = stage.shard.dump();
             let append = stage.begin(request.clone());
             stage.shard.appended(stage.now, append.id, Err(error));
-            let answers = stage.answered();
-            assert_eq!(answers.iter().map(error_of).collect::<Vec<_>>(), [told], "{step}: {error:?}");
+            let responses = stage.last_response();
+            assert_eq!(responses.iter().map(error_of).collect::<Vec<_>>(), [reported], "{step}: {error:?}");
             assert_eq!(stage.shard.dump(), before, "{step}");
             // It can be tried again.
             let again = stage.begin(request);
@@ -94,7 +94,7 @@ fn write_error_is_mapped_and_leaves_no_state() {
     stage.shard.add_producer_id(7);
     let append = stage.begin(Request::InitProducerId(init_request("new")));
     stage.shard.appended(stage.now, append.id, Err(NotEnoughReplicas));
-    assert_eq!((stage.answered().len(), stage.shard.size()), (1, 0));
+    assert_eq!((stage.last_response().len(), stage.shard.size()), (1, 0));
     assert_eq!(stage.init("new").0, None);
 }
 
@@ -106,12 +106,12 @@ fn timed_out_write_fails_once_and_applies_when_committed() {
         // The write timeout is the transaction timeout.
         let due = Moment { running_ms: 60_000, wall_ms: 1_060_000 };
         stage.shard.tick(Moment { running_ms: 59_999, wall_ms: 1_059_999 });
-        assert_eq!(stage.answered(), [], "{step}");
+        assert_eq!(stage.last_response(), [], "{step}");
         stage.shard.tick(due);
-        let answers = stage.answered();
-        assert_eq!(answers.iter().map(error_of).collect::<Vec<_>>(), [CoordinatorNotAvailable], "{step}");
+        let responses = stage.last_response();
+        assert_eq!(responses.iter().map(error_of).collect::<Vec<_>>(), [CoordinatorNotAvailable], "{step}");
         stage.shard.appended(due, append.id, Ok(()));
-        assert_eq!(stage.answered(), [], "{step}: nobody waits any more");
+        assert_eq!(stage.last_response(), [], "{step}: nobody waits any more");
         assert_ne!(stage.shard.dump(), before, "{step}");
     }
 }
@@ -121,9 +121,13 @@ fn pending_requests_fail_when_the_shard_is_unloaded() {
     for (step, mut stage, request) in steps() {
         let append = stage.begin(request);
         stage.shard.unload();
-        assert_eq!(stage.answered().iter().map(error_of).collect::<Vec<_>>(), [NotCoordinator], "{step}");
+        assert_eq!(
+            stage.last_response().iter().map(error_of).collect::<Vec<_>>(),
+            [NotCoordinator],
+            "{step}"
+        );
         stage.shard.appended(stage.now, append.id, Ok(()));
-        assert_eq!(stage.answered(), [], "{step}");
+        assert_eq!(stage.last_response(), [], "{step}");
     }
 }
 
@@ -131,11 +135,11 @@ fn pending_requests_fail_when_the_shard_is_unloaded() {
 fn list_transactions_fails_while_loading_and_skips_unloaded_shards() {
     let mut shard = Shard::new(Config::default(), 0);
     let list = || Request::List(ListTransactionsRequest { duration_filter: -1, ..Default::default() });
-    let listed = |shard: &mut Shard| match ask(shard, list()) {
+    let listed = |shard: &mut Shard| match send(shard, list()) {
         Response::List(body) => (code(body.error_code), body.transaction_states.len()),
         other => panic!("{other:?}"),
     };
-    let described = |shard: &mut Shard| match ask(shard, Request::Describe(vec!["a".into(), "b".into()])) {
+    let described = |shard: &mut Shard| match send(shard, Request::Describe(vec!["a".into(), "b".into()])) {
         Response::Describe(all) => all.iter().map(|one| code(one.error_code)).collect::<Vec<_>>(),
         other => panic!("{other:?}"),
     };

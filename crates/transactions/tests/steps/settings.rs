@@ -78,7 +78,7 @@ fn transaction_is_not_aborted_during_a_transition() {
     stage.now.wall_ms += 60_000;
     stage.shard.tick(stage.now);
     assert_eq!(
-        stage.answered().len(),
+        stage.last_response().len(),
         1,
         "whoever waits has waited for the whole timeout, and nothing is decided"
     );
@@ -103,14 +103,14 @@ fn records_have_start_and_update_timestamps() {
     stage.mark();
     stage.pass(10);
     stage.end("tx", (100, 1), false, 2);
-    let told = |record: &ottla_transactions::Record| {
+    let reported = |record: &ottla_transactions::Record| {
         let value = record.value.as_deref().unwrap();
         let value = TransactionLogValue::decode(&value[2..], 1).unwrap();
         let (began, changed) =
             (value.transaction_start_timestamp_ms, value.transaction_last_update_timestamp_ms);
         (value.transaction_status, value.client_transaction_version, began, changed - 1_000_000)
     };
-    let records: Vec<_> = stage.log.iter().map(told).collect();
+    let records: Vec<_> = stage.log.iter().map(reported).collect();
     let (first, second) = (1_000_010, 1_000_050);
     assert_eq!(
         records,
@@ -162,7 +162,7 @@ fn transactional_id_does_not_expire_during_a_transition() {
     stage.now.wall_ms += 2_000;
     let append = stage.begin(add_request("tx", (100, 0), &[0]));
     stage.shard.tick(stage.now);
-    assert_eq!(stage.answered(), []);
+    assert_eq!(stage.last_response(), []);
     stage.shard.appended(stage.now, append.id, Ok(()));
     stage.settle();
     assert_eq!(stage.state("tx"), "Ongoing");
@@ -247,8 +247,8 @@ fn all_partitions_of_a_request_take_part() {
         partitions: vec![at(0), at(1), at(2)],
     };
     let no = ErrorCode::TransactionAbortable;
-    assert_eq!(stage.ask(verify("tx")), Response::Verify(vec![Fine, Fine, no]));
-    assert_eq!(stage.ask(verify("")), Response::Verify(vec![InvalidRequest; 3]));
+    assert_eq!(stage.send(verify("tx")), Response::Verify(vec![Fine, Fine, no]));
+    assert_eq!(stage.send(verify("")), Response::Verify(vec![InvalidRequest; 3]));
     assert_eq!(stage.add("", (100, 0), &[0], 2), InvalidRequest);
     assert_eq!(stage.add("unheard", (100, 0), &[0], 2), ErrorCode::InvalidProducerIdMapping);
 }

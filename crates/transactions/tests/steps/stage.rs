@@ -19,7 +19,7 @@ pub(crate) struct Stage {
     fresh: i64,
     pub(crate) log: Vec<Record>,
     pub(crate) markers: Vec<Markers>,
-    answers: Vec<Response>,
+    responses: Vec<Response>,
     /// How many records each append had.
     pub(crate) appends: Vec<usize>,
     /// There are no fresh producer ids.
@@ -31,7 +31,7 @@ pub(crate) fn at(partition: i32) -> TopicPartition {
 }
 
 /// Returns a shard's immediate response at time zero.
-pub(crate) fn ask(shard: &mut Shard, request: Request) -> Response {
+pub(crate) fn send(shard: &mut Shard, request: Request) -> Response {
     shard.handle(Moment { running_ms: 0, wall_ms: 0 }, 1, request);
     match shard.poll_effect() {
         Some(Effect::Reply { response, .. }) => response,
@@ -51,7 +51,7 @@ impl Stage {
             fresh: 99,
             log: Vec::new(),
             markers: Vec::new(),
-            answers: Vec::new(),
+            responses: Vec::new(),
             appends: Vec::new(),
             is_dry: false,
         }
@@ -77,13 +77,13 @@ impl Stage {
                     self.shard.appended(self.now, append.id, Ok(()));
                 }
                 Effect::Mark(markers) => self.markers.push(markers),
-                Effect::Reply { response, .. } => self.answers.push(response),
+                Effect::Reply { response, .. } => self.responses.push(response),
                 Effect::Notice(_) => {}
             }
         }
     }
 
-    pub(crate) fn ask(&mut self, request: Request) -> Response {
+    pub(crate) fn send(&mut self, request: Request) -> Response {
         if self.shard.lacks_producer_id() && !self.is_dry {
             self.fresh += 1;
             self.shard.add_producer_id(self.fresh);
@@ -91,7 +91,7 @@ impl Stage {
         self.tokens += 1;
         self.shard.handle(self.now, self.tokens, request);
         self.settle();
-        self.answers.pop().expect("an answer")
+        self.responses.pop().expect("a response")
     }
 
     pub(crate) fn pass(&mut self, ms: i64) {
@@ -111,7 +111,7 @@ impl Stage {
     }
 
     pub(crate) fn init_by(&mut self, request: InitProducerIdRequest) -> (ErrorCode, i64, i16) {
-        match self.ask(Request::InitProducerId(request)) {
+        match self.send(Request::InitProducerId(request)) {
             Response::InitProducerId(b) => (code(b.error_code), b.producer_id, b.producer_epoch),
             other => panic!("{other:?}"),
         }
@@ -130,7 +130,7 @@ impl Stage {
     ) -> ErrorCode {
         let producer = Producer { transactional_id: id.to_owned(), id: producer.0, epoch: producer.1 };
         let partitions = partitions.iter().map(|partition| at(*partition)).collect();
-        match self.ask(Request::AddPartitions { producer, partitions, client_version }) {
+        match self.send(Request::AddPartitions { producer, partitions, client_version }) {
             Response::AddPartitions(error) => error,
             other => panic!("{other:?}"),
         }
@@ -149,7 +149,7 @@ impl Stage {
             producer_epoch: producer.1,
             committed,
         };
-        match self.ask(Request::EndTxn { request, client_version }) {
+        match self.send(Request::EndTxn { request, client_version }) {
             Response::EndTxn(body) => (code(body.error_code), body.producer_id, body.producer_epoch),
             other => panic!("{other:?}"),
         }
@@ -167,7 +167,7 @@ impl Stage {
     }
 
     pub(crate) fn describe(&mut self, id: &str) -> TransactionState {
-        match self.ask(Request::Describe(vec![id.to_owned()])) {
+        match self.send(Request::Describe(vec![id.to_owned()])) {
             Response::Describe(mut described) => described.remove(0),
             other => panic!("{other:?}"),
         }
@@ -197,7 +197,7 @@ impl Stage {
     }
 
     /// Returns the responses since the last call, without committing anything.
-    pub(crate) fn answered(&mut self) -> Vec<Response> {
+    pub(crate) fn last_response(&mut self) -> Vec<Response> {
         std::iter::from_fn(|| self.shard.poll_effect())
             .filter_map(|effect| match effect {
                 Effect::Reply { response, .. } => Some(response),

@@ -14,7 +14,7 @@ struct Client {
     owned: BTreeMap<Uuid, BTreeSet<i32>>,
     topics: Vec<&'static str>,
     /// Whether to send a full request, as on joining and after an error.
-    says_all: bool,
+    sends_all_fields: bool,
 }
 
 impl Client {
@@ -27,7 +27,7 @@ impl Client {
             partitions: partitions.iter().copied().collect(),
         };
         let owned = Some(self.owned.iter().map(of_topic).collect());
-        match self.says_all {
+        match self.sends_all_fields {
             true => ConsumerGroupHeartbeatRequest {
                 member_epoch: self.epoch,
                 topic_partitions: owned,
@@ -39,10 +39,10 @@ impl Client {
         }
     }
 
-    fn take(&mut self, answer: Result<Step, ErrorCode>) {
-        match answer {
+    fn take(&mut self, reply: Result<Step, ErrorCode>) {
+        match reply {
             Ok(Step { response, .. }) => {
-                (self.epoch, self.says_all) = (response.member_epoch, false);
+                (self.epoch, self.sends_all_fields) = (response.member_epoch, false);
                 if let Some(assignment) = response.assignment {
                     let all = assignment.topic_partitions.into_iter();
                     self.owned = all.map(|it| (it.topic_id, it.partitions.into_iter().collect())).collect();
@@ -50,7 +50,7 @@ impl Client {
             }
             // Fenced: it loses its partitions.
             Err(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId) => {
-                (self.epoch, self.says_all) = (0, true);
+                (self.epoch, self.sends_all_fields) = (0, true);
                 self.owned.clear();
             }
             Err(error) => panic!("{} is told {error}", self.id),
@@ -94,7 +94,7 @@ fn run(seed: u64) {
                 1 if !clients.is_empty() => {
                     let at = random.index(clients.len());
                     let client = &mut clients[at];
-                    (client.topics, client.says_all) = (vec!["t", "v"], true);
+                    (client.topics, client.sends_all_fields) = (vec!["t", "v"], true);
                 }
                 2 => {
                     *stage.cluster.0.get_mut("u").unwrap() += 1;
@@ -110,20 +110,20 @@ fn run(seed: u64) {
             continue;
         }
         let at = random.index(clients.len());
-        let answer = stage.send(&clients[at].request());
-        if step < 300 && random.one_in(10) && answer.is_ok() {
+        let reply = stage.send(&clients[at].request());
+        if step < 300 && random.one_in(10) && reply.is_ok() {
             // The response is lost, so it retries with a full request.
-            clients[at].says_all = true;
+            clients[at].sends_all_fields = true;
         } else {
-            clients[at].take(answer);
+            clients[at].take(reply);
         }
         no_partition_has_two_readers(&clients);
     }
     for _ in 0..12 {
         stage.now_ms += 1_000;
         for client in &mut clients {
-            let answer = stage.send(&client.request());
-            client.take(answer);
+            let reply = stage.send(&client.request());
+            client.take(reply);
         }
     }
     no_partition_has_two_readers(&clients);

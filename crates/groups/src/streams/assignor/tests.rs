@@ -18,14 +18,14 @@ fn assigned(processes: &[&str], before: &[Tasks], copies: usize) -> Vec<Tasks> {
     assigned_by(processes, before, &[], copies)
 }
 
-fn assigned_by(processes: &[&str], before: &[Tasks], said: &[TaskOffsets], copies: usize) -> Vec<Tasks> {
+fn assigned_by(processes: &[&str], before: &[Tasks], reported: &[TaskOffsets], copies: usize) -> Vec<Tasks> {
     let has: Vec<_> = before.iter().map(held).collect();
     let nothing = PartitionEpochs::new();
     let has = has.iter().chain(std::iter::repeat(&nothing));
-    let said: Vec<_> =
-        said.iter().map(|it| Progress { offsets: it.clone(), ..Progress::default() }).collect();
-    let said = said.iter().map(Some).chain(std::iter::repeat(None));
-    let workers = processes.iter().zip(has).zip(said);
+    let reported: Vec<_> =
+        reported.iter().map(|it| Progress { offsets: it.clone(), ..Progress::default() }).collect();
+    let reported = reported.iter().map(Some).chain(std::iter::repeat(None));
+    let workers = processes.iter().zip(has).zip(reported);
     let workers: Vec<StreamsMember<'_>> =
         workers.map(|((process, has), progress)| StreamsMember { process, has, progress }).collect();
     let all = assign(&workers, &PARTS, copies, Warmups::default());
@@ -84,14 +84,14 @@ fn tasks_are_sticky_and_standbys_take_over() {
 /// Four instances have a task's state on disk, and none is running it.
 #[test]
 fn member_with_most_state_takes_over() {
-    let said = |offset| TaskOffsets::from([(("1".to_owned(), 0), offset)]);
+    let reported = |offset| TaskOffsets::from([(("1".to_owned(), 0), offset)]);
     let standby = Tasks::from([((TaskRole::Standby, "1".to_owned()), BTreeSet::from([0]))]);
     let active = |all: &[Tasks]| {
         let place = (TaskRole::Active, "1".to_owned());
         all.iter().position(|tasks| tasks.get(&place).is_some_and(|it| it.contains(&0))).unwrap()
     };
     let processes = ["a", "b", "c", "d"];
-    let offsets = [said(7), said(9), said(8)];
+    let offsets = [reported(7), reported(9), reported(8)];
     assert_eq!(active(&assigned_by(&processes, &[], &offsets, 0)), 1);
     let before = [Tasks::new(), Tasks::new(), standby.clone(), standby];
     assert_eq!(active(&assigned_by(&processes, &before, &offsets, 0)), 2, "a standby task goes first");

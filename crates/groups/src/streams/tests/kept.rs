@@ -23,8 +23,8 @@ fn standby_becomes_active_in_one_step() {
     stage.beat(&heartbeat("m1", -1));
     stage.written();
     stage.now_ms += 1_000;
-    let told = stage.beat(&heartbeat("m2", stage.group.member_epoch("m2")));
-    assert!(told.ends_with(" 0:0,1,2 1:0,1,2 []"), "{told}");
+    let reply = stage.beat(&heartbeat("m2", stage.group.member_epoch("m2")));
+    assert!(reply.ends_with(" 0:0,1,2 1:0,1,2 []"), "{reply}");
     assert_eq!((stage.written(), stage.group.state()), ("21+ 20+ 22+".into(), "Stable"));
 }
 
@@ -60,13 +60,13 @@ fn members_report_task_offsets() {
     let mut stage = settled();
     stage.written();
     let at = |partition, offset| TaskOffset { subtopology_id: "1".into(), partition, offset };
-    let said = StreamsGroupHeartbeatRequest {
+    let reported = StreamsGroupHeartbeatRequest {
         task_offsets: Some(vec![at(2, 7), at(0, 5)]),
         task_end_offsets: Some(vec![at(0, 6)]),
         ..heartbeat("m1", 3)
     };
-    let told = stage.send(&said).unwrap().response;
-    assert_eq!((told.task_offset_interval_ms, told.acceptable_recovery_lag_offsets), (60_000, 10_000));
+    let reply = stage.send(&reported).unwrap().response;
+    assert_eq!((reply.task_offset_interval_ms, reply.acceptable_recovery_lag_offsets), (60_000, 10_000));
     assert_eq!(stage.written(), "", "no record has it");
     let offsets = |stage: &Stage| {
         let member = stage.group.describe().members.remove(0);
@@ -114,8 +114,8 @@ fn missing_client_tags_are_reported() {
         ..StreamsConfig::default()
     };
     let missing = |stage: &Stage| stage.group.missing_tags("m1", &config).map(|it| it.status_detail);
-    let said = "Missing required client tags for rack-aware standby assignment: [zone, cluster]. Configure them via 'client.tag.<tagKey>' in your Streams config.";
-    assert_eq!(missing(&stage).as_deref(), Some(said));
+    let reported = "Missing required client tags for rack-aware standby assignment: [zone, cluster]. Configure them via 'client.tag.<tagKey>' in your Streams config.";
+    assert_eq!(missing(&stage).as_deref(), Some(reported));
     let tag = |key: &str| KeyValue { key: key.into(), value: "1".into() };
     let tagged = Some(vec![tag("zone"), tag("cluster")]);
     stage.beat(&StreamsGroupHeartbeatRequest { client_tags: tagged, ..heartbeat("m1", 3) });

@@ -47,8 +47,8 @@ impl Client {
         }
     }
 
-    fn take(&mut self, answer: Result<Step, ErrorCode>) {
-        match answer {
+    fn take(&mut self, heartbeat_response: Result<Step, ErrorCode>) {
+        match heartbeat_response {
             Ok(Step { response, .. }) => {
                 self.epoch = response.member_epoch;
                 let is_warming = self.tasks.keys().any(|(role, _)| *role == TaskRole::Warmup);
@@ -114,21 +114,21 @@ fn run(seed: u64) {
             continue;
         }
         let at = random.index(clients.len());
-        let answer = stage.send(&clients[at].request());
-        if let Ok(step) = &answer {
+        let heartbeat_response = stage.send(&clients[at].request());
+        if let Ok(step) = &heartbeat_response {
             stage.create(step);
         }
         // Some responses are lost.
         if step >= 200 || !random.one_in(10) {
-            clients[at].take(answer);
+            clients[at].take(heartbeat_response);
         }
         no_task_is_in_two_hands(&clients);
     }
     for _ in 0..30 {
         stage.now_ms += 1_000;
         for client in &mut clients {
-            let answer = stage.send(&client.request());
-            client.take(answer);
+            let heartbeat_response = stage.send(&client.request());
+            client.take(heartbeat_response);
         }
     }
     no_task_is_in_two_hands(&clients);

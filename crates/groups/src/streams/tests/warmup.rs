@@ -155,9 +155,9 @@ fn lost_promotion_response_is_resent() {
     let unaware = stage.obeying("m2");
     stage.beat(&heartbeat("m1", -1));
     stage.now_ms += 1_000;
-    let told = stage.beat(&unaware);
-    assert!(told.ends_with(" 0:0,1,2 1:0,1,2 []"), "{told}");
-    assert_eq!(stage.beat(&unaware), told);
+    let reply = stage.beat(&unaware);
+    assert!(reply.ends_with(" 0:0,1,2 1:0,1,2 []"), "{reply}");
+    assert_eq!(stage.beat(&unaware), reply);
 }
 
 #[test]

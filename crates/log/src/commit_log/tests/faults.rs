@@ -40,11 +40,11 @@ fn full_disk_rejects_new_records_and_keeps_accepted_ones() {
             Err(error) => panic!("{error}"),
         }
     };
-    for room in [3_000, 0, 700, 9_000] {
-        disk.set_free_space(Some(room));
+    for free_bytes in [3_000, 0, 700, 9_000] {
+        disk.set_free_space(Some(free_bytes));
         // Some are smaller than the buffer, some larger.
         let refused = (0..400).filter(|n| !append(&mut taken, n * 37 % 1500)).count();
-        assert!(refused > 300, "{refused} at {room}");
+        assert!(refused > 300, "{refused} at {free_bytes}");
         // The remaining records may just fit.
         match log.flush() {
             Ok(end) => assert_eq!(end, taken.len() as i64),

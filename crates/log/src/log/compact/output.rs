@@ -80,7 +80,7 @@ impl Output {
 
     /// Indexes the batch that was appended to the buffer at `start`, and the transaction it aborts, if any.
     pub(super) fn end(&mut self, start: usize, aborted: Option<AbortedTxn>) -> Result<(), Error> {
-        let entry = Entry::parse(&self.buffer[start..]).expect("LOG-27: what was just written is a batch");
+        let entry = Entry::parse(&self.buffer[start..]).expect("LOG-27: the bytes just written form a batch");
         let (size, last_offset) = (entry.bytes().len(), entry.last_offset());
         let max_timestamp = entry.max_timestamp();
         if !self.segments.last().is_some_and(|segment| segment.can_hold(size, last_offset)) {

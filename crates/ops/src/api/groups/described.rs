@@ -86,14 +86,14 @@ impl GroupPage {
 }
 
 /// A group description without offsets.
-pub(super) struct Described {
+pub(super) struct GroupDescription {
     pub(super) page: GroupPage,
     /// The member ID assigned to each partition.
     pub(super) owners: BTreeMap<TopicPartition, String>,
 }
 
 /// Describes a group through its coordinator. Returns `None` if it does not exist.
-pub(super) async fn described(cluster: &Cluster, name: &str) -> Result<Option<Described>, ApiError> {
+pub(super) async fn described(cluster: &Cluster, name: &str) -> Result<Option<GroupDescription>, ApiError> {
     let names = || vec![name.to_owned()];
     let request = DescribeGroupsRequest { groups: names(), include_authorized_operations: false };
     let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
@@ -134,7 +134,7 @@ fn with_owners(
     (members.collect(), owners)
 }
 
-fn of_classic(group: classic::DescribedGroup) -> Described {
+fn of_classic(group: classic::DescribedGroup) -> GroupDescription {
     let members = group.members.into_iter().map(|member| {
         let partitions = assigned(&member.member_assignment);
         let member = Member {
@@ -160,7 +160,7 @@ fn of_classic(group: classic::DescribedGroup) -> Described {
         partitions: Vec::new(),
         notices: Vec::new(),
     };
-    Described { page, owners }
+    GroupDescription { page, owners }
 }
 
 /// Builds the description of a group with broker-side assignment.
@@ -171,7 +171,7 @@ fn by_broker(
     assignor: String,
     (epoch, assignment_epoch): (i32, i32),
     members: impl Iterator<Item = (Member, Vec<TopicPartition>)>,
-) -> Described {
+) -> GroupDescription {
     let (members, owners) = with_owners(members);
     let page = GroupPage {
         name,
@@ -184,10 +184,10 @@ fn by_broker(
         partitions: Vec::new(),
         notices: Vec::new(),
     };
-    Described { page, owners }
+    GroupDescription { page, owners }
 }
 
-fn of_consumers(group: consumers::DescribedGroup) -> Described {
+fn of_consumers(group: consumers::DescribedGroup) -> GroupDescription {
     let members = group.members.into_iter().map(|member| {
         let topics = member.assignment.topic_partitions.iter();
         let partitions = topics.flat_map(|topic| {
@@ -210,10 +210,10 @@ fn of_consumers(group: consumers::DescribedGroup) -> Described {
 }
 
 /// A streams member's partitions are the input partitions of its active tasks.
-fn of_streams(group: tasks::DescribedGroup) -> Described {
+fn of_streams(group: tasks::DescribedGroup) -> GroupDescription {
     let topology = group.topology;
     let members = group.members.into_iter().map(|member| {
-        let read = streams::read_by(topology.as_ref(), &member.assignment.active_tasks);
+        let read = streams::source_partitions(topology.as_ref(), &member.assignment.active_tasks);
         let member = Member {
             id: member.member_id,
             instance: member.instance_id,
@@ -230,7 +230,7 @@ fn of_streams(group: tasks::DescribedGroup) -> Described {
 }
 
 /// Several members may share a partition. The last one is shown as its owner.
-fn of_shares(group: shares::DescribedGroup) -> Described {
+fn of_shares(group: shares::DescribedGroup) -> GroupDescription {
     let members = group.members.into_iter().map(|member| {
         let topics = member.assignment.topic_partitions.iter();
         let partitions = topics.flat_map(|topic| {

@@ -57,9 +57,9 @@ pub(in crate::api) async fn reset(cluster: &Cluster, name: &str, target: &Target
     let topic = target.text("topic");
     committed.retain(|at, _| topic.is_none_or(|topic| *topic == *at.topic));
     if committed.is_empty() {
-        let what = topic.map_or(String::new(), |topic| format!(" in {topic}"));
+        let in_topic = topic.map_or(String::new(), |topic| format!(" in {topic}"));
         return Err(ApiError::not_found(format!(
-            "{name} has no offsets{what}: set them with ottla group reset"
+            "{name} has no offsets{in_topic}: set them with ottla group reset"
         )));
     }
     let led: Vec<TopicPartition> = committed.keys().filter(|at| known.led.contains(at)).cloned().collect();

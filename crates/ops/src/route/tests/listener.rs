@@ -46,7 +46,7 @@ impl Listener {
         listener
     }
 
-    pub(super) fn door(&self) -> SaslListener {
+    pub(super) fn sasl_listener(&self) -> SaslListener {
         let settings = vec![("security.protocol".to_owned(), "SASL_PLAINTEXT".to_owned())];
         SaslListener { address: self.address.to_string(), is_controller: false, mechanism: "PLAIN", settings }
     }
@@ -60,11 +60,11 @@ impl Listener {
         loop {
             let mut frame = vec![0; stream.read_u32().await? as usize];
             stream.read_exact(&mut frame).await?;
-            stream.write_all(&self.answer(&frame)).await?;
+            stream.write_all(&self.response(&frame)).await?;
         }
     }
 
-    fn answer(&self, frame: &[u8]) -> Vec<u8> {
+    fn response(&self, frame: &[u8]) -> Vec<u8> {
         let (head, body) = RequestHead::read(frame).expect("a request");
         match head.api {
             ApiKey::ApiVersions => {
@@ -95,5 +95,5 @@ impl Listener {
 }
 
 fn framed<M: Message>(to: &RequestHead<'_>, body: &M) -> Vec<u8> {
-    ResponseFrame::new(Vec::new(), to.api, to.version, to.correlation_id, body).expect("an answer").bytes
+    ResponseFrame::new(Vec::new(), to.api, to.version, to.correlation_id, body).expect("a response").bytes
 }

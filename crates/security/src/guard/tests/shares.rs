@@ -13,7 +13,9 @@ fn heartbeat_requires_group_read_and_topic_describe() {
             subscribed_topic_names: Some(topics.iter().map(|&name| name.to_owned()).collect()),
             ..Default::default()
         };
-        ask(1, &request, &rights(in_group, DESCRIBE), |_| Default::default()).unwrap().error_code
+        authorize_request(1, &request, &rights(in_group, DESCRIBE), |_| Default::default())
+            .unwrap()
+            .error_code
     };
     assert_eq!((join(READ, "g", &["t"]), join(READ, "g", &["t", "u"])), (0, 29));
     assert_eq!((join(READ, "h", &["t"]), join(DESCRIBE, "g", &["t"])), (30, 30));
@@ -24,7 +26,7 @@ fn describe_requires_describe_on_group_and_topics() {
     use share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
     let describe = |group: &str, topic: &str| {
         let request = ShareGroupDescribeRequest { group_ids: vec![group.to_owned()], ..Default::default() };
-        let response = ask(1, &request, &rights(DESCRIBE, DESCRIBE), |request| {
+        let response = authorize_request(1, &request, &rights(DESCRIBE, DESCRIBE), |request| {
             let topic = TopicPartitions { topic_name: topic.to_owned(), ..Default::default() };
             let member =
                 Member { assignment: Assignment { topic_partitions: vec![topic] }, ..Default::default() };
@@ -44,9 +46,10 @@ fn describe_requires_describe_on_group_and_topics() {
 #[test]
 fn fetch_requires_group_read() {
     let request = ShareFetchRequest { group_id: Some("g".to_owned()), ..Default::default() };
-    let told =
-        |in_group| ask(1, &request, &rights(in_group, READ), |_| Default::default()).unwrap().error_code;
-    assert_eq!((told(READ), told(DESCRIBE)), (0, 30));
+    let denial = |in_group| {
+        authorize_request(1, &request, &rights(in_group, READ), |_| Default::default()).unwrap().error_code
+    };
+    assert_eq!((denial(READ), denial(DESCRIBE)), (0, 30));
 }
 
 #[test]
@@ -60,7 +63,7 @@ fn acknowledge_requires_group_and_topic_read() {
         let (group_id, topics) = (Some("g".to_owned()), vec![topic(T), topic(U)]);
         let request = ShareAcknowledgeRequest { group_id, topics, ..Default::default() };
         let mut handled = Vec::new();
-        let response = ask(1, &request, &rights(in_group, with_topic), |request| {
+        let response = authorize_request(1, &request, &rights(in_group, with_topic), |request| {
             handled.extend(request.topics.iter().map(|topic| topic.topic_id));
             Default::default()
         });
@@ -79,20 +82,20 @@ fn describe_offsets_requires_topic_describe() {
         DescribeShareGroupOffsetsRequestGroup as Group, DescribeShareGroupOffsetsRequestTopic as Topic,
     };
     use describe_share_group_offsets_response::{
-        DescribeShareGroupOffsetsResponseGroup as ToldGroup,
-        DescribeShareGroupOffsetsResponseTopic as ToldTopic,
+        DescribeShareGroupOffsetsResponseGroup as ResponseGroup,
+        DescribeShareGroupOffsetsResponseTopic as ResponseTopic,
     };
     let both = || ["t", "u"].map(|name| Topic { topic_name: name.to_owned(), partitions: vec![0] }).to_vec();
-    let told = |group: &str, topics| {
+    let denial = |group: &str, topics| {
         let request =
             DescribeShareGroupOffsetsRequest { groups: vec![Group { group_id: group.to_owned(), topics }] };
-        let response = ask(0, &request, &rights(DESCRIBE, DESCRIBE), |request| {
-            let topic = |topic: Topic| ToldTopic {
+        let response = authorize_request(0, &request, &rights(DESCRIBE, DESCRIBE), |request| {
+            let topic = |topic: Topic| ResponseTopic {
                 topic_name: topic.topic_name,
                 partitions: vec![Default::default()],
                 ..Default::default()
             };
-            let group = |group: Group| ToldGroup {
+            let group = |group: Group| ResponseGroup {
                 group_id: group.group_id,
                 topics: group.topics.unwrap_or_else(both).into_iter().map(topic).collect(),
                 ..Default::default()
@@ -105,9 +108,9 @@ fn describe_offsets_requires_topic_describe() {
             group.topics.iter().map(|it| format!("{} {}", it.topic_name, it.partitions[0].error_code));
         (group.error_code, topics.collect::<Vec<_>>().join(", "))
     };
-    assert_eq!(told("g", Some(both())), (0, "t 0, u 29".to_owned()));
-    assert_eq!(told("g", None), (0, "t 0".to_owned()), "others are left out in silence");
-    assert_eq!(told("h", Some(both())), (30, String::new()));
+    assert_eq!(denial("g", Some(both())), (0, "t 0, u 29".to_owned()));
+    assert_eq!(denial("g", None), (0, "t 0".to_owned()), "others are left out in silence");
+    assert_eq!(denial("h", Some(both())), (30, String::new()));
 }
 
 #[test]
@@ -117,7 +120,7 @@ fn alter_offsets_requires_group_and_topic_read() {
         let topics = vec![Topic { topic_name: "t".to_owned(), partitions: vec![Default::default()] }];
         let request = AlterShareGroupOffsetsRequest { group_id: "g".to_owned(), topics };
         let mut handled = 0;
-        let response = ask(0, &request, &rights(in_group, with_topic), |request| {
+        let response = authorize_request(0, &request, &rights(in_group, with_topic), |request| {
             handled = request.topics.len();
             Default::default()
         });
@@ -135,7 +138,7 @@ fn delete_offsets_requires_group_delete_and_topic_read() {
         let topics = vec![Topic { topic_name: "t".to_owned() }];
         let request = DeleteShareGroupOffsetsRequest { group_id: "g".to_owned(), topics };
         let mut handled = 0;
-        let response = ask(0, &request, &rights(in_group, with_topic), |request| {
+        let response = authorize_request(0, &request, &rights(in_group, with_topic), |request| {
             handled = request.topics.len();
             Default::default()
         });

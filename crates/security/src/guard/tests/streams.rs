@@ -26,7 +26,9 @@ fn heartbeat_requires_describe_on_all_topology_topics() {
             topology: Some(streams_group_heartbeat_request::Topology { epoch: 0, subtopologies }),
             ..Default::default()
         };
-        ask(0, &request, &rights(in_group, DESCRIBE), |_| Default::default()).unwrap().error_code
+        authorize_request(0, &request, &rights(in_group, DESCRIBE), |_| Default::default())
+            .unwrap()
+            .error_code
     };
     assert_eq!((join(READ, 0, "t"), join(DESCRIBE, 0, "t")), (0, 30));
     assert_eq!([0, 1, 2, 3].map(|place| join(READ, place, "u")), [29; 4]);
@@ -36,9 +38,10 @@ fn heartbeat_requires_describe_on_all_topology_topics() {
 fn topology_update_requires_group_read() {
     let request =
         StreamsGroupTopologyDescriptionUpdateRequest { group_id: "g".to_owned(), ..Default::default() };
-    let told =
-        |in_group| ask(0, &request, &rights(in_group, READ), |_| Default::default()).unwrap().error_code;
-    assert_eq!((told(READ), told(DESCRIBE)), (0, 30));
+    let denial = |in_group| {
+        authorize_request(0, &request, &rights(in_group, READ), |_| Default::default()).unwrap().error_code
+    };
+    assert_eq!((denial(READ), denial(DESCRIBE)), (0, 30));
 }
 
 #[test]
@@ -46,7 +49,7 @@ fn topology_is_hidden_if_any_topic_is_denied() {
     use streams_group_describe_response::{DescribedGroup, Topology};
     let describe = |group: &str, place: usize, topic: &str| {
         let request = StreamsGroupDescribeRequest { group_ids: vec![group.to_owned()], ..Default::default() };
-        let response = ask(1, &request, &rights(DESCRIBE, DESCRIBE), |request| {
+        let response = authorize_request(1, &request, &rights(DESCRIBE, DESCRIBE), |request| {
             let group = |group_id| DescribedGroup {
                 group_id,
                 members: vec![Default::default()],

@@ -11,20 +11,20 @@ const ALL: i8 = 2;
 /// UNKNOWN_TOPIC_ID.
 macro_rules! error_result {
     ($name:ident, $version:expr, |$topic_id:ident| $topic:expr, |$both:ident| $request:expr,
-     |$context:ident| $topics:expr, |$response:ident| $told:expr) => {
+     |$context:ident| $topics:expr, |$response:ident| $denial:expr) => {
         #[test]
         fn $name() {
             let $both = [KNOWN, UNKNOWN].map(|$topic_id| $topic).to_vec();
             let entries =
                 [(ALLOW, "alice", ALL, "t"), (ALLOW, "alice", ALL, "group:g"), (ALLOW, "alice", ALL, "id:x")];
             let mut handled = Vec::new();
-            let $response = ask($version, &$request, &entries, |$context| {
+            let $response = authorize_request($version, &$request, &entries, |$context| {
                 handled.extend($topics.iter().map(|topic| topic.topic_id));
                 Default::default()
             })
             .unwrap();
             assert_eq!(handled, [KNOWN]);
-            assert_eq!($told, (UNKNOWN, ErrorCode::UnknownTopicId.code()));
+            assert_eq!($denial, (UNKNOWN, ErrorCode::UnknownTopicId.code()));
         }
     };
 }
@@ -39,7 +39,7 @@ error_result!(
     |topic_id| TopicProduceData { topic_id, partition_data: one(), ..Default::default() },
     |topic_data| ProduceRequest { acks: 1, topic_data, ..Default::default() },
     |context| context.topic_data,
-    |told| (told.responses[0].topic_id, told.responses[0].partition_responses[0].error_code)
+    |denial| (denial.responses[0].topic_id, denial.responses[0].partition_responses[0].error_code)
 );
 error_result!(
     fetch,
@@ -47,7 +47,7 @@ error_result!(
     |topic_id| fetch_request::FetchTopic { topic_id, partitions: one(), ..Default::default() },
     |topics| FetchRequest { topics, ..Default::default() },
     |context| context.topics,
-    |told| (told.responses[0].topic_id, told.responses[0].partitions[0].error_code)
+    |denial| (denial.responses[0].topic_id, denial.responses[0].partitions[0].error_code)
 );
 error_result!(
     metadata,
@@ -55,7 +55,7 @@ error_result!(
     |topic_id| MetadataRequestTopic { topic_id, name: None },
     |topics| MetadataRequest { topics: Some(topics), ..Default::default() },
     |context| context.topics.unwrap(),
-    |told| (told.topics[0].topic_id, told.topics[0].error_code)
+    |denial| (denial.topics[0].topic_id, denial.topics[0].error_code)
 );
 error_result!(
     delete_topics,
@@ -63,7 +63,7 @@ error_result!(
     |topic_id| delete_topics_request::DeleteTopicState { topic_id, name: None },
     |topics| DeleteTopicsRequest { topics, ..Default::default() },
     |context| context.topics,
-    |told| (told.responses[0].topic_id, told.responses[0].error_code)
+    |denial| (denial.responses[0].topic_id, denial.responses[0].error_code)
 );
 error_result!(
     offset_commit,
@@ -75,7 +75,7 @@ error_result!(
     },
     |topics| OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() },
     |context| context.topics,
-    |told| (told.topics[0].topic_id, told.topics[0].partitions[0].error_code)
+    |denial| (denial.topics[0].topic_id, denial.topics[0].partitions[0].error_code)
 );
 error_result!(
     txn_offset_commit,
@@ -92,7 +92,7 @@ error_result!(
         ..Default::default()
     },
     |context| context.topics,
-    |told| (told.topics[0].topic_id, told.topics[0].partitions[0].error_code)
+    |denial| (denial.topics[0].topic_id, denial.topics[0].partitions[0].error_code)
 );
 error_result!(
     share_acknowledge,
@@ -100,7 +100,7 @@ error_result!(
     |topic_id| share_acknowledge_request::AcknowledgeTopic { topic_id, partitions: one() },
     |topics| ShareAcknowledgeRequest { group_id: Some("g".into()), topics, ..Default::default() },
     |context| context.topics,
-    |told| (told.responses[0].topic_id, told.responses[0].partitions[0].error_code)
+    |denial| (denial.responses[0].topic_id, denial.responses[0].partitions[0].error_code)
 );
 
 #[test]
@@ -113,12 +113,15 @@ fn offset_fetch() {
         ..Default::default()
     };
     let request = OffsetFetchRequest { groups: vec![group], ..Default::default() };
-    let response = ask(10, &request, &rights(READ, READ), |context| {
+    let response = authorize_request(10, &request, &rights(READ, READ), |context| {
         assert_eq!(context.groups[0].topics, Some(vec![topic(KNOWN)]));
         let group =
             offset_fetch_response::OffsetFetchResponseGroup { group_id: "g".into(), ..Default::default() };
         OffsetFetchResponse { groups: vec![group], ..Default::default() }
     });
-    let told = &response.unwrap().groups[0].topics[0];
-    assert_eq!((told.topic_id, told.partitions[0].error_code), (UNKNOWN, ErrorCode::UnknownTopicId.code()));
+    let denial = &response.unwrap().groups[0].topics[0];
+    assert_eq!(
+        (denial.topic_id, denial.partitions[0].error_code),
+        (UNKNOWN, ErrorCode::UnknownTopicId.code())
+    );
 }

@@ -50,9 +50,9 @@ impl Server {
                 first.authorization_id, identity.user
             ))),
             Err(refused) => {
-                let told = refused.json();
-                self.refused = Some((told.clone(), refused.why));
-                Ok(Step::Challenge(told.into_bytes()))
+                let error_json = refused.json();
+                self.refused = Some((error_json.clone(), refused.why));
+                Ok(Step::Challenge(error_json.into_bytes()))
             }
         }
     }

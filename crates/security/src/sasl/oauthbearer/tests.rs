@@ -72,8 +72,8 @@ fn with(name: &str, value: Value) -> Value {
 fn valid_token_yields_its_principal_and_expiry() {
     let issuer = Issuer::new();
     let (head, keys) = (json!({"alg": "ES256", "kid": "k1"}), issuer.keys("k1"));
-    let who = rules().verify(&issuer.token(&head, &claims()), &keys, NOW_MS).unwrap();
-    assert_eq!((who.user.as_str(), who.expires_ms), ("alice", Some((NOW + 60) * 1_000)));
+    let identity = rules().verify(&issuer.token(&head, &claims()), &keys, NOW_MS).unwrap();
+    assert_eq!((identity.user.as_str(), identity.expires_ms), ("alice", Some((NOW + 60) * 1_000)));
     // Without a key ID, every key of the right type is tried.
     assert!(rules().verify(&issuer.token(&json!({"alg": "ES256"}), &claims()), &keys, NOW_MS).is_ok());
     let other = JwtValidator { subject_claim: "email".to_owned(), ..rules() };
@@ -92,7 +92,7 @@ fn a_token_may_be_signed_by_ed25519() {
     let user = |point: &[u8]| {
         let key = json!({"kty": "OKP", "crv": "Ed25519", "x": URL_SAFE_NO_PAD.encode(point)});
         let keys = KeySet::parse(&json!({"keys": [key]}).to_string()).unwrap();
-        rules().verify(&token, &keys, NOW_MS).ok().map(|who| who.user)
+        rules().verify(&token, &keys, NOW_MS).ok().map(|identity| identity.user)
     };
     assert_eq!(user(own.public_key().as_ref()).as_deref(), Some("alice"));
     assert_eq!([user(other.public_key().as_ref()), user(&[7; 5]), user(&[])], [None, None, None]);
@@ -162,8 +162,8 @@ fn unsigned_tokens_are_for_tests_and_checked_all_the_same() {
     let (token, lifetime_ms) = unsecured(&client, NOW_MS).unwrap();
     assert_eq!(lifetime_ms, 3_600_000);
     let rules = |options: &str| UnsecuredJwtValidator::from_jaas(Some(&entry(options))).unwrap();
-    let who = UnsecuredJwtValidator::from_jaas(None).unwrap().verify(&token, NOW_MS).unwrap();
-    assert_eq!((who.user.as_str(), who.expires_ms), ("alice", Some(NOW_MS + 3_600_000)));
+    let identity = UnsecuredJwtValidator::from_jaas(None).unwrap().verify(&token, NOW_MS).unwrap();
+    assert_eq!((identity.user.as_str(), identity.expires_ms), ("alice", Some(NOW_MS + 3_600_000)));
     assert!(rules("unsecuredValidatorRequiredScope=\"a b\"").verify(&token, NOW_MS).is_ok());
     let lacking = rules("unsecuredValidatorRequiredScope=\"a c\"").verify(&token, NOW_MS).unwrap_err();
     assert_eq!(lacking.json(), "{\"status\":\"insufficient_scope\", \"scope\":\"a c\"}");
@@ -178,7 +178,7 @@ fn unsigned_tokens_are_for_tests_and_checked_all_the_same() {
 fn verified_by(key: &Value, token: &str) -> Result<String, String> {
     // A malformed key does not spoil the set.
     let keys = KeySet::parse(&json!({"keys": [{"kty": "RSA", "n": 7}, null, key]}).to_string()).unwrap();
-    rules().verify(token, &keys, NOW_MS).map(|who| who.user).map_err(|refused| refused.why)
+    rules().verify(token, &keys, NOW_MS).map(|identity| identity.user).map_err(|refused| refused.why)
 }
 
 #[test]

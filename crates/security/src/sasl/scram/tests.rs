@@ -117,9 +117,9 @@ fn secrets_are_not_shown() {
 }
 
 /// A credential store with the delegation token `id`, and no user of that name.
-struct Holder;
+struct TokenOwner;
 
-impl Users for Holder {
+impl Users for TokenOwner {
     fn password(&self, _: &str) -> Option<&str> {
         None
     }
@@ -138,11 +138,11 @@ impl Users for Holder {
 fn delegation_token_authenticates_as_its_owner() {
     let log_in = |client: Client| {
         let mut server = Server::new(Hash::Sha512, "server".to_owned());
-        let Step::Challenge(challenge) = server.receive(&client.first(), &Holder, b"")? else {
+        let Step::Challenge(challenge) = server.receive(&client.first(), &TokenOwner, b"")? else {
             panic!("a challenge")
         };
         let (last, proven) = client.respond(&challenge)?;
-        match server.receive(&last, &Holder, b"")? {
+        match server.receive(&last, &TokenOwner, b"")? {
             Step::Done { answer, user, token_ms } => proven.verify(&answer).map(|()| (user, token_ms)),
             Step::Challenge(_) => panic!("two messages are all"),
         }

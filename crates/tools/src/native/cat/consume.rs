@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use ottla_client::{Consumer, ConsumerRecord, Polled, Role, Seen, Start, TopicPartition};
+use ottla_client::{ConsumedOffsets, Consumer, ConsumerRecord, Polled, Role, Start, TopicPartition};
 
 use super::super::{block_on, parse};
 use super::format::{Format, delimiter};
@@ -173,7 +173,7 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
             Polled::Records(mut fetched) => {
                 idle = 0;
                 // Track the printed records, so that a group commits only those.
-                let mut seen = Seen::default();
+                let mut consumed = ConsumedOffsets::default();
                 let mut beyond = Vec::new();
                 let ended = fetched
                     .for_each(|record| {
@@ -188,13 +188,13 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
                             io::ErrorKind::BrokenPipe => StopReason::Pipe,
                             _ => StopReason::Write(error),
                         })?;
-                        seen.note(record);
+                        consumed.note(record);
                         remaining -= 1;
                         if remaining == 0 { Err(StopReason::Count) } else { Ok(()) }
                     })
                     .map_err(|error| error.to_string())?;
                 if ended.is_err() || !beyond.is_empty() {
-                    consumer.give_back(&fetched, &seen).map_err(|error| error.to_string())?;
+                    consumer.give_back(&fetched, &consumed).map_err(|error| error.to_string())?;
                     // Every record before the end offset has been printed. Seek to it, because there may be
                     // no record at that offset.
                     for tp in &beyond {

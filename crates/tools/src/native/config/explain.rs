@@ -92,8 +92,10 @@ fn served(key: &Key) -> String {
     match key.support {
         Support::Served => "yes".to_owned(),
         Support::NoEffect(why) => format!("accepted but ignored: {why}"),
-        Support::Later(what) => format!("accepted, takes effect with {what}"),
-        Support::Refused(what) => format!("only the default is accepted; other values require {what}"),
+        Support::Later(description) => format!("accepted, takes effect with {description}"),
+        Support::Refused(description) => {
+            format!("only the default is accepted; other values require {description}")
+        }
     }
 }
 
@@ -117,8 +119,8 @@ fn text(place: &str, key: &Key) -> String {
     ];
     let others = synonyms(place, key);
     if !others.is_empty() {
-        let what = if place == "node" { "also called" } else { "the node's default is" };
-        lines.push(format!("  {what} {}", others.join(", ")));
+        let description = if place == "node" { "also called" } else { "the node's default is" };
+        lines.push(format!("  {description} {}", others.join(", ")));
     }
     lines.join("\n") + "\n"
 }

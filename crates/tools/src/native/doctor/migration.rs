@@ -6,9 +6,9 @@ use std::path::Path;
 use ottla_config::{NodeConfig, Problem};
 use ottla_log::MetaProperties;
 use ottla_log::fs::RealDisk;
-use ottla_metadata::features::Offer;
+use ottla_metadata::features::FeatureSet;
 use ottla_metadata::image::{ConfigResource, Image};
-use ottla_metadata::{Delta, understood_by};
+use ottla_metadata::{Delta, decode_supported};
 use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_quorum::{format, survey};
 
@@ -78,11 +78,11 @@ fn directories(findings: &mut Findings, config: &NodeConfig) {
 /// Replays the metadata log, as startup would.
 fn metadata(findings: &mut Findings, config: &NodeConfig) {
     let dir = Path::new(&config.dirs.metadata);
-    let offer = Offer::of(config.settings().boolean("unstable.feature.versions.enable"));
+    let feature_set = FeatureSet::of(config.settings().boolean("unstable.feature.versions.enable"));
     let mut delta = Delta::new(Image::default());
     let mut replay_error = None;
     let mut record = |value: &bytes::Bytes| {
-        let record = understood_by(offer, value)?;
+        let record = decode_supported(feature_set, value).map_err(|error| error.to_string())?;
         let transaction = matches!(
             record,
             MetadataRecord::BeginTransactionRecord(_)
@@ -105,7 +105,7 @@ fn metadata(findings: &mut Findings, config: &NodeConfig) {
     if let Err(error) = survey(&RealDisk, dir, &mut record, &mut level) {
         return findings.block(error);
     }
-    if let Err(why) = check_bootstrap_metadata(dir, offer) {
+    if let Err(why) = check_bootstrap_metadata(dir, feature_set) {
         return findings.block(why);
     }
     if let Some(replay_error) = replay_error {
@@ -121,12 +121,12 @@ fn metadata(findings: &mut Findings, config: &NodeConfig) {
 }
 
 /// Checks the bootstrap metadata that formatting wrote for the first leader. Every startup reads it.
-fn check_bootstrap_metadata(dir: &Path, offer: Offer) -> Result<(), String> {
+fn check_bootstrap_metadata(dir: &Path, feature_set: FeatureSet) -> Result<(), String> {
     let Some(values) = format::read_bootstrap(&RealDisk, dir).map_err(|error| error.to_string())? else {
         return Ok(());
     };
     let named = |why| format!("{}: {why}", dir.join(format::BOOTSTRAP_FILE).display());
-    values.iter().try_for_each(|value| understood_by(offer, value).map(drop)).map_err(named)
+    values.iter().try_for_each(|value| decode_supported(feature_set, value).map(drop)).map_err(named)
 }
 
 /// Reports topics that Ottla cannot serve, or that are unavailable during the migration.

@@ -86,16 +86,16 @@ impl Severity {
 }
 
 impl Findings {
-    fn good(&mut self, what: impl Display) {
-        self.add(Severity::Good, what);
+    fn good(&mut self, message: impl Display) {
+        self.add(Severity::Good, message);
     }
 
-    fn warn(&mut self, what: impl Display) {
-        self.add(Severity::Warning, what);
+    fn warn(&mut self, message: impl Display) {
+        self.add(Severity::Warning, message);
     }
 
-    fn block(&mut self, what: impl Display) {
-        self.add(Severity::Blocking, what);
+    fn block(&mut self, message: impl Display) {
+        self.add(Severity::Blocking, message);
     }
 
     fn add(&mut self, kind: Severity, what: impl Display) {

@@ -5,7 +5,7 @@ use ottla_client::in_flight::Records;
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 use serde::Serialize;
 
-use super::show::{Described, Members, lag};
+use super::show::{GroupDescription, Members, lag};
 use crate::json_output::json;
 
 #[derive(Serialize)]
@@ -130,8 +130,8 @@ fn known(text: &str) -> Option<&str> {
     (text != "-").then_some(text)
 }
 
-pub(super) fn describe(all: &[Described]) -> String {
-    let groups = all.iter().map(|Described { group, rows, in_flight, .. }| {
+pub(super) fn describe(all: &[GroupDescription]) -> String {
+    let groups = all.iter().map(|GroupDescription { group, rows, in_flight, .. }| {
         let partitions = rows.iter().map(|row| OffsetsJson {
             topic: &row.topic,
             partition: row.partition,

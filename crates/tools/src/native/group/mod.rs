@@ -24,7 +24,7 @@ use crate::consumer_groups::server::{self, Group};
 use crate::not_found;
 use crate::runtime::Thrown;
 use crate::{share_groups, stdio, streams_groups};
-use show::{Described, Members};
+use show::{GroupDescription, Members};
 
 /// Manage groups. For Kafka's full set of options, use kafka-consumer-groups.
 #[derive(Debug, Parser)]
@@ -228,7 +228,7 @@ async fn find_group(cluster: &Cluster, name: &str) -> Result<ExistingGroup, Stri
     }
 }
 
-async fn describe_one(cluster: &Cluster, name: &str) -> Result<Described, String> {
+async fn describe_one(cluster: &Cluster, name: &str) -> Result<GroupDescription, String> {
     let found = find_group(cluster, name).await?;
     let committed = found.offsets(cluster).await?;
     let all = describe::partitions_of(&found.group, &committed);
@@ -236,5 +236,5 @@ async fn describe_one(cluster: &Cluster, name: &str) -> Result<Described, String
     let (led, gone) = describe::led(cluster, &all).await.map_err(error_text)?;
     let ends = server::offsets(cluster, led, OffsetSpec::Latest).await.map_err(error_text)?;
     let rows = describe::table(&found.group, &committed, &ends);
-    Ok(Described { group: found.group, rows, gone, in_flight })
+    Ok(GroupDescription { group: found.group, rows, gone, in_flight })
 }

@@ -14,7 +14,7 @@ use crate::consumer_groups::layout::{OffsetRow, assignment};
 use crate::consumer_groups::server::Group;
 
 /// A group with its offsets in each partition.
-pub(super) struct Described {
+pub(super) struct GroupDescription {
     pub(super) group: Group,
     pub(super) rows: Vec<OffsetRow>,
     /// Deleted topics for which the group still has committed offsets.
@@ -82,12 +82,12 @@ fn notices(in_flight: Option<&InFlight>) -> impl Iterator<Item = &String> {
     in_flight.into_iter().flat_map(|all| &all.silent)
 }
 
-pub(super) fn describe(all: &[Described], form: OutputFormat) -> String {
+pub(super) fn describe(all: &[GroupDescription], form: OutputFormat) -> String {
     if form == OutputFormat::Json {
         return json_output::describe(all) + "\n";
     }
     let mut out = String::new();
-    for (n, Described { group, rows, gone, in_flight }) in all.iter().enumerate() {
+    for (n, GroupDescription { group, rows, gone, in_flight }) in all.iter().enumerate() {
         if n > 0 {
             out.push('\n');
         }

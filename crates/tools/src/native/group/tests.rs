@@ -7,7 +7,7 @@ use ottla_protocol::messages::list_groups_response::ListedGroup;
 
 use super::super::OutputFormat;
 use super::reset::ResetTarget;
-use super::show::{self, Described, Members};
+use super::show::{self, GroupDescription, Members};
 use super::{Arguments, error_text};
 use crate::consumer_groups::layout::OffsetRow;
 use crate::consumer_groups::server::{Group, Member};
@@ -35,7 +35,7 @@ fn the_command_line_is_checked() {
     assert!(parse("group delete").is_err() && parse("group describe").is_err());
 }
 
-fn described() -> Described {
+fn described() -> GroupDescription {
     let member = Member {
         id: "c-1".into(),
         client: "c".into(),
@@ -63,7 +63,7 @@ fn described() -> Described {
         ..OffsetRow::default()
     };
     let rows = vec![row(0, Some(5), Some(12), "c"), row(1, None, Some(3), "-")];
-    Described { group, rows, gone: vec!["old".into()], in_flight: None }
+    GroupDescription { group, rows, gone: vec!["old".into()], in_flight: None }
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn a_group_is_described_with_its_lag() {
 }
 
 /// Two members share one partition, and the leader of another partition does not respond.
-fn shared() -> Described {
+fn shared() -> GroupDescription {
     let mut shared = described();
     let other = Member { id: "c-2".into(), client: "\u{1b}[2J".into(), ..shared.group.members[0].clone() };
     shared.rows.insert(
@@ -99,7 +99,7 @@ fn shared() -> Described {
         records: Records { count, oldest_ms, most_deliveries },
     };
     let held = vec![held(Some("c-1"), 3, 12_345, 2), held(None, 4, 0, 5)];
-    let silent = vec!["broker 3 does not tell what is in flight: why".to_owned()];
+    let silent = vec!["failed to query the in-flight records on broker 3: why".to_owned()];
     shared.in_flight = Some(InFlight { held, known: [at].into(), silent });
     shared.gone.clear();
     shared
@@ -111,7 +111,7 @@ fn a_share_group_shows_what_is_in_flight() {
         show::describe(&[shared()], OutputFormat::Text),
         "group g: stable, 2 members, assignor range, coordinator 2: 2 partitions, lag 7 (unknown for 1), in flight at least 3\n\
          \x20 awaiting redelivery: 4, delivered up to 5 times\n\
-         \x20 broker 3 does not tell what is in flight: why\n\
+         \x20 failed to query the in-flight records on broker 3: why\n\
          \x20 topic partition committed end lag in flight held deliveries client host\n\
          \x20 t             0 5          12 7   3         12 s 2          c      10.0.0.1\n\
          \x20 t             0 5          12 7   0         -    -          \u{fffd}[2J   10.0.0.1\n\
@@ -137,12 +137,12 @@ fn a_share_group_shows_what_is_in_flight() {
     }
     assert!(show::describe(&[unreported], OutputFormat::Text).contains(", in flight unknown\n"));
 
-    let Described { group, in_flight, .. } = shared();
+    let GroupDescription { group, in_flight, .. } = shared();
     let members = [Members { group, in_flight }];
     assert_eq!(
         show::members(&members, OutputFormat::Text),
         "group g: stable, 2 members, assignor range, coordinator 2\n\
-         \x20 broker 3 does not tell what is in flight: why\n\
+         \x20 failed to query the in-flight records on broker 3: why\n\
          \x20 member instance client host     in flight held deliveries partitions\n\
          \x20 c-1    -        c      10.0.0.1         3 12 s 2          t:0\n\
          \x20 c-2    -        \u{fffd}[2J   10.0.0.1         0 -    -          t:0\n"

@@ -207,7 +207,7 @@ fn bash_offers_names_quoted_and_expands_nothing() {
 fn a_completed_name_does_not_choose_the_server() {
     for name in [r"x-b=other:1", r"x\ -b=other:1", "'x -b other:1'", r#""x\" -b other:1""#] {
         let line = format!("ottla group -b own:1 describe {name} ");
-        let asked = in_bash(r#"echo "$4""#, r#"_ottla_names groups "$1""#, &[&line]);
-        assert_eq!(asked, "--bootstrap=own:1\n", "{name}");
+        let requested = in_bash(r#"echo "$4""#, r#"_ottla_names groups "$1""#, &[&line]);
+        assert_eq!(requested, "--bootstrap=own:1\n", "{name}");
     }
 }

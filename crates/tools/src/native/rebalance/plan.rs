@@ -252,10 +252,10 @@ mod tests {
         let now = topic("t", &[&[1, 2], &[2, 3], &[3, 1], &[1, 3], &[2, 1], &[3, 2], &[1, 2], &[2, 3]]);
         let then = plan(&four, &now);
         assert_eq!(replicas(&then, &[1, 2, 3, 4]), [4, 4, 4, 4]);
-        assert_eq!(moved(&now, &then), 4, "what the new one has, and nothing else");
+        assert_eq!(moved(&now, &then), 4, "only the replicas of the new broker move");
         assert_eq!(leaders(&then, &[1, 2, 3, 4]), [2, 2, 2, 2]);
         assert!(then.iter().all(|p| p.replicas.iter().collect::<BTreeSet<_>>().len() == 2), "{then:?}");
-        assert_eq!(plan(&four, &then), then, "what is balanced stays");
+        assert_eq!(plan(&four, &then), then, "a balanced cluster needs no moves");
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub(super) struct StatusJson<'a> {
     disks: Vec<Disk<'a>>,
     topics: usize,
     partitions: usize,
-    troubles: Vec<Trouble<'a>>,
+    troubles: Vec<UnhealthyPartition<'a>>,
 }
 
 #[derive(Serialize)]
@@ -71,7 +71,7 @@ struct Disk<'a> {
 }
 
 #[derive(Serialize)]
-struct Trouble<'a> {
+struct UnhealthyPartition<'a> {
     topic: &'a str,
     partition: i32,
     trouble: String,
@@ -96,7 +96,7 @@ impl<'a> StatusJson<'a> {
             total_bytes: disk.total,
             free_bytes: disk.free,
         });
-        let troubles = view.troubles.iter().map(|((topic, partition), trouble)| Trouble {
+        let troubles = view.troubles.iter().map(|((topic, partition), trouble)| UnhealthyPartition {
             topic,
             partition: *partition,
             trouble: format!("{trouble:?}"),

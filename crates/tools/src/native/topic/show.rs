@@ -26,7 +26,7 @@ struct Listed<'a> {
 
 /// The JSON form of a topic in `describe`.
 #[derive(Serialize)]
-struct Described<'a> {
+struct TopicDescription<'a> {
     name: String,
     id: String,
     internal: bool,
@@ -117,7 +117,7 @@ pub(super) fn describe(topics: &[MetadataResponseTopic], form: OutputFormat) -> 
             replicas: &partition.replica_nodes,
             isr: &partition.isr_nodes,
         });
-        described.push(Described {
+        described.push(TopicDescription {
             name,
             id: uuid_text::encode(&topic.topic_id),
             internal: topic.is_internal,

@@ -58,7 +58,7 @@ fn both_passes_can_be_stopped_after_any_chunk() {
 
 #[test]
 fn damage_is_found_by_both_passes() {
-    for told_before in [0, 1] {
+    for reported_before in [0, 1] {
         let temp = tempfile::tempdir().unwrap();
         let (mut log, _) = filled(temp.path());
         let size = log.size();
@@ -66,10 +66,10 @@ fn damage_is_found_by_both_passes() {
         let segment = File::options().write(true).open(log.path().join("00000000000000000000.log")).unwrap();
         // The second-to-last batch loses a record. It is corrupted before or after the first pass.
         let mut compaction = log.begin_compaction(&RULES, NOW).unwrap().unwrap();
-        let mut told = 0;
+        let mut reported = 0;
         let mut throttle = |bytes: usize| {
-            told += bytes as u64;
-            if told >= told_before * size {
+            reported += bytes as u64;
+            if reported >= reported_before * size {
                 segment.write_all_at(b"!", size - last - 3).unwrap();
             }
             true

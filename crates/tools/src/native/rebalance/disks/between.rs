@@ -150,7 +150,7 @@ mod tests {
         assert_eq!((bytes(&then, 1), bytes(&then, 2)), (32, 31), "{then:?}");
         let before = then.clone();
         spread(&[broker(1, 68), broker(2, 69)], &before, &mut then);
-        assert_eq!(then, before, "what is even stays");
+        assert_eq!(then, before, "balanced disks need no moves");
     }
 
     #[test]

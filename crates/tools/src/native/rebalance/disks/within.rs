@@ -140,7 +140,7 @@ mod tests {
         let moved = plan(vec![full.clone(), disk("/b", 100, &[])], &then);
         assert_eq!(moved, [(0, Some("/a".into()), "/b".into())]);
         let even = vec![disk("/a", 60, &[(1, 30), (2, 5), (3, 5)]), disk("/b", 62, &[(0, 38)])];
-        assert_eq!(plan(even, &then), [], "what is even stays");
+        assert_eq!(plan(even, &then), [], "balanced disks need no moves");
         let closed = Disk { is_open: false, ..disk("/b", 100, &[]) };
         assert_eq!(plan(vec![full.clone(), closed], &then), [], "a cordoned one gets nothing");
         let twice = vec![full.clone(), Disk { dir: "/a2".into(), replica_sizes: BTreeMap::new(), ..full }];

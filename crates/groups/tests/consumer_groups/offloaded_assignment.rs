@@ -11,7 +11,7 @@ const ALL: &str = "Some({\"t\": [0, 1, 2, 3]})";
 fn stage(first: ConsumerGroupHeartbeatRequest) -> Stage {
     let mut stage = Stage::with(|settings| settings.consumer.offload_from = 0);
     assert_eq!(stage.beat(first), "1 Some({})");
-    assert_eq!(stage.errands.len(), 1);
+    assert_eq!(stage.background_tasks.len(), 1);
     stage
 }
 
@@ -26,14 +26,14 @@ fn small_group_is_served_while_a_large_one_is_being_assigned() {
     for at in 1..OFFLOAD_FROM {
         stage.beat(join(&format!("m{at}"), &["t"]));
     }
-    assert!(stage.errands.is_empty());
+    assert!(stage.background_tasks.is_empty());
     stage.pass(1_000);
-    let said = stage.send(join("last", &["t", "u"]));
-    assert_eq!((said.member_epoch, said.heartbeat_interval_ms), (2, 50));
+    let output = stage.send(join("last", &["t", "u"]));
+    assert_eq!((output.member_epoch, output.heartbeat_interval_ms), (2, 50));
     assert_eq!(stage.beat(of("small", join("m", &["t"]))), format!("2 {ALL}"));
     stage.pass(5_000);
     assert_eq!(stage.send(heartbeat("m2", 2)).heartbeat_interval_ms, 500);
-    assert_eq!(stage.errands.len(), 1, "one at a time");
+    assert_eq!(stage.background_tasks.len(), 1, "one at a time");
     stage.compute();
     let epoch = OFFLOAD_FROM + 1;
     assert_eq!(stage.beat(heartbeat("last", 2)), format!("{epoch} Some({{\"u\": [0, 1, 2, 3]}})"));
@@ -53,7 +53,7 @@ fn member_joining_meanwhile_waits_for_the_next_assignment() {
     stage.compute();
     assert_eq!(stage.beat(heartbeat("m1", 1)), format!("2 {ALL}"));
     assert_eq!(stage.beat(heartbeat("m2", 1)), "2 None");
-    assert!(stage.errands.is_empty());
+    assert!(stage.background_tasks.is_empty());
     stage.pass(1_000);
     stage.beat(heartbeat("m2", 2));
     stage.compute();
@@ -98,7 +98,7 @@ fn assignment_for_a_rolled_back_step_is_discarded() {
     stage.is_full = false;
     let before = stage.log.len();
     stage.compute();
-    assert_eq!((stage.log.len(), stage.errands.len()), (before, 0));
+    assert_eq!((stage.log.len(), stage.background_tasks.len()), (before, 0));
     assert_eq!(stage.beat(heartbeat("m", 2)), "2 None");
 }
 
