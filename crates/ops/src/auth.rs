@@ -393,7 +393,7 @@ async fn connect_as(
 }
 
 fn is_denial(error: &ClusterError) -> bool {
-    error.attempts().iter().any(|(_, why)| why.denial().is_some())
+    error.attempts().iter().any(|(_, why)| why.authentication_error().is_some())
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {

@@ -13,7 +13,7 @@ use ottla_protocol::messages::{
 use ottla_records::uuid_text;
 
 use crate::args::jopt::{ParsedOptions, Parser};
-use crate::runtime::{self, Out, Stop, Thrown, java};
+use crate::runtime::{self, Out, Stop, ToolException, java};
 use crate::shared;
 
 const ABOUT: &str = "This tool helps to manipulate and describe client metrics configurations.";
@@ -52,15 +52,16 @@ fn client_metrics(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
     let opts = match p.parse(args) {
         Ok(opts) => opts,
-        Err(misuse) => return Err(p.usage(misuse.message()).and_err(misuse.more())),
+        Err(parse_error) => return Err(p.usage(parse_error.message()).and_err(parse_error.more())),
     };
     check(&p, &opts, out)?;
     let properties = runtime::properties(opts.value("command-config"))?;
     let server = opts.value("bootstrap-server").unwrap_or_default();
     runtime::block_on(async {
         let call = if opts.has("alter") { "incrementalAlterConfigs" } else { "listConfigResources" };
-        let cluster =
-            runtime::open(server, &properties).await.map_err(|thrown| report_error(&thrown.calling(call)))?;
+        let cluster = runtime::open(server, &properties)
+            .await
+            .map_err(|exception| report_error(&exception.calling(call)))?;
         let lines = if opts.has("alter") {
             alter(&cluster, &opts).await
         } else if opts.has("describe") {
@@ -70,7 +71,7 @@ fn client_metrics(args: &[String], out: &mut Out) -> Result<(), Stop> {
         } else {
             names(&cluster).await.map(|names| names.join("\n"))
         };
-        let lines = lines.map_err(|thrown| report_error(&thrown))?;
+        let lines = lines.map_err(|exception| report_error(&exception))?;
         // An empty `--describe` prints nothing, but an empty `--list` prints an empty line.
         if !(lines.is_empty() && opts.has("describe")) {
             writeln!(out, "{lines}")?;
@@ -109,22 +110,22 @@ fn check(p: &Parser, opts: &ParsedOptions, out: &mut Out) -> Result<(), Stop> {
 }
 
 /// Reports an exception like Kafka's tool: the message on standard output, and the exception in the log.
-fn report_error(thrown: &Thrown) -> Stop {
-    let line = format!("{}: {}", thrown.class, thrown.message);
+fn report_error(exception: &ToolException) -> Stop {
+    let line = format!("{}: {}", exception.class, exception.message);
     runtime::log("ERROR", &line, "org.apache.kafka.tools.ClientMetricsCommand");
-    Stop::on_stdout(format!("Error while executing client metrics command : {}", thrown.message))
-        .and_err(&thrown.causes)
+    Stop::on_stdout(format!("Error while executing client metrics command : {}", exception.message))
+        .and_err(&exception.causes)
 }
 
-async fn names(cluster: &Cluster) -> Result<Vec<String>, Thrown> {
+async fn names(cluster: &Cluster) -> Result<Vec<String>, ToolException> {
     let request = ListConfigResourcesRequest { resource_types: vec![CLIENT_METRICS] };
     let response = cluster.any(&request).await?;
-    Thrown::of_item(response.error_code, None)?;
+    ToolException::of_item(response.error_code, None)?;
     Ok(response.config_resources.into_iter().map(|resource| resource.resource_name).collect())
 }
 
 /// Fetches the configuration of a subscription as name and value pairs.
-async fn configs(cluster: &Cluster, name: &str) -> Result<Vec<(String, Option<String>)>, Thrown> {
+async fn configs(cluster: &Cluster, name: &str) -> Result<Vec<(String, Option<String>)>, ToolException> {
     let resource = DescribeConfigsResource {
         resource_type: CLIENT_METRICS,
         resource_name: name.to_owned(),
@@ -133,13 +134,13 @@ async fn configs(cluster: &Cluster, name: &str) -> Result<Vec<(String, Option<St
     let request = DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
     let mut configs = Vec::new();
     for result in cluster.any(&request).await?.results {
-        Thrown::of_item(result.error_code, result.error_message.as_deref())?;
+        ToolException::of_item(result.error_code, result.error_message.as_deref())?;
         configs.extend(result.configs.into_iter().map(|config| (config.name, config.value)));
     }
     Ok(java::hash_order(configs, |(name, _)| name))
 }
 
-async fn describe(cluster: &Cluster, name: Option<&str>) -> Result<String, Thrown> {
+async fn describe(cluster: &Cluster, name: Option<&str>) -> Result<String, ToolException> {
     let mut resources = names(cluster).await?;
     if let Some(name) = name {
         if !resources.iter().any(|resource| resource == name) {
@@ -159,15 +160,18 @@ async fn describe(cluster: &Cluster, name: Option<&str>) -> Result<String, Throw
     Ok(lines.join("\n"))
 }
 
-async fn set(cluster: &Cluster, name: &str, configs: Vec<AlterableConfig>) -> Result<(), Thrown> {
+async fn set(cluster: &Cluster, name: &str, configs: Vec<AlterableConfig>) -> Result<(), ToolException> {
     let resource =
         AlterConfigsResource { resource_type: CLIENT_METRICS, resource_name: name.to_owned(), configs };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
     let response = cluster.controller(&request).await?;
-    response.responses.iter().try_for_each(|of| Thrown::of_item(of.error_code, of.error_message.as_deref()))
+    response
+        .responses
+        .iter()
+        .try_for_each(|of| ToolException::of_item(of.error_code, of.error_message.as_deref()))
 }
 
-async fn alter(cluster: &Cluster, opts: &ParsedOptions) -> Result<String, Thrown> {
+async fn alter(cluster: &Cluster, opts: &ParsedOptions) -> Result<String, ToolException> {
     let generated = uuid_text::encode(&uuid_text::random());
     let name = opts.value("name").unwrap_or(&generated);
     set(cluster, name, requested_changes(opts)).await?;
@@ -187,7 +191,7 @@ fn requested_changes(opts: &ParsedOptions) -> Vec<AlterableConfig> {
         .collect()
 }
 
-async fn delete(cluster: &Cluster, name: &str) -> Result<String, Thrown> {
+async fn delete(cluster: &Cluster, name: &str) -> Result<String, ToolException> {
     let old = configs(cluster, name).await?.into_iter();
     let configs = old.map(|(name, value)| AlterableConfig { name, config_operation: DELETE, value });
     set(cluster, name, configs.collect()).await?;

@@ -11,7 +11,7 @@ use ottla_protocol::messages::{UnregisterBrokerRequest, UnregisterControllerRequ
 
 use crate::args::argparse::{Arg, Namespace, Parser};
 use crate::broker_api_versions;
-use crate::runtime::{self, Out, Stop, Thrown};
+use crate::runtime::{self, Out, Stop, ToolException};
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {
@@ -130,7 +130,7 @@ async fn unregister(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<
         }
         other => other?,
     };
-    Thrown::of_item(response.error_code, response.error_message.as_deref())?;
+    ToolException::of_item(response.error_code, response.error_message.as_deref())?;
     Ok(writeln!(out, "Broker {id} is no longer registered.")?)
 }
 
@@ -143,7 +143,7 @@ async fn unregister_controller(cluster: &Cluster, ns: &Namespace, out: &mut Out)
         }
         other => other?,
     };
-    Thrown::of_item(response.error_code, response.error_message.as_deref())?;
+    ToolException::of_item(response.error_code, response.error_message.as_deref())?;
     Ok(writeln!(out, "Controller {id} is no longer registered.")?)
 }
 

@@ -21,7 +21,7 @@ use time::{OffsetDateTime, UtcOffset};
 use crate::acls::types::principal;
 use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::executed;
-use crate::runtime::{self, Out, Stop, Thrown};
+use crate::runtime::{self, Out, Stop, ToolException};
 
 const ABOUT: &str = "This tool helps to create, renew, expire, or describe delegation tokens.";
 const ACTIONS: [&str; 4] = ["create", "renew", "expire", "describe"];
@@ -105,7 +105,9 @@ fn check(p: &Parser, opts: &ParsedOptions) -> Result<(), Stop> {
 fn delegation_tokens(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
     // Kafka's tool does not catch joptsimple's exceptions, so only their message is printed.
-    let opts = p.parse(args).map_err(|misuse| Stop::error(misuse.message()).and_err(misuse.more()))?;
+    let opts = p
+        .parse(args)
+        .map_err(|parse_error| Stop::error(parse_error.message()).and_err(parse_error.more()))?;
     p.help_or_version(&opts, ABOUT, out)?;
     check(&p, &opts)?;
     let properties = runtime::properties(opts.value("command-config"))?;
@@ -113,9 +115,11 @@ fn delegation_tokens(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let owners = principals(&opts, "owner-principal")?;
     let renewers = principals(&opts, "renewer-principal")?;
     runtime::block_on(async {
-        let to_stop = |thrown: Thrown| Stop::error(&thrown.message).and_err(thrown.causes);
+        let to_stop = |exception: ToolException| Stop::error(&exception.message).and_err(exception.causes);
         let connect = async |call| {
-            runtime::open(server, &properties).await.map_err(|thrown| to_stop(executed(thrown.calling(call))))
+            runtime::open(server, &properties)
+                .await
+                .map_err(|exception| to_stop(executed(exception.calling(call))))
         };
         // Like Kafka's tool, announce the operation before sending it.
         let period = |name: &str| opts.long(name).unwrap_or_default();
@@ -135,7 +139,8 @@ fn delegation_tokens(args: &[String], out: &mut Out) -> Result<(), Stop> {
             let request = RenewDelegationTokenRequest { hmac: decoded(hmac)?, renew_period_ms: period };
             let cluster = connect("renewDelegationToken").await?;
             let response = cluster.any(&request).await.map_err(|error| to_stop(executed(error.into())))?;
-            Thrown::of_item(response.error_code, None).map_err(|thrown| to_stop(explained(thrown)))?;
+            ToolException::of_item(response.error_code, None)
+                .map_err(|exception| to_stop(explained(exception)))?;
             let at = date(response.expiry_timestamp_ms);
             write!(out, "Completed renew operation. New expiry date : {at}")?;
             Ok(())
@@ -146,7 +151,8 @@ fn delegation_tokens(args: &[String], out: &mut Out) -> Result<(), Stop> {
                 ExpireDelegationTokenRequest { hmac: decoded(hmac)?, expiry_time_period_ms: period };
             let cluster = connect("expireDelegationToken").await?;
             let response = cluster.any(&request).await.map_err(|error| to_stop(executed(error.into())))?;
-            Thrown::of_item(response.error_code, None).map_err(|thrown| to_stop(explained(thrown)))?;
+            ToolException::of_item(response.error_code, None)
+                .map_err(|exception| to_stop(explained(exception)))?;
             let at = date(response.expiry_timestamp_ms);
             write!(out, "Completed expire operation. New expiry date : {at}")?;
             Ok(())
@@ -164,20 +170,20 @@ fn delegation_tokens(args: &[String], out: &mut Out) -> Result<(), Stop> {
 }
 
 /// Wraps the exception of a rejected request, adding the likely cause.
-fn explained(thrown: Thrown) -> Thrown {
-    let plain = thrown.class == exception::class(ErrorCode::DelegationTokenRequestNotAllowed);
-    let thrown = executed(thrown);
+fn explained(exception: ToolException) -> ToolException {
+    let plain = exception.class == exception::class(ErrorCode::DelegationTokenRequestNotAllowed);
+    let exception = executed(exception);
     if plain {
-        return thrown.caused(
+        return exception.caused(
             "    cause: token requests need a connection that is authenticated, and not with a delegation token\n    next: if the cluster has SASL, set security.protocol and a user's sasl.* in the --command-config file",
         );
     }
-    thrown
+    exception
 }
 
 fn principals(opts: &ParsedOptions, option: &str) -> Result<Vec<(String, String)>, Stop> {
     let parse = |text: &str| {
-        principal(text.trim()).map_err(|thrown| Stop::error(thrown.message).and_err(thrown.causes))
+        principal(text.trim()).map_err(|exception| Stop::error(exception.message).and_err(exception.causes))
     };
     opts.values(option).into_iter().map(parse).collect()
 }
@@ -200,7 +206,7 @@ async fn create(
     renewers: Vec<(String, String)>,
     longest_ms: i64,
     out: &mut Out,
-) -> Result<(), Thrown> {
+) -> Result<(), ToolException> {
     let renewers: Vec<CreatableRenewers> = renewers
         .into_iter()
         .map(|(principal_type, principal_name)| CreatableRenewers { principal_type, principal_name })
@@ -213,7 +219,7 @@ async fn create(
         max_lifetime_ms: longest_ms,
     };
     let response = cluster.any(&request).await.map_err(|error| executed(error.into()))?;
-    Thrown::of_item(response.error_code, None).map_err(explained)?;
+    ToolException::of_item(response.error_code, None).map_err(explained)?;
     let token = Token {
         id: response.token_id,
         hmac: STANDARD.encode(&response.hmac),
@@ -232,10 +238,14 @@ async fn create(
         token.id,
         table(std::slice::from_ref(&token))
     );
-    write!(out, "{text}").map_err(|error| Thrown::new("java.io.IOException", error.to_string()))
+    write!(out, "{text}").map_err(|error| ToolException::new("java.io.IOException", error.to_string()))
 }
 
-async fn describe(cluster: &Cluster, owners: Vec<(String, String)>, out: &mut Out) -> Result<(), Thrown> {
+async fn describe(
+    cluster: &Cluster,
+    owners: Vec<(String, String)>,
+    out: &mut Out,
+) -> Result<(), ToolException> {
     let owners: Vec<DescribeDelegationTokenOwner> = owners
         .into_iter()
         .map(|(principal_type, principal_name)| DescribeDelegationTokenOwner {
@@ -247,10 +257,10 @@ async fn describe(cluster: &Cluster, owners: Vec<(String, String)>, out: &mut Ou
     // none.
     let request = DescribeDelegationTokenRequest { owners: (!owners.is_empty()).then_some(owners) };
     let response = cluster.any(&request).await.map_err(|error| executed(error.into()))?;
-    Thrown::of_item(response.error_code, None).map_err(explained)?;
+    ToolException::of_item(response.error_code, None).map_err(explained)?;
     let tokens: Vec<Token> = response.tokens.into_iter().map(Token::from).collect();
     let text = format!("Total number of tokens : {}{}", tokens.len(), table(&tokens));
-    write!(out, "{text}").map_err(|error| Thrown::new("java.io.IOException", error.to_string()))
+    write!(out, "{text}").map_err(|error| ToolException::new("java.io.IOException", error.to_string()))
 }
 
 #[derive(Debug, Clone)]

@@ -40,7 +40,8 @@ fn delete_records(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let properties = runtime::properties(found.value("command-config"))?;
     let file = found.value("offset-json-file").unwrap_or_default();
     let text = files::read_json(file);
-    let text = text.map_err(|thrown| Stop::error(format!("{}\n{}", thrown.message, thrown.causes)))?;
+    let text =
+        text.map_err(|exception| Stop::error(format!("{}\n{}", exception.message, exception.causes)))?;
     let requested = offsets(&text)?;
     let server = found.value("bootstrap-server").unwrap_or_default();
     runtime::block_on(async {

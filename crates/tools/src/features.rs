@@ -12,7 +12,7 @@ use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
 use ottla_protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
 
 use crate::args::argparse::{Arg, Namespace, Parser};
-use crate::runtime::{self, KAFKA_VERSION, Out, Stop, Thrown};
+use crate::runtime::{self, KAFKA_VERSION, Out, Stop, ToolException};
 use crate::shared;
 
 /// The features, in the order in which Kafka prints them.
@@ -134,7 +134,8 @@ pub(crate) fn parser() -> Parser {
 }
 
 fn features(args: &[String], out: &mut Out) -> Result<(), Stop> {
-    let parser = parser().refusing(|message| format!("Command line error: {message}. Type --help for help."));
+    let parser =
+        parser().error_format(|message| format!("Command line error: {message}. Type --help for help."));
     let ns = parser.parse(args, out)?;
     let command = ns.text("command").unwrap_or_default();
     match command {
@@ -163,7 +164,7 @@ fn features(args: &[String], out: &mut Out) -> Result<(), Stop> {
     runtime::block_on(async {
         let call = if command == "describe" { "describeFeatures" } else { "updateFeatures" };
         let cluster = runtime::open_either(server, controller, &properties).await;
-        let cluster = cluster.map_err(|thrown| thrown.calling(call))?;
+        let cluster = cluster.map_err(|exception| exception.calling(call))?;
         match command {
             "describe" => describe(&cluster, &ns, out).await,
             _ => update(&cluster, command, updates, &ns, out).await,
@@ -180,8 +181,8 @@ async fn describe(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<()
         Some(id) => cluster.node(id, &request).await,
         None => cluster.any(&request).await,
     };
-    let mut response = response.map_err(|error| Thrown::from(error).calling("describeFeatures"))?;
-    Thrown::of_item(response.error_code, None)?;
+    let mut response = response.map_err(|error| ToolException::from(error).calling("describeFeatures"))?;
+    ToolException::of_item(response.error_code, None)?;
     response.supported_features.sort_by(|a, b| a.name.cmp(&b.name));
     let epoch = response.finalized_features_epoch;
     let epoch = if epoch < 0 { "-".to_owned() } else { epoch.to_string() };
@@ -296,19 +297,19 @@ async fn update(
     let mut failures = 0;
     for (feature, level) in &updates {
         let own = response.results.iter().find(|result| result.feature == *feature);
-        let outcome =
-            Thrown::of_item(response.error_code, response.error_message.as_deref()).and_then(|()| {
-                own.map_or(Ok(()), |own| Thrown::of_item(own.error_code, own.error_message.as_deref()))
+        let outcome = ToolException::of_item(response.error_code, response.error_message.as_deref())
+            .and_then(|()| {
+                own.map_or(Ok(()), |own| ToolException::of_item(own.error_code, own.error_message.as_deref()))
             });
         match outcome {
-            Err(thrown) => {
+            Err(exception) => {
                 failures += 1;
                 let could_not = if dry_run { "Can not" } else { "Could not" };
                 let action = match command {
                     "disable" => format!("disable {feature}"),
                     _ => format!("{command} {feature} to {level}"),
                 };
-                writeln!(out, "{could_not} {action}. {}", thrown.message)?;
+                writeln!(out, "{could_not} {action}. {}", exception.message)?;
             }
             Ok(()) => {
                 let was = if dry_run { "can be" } else { "was" };

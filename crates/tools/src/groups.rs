@@ -9,7 +9,7 @@ use ottla_protocol::messages::list_groups_response::ListedGroup;
 use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::command::no_brokers;
 use crate::consumer_groups::server::{self, TYPES};
-use crate::runtime::{self, Out, Stop, Thrown};
+use crate::runtime::{self, Out, Stop, ToolException};
 use crate::shared;
 
 const ABOUT: &str = "This tool helps to list groups of all types.";
@@ -45,7 +45,7 @@ fn groups(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
     let opts = match p.parse(args) {
         Ok(opts) => opts,
-        Err(misuse) => return Err(p.usage(misuse.message()).and_err(misuse.more())),
+        Err(parse_error) => return Err(p.usage(parse_error.message()).and_err(parse_error.more())),
     };
     p.help_or_version(&opts, ABOUT, out)?;
     if !opts.has("list") {
@@ -63,10 +63,11 @@ fn groups(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let server = opts.value("bootstrap-server").unwrap_or_default();
     runtime::block_on(async {
         let done = async {
-            let cluster = runtime::open(server, &properties).await.map_err(|thrown| no_brokers(&thrown))?;
+            let cluster =
+                runtime::open(server, &properties).await.map_err(|exception| no_brokers(&exception))?;
             server::list(&cluster, &[], &[], None).await
         };
-        let groups = done.await.map_err(|thrown| report_error(&thrown))?;
+        let groups = done.await.map_err(|exception| report_error(&exception))?;
         let filter = Filter::of(&opts);
         let groups: Vec<ListedGroup> = groups.into_iter().filter(|group| filter.passes(group)).collect();
         write!(out, "{}", table(&groups))?;
@@ -75,11 +76,11 @@ fn groups(args: &[String], out: &mut Out) -> Result<(), Stop> {
 }
 
 /// Reports an exception like Kafka's tool: the message on standard output, and the exception in the log.
-fn report_error(thrown: &Thrown) -> Stop {
-    let line = format!("{}: {}", thrown.class, thrown.message);
+fn report_error(exception: &ToolException) -> Stop {
+    let line = format!("{}: {}", exception.class, exception.message);
     runtime::log("ERROR", &line, "org.apache.kafka.tools.GroupsCommand");
-    Stop::on_stdout(format!("Error while executing groups command : {}", thrown.message))
-        .and_err(&thrown.causes)
+    Stop::on_stdout(format!("Error while executing groups command : {}", exception.message))
+        .and_err(&exception.causes)
 }
 
 fn known_type(text: &str) -> Option<&'static str> {

@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::{java_order, rethrown};
 use crate::reassign::json;
-use crate::runtime::{self, Out, Stop, Thrown};
+use crate::runtime::{self, Out, Stop, ToolException};
 
 const ABOUT: &str = "This tool attempts to elect a new leader for a set of topic partitions. The type of elections supported are preferred replicas and unclean replicas.";
 const TIMEOUT_MS: i32 = 30_000;
@@ -77,7 +77,9 @@ impl Election {
 
 fn leader_election(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
-    let opts = p.parse(args).map_err(|misuse| Stop::error(misuse.message()).and_err(misuse.more()))?;
+    let opts = p
+        .parse(args)
+        .map_err(|parse_error| Stop::error(parse_error.message()).and_err(parse_error.more()))?;
     p.help_or_version(&opts, ABOUT, out)?;
     validate(&p, &opts)?;
     let text = opts.value("election-type").unwrap_or_default();
@@ -107,7 +109,7 @@ fn leader_election(args: &[String], out: &mut Out) -> Result<(), Stop> {
     runtime::block_on(async {
         let cluster = match runtime::open(server, &properties).await {
             Ok(cluster) => cluster,
-            Err(thrown) => return Err(request_failed(thrown.calling("electLeaders"), out)),
+            Err(exception) => return Err(request_failed(exception.calling("electLeaders"), out)),
         };
         elect(&cluster, election, partitions, out).await
     })
@@ -137,37 +139,39 @@ fn validate(p: &Parser, opts: &ParsedOptions) -> Result<(), Stop> {
 }
 
 /// Reports an exception's message and its known causes.
-fn failed(thrown: Thrown) -> Stop {
-    Stop::error(thrown.message).and_err(thrown.causes)
+fn failed(exception: ToolException) -> Stop {
+    Stop::error(exception.message).and_err(exception.causes)
 }
 
 /// Reports an unreadable file as Kafka does, as a `RuntimeException` around the I/O exception.
-fn read_failed(thrown: Thrown) -> Stop {
-    Stop::error(format!("{}: {}", thrown.class, thrown.message)).and_err(thrown.causes)
+fn read_failed(exception: ToolException) -> Stop {
+    Stop::error(format!("{}: {}", exception.class, exception.message)).and_err(exception.causes)
 }
 
 /// Reports a failed request. Kafka has special messages for a timeout and for an authorization failure.
-fn request_failed(thrown: Thrown, out: &mut Out) -> Stop {
-    let message = match thrown.class {
+fn request_failed(exception: ToolException, out: &mut Out) -> Stop {
+    let message = match exception.class {
         "org.apache.kafka.common.errors.TimeoutException" => "Timeout waiting for election results",
         "org.apache.kafka.common.errors.ClusterAuthorizationException" => {
             "Not authorized to perform leader election"
         }
-        _ => return failed(rethrown(thrown)),
+        _ => return failed(rethrown(exception)),
     };
     match writeln!(out, "{message}") {
-        Ok(()) => Stop::error(message).and_err(thrown.text()),
+        Ok(()) => Stop::error(message).and_err(exception.text()),
         Err(error) => error.into(),
     }
 }
 
 /// Parses `{"partitions": [{"topic": "foo", "partition": 1}]}`.
-fn from_json(text: &str, path: &str) -> Result<Vec<TopicPartition>, Thrown> {
-    let data: Value = json::parse(text, path)
-        .map_err(|thrown| Thrown { message: "Replica election data is empty".into(), ..thrown })?;
+fn from_json(text: &str, path: &str) -> Result<Vec<TopicPartition>, ToolException> {
+    let data: Value = json::parse(text, path).map_err(|exception| ToolException {
+        message: "Replica election data is empty".into(),
+        ..exception
+    })?;
     let data = json::object(&data)?;
     let list = data.get("partitions").ok_or_else(|| {
-        Thrown::new(
+        ToolException::new(
             "org.apache.kafka.server.common.AdminOperationException",
             "Replica election data is missing \"partitions\" field",
         )
@@ -188,7 +192,7 @@ fn from_json(text: &str, path: &str) -> Result<Vec<TopicPartition>, Thrown> {
     }
     if !twice.is_empty() {
         let twice = runtime::java_list(java_order(twice).into_iter().map(|(at, ())| at));
-        return Err(Thrown::new(
+        return Err(ToolException::new(
             "org.apache.kafka.server.common.AdminOperationException",
             format!("Replica election data contains duplicate partitions: {twice}"),
         ));
@@ -218,8 +222,8 @@ async fn elect(
         Ok(response) => response,
         Err(error) => return Err(request_failed(error.into(), out)),
     };
-    if let Err(thrown) = Thrown::of_item(response.error_code, None) {
-        return Err(request_failed(thrown, out));
+    if let Err(exception) = ToolException::of_item(response.error_code, None) {
+        return Err(request_failed(exception, out));
     }
     let mut results = Vec::new();
     for topic in response.replica_election_results {

@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use crate::args::jopt::Parser;
 use crate::json_output::json;
-use crate::runtime::{self, Out, Stop, Thrown, java};
+use crate::runtime::{self, Out, Stop, ToolException, java};
 use crate::shared;
 
 /// The tool's JSON output, with keys in Kafka's order.
@@ -87,7 +87,7 @@ fn log_dirs(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let server = found.value("bootstrap-server").unwrap_or_default();
     runtime::block_on(async {
         let cluster =
-            runtime::open(server, &properties).await.map_err(|thrown| thrown.calling("listNodes"))?;
+            runtime::open(server, &properties).await.map_err(|exception| exception.calling("listNodes"))?;
         let live: BTreeSet<i32> = cluster.nodes().iter().map(|node| node.id).collect();
         let missing: Vec<&i32> = brokers.difference(&live).collect();
         if !missing.is_empty() {
@@ -117,7 +117,7 @@ async fn described(
     let mut described = Vec::new();
     for &broker in brokers {
         let response = cluster.node(broker, &DescribeLogDirsRequest { topics: None }).await?;
-        Thrown::of_item(response.error_code, None)?;
+        ToolException::of_item(response.error_code, None)?;
         let log_dirs = response.results.iter().map(|dir| log_dir(dir, topics)).collect();
         described.push(Broker { broker, log_dirs });
     }

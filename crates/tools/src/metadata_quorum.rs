@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use crate::args::argparse::{Arg, Namespace, Parser};
 use crate::config_file;
-use crate::runtime::{self, Out, Stop, Thrown};
+use crate::runtime::{self, Out, Stop, ToolException};
 use crate::shared;
 
 /// Runs the tool.
@@ -129,7 +129,7 @@ fn metadata_quorum(args: &[String], out: &mut Out) -> Result<(), Stop> {
             // the client.
             let own = if command == "add-controller" { Properties::new() } else { properties.clone() };
             let cluster = runtime::open_either(server, controller, &own).await;
-            Ok::<_, Stop>(cluster.map_err(|thrown| thrown.calling("listNodes"))?)
+            Ok::<_, Stop>(cluster.map_err(|exception| exception.calling("listNodes"))?)
         };
         match command {
             "describe" => describe(&connect().await?, &ns, out).await,
@@ -159,11 +159,11 @@ async fn describe(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<()
         false => cluster.any(&request).await,
     };
     let response =
-        response.map_err(|error| Stop::from(Thrown::from(error).calling("describeMetadataQuorum")))?;
-    Thrown::of_item(response.error_code, response.error_message.as_deref())?;
+        response.map_err(|error| Stop::from(ToolException::from(error).calling("describeMetadataQuorum")))?;
+    ToolException::of_item(response.error_code, response.error_message.as_deref())?;
     let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
     let quorum = partition.ok_or_else(|| Stop::error("the DescribeQuorum response contains no partition"))?;
-    Thrown::of_item(quorum.error_code, quorum.error_message.as_deref())?;
+    ToolException::of_item(quorum.error_code, quorum.error_message.as_deref())?;
     let leader = quorum.current_voters.iter().find(|voter| voter.replica_id == quorum.leader_id);
     let leader = leader.ok_or_else(|| Stop::error("No value present"))?;
     if ns.flag("replication") {
@@ -343,7 +343,7 @@ impl NewController {
             ack_when_committed: true,
         };
         let response = cluster.controller(&request).await?;
-        Ok(Thrown::of_item(response.error_code, response.error_message.as_deref())?)
+        Ok(ToolException::of_item(response.error_code, response.error_message.as_deref())?)
     }
 }
 
@@ -397,7 +397,7 @@ async fn remove(
         let request =
             RemoveRaftVoterRequest { cluster_id: None, voter_id: id, voter_directory_id: directory };
         let response = connect().await?.controller(&request).await?;
-        Thrown::of_item(response.error_code, response.error_message.as_deref())?;
+        ToolException::of_item(response.error_code, response.error_message.as_deref())?;
     }
     let done = if ns.flag("dry_run") { "DRY RUN of removing " } else { "Removed " };
     let directory = uuid_text::encode(&directory);

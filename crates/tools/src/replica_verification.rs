@@ -54,7 +54,9 @@ pub(crate) fn parser() -> Parser {
 
 fn verify(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
-    let found = p.parse(args).map_err(|misuse| Stop::error(misuse.message()).and_err(misuse.more()))?;
+    let found = p
+        .parse(args)
+        .map_err(|parse_error| Stop::error(parse_error.message()).and_err(parse_error.more()))?;
     p.help_or_version(&found, ABOUT, out)?;
     p.check_required(&found, &["broker-list"])?;
     runtime::log("WARN", "This tool is deprecated and may be removed in a future major release.", LOGGER);

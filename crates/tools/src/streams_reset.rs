@@ -16,7 +16,7 @@ use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::server::{self, Group};
 use crate::consumer_groups::{plan, reset};
 use crate::files;
-use crate::runtime::{self, Out, Stop, Thrown, java};
+use crate::runtime::{self, Out, Stop, ToolException, java};
 use crate::shared;
 
 const ABOUT: &str = "This tool helps to quickly reset an application in order to reprocess its data from scratch.
@@ -84,7 +84,8 @@ pub(crate) fn parser() -> Parser {
 
 fn application_reset(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
-    let opts = p.parse(args).map_err(|misuse| p.usage(misuse.message()).and_err(misuse.more()))?;
+    let opts =
+        p.parse(args).map_err(|parse_error| p.usage(parse_error.message()).and_err(parse_error.more()))?;
     p.help_or_version(&opts, ABOUT, out)?;
     for scenario in SCENARIOS {
         let others: Vec<&str> = SCENARIOS.into_iter().filter(|other| *other != scenario).collect();
@@ -98,30 +99,30 @@ fn application_reset(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let server = opts.value("bootstrap-server").unwrap_or("localhost:9092");
     runtime::block_on(async {
         let cluster = runtime::open(server, &properties).await;
-        let cluster = cluster.map_err(|thrown| failed(&thrown.calling("findCoordinator")))?;
+        let cluster = cluster.map_err(|exception| failed(&exception.calling("findCoordinator")))?;
         let mut application = Application { cluster: &cluster, opts: &opts, topics: Vec::new() };
         match application.reset(out).await {
             Ok(true) => Ok(()),
             // A topic was missing; the others have been reset.
             Ok(false) => Err(Stop::quiet(1)),
             Err(Failure::Stop(stop)) => Err(stop),
-            Err(Failure::Thrown(thrown)) => Err(failed(&thrown)),
+            Err(Failure::Exception(exception)) => Err(failed(&exception)),
         }
     })
 }
 
-fn failed(thrown: &Thrown) -> Stop {
-    Stop::error(format!("ERROR: {}", thrown.text()))
+fn failed(exception: &ToolException) -> Stop {
+    Stop::error(format!("ERROR: {}", exception.text()))
 }
 
 enum Failure {
     Stop(Stop),
-    Thrown(Thrown),
+    Exception(ToolException),
 }
 
-impl From<Thrown> for Failure {
-    fn from(thrown: Thrown) -> Failure {
-        Failure::Thrown(thrown)
+impl From<ToolException> for Failure {
+    fn from(exception: ToolException) -> Failure {
+        Failure::Exception(exception)
     }
 }
 
@@ -150,7 +151,7 @@ impl Application<'_> {
     /// Runs the reset and returns whether all named topics exist.
     async fn reset(&mut self, out: &mut Out) -> Result<bool, Failure> {
         self.empty_group(out).await?;
-        let metadata = self.cluster.metadata(None).await.map_err(Thrown::from)?;
+        let metadata = self.cluster.metadata(None).await.map_err(ToolException::from)?;
         let topics = metadata.topics.into_iter().filter(|topic| !topic.is_internal);
         self.topics = java::hash_order(topics.filter_map(|topic| topic.name).collect(), |name| name);
         if self.is_dry() {
@@ -161,8 +162,8 @@ impl Application<'_> {
         }
         let moved = self.move_offsets(out).await;
         // Kafka's tool prints this line only for the I/O and parse errors that it expects.
-        if let Err(Failure::Thrown(thrown)) = &moved
-            && ["java.io.IOException", "java.text.ParseException"].contains(&thrown.class)
+        if let Err(Failure::Exception(exception)) = &moved
+            && ["java.io.IOException", "java.text.ParseException"].contains(&exception.class)
         {
             eprintln!("ERROR: Resetting offsets failed.");
         }
@@ -177,8 +178,10 @@ impl Application<'_> {
         let id = self.id();
         let group = match server::describe(self.cluster, id).await {
             Ok(group) => group,
-            Err(thrown) if thrown.class == exception::class(ErrorCode::GroupIdNotFound) => return Ok(()),
-            Err(thrown) => return Err(crate::consumer_groups::executed(thrown).into()),
+            Err(exception) if exception.class == exception::class(ErrorCode::GroupIdNotFound) => {
+                return Ok(());
+            }
+            Err(exception) => return Err(crate::consumer_groups::executed(exception).into()),
         };
         if group.members.is_empty() {
             return Ok(());
@@ -186,7 +189,7 @@ impl Application<'_> {
         if !self.opts.has("force") {
             let members: Vec<String> =
                 group.members.iter().map(|member| format!("{} ({})", member.id, member.client)).collect();
-            return Err(Thrown::new(
+            return Err(ToolException::new(
                 "java.lang.IllegalStateException",
                 format!(
                     "Consumer group '{id}' is still active and has following members: {}. Make sure to stop all running application instances before running the reset tool. You can use option '--force' to remove active members from the group.",
@@ -212,11 +215,11 @@ impl Application<'_> {
         };
         let response = self.cluster.coordinator(CoordinatorKind::Group, &group.id, &request).await;
         let response = response.map_err(|error| crate::consumer_groups::executed(error.into()))?;
-        Thrown::of_item(response.error_code, None)?;
+        ToolException::of_item(response.error_code, None)?;
         for member in response.members {
             // A member that has left in the meantime counts as removed.
             if ErrorCode::from_i16(member.error_code) != Some(ErrorCode::UnknownMemberId) {
-                Thrown::of_item(member.error_code, None)?;
+                ToolException::of_item(member.error_code, None)?;
             }
         }
         Ok(())
@@ -281,7 +284,7 @@ impl Application<'_> {
             for (at, ()) in plan::java_order(input_partitions.into_iter().map(|at| (at, ())).collect()) {
                 let Some(offset) = moved.get(&at) else {
                     let message = format!("no offset is given for partition {at}");
-                    return Err(Thrown::new("java.lang.NullPointerException", message)
+                    return Err(ToolException::new("java.lang.NullPointerException", message)
                         .caused(
                             "    next: add a line TOPIC,PARTITION,OFFSET for every partition of the input topics",
                         )
@@ -378,7 +381,7 @@ impl Application<'_> {
             ("inferred", inferred)
         } else {
             if !requested.iter().all(|topic| inferred.contains(topic)) {
-                return Err(Thrown::illegal_argument("Invalid topic specified in the --internal-topics option. Ensure that the topics specified are all internal topics. Do a dry run without the --internal-topics option to see the list of all internal topics that can be deleted.").into());
+                return Err(ToolException::illegal_argument("Invalid topic specified in the --internal-topics option. Ensure that the topics specified are all internal topics. Do a dry run without the --internal-topics option to see the list of all internal topics that can be deleted.").into());
             }
             ("specified", requested)
         };
@@ -397,17 +400,18 @@ impl Application<'_> {
             topic_names: topics.iter().map(|name| (*name).to_owned()).collect(),
             timeout_ms: TIMEOUT_MS,
         };
-        let response = self.cluster.controller(&request).await.map_err(Thrown::from)?;
+        let response = self.cluster.controller(&request).await.map_err(ToolException::from)?;
         let mut has_failed = false;
         for result in response.responses {
-            if let Err(thrown) = Thrown::of_item(result.error_code, result.error_message.as_deref()) {
-                eprintln!("ERROR: deleting topic {}\n{}", result.name.unwrap_or_default(), thrown.text());
+            if let Err(exception) = ToolException::of_item(result.error_code, result.error_message.as_deref())
+            {
+                eprintln!("ERROR: deleting topic {}\n{}", result.name.unwrap_or_default(), exception.text());
                 has_failed = true;
             }
         }
         if has_failed {
             let message = "Encountered an error deleting one or more topics";
-            return Err(Thrown::new("java.lang.RuntimeException", message).into());
+            return Err(ToolException::new("java.lang.RuntimeException", message).into());
         }
         Ok(())
     }
@@ -416,30 +420,32 @@ impl Application<'_> {
 type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// Unwraps a timestamp parse error: the group tools wrap it in another exception, but this tool does not.
-fn unwrapped(thrown: Thrown) -> Thrown {
-    match thrown.cause {
-        Some(cause) => cause.caused(&thrown.causes),
-        None => thrown,
+fn unwrapped(exception: ToolException) -> ToolException {
+    match exception.cause {
+        Some(cause) => cause.caused(&exception.causes),
+        None => exception,
     }
 }
 
 /// Parses lines of `TOPIC,PARTITION,OFFSET`.
-fn from_csv(text: &str) -> Result<Offsets, Thrown> {
+fn from_csv(text: &str) -> Result<Offsets, ToolException> {
     const PARSE: &str = "java.text.ParseException";
     if text.is_empty() {
-        return Err(Thrown::new(PARSE, "Error parsing reset plan CSV file. It is empty,"));
+        return Err(ToolException::new(PARSE, "Error parsing reset plan CSV file. It is empty,"));
     }
     let mut offsets = Offsets::new();
     for (at, line) in files::csv_lines(text) {
         let parts = plan::fields(line);
         let [topic, partition, offset] = parts.as_slice() else {
             let message = "Reset plan CSV file is not following the format `TOPIC,PARTITION,OFFSET`.";
-            return Err(Thrown::new(PARSE, message).caused(&format!("    cause: line {at} is {line:?}")));
+            return Err(
+                ToolException::new(PARSE, message).caused(&format!("    cause: line {at} is {line:?}"))
+            );
         };
         let number = |text: &str| {
             text.trim().parse::<i64>().map_err(|_| {
                 let message = format!("For input string: \"{text}\"");
-                Thrown::new("java.lang.NumberFormatException", message)
+                ToolException::new("java.lang.NumberFormatException", message)
                     .caused(&format!("    cause: line {at} is {line:?}"))
             })
         };
@@ -524,9 +530,9 @@ mod tests {
         let read = from_csv("t,0,5\nt,1,7\n").expect("a plan");
         assert_eq!(read, Offsets::from([(at(0), 5), (at(1), 7)]));
         assert_eq!(from_csv("t,0,5,\r\nt,1,7,\r\n,,\r\n").expect("a spreadsheet's"), read);
-        assert!(from_csv("").is_err_and(|thrown| thrown.message.ends_with("It is empty,")));
-        assert!(from_csv("t,0,5\nt,1").is_err_and(|thrown| thrown.causes.contains("line 2")));
-        assert!(from_csv("t,x,5").is_err_and(|thrown| thrown.message == "For input string: \"x\""));
+        assert!(from_csv("").is_err_and(|exception| exception.message.ends_with("It is empty,")));
+        assert!(from_csv("t,0,5\nt,1").is_err_and(|exception| exception.causes.contains("line 2")));
+        assert!(from_csv("t,x,5").is_err_and(|exception| exception.message == "For input string: \"x\""));
     }
 
     #[test]

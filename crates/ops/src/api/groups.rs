@@ -108,7 +108,7 @@ pub(super) async fn one(cluster: &Cluster, name: &str) -> Result<GroupPage, ApiE
         true => {
             let led: Vec<TopicPartition> =
                 all.iter().copied().filter(|at| known.led.contains(at)).cloned().collect();
-            Some(InFlight::ask(cluster, name, &led).await?)
+            Some(InFlight::fetch(cluster, name, &led).await?)
         }
         false => None,
     };

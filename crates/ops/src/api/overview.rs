@@ -116,7 +116,7 @@ pub(super) async fn get(shared: &Shared, caller: &ConsoleUser) -> Overview {
 async fn query_cluster(shared: &Shared, client_handle: &ClusterClient) -> Result<(Survey, bool), ApiError> {
     let is_led = shared.node.standing().leader.is_some();
     let cluster = client_handle.cluster().await?;
-    let view = timeout(QUERY_TIMEOUT, Survey::ask_of(&cluster, is_led)).await;
+    let view = timeout(QUERY_TIMEOUT, Survey::fetch_with(&cluster, is_led)).await;
     // A user who may not describe the quorum gets neither a quorum nor an error.
     let is_whole = |view: &Survey| view.quorum.is_some() == is_led || view.no_quorum.is_none();
     if !matches!(&view, Ok(Ok(view)) if is_whole(view)) {
@@ -140,8 +140,8 @@ impl ClusterView {
             });
         ClusterView {
             id: view.cluster_id.clone(),
-            health: (!of_controllers).then(|| view.health().word()),
-            complaints: view.complaints().into_iter().map(|(_, problem)| problem).collect(),
+            health: (!of_controllers).then(|| view.health().as_str()),
+            complaints: view.problems().into_iter().map(|(_, problem)| problem).collect(),
             brokers: view.brokers.iter().map(Broker::of).collect(),
             quorum: view.quorum.as_ref().map(|quorum| Quorum::of(quorum, view.survives())),
             topics: of_brokers(view.topics),

@@ -22,7 +22,7 @@ use ottla_protocol::wire::Request;
 
 use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::executed;
-use crate::runtime::{self, Out, Stop, Thrown};
+use crate::runtime::{self, Out, Stop, ToolException};
 use rules::Rules;
 use types::{Entry, Operation, Pattern, Permission, Resource, ResourcePattern};
 
@@ -35,7 +35,7 @@ pub fn run(args: &[OsString]) -> ExitCode {
 #[derive(Debug)]
 enum Failure {
     Stop(Stop),
-    Thrown(Thrown),
+    Exception(ToolException),
 }
 
 impl From<Stop> for Failure {
@@ -50,9 +50,9 @@ impl From<io::Error> for Failure {
     }
 }
 
-impl From<Thrown> for Failure {
-    fn from(thrown: Thrown) -> Failure {
-        Failure::Thrown(thrown)
+impl From<ToolException> for Failure {
+    fn from(exception: ToolException) -> Failure {
+        Failure::Exception(exception)
     }
 }
 
@@ -60,9 +60,9 @@ impl From<Failure> for Stop {
     fn from(failure: Failure) -> Stop {
         match failure {
             Failure::Stop(stop) => stop,
-            Failure::Thrown(thrown) => {
-                Stop::on_stdout(format!("Error while executing ACL command: {}", thrown.message))
-                    .and_err(thrown.causes)
+            Failure::Exception(exception) => {
+                Stop::on_stdout(format!("Error while executing ACL command: {}", exception.message))
+                    .and_err(exception.causes)
             }
         }
     }
@@ -70,7 +70,8 @@ impl From<Failure> for Stop {
 
 fn acls(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = options::parser();
-    let opts = p.parse(args).map_err(|misuse| p.usage(misuse.message()).and_err(misuse.more()))?;
+    let opts =
+        p.parse(args).map_err(|parse_error| p.usage(parse_error.message()).and_err(parse_error.more()))?;
     options::check(&p, &opts, out)?;
     let properties = runtime::properties(opts.value("command-config"))?;
     let (server, controller) = (opts.value("bootstrap-server"), opts.value("bootstrap-controller"));
@@ -78,8 +79,8 @@ fn acls(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let plan = Plan::of(&p, &opts)?;
     runtime::block_on(async {
         let cluster = runtime::open_either(server, controller, &properties).await;
-        let cluster =
-            cluster.map_err(|thrown| Failure::Thrown(executed(thrown.calling(plan.first_call()))))?;
+        let cluster = cluster
+            .map_err(|exception| Failure::Exception(executed(exception.calling(plan.first_call()))))?;
         match &plan {
             Plan::Add(rules) => add(&cluster, rules, out).await,
             Plan::Remove(rules) => remove(&cluster, rules, opts.has("force"), out).await,
@@ -113,7 +114,7 @@ impl Plan {
 
 /// Sends a request to any broker, or to the active controller with `--bootstrap-controller`, as Kafka's admin
 /// client does.
-async fn send<R: Request>(cluster: &Cluster, request: &R) -> Result<R::Response, Thrown>
+async fn send<R: Request>(cluster: &Cluster, request: &R) -> Result<R::Response, ToolException>
 where
     R::Response: ErrorCodes,
 {
@@ -125,7 +126,7 @@ where
 }
 
 /// Fetches the ACLs that match a resource filter, or all ACLs without one.
-async fn existing(cluster: &Cluster, filter: Option<&ResourcePattern>) -> Result<Rules, Thrown> {
+async fn existing(cluster: &Cluster, filter: Option<&ResourcePattern>) -> Result<Rules, ToolException> {
     let request = DescribeAclsRequest {
         resource_type_filter: filter.map_or(Resource::Any, |filter| filter.resource).code(),
         resource_name_filter: filter.map(|filter| filter.name.clone()),
@@ -136,7 +137,7 @@ async fn existing(cluster: &Cluster, filter: Option<&ResourcePattern>) -> Result
         permission_type: Permission::Any.code(),
     };
     let response = send(cluster, &request).await?;
-    Thrown::of_item(response.error_code, response.error_message.as_deref()).map_err(executed)?;
+    ToolException::of_item(response.error_code, response.error_message.as_deref()).map_err(executed)?;
     let mut rules = Rules::new();
     for resource in response.resources {
         let pattern = ResourcePattern {
@@ -186,7 +187,7 @@ async fn add(cluster: &Cluster, rules: &Rules, out: &mut Out) -> Result<(), Fail
         });
         let request = CreateAclsRequest { creations: creations.collect() };
         for result in send(cluster, &request).await?.results {
-            Thrown::of_item(result.error_code, result.error_message.as_deref()).map_err(executed)?;
+            ToolException::of_item(result.error_code, result.error_message.as_deref()).map_err(executed)?;
         }
     }
     Ok(())
@@ -227,9 +228,9 @@ async fn remove(cluster: &Cluster, rules: &Rules, force: bool, out: &mut Out) ->
             entries.iter().map(of_entry).collect()
         };
         for result in send(cluster, &DeleteAclsRequest { filters }).await?.filter_results {
-            Thrown::of_item(result.error_code, result.error_message.as_deref()).map_err(executed)?;
+            ToolException::of_item(result.error_code, result.error_message.as_deref()).map_err(executed)?;
             for acl in result.matching_acls {
-                Thrown::of_item(acl.error_code, acl.error_message.as_deref()).map_err(executed)?;
+                ToolException::of_item(acl.error_code, acl.error_message.as_deref()).map_err(executed)?;
             }
         }
     }
@@ -243,7 +244,8 @@ fn confirmed(prompt: &str, out: &mut Out) -> Result<bool, Failure> {
     out.flush()?;
     let mut line = String::new();
     if io::stdin().read_line(&mut line)? == 0 {
-        let no_input = Thrown::new("java.lang.NullPointerException", "no confirmation on standard input");
+        let no_input =
+            ToolException::new("java.lang.NullPointerException", "no confirmation on standard input");
         return Err(no_input.caused("    next: --force assumes yes").into());
     }
     Ok(line.trim_end_matches(['\n', '\r']).eq_ignore_ascii_case("y"))

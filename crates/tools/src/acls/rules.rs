@@ -6,7 +6,7 @@ use super::Failure;
 use super::types::{Entry, Operation, Pattern, Permission, Resource, ResourcePattern, principal};
 use crate::args::jopt::{ParsedOptions, Parser};
 use crate::args::nearest;
-use crate::runtime::{self, Thrown};
+use crate::runtime::{self, ToolException};
 
 /// Access control entries by resource pattern.
 pub(super) type Rules = BTreeMap<ResourcePattern, BTreeSet<Entry>>;
@@ -16,13 +16,13 @@ const CLUSTER: &str = "kafka-cluster";
 const EVERY_HOST: &str = "*";
 
 /// Parses `--resource-pattern-type`.
-pub(super) fn pattern(opts: &ParsedOptions) -> Result<Pattern, Thrown> {
+pub(super) fn pattern(opts: &ParsedOptions) -> Result<Pattern, ToolException> {
     let text = opts.value("resource-pattern-type").unwrap_or_default();
     let known = Pattern::VALUES.iter().copied();
     let mut named = known.filter(|pattern| pattern.name().eq_ignore_ascii_case(text));
     match named.next() {
         Some(pattern) if pattern != Pattern::Unknown => Ok(pattern),
-        _ => Err(Thrown::new(
+        _ => Err(ToolException::new(
             "joptsimple.OptionArgumentConversionException",
             format!("Cannot parse argument '{text}' of option resource-pattern-type"),
         )
@@ -139,7 +139,7 @@ pub(super) fn rules(p: &Parser, opts: &ParsedOptions) -> Result<Rules, Failure> 
     Ok(rules)
 }
 
-fn entries(opts: &ParsedOptions, operations: &[Operation]) -> Result<BTreeSet<Entry>, Thrown> {
+fn entries(opts: &ParsedOptions, operations: &[Operation]) -> Result<BTreeSet<Entry>, ToolException> {
     let mut entries = BTreeSet::new();
     for (principal_option, from, permission) in [
         ("allow-principal", "allow-host", Permission::Allow),
@@ -159,7 +159,7 @@ fn entries(opts: &ParsedOptions, operations: &[Operation]) -> Result<BTreeSet<En
 }
 
 /// Returns the distinct principals of an option, in command-line order.
-pub(super) fn principals(opts: &ParsedOptions, option: &str) -> Result<Vec<String>, Thrown> {
+pub(super) fn principals(opts: &ParsedOptions, option: &str) -> Result<Vec<String>, ToolException> {
     let mut principals = Vec::new();
     for text in opts.values(option) {
         let (kind, name) = principal(text.trim())?;

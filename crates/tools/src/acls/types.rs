@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::runtime::Thrown;
+use crate::runtime::ToolException;
 
 /// Defines an enum whose variants have a wire code and the name of Kafka's enum constant.
 macro_rules! codes {
@@ -161,10 +161,10 @@ impl fmt::Display for Entry {
 }
 
 /// `Type:name`, split at the first colon (Kafka's `SecurityUtils.parseKafkaPrincipal`).
-pub(crate) fn principal(text: &str) -> Result<(String, String), Thrown> {
+pub(crate) fn principal(text: &str) -> Result<(String, String), ToolException> {
     match text.split_once(':') {
         Some((kind, name)) => Ok((kind.to_owned(), name.to_owned())),
-        None => Err(Thrown::illegal_argument(format!(
+        None => Err(ToolException::illegal_argument(format!(
             "expected a string in format principalType:principalName but got {text}"
         ))
         .caused("    next: give the type too, for example User:bob")),
@@ -188,6 +188,6 @@ mod tests {
     #[test]
     fn a_principal_has_a_type() {
         assert_eq!(principal("User:CN=a:b").ok(), Some(("User".into(), "CN=a:b".into())));
-        assert!(principal("bob").is_err_and(|thrown| thrown.message.ends_with("but got bob")));
+        assert!(principal("bob").is_err_and(|exception| exception.message.ends_with("but got bob")));
     }
 }

@@ -17,7 +17,7 @@ use ottla_client::{Cluster, ClusterError};
 use ottla_protocol::ApiKey;
 
 use crate::args::jopt::ParsedOptions;
-use crate::runtime::{self, Out, Reason, Stop, Thrown};
+use crate::runtime::{self, Out, Reason, Stop, ToolException};
 
 use options::{CLIENTS, Entities, IPS, USERS};
 
@@ -35,7 +35,7 @@ pub fn run(args: &[OsString]) -> ExitCode {
 /// A failure: a local validation error, or an exception from the cluster.
 enum Failure {
     Stop(Stop),
-    Thrown(Thrown),
+    Exception(ToolException),
 }
 
 impl From<Stop> for Failure {
@@ -50,15 +50,15 @@ impl From<std::io::Error> for Failure {
     }
 }
 
-impl From<Thrown> for Failure {
-    fn from(thrown: Thrown) -> Failure {
-        Failure::Thrown(thrown)
+impl From<ToolException> for Failure {
+    fn from(exception: ToolException) -> Failure {
+        Failure::Exception(exception)
     }
 }
 
 impl From<ClusterError> for Failure {
     fn from(error: ClusterError) -> Failure {
-        Failure::Thrown(error.into())
+        Failure::Exception(error.into())
     }
 }
 
@@ -78,7 +78,7 @@ fn configs(args: &[String], out: &mut Out) -> Result<(), Stop> {
         let (server, controller) = (opts.value("bootstrap-server"), opts.value("bootstrap-controller"));
         let cluster = runtime::open_either(server, controller, &properties)
             .await
-            .map_err(|thrown| thrown.calling("listTopics"))?;
+            .map_err(|exception| exception.calling("listTopics"))?;
         if opts.has("alter") {
             alter(&cluster, &opts, &entities, out).await
         } else {
@@ -88,21 +88,22 @@ fn configs(args: &[String], out: &mut Out) -> Result<(), Stop> {
     done.map_err(|failure| match failure {
         Failure::Stop(stop) => stop,
         // Only brokers serve topic metadata: Kafka's admin client fails without contacting the controller.
-        Failure::Thrown(thrown)
-            if opts.has("bootstrap-controller") && thrown.reason == Reason::Unsupported(ApiKey::Metadata) =>
+        Failure::Exception(exception)
+            if opts.has("bootstrap-controller")
+                && exception.reason == Reason::Unsupported(ApiKey::Metadata) =>
         {
-            let unsupported = Thrown::new(
+            let unsupported = ToolException::new(
                 "org.apache.kafka.common.errors.UnsupportedEndpointTypeException",
                 "This Admin API is not yet supported when communicating directly with the controller quorum.",
             );
             while_executing(args, &unsupported)
         }
-        Failure::Thrown(thrown) => while_executing(args, &thrown),
+        Failure::Exception(exception) => while_executing(args, &exception),
     })
 }
 
 /// Prints the arguments before the exception, as Kafka's tool does, but hides passwords.
-fn while_executing(args: &[String], thrown: &Thrown) -> Stop {
+fn while_executing(args: &[String], exception: &ToolException) -> Stop {
     let shown = args.iter().map(|arg| match arg.split_once("password=") {
         Some((before, _)) => format!("{before}password=[hidden]"),
         None => arg.clone(),
@@ -111,7 +112,7 @@ fn while_executing(args: &[String], thrown: &Thrown) -> Stop {
     Stop::error(format!(
         "Error while executing config command with args '{}'\njava.util.concurrent.ExecutionException: {}",
         args.join(" "),
-        thrown.text()
+        exception.text()
     ))
 }
 

@@ -16,7 +16,7 @@ use ottla_security::sasl::scram::Hash;
 
 use super::options::{CLIENTS, Entities, IPS, USERS};
 use super::{Failure, names, reject};
-use crate::runtime::{Out, Thrown, java, java_list};
+use crate::runtime::{Out, ToolException, java, java_list};
 use crate::scram;
 
 const EXACT: i8 = 0;
@@ -99,7 +99,7 @@ pub(super) async fn alter(
         .map(|mechanism| ScramCredentialDeletion { name: user.clone(), mechanism });
     let request = AlterUserScramCredentialsRequest { deletions: deletions.collect(), upsertions };
     for result in cluster.controller(&request).await?.results {
-        Thrown::of_item(result.error_code, result.error_message.as_deref())?;
+        ToolException::of_item(result.error_code, result.error_message.as_deref())?;
     }
     Ok(())
 }
@@ -135,7 +135,7 @@ async fn alter_quotas(
         validate_only: false,
     };
     for entry in cluster.controller(&request).await?.entries {
-        Thrown::of_item(entry.error_code, entry.error_message.as_deref())?;
+        ToolException::of_item(entry.error_code, entry.error_message.as_deref())?;
     }
     Ok(())
 }
@@ -157,7 +157,7 @@ async fn entries(
     });
     let request = DescribeClientQuotasRequest { components: components.collect(), strict: true };
     let response = cluster.any(&request).await?;
-    Thrown::of_item(response.error_code, response.error_message.as_deref())?;
+    ToolException::of_item(response.error_code, response.error_message.as_deref())?;
     Ok(response.entries.unwrap_or_default())
 }
 
@@ -194,19 +194,19 @@ pub(super) async fn describe_users_and_clients(
     let request =
         DescribeUserScramCredentialsRequest { users: Some(users).filter(|users| !users.is_empty()) };
     let response = cluster.any(&request).await?;
-    Thrown::of_item(response.error_code, response.error_message.as_deref())?;
+    ToolException::of_item(response.error_code, response.error_message.as_deref())?;
     for result in response.results {
         let user = &result.user;
         // RESOURCE_NOT_FOUND: silently skip a user who has no credentials.
         if result.error_code == 91 {
             continue;
         }
-        if let Err(thrown) = Thrown::of_item(result.error_code, result.error_message.as_deref()) {
-            let class = thrown.class.rsplit('.').next().unwrap_or_default();
+        if let Err(exception) = ToolException::of_item(result.error_code, result.error_message.as_deref()) {
+            let class = exception.class.rsplit('.').next().unwrap_or_default();
             writeln!(
                 out,
                 "Error retrieving SCRAM credential configs for user-principal '{user}': {class}: {}",
-                thrown.message
+                exception.message
             )?;
             continue;
         }

@@ -13,7 +13,7 @@ use ottla_protocol::messages::{
 
 use super::options::{BROKERS, CLIENT_METRICS, GROUPS, LOGGERS, TOPICS};
 use super::{Failure, reject, singular};
-use crate::runtime::{Out, Thrown};
+use crate::runtime::{Out, ToolException};
 use crate::topics::filter;
 
 const SET: i8 = 0;
@@ -98,7 +98,7 @@ pub(super) async fn alter(
         None => cluster.controller(&request).await?,
     };
     for resource in &response.responses {
-        Thrown::of_item(resource.error_code, resource.error_message.as_deref())?;
+        ToolException::of_item(resource.error_code, resource.error_message.as_deref())?;
     }
     Ok(())
 }
@@ -171,13 +171,13 @@ async fn entities(cluster: &Cluster, kind: &str) -> Result<BTreeSet<String>, Fai
             let mut groups = BTreeSet::new();
             for (_, response) in cluster.each(&ListGroupsRequest::default()).await {
                 let response = response?;
-                Thrown::of_item(response.error_code, None)?;
+                ToolException::of_item(response.error_code, None)?;
                 groups.extend(response.groups.into_iter().map(|group| group.group_id));
             }
             // Older brokers cannot list groups that exist only as a configuration.
             match with_configs(cluster, wire(kind, "").0).await {
                 Ok(named) => groups.extend(named),
-                Err(Failure::Thrown(thrown)) if thrown.class == super::UNSUPPORTED => {}
+                Err(Failure::Exception(exception)) if exception.class == super::UNSUPPORTED => {}
                 Err(other) => return Err(other),
             }
             groups
@@ -188,7 +188,7 @@ async fn entities(cluster: &Cluster, kind: &str) -> Result<BTreeSet<String>, Fai
 
 async fn with_configs(cluster: &Cluster, resource_type: i8) -> Result<BTreeSet<String>, Failure> {
     let response = cluster.any(&ListConfigResourcesRequest { resource_types: vec![resource_type] }).await?;
-    Thrown::of_item(response.error_code, None)?;
+    ToolException::of_item(response.error_code, None)?;
     Ok(response.config_resources.into_iter().map(|resource| resource.resource_name).collect())
 }
 
@@ -220,7 +220,7 @@ async fn configs(
     };
     let mut configs = Vec::new();
     for result in response.results {
-        Thrown::of_item(result.error_code, result.error_message.as_deref())?;
+        ToolException::of_item(result.error_code, result.error_message.as_deref())?;
         let own = |config: &DescribeConfigsResourceResult| {
             all || own_source.is_none_or(|own| config.config_source == own)
         };

@@ -10,7 +10,7 @@ use ottla_protocol::messages::list_groups_response::ListedGroup;
 use super::options::available;
 use super::{Failure, error_line, executed, rethrown, server};
 use crate::args::jopt::{ParsedOptions, Parser};
-use crate::runtime::{self, Out, Reason, Stop, Thrown};
+use crate::runtime::{self, Out, Reason, Stop, ToolException};
 
 /// The description of one group tool.
 pub(crate) struct Command {
@@ -27,8 +27,9 @@ impl Command {
     /// Parses and validates the command line. Kafka's group tools do not catch joptsimple's exceptions.
     pub(crate) fn read(&self, args: &[String], out: &mut Out) -> Result<(Parser, ParsedOptions), Stop> {
         let mut parser = (self.parser)();
-        let opts =
-            parser.parse(args).map_err(|misuse| Stop::error(misuse.message()).and_err(misuse.more()))?;
+        let opts = parser
+            .parse(args)
+            .map_err(|parse_error| Stop::error(parse_error.message()).and_err(parse_error.more()))?;
         (self.check)(&parser, &opts, out)?;
         Ok((parser, opts))
     }
@@ -48,7 +49,7 @@ impl Command {
         runtime::block_on(async {
             let done = async {
                 let cluster = runtime::open(server, &properties).await;
-                let cluster = cluster.map_err(|thrown| self.unreached(thrown, opts))?;
+                let cluster = cluster.map_err(|exception| self.unreached(exception, opts))?;
                 act(&cluster).await
             };
             done.await.map_err(|failure| self.stop(failure, parser))
@@ -56,34 +57,37 @@ impl Command {
     }
 
     /// Converts a connection failure to the exception that the action's first admin call throws in Kafka.
-    fn unreached(&self, thrown: Thrown, opts: &ParsedOptions) -> Thrown {
-        if thrown.class == exception::CONFIG_EXCEPTION {
-            let causes = thrown.text();
-            return Thrown::new(KAFKA_EXCEPTION, "Failed to create new KafkaAdminClient").caused(&causes);
+    fn unreached(&self, exception: ToolException, opts: &ParsedOptions) -> ToolException {
+        if exception.class == exception::CONFIG_EXCEPTION {
+            let causes = exception.text();
+            return ToolException::new(KAFKA_EXCEPTION, "Failed to create new KafkaAdminClient")
+                .caused(&causes);
         }
         if opts.has("list") || opts.has("all-groups") {
             let named = opts.has("state") || opts.has("type");
-            let thrown = no_brokers(&thrown);
-            return if named { executed(thrown) } else { unlisted(self.kind, thrown) };
+            let exception = no_brokers(&exception);
+            return if named { executed(exception) } else { unlisted(self.kind, exception) };
         }
         // The name of each action's first admin call.
         let call = match (self.kind, opts.has("delete")) {
             (_, true) => "deleteConsumerGroups(api=FIND_COORDINATOR)".to_owned(),
             (kind, _) => format!("describe{}Groups(api=FIND_COORDINATOR)", capital(kind)),
         };
-        executed(thrown.calling(&call))
+        executed(exception.calling(&call))
     }
 
     /// Reports an error on standard output, as Kafka's tools do. The exit status is 1, although Kafka's is 0.
     pub(crate) fn stop(&self, failure: Failure, parser: &Parser) -> Stop {
         match failure {
-            Failure::Thrown(thrown) if thrown.class == "java.lang.IllegalArgumentException" => {
-                parser.usage(&thrown.message)
+            Failure::Exception(exception) if exception.class == "java.lang.IllegalArgumentException" => {
+                parser.usage(&exception.message)
             }
-            Failure::Thrown(thrown) => {
-                let why = self.unsupported_hint.filter(|_| matches!(thrown.reason, Reason::Unsupported(_)));
-                let line = format!("Executing {} group command failed due to {}", self.kind, thrown.message);
-                let stop = Stop::on_stdout(error_line(&line)).and_err(thrown.causes);
+            Failure::Exception(exception) => {
+                let why =
+                    self.unsupported_hint.filter(|_| matches!(exception.reason, Reason::Unsupported(_)));
+                let line =
+                    format!("Executing {} group command failed due to {}", self.kind, exception.message);
+                let stop = Stop::on_stdout(error_line(&line)).and_err(exception.causes);
                 match why {
                     Some(why) => stop.and_err(why),
                     None => stop,
@@ -97,13 +101,13 @@ impl Command {
 const KAFKA_EXCEPTION: &str = "org.apache.kafka.common.KafkaException";
 
 /// Returns the exception of ListGroups, which needs the broker list first, when no broker is reachable.
-pub(crate) fn no_brokers(thrown: &Thrown) -> Thrown {
-    Thrown::new(KAFKA_EXCEPTION, "Failed to find brokers to send ListGroups").caused(&thrown.causes)
+pub(crate) fn no_brokers(exception: &ToolException) -> ToolException {
+    ToolException::new(KAFKA_EXCEPTION, "Failed to find brokers to send ListGroups").caused(&exception.causes)
 }
 
 /// Wraps a listing failure as the tool of this group type does. The share group tool reports the bare cause.
-fn unlisted(kind: &str, thrown: Thrown) -> Thrown {
-    if kind.eq_ignore_ascii_case("share") { thrown } else { rethrown(thrown) }
+fn unlisted(kind: &str, exception: ToolException) -> ToolException {
+    if kind.eq_ignore_ascii_case("share") { exception } else { rethrown(exception) }
 }
 
 fn capital(word: &str) -> String {
@@ -117,7 +121,7 @@ pub(crate) async fn listed(
     cluster: &Cluster,
     of: &str,
     states: &[String],
-) -> Result<Vec<ListedGroup>, Thrown> {
+) -> Result<Vec<ListedGroup>, ToolException> {
     server::list(cluster, &[of.to_owned()], states, None).await
 }
 
@@ -131,7 +135,7 @@ pub(crate) async fn list(
 ) -> Result<(), Failure> {
     use crate::share_groups::layout;
     if !opts.has("state") {
-        for group in listed(cluster, of, &[]).await.map_err(|thrown| unlisted(of, thrown))? {
+        for group in listed(cluster, of, &[]).await.map_err(|exception| unlisted(of, exception))? {
             writeln!(out, "{}", group.group_id)?;
         }
         return Ok(());
@@ -145,17 +149,17 @@ pub(crate) async fn list(
 /// Returns the groups selected by `--all-groups` or `--group`.
 pub(crate) async fn names(cluster: &Cluster, of: &str, opts: &ParsedOptions) -> Result<Vec<String>, Failure> {
     if opts.has("all-groups") {
-        let groups = listed(cluster, of, &[]).await.map_err(|thrown| unlisted(of, thrown))?;
+        let groups = listed(cluster, of, &[]).await.map_err(|exception| unlisted(of, exception))?;
         return Ok(groups.into_iter().map(|group| group.group_id).collect());
     }
     Ok(opts.values("group").into_iter().map(str::to_owned).collect())
 }
 
 /// Deletes one group.
-pub(crate) async fn delete(cluster: &Cluster, group: &str) -> Result<(), Thrown> {
+pub(crate) async fn delete(cluster: &Cluster, group: &str) -> Result<(), ToolException> {
     let request = DeleteGroupsRequest { groups_names: vec![group.to_owned()] };
     let response = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
-    response.results.iter().try_for_each(|result| Thrown::of_item(result.error_code, None))
+    response.results.iter().try_for_each(|result| ToolException::of_item(result.error_code, None))
 }
 
 /// The mutually exclusive views of `--describe`, for all group types.

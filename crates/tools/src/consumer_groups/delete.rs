@@ -24,7 +24,7 @@ pub(super) async fn groups(cluster: &Cluster, opts: &ParsedOptions, out: &mut Ou
     for name in names {
         match command::delete(cluster, &name).await {
             Ok(()) => deleted.push(name),
-            Err(thrown) => failed.push((name, thrown)),
+            Err(exception) => failed.push((name, exception)),
         }
     }
     let deleted = java::hash_order(deleted, |name| name);
@@ -34,8 +34,12 @@ pub(super) async fn groups(cluster: &Cluster, opts: &ParsedOptions, out: &mut Ou
         return Ok(());
     }
     writeln!(out, "{}", error_line("Deletion of some consumer groups failed:"))?;
-    for (name, thrown) in java::hash_order(failed, |(name, _)| name) {
-        writeln!(out, "* Group '{name}' could not be deleted due to: {}: {}", thrown.class, thrown.message)?;
+    for (name, exception) in java::hash_order(failed, |(name, _)| name) {
+        writeln!(
+            out,
+            "* Group '{name}' could not be deleted due to: {}: {}",
+            exception.class, exception.message
+        )?;
     }
     if !deleted.is_empty() {
         writeln!(out, "\nThese consumer groups were deleted successfully: {list}")?;

@@ -11,7 +11,7 @@ use super::server::{self, Group};
 use super::{Failure, error_line, executed, rethrown};
 use crate::args::jopt::ParsedOptions;
 use crate::not_found;
-use crate::runtime::{Out, Thrown};
+use crate::runtime::{Out, ToolException};
 
 pub(super) async fn describe(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
     let names = if opts.has("all-groups") {
@@ -22,8 +22,8 @@ pub(super) async fn describe(cluster: &Cluster, opts: &ParsedOptions, out: &mut 
     let mut groups: BTreeMap<String, Group> = BTreeMap::new();
     for name in names {
         let group = match server::describe(cluster, &name).await {
-            Err(thrown) if thrown.class == exception::class(ErrorCode::GroupIdNotFound) => {
-                return Err(not_found(cluster, &name, thrown).await.into());
+            Err(exception) if exception.class == exception::class(ErrorCode::GroupIdNotFound) => {
+                return Err(not_found(cluster, &name, exception).await.into());
             }
             described => server::got(described)?,
         };
@@ -58,17 +58,17 @@ pub(super) async fn describe(cluster: &Cluster, opts: &ParsedOptions, out: &mut 
 }
 
 /// Returns the error for an unknown consumer group, suggesting the right tool or a similar name.
-async fn not_found(cluster: &Cluster, name: &str, thrown: Thrown) -> Thrown {
+async fn not_found(cluster: &Cluster, name: &str, exception: ToolException) -> ToolException {
     let others = server::list(cluster, &["Share".to_owned(), "Streams".to_owned()], &[], None).await;
     if let Some(other) = others.unwrap_or_default().iter().find(|group| group.group_id == name) {
         let kind = other.group_type.to_lowercase();
-        return executed(thrown)
+        return executed(exception)
             .caused(&format!("    next: it is a {kind} group: kafka-{kind}-groups describes it"));
     }
     // Print the message of Kafka before 4.0 first; the message of 4.3 follows.
     let hint = not_found::hint(name, &not_found::groups(cluster).await);
     eprintln!("Error: Consumer group '{name}' does not exist.{hint}");
-    executed(thrown)
+    executed(exception)
 }
 
 /// Prints Kafka's notice for the group's state, and returns whether there is a table to print.
@@ -82,7 +82,7 @@ fn may_show(group: &Group, rows: usize, out: &mut Out) -> Result<bool, Failure> 
         }
         "Stable" => {}
         other => {
-            return Err(Thrown::new(
+            return Err(ToolException::new(
                 "org.apache.kafka.common.KafkaException",
                 format!("Expected a valid consumer group state, but found '{other}'."),
             )
@@ -111,7 +111,7 @@ pub(crate) fn partitions_of<'a>(
 pub(crate) async fn led<'a>(
     cluster: &Cluster,
     partitions: &BTreeSet<&'a TopicPartition>,
-) -> Result<(Vec<&'a TopicPartition>, Vec<String>), Thrown> {
+) -> Result<(Vec<&'a TopicPartition>, Vec<String>), ToolException> {
     let names: BTreeSet<&str> = partitions.iter().map(|at| &*at.topic).collect();
     let names: Vec<&str> = names.into_iter().collect();
     let metadata = if names.is_empty() { Default::default() } else { cluster.metadata(Some(&names)).await? };

@@ -6,7 +6,7 @@ use ottla_client::Cluster;
 
 use super::{Failure, layout, server};
 use crate::args::jopt::ParsedOptions;
-use crate::runtime::{Out, Thrown};
+use crate::runtime::{Out, ToolException};
 
 /// States of consumer groups, as servers name them.
 const STATES: [&str; 7] =
@@ -29,9 +29,9 @@ pub(super) async fn list(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out)
 }
 
 /// Parses `--state stable,empty`. An empty list means all states.
-pub(super) fn states(input: &str) -> Result<Vec<String>, Thrown> {
+pub(super) fn states(input: &str) -> Result<Vec<String>, ToolException> {
     named(input, &STATES).ok_or_else(|| {
-        Thrown::illegal_argument(format!(
+        ToolException::illegal_argument(format!(
             "Invalid state list '{input}'. Valid states are: {}",
             STATES.join(", ")
         ))
@@ -39,10 +39,10 @@ pub(super) fn states(input: &str) -> Result<Vec<String>, Thrown> {
 }
 
 /// Parses `--type classic,consumer`. An empty list means all types.
-pub(super) fn types(input: &str) -> Result<Vec<String>, Thrown> {
+pub(super) fn types(input: &str) -> Result<Vec<String>, ToolException> {
     let lower = input.to_lowercase();
     named(&lower, &TYPES).ok_or_else(|| {
-        Thrown::illegal_argument(format!(
+        ToolException::illegal_argument(format!(
             "Invalid types list '{lower}'. Valid types are: {}",
             TYPES.join(", ")
         ))

@@ -24,7 +24,7 @@ use std::process::ExitCode;
 use ottla_client::{Cluster, ClusterError};
 
 use crate::args::jopt::{ParsedOptions, Parser};
-use crate::runtime::{self, Out, Stop, Thrown};
+use crate::runtime::{self, Out, Stop, ToolException};
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {
@@ -64,14 +64,14 @@ async fn act(cluster: &Cluster, parser: &Parser, opts: &ParsedOptions, out: &mut
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// An exception thrown by the action. An `IllegalArgumentException` prints the usage.
-    Thrown(Thrown),
+    Exception(ToolException),
     /// A failure whose output and exit status are already determined.
     Stop(Stop),
 }
 
-impl From<Thrown> for Failure {
-    fn from(thrown: Thrown) -> Failure {
-        Failure::Thrown(thrown)
+impl From<ToolException> for Failure {
+    fn from(exception: ToolException) -> Failure {
+        Failure::Exception(exception)
     }
 }
 
@@ -95,12 +95,12 @@ impl From<ClusterError> for Failure {
 }
 
 /// Wraps `cause` in an `ExecutionException`, whose message is the text of the cause.
-pub(crate) fn executed(cause: Thrown) -> Thrown {
+pub(crate) fn executed(cause: ToolException) -> ToolException {
     cause.within("java.util.concurrent.ExecutionException")
 }
 
 /// Wraps the result of [`executed`] in a `RuntimeException`.
-pub(crate) fn rethrown(cause: Thrown) -> Thrown {
+pub(crate) fn rethrown(cause: ToolException) -> ToolException {
     executed(cause).within("java.lang.RuntimeException")
 }
 

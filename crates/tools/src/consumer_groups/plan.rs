@@ -5,22 +5,22 @@ use std::collections::BTreeMap;
 use ottla_client::TopicPartition;
 
 use crate::files;
-use crate::runtime::{Thrown, java};
+use crate::runtime::{ToolException, java};
 
 /// Offsets by partition.
 pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// Parses `topic:0,1,2`.
-pub(crate) fn topic_with_partitions(arg: &str) -> Result<Vec<TopicPartition>, Thrown> {
+pub(crate) fn topic_with_partitions(arg: &str) -> Result<Vec<TopicPartition>, ToolException> {
     let parts: Vec<&str> = arg.trim_end_matches(':').split(':').collect();
     let [topic, partitions] = parts.as_slice() else {
-        return Err(Thrown::illegal_argument(format!(
+        return Err(ToolException::illegal_argument(format!(
             "Invalid topic arg '{arg}', expected topic name and partitions"
         )));
     };
     let one = |partition: &str| {
         let partition = partition.parse().map_err(|_| {
-            Thrown::illegal_argument(format!(
+            ToolException::illegal_argument(format!(
                 "Invalid partition '{partition}' specified in topic arg '{arg}''"
             ))
         })?;
@@ -71,10 +71,10 @@ pub(crate) fn shifted(
     partitions: &[TopicPartition],
     committed: &BTreeMap<TopicPartition, (i64, Option<i32>)>,
     by: i64,
-) -> Result<Offsets, Thrown> {
+) -> Result<Offsets, ToolException> {
     let one = |at: &TopicPartition| match committed.get(at) {
         Some((offset, _)) => Ok((at.clone(), offset.wrapping_add(by))),
-        None => Err(Thrown::illegal_argument(format!(
+        None => Err(ToolException::illegal_argument(format!(
             "Cannot shift offset for partition {at} since there is no current committed offset"
         ))),
     };
@@ -86,7 +86,7 @@ pub(crate) fn shifted(
 ///
 /// # Errors
 /// Fails, naming the line, on input that Java's CSV reader rejects.
-pub(crate) fn from_csv(text: &str, groups: &[&str]) -> Result<BTreeMap<String, Offsets>, Thrown> {
+pub(crate) fn from_csv(text: &str, groups: &[&str]) -> Result<BTreeMap<String, Offsets>, ToolException> {
     let lines: Vec<(usize, &str)> = files::csv_lines(text).collect();
     let is_short = lines.first().is_some_and(|(_, line)| fields(line).len() <= 3);
     let single = match groups {
@@ -104,7 +104,7 @@ pub(crate) fn from_csv(text: &str, groups: &[&str]) -> Result<BTreeMap<String, O
         let bad = |reason: &str| {
             let columns =
                 if single.is_some() { "topic,partition,offset" } else { "group,topic,partition,offset" };
-            Thrown::new("java.lang.RuntimeException", format!("line {number}: {reason}: \"{line}\""))
+            ToolException::new("java.lang.RuntimeException", format!("line {number}: {reason}: \"{line}\""))
                 .caused(&format!("    next: each line of the file must be {columns}, with no header line"))
         };
         let (Some(topic), Some(partition), Some(offset), None) =
@@ -115,7 +115,7 @@ pub(crate) fn from_csv(text: &str, groups: &[&str]) -> Result<BTreeMap<String, O
         let partition = partition.trim().parse().map_err(|_| bad("the partition is not a number"))?;
         let offset: i64 = offset.trim().parse().map_err(|_| bad("the offset is not a number"))?;
         if offset < 0 {
-            return Err(Thrown::illegal_argument("Invalid negative offset"));
+            return Err(ToolException::illegal_argument("Invalid negative offset"));
         }
         let at = TopicPartition::new(topic.trim(), partition);
         plan.entry(group.to_owned()).or_default().insert(at, offset);
@@ -192,9 +192,9 @@ fn quoted(field: &str) -> String {
 
 /// Parses `YYYY-MM-DDThh:mm:ss.sss` with an optional `Z`, `+hh:mm` or `+hh` (UTC by default) into
 /// milliseconds since the epoch, like Kafka's `Utils.getDateTime`.
-pub(crate) fn date_time(text: &str) -> Result<i64, Thrown> {
+pub(crate) fn date_time(text: &str) -> Result<i64, ToolException> {
     let bad = |message: String| {
-        Thrown::new("java.text.ParseException", message).within("java.lang.RuntimeException")
+        ToolException::new("java.text.ParseException", message).within("java.lang.RuntimeException")
     };
     let Some((_, time)) = text.split_once('T').filter(|(_, time)| !time.is_empty()) else {
         return Err(bad(
@@ -253,9 +253,9 @@ fn offset_minutes(text: &str) -> Option<i64> {
 }
 
 /// Parses `PnDTnHnMnS` into milliseconds, like Java's `Duration.parse`.
-pub(crate) fn duration_ms(text: &str) -> Result<i64, Thrown> {
+pub(crate) fn duration_ms(text: &str) -> Result<i64, ToolException> {
     duration(text).ok_or_else(|| {
-        Thrown::new("java.time.format.DateTimeParseException", "Text cannot be parsed to a Duration")
+        ToolException::new("java.time.format.DateTimeParseException", "Text cannot be parsed to a Duration")
             .caused("    next: write it as P7D, PT12H, PT30M or P1DT2H3M4.5S")
     })
 }

@@ -15,7 +15,7 @@ use super::plan::{self, Offsets};
 use super::{Failure, error_line, layout, rethrown, server};
 use crate::args::jopt::{ParsedOptions, Parser};
 use crate::files;
-use crate::runtime::{self, Out, Stop, Thrown, java};
+use crate::runtime::{self, Out, Stop, ToolException, java};
 
 struct Reset<'a> {
     cluster: &'a Cluster,
@@ -41,8 +41,10 @@ pub(super) async fn reset(
     for group in groups {
         let state = match server::describe(cluster, &group).await {
             Ok(described) => described.state,
-            Err(thrown) if thrown.class == exception::class(ErrorCode::GroupIdNotFound) => "Dead".to_owned(),
-            Err(thrown) => return Err(rethrown(thrown).into()),
+            Err(exception) if exception.class == exception::class(ErrorCode::GroupIdNotFound) => {
+                "Dead".to_owned()
+            }
+            Err(exception) => return Err(rethrown(exception).into()),
         };
         let offsets = match state.as_str() {
             "Empty" | "Dead" => this.inactive(&group, out).await?,
@@ -142,7 +144,7 @@ impl Reset<'_> {
 }
 
 /// Expands `topic` and `topic:0,1` arguments into partitions.
-pub(crate) async fn named(cluster: &Cluster, topics: &[&str]) -> Result<Vec<TopicPartition>, Thrown> {
+pub(crate) async fn named(cluster: &Cluster, topics: &[&str]) -> Result<Vec<TopicPartition>, ToolException> {
     let (with, without): (Vec<&str>, Vec<&str>) = topics.iter().partition(|topic| topic.contains(':'));
     let mut partitions = Vec::new();
     for arg in with {
@@ -158,7 +160,7 @@ pub(crate) async fn named(cluster: &Cluster, topics: &[&str]) -> Result<Vec<Topi
 }
 
 /// Clamps offsets to each log's range and logs every change.
-pub(crate) async fn within(cluster: &Cluster, requested: &Offsets) -> Result<Offsets, Thrown> {
+pub(crate) async fn within(cluster: &Cluster, requested: &Offsets) -> Result<Offsets, ToolException> {
     let starts = server::offsets(cluster, requested.keys(), OffsetSpec::Earliest).await?;
     let ends = server::offsets(cluster, requested.keys(), OffsetSpec::Latest).await?;
     let (offsets, warnings) = plan::within(requested, &starts, &ends);
@@ -173,7 +175,7 @@ pub(crate) async fn current(
     cluster: &Cluster,
     partitions: &[TopicPartition],
     own: &BTreeMap<TopicPartition, (i64, Option<i32>)>,
-) -> Result<Offsets, Thrown> {
+) -> Result<Offsets, ToolException> {
     let without = partitions.iter().filter(|at| !own.contains_key(*at));
     let mut offsets = server::offsets(cluster, without, OffsetSpec::Latest).await?;
     offsets.extend(partitions.iter().filter_map(|at| Some((at.clone(), own.get(at)?.0))));
@@ -216,15 +218,15 @@ pub(crate) fn now_ms() -> i64 {
 }
 
 /// Reads a plan file.
-pub(crate) fn file(path: &str) -> Result<String, Thrown> {
-    files::read(path).map_err(|thrown| thrown.within("java.lang.RuntimeException"))
+pub(crate) fn file(path: &str) -> Result<String, ToolException> {
+    files::read(path).map_err(|exception| exception.within("java.lang.RuntimeException"))
 }
 
 /// Checks that every partition exists and has a leader.
 pub(crate) async fn check(
     cluster: &Cluster,
     partitions: &[TopicPartition],
-) -> Result<MetadataResponse, Thrown> {
+) -> Result<MetadataResponse, ToolException> {
     let names: BTreeSet<&str> = partitions.iter().map(|at| &*at.topic).collect();
     let known = server::topics(cluster, &names).await.map_err(rethrown)?;
     let mut leaders: BTreeMap<TopicPartition, i32> = BTreeMap::new();
@@ -241,12 +243,12 @@ pub(crate) async fn check(
     let missing = list(&|at| !leaders.contains_key(at));
     if !missing.is_empty() {
         let class = exception::class(ErrorCode::UnknownTopicOrPartition);
-        return Err(Thrown::new(class, format!("The partitions \"{missing}\" do not exist")));
+        return Err(ToolException::new(class, format!("The partitions \"{missing}\" do not exist")));
     }
     let leaderless = list(&|at| leaders.get(at).is_some_and(|leader| *leader < 0));
     if !leaderless.is_empty() {
         let class = exception::class(ErrorCode::LeaderNotAvailable);
-        return Err(Thrown::new(class, format!("The partitions \"{leaderless}\" have no leader")));
+        return Err(ToolException::new(class, format!("The partitions \"{leaderless}\" have no leader")));
     }
     Ok(known)
 }
@@ -257,7 +259,7 @@ pub(crate) async fn commit(
     group: &str,
     offsets: &Offsets,
     known: MetadataResponse,
-) -> Result<(), Thrown> {
+) -> Result<(), ToolException> {
     let known = if known.topics.is_empty() {
         let names = offsets.keys().map(|at| &*at.topic).collect();
         server::topics(cluster, &names).await?
@@ -289,7 +291,7 @@ pub(crate) async fn commit(
         ..OffsetCommitRequest::default()
     };
     let response = cluster.coordinator(CoordinatorKind::Group, group, &request).await;
-    let response = response.map_err(Thrown::from)?;
+    let response = response.map_err(ToolException::from)?;
     let mut failed: Vec<(TopicPartition, i16)> = Vec::new();
     for topic in &response.topics {
         let of_id = known.topics.iter().find(|known| known.topic_id == topic.topic_id);
@@ -304,5 +306,5 @@ pub(crate) async fn commit(
     let Some((_, code)) = failed.first() else { return Ok(()) };
     let partitions = runtime::java_list(failed.iter().map(|(at, _)| at));
     let message = format!("Failed altering group offsets for the following partitions: {partitions}");
-    Err(Thrown::of_item(*code, Some(&message)).expect_err("the code is not 0"))
+    Err(ToolException::of_item(*code, Some(&message)).expect_err("the code is not 0"))
 }

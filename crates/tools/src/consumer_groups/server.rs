@@ -15,7 +15,7 @@ use ottla_protocol::messages::{
 use uuid::Uuid;
 
 use super::{Failure, executed, rethrown};
-use crate::runtime::{Thrown, java};
+use crate::runtime::{ToolException, java};
 
 /// A group of the classic or the consumer (KIP-848) protocol.
 #[derive(Debug, Clone)]
@@ -71,8 +71,8 @@ pub(crate) fn java_spelling(known: &[&str], word: &str) -> String {
 }
 
 /// Converts a nonzero error code to its exception.
-pub(crate) fn check_error(code: i16, message: Option<&str>) -> Result<(), Thrown> {
-    Thrown::of_item(code, message)
+pub(crate) fn check_error(code: i16, message: Option<&str>) -> Result<(), ToolException> {
+    ToolException::of_item(code, message)
 }
 
 /// Lists the matching groups of all brokers, in the iteration order of the Java client's map.
@@ -81,7 +81,7 @@ pub(crate) async fn list(
     types: &[String],
     states: &[String],
     protocols: Option<&[&str]>,
-) -> Result<Vec<ListedGroup>, Thrown> {
+) -> Result<Vec<ListedGroup>, ToolException> {
     let request = ListGroupsRequest { states_filter: states.to_vec(), types_filter: types.to_vec() };
     let mut groups: BTreeMap<String, ListedGroup> = BTreeMap::new();
     for (_, response) in cluster.each(&request).await {
@@ -99,25 +99,25 @@ pub(crate) async fn list(
 }
 
 /// Lists the classic and KIP-848 consumer groups.
-pub(crate) async fn list_consumer_groups(cluster: &Cluster) -> Result<Vec<String>, Thrown> {
+pub(crate) async fn list_consumer_groups(cluster: &Cluster) -> Result<Vec<String>, ToolException> {
     let types = ["Classic".to_owned(), "Consumer".to_owned()];
     let groups = list(cluster, &types, &[], Some(&["", "consumer"])).await.map_err(rethrown)?;
     Ok(groups.into_iter().map(|group| group.group_id).collect())
 }
 
 /// Finds a group's coordinator.
-pub(crate) async fn coordinator(cluster: &Cluster, group: &str) -> Result<Node, Thrown> {
+pub(crate) async fn coordinator(cluster: &Cluster, group: &str) -> Result<Node, ToolException> {
     let mut found = cluster.find_coordinators(CoordinatorKind::Group, &[group]).await?;
     match found.remove(group) {
         Some(node) => Ok(node?),
-        None => Err(Thrown::of_item(ErrorCode::CoordinatorNotAvailable.into(), None)
+        None => Err(ToolException::of_item(ErrorCode::CoordinatorNotAvailable.into(), None)
             .expect_err("a code that is not 0")),
     }
 }
 
 /// Describes a group with ConsumerGroupDescribe (KIP-848), falling back to DescribeGroups for a classic
 /// group.
-pub(crate) async fn describe(cluster: &Cluster, group: &str) -> Result<Group, Thrown> {
+pub(crate) async fn describe(cluster: &Cluster, group: &str) -> Result<Group, ToolException> {
     let node = coordinator(cluster, group).await?;
     let request = ConsumerGroupDescribeRequest {
         group_ids: vec![group.to_owned()],
@@ -143,7 +143,7 @@ pub(crate) async fn describe(cluster: &Cluster, group: &str) -> Result<Group, Th
     let response = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
     let Some(described) = response.groups.into_iter().next() else {
         let message = format!("the coordinator did not describe {group}");
-        return Err(Thrown::new("java.lang.IllegalStateException", message));
+        return Err(ToolException::new("java.lang.IllegalStateException", message));
     };
     let message = match ErrorCode::from_i16(described.error_code) {
         Some(ErrorCode::GroupIdNotFound) => why_not.as_deref().or(described.error_message.as_deref()),
@@ -151,7 +151,7 @@ pub(crate) async fn describe(cluster: &Cluster, group: &str) -> Result<Group, Th
     };
     check_error(described.error_code, message)?;
     if !matches!(described.protocol_type.as_str(), "" | "consumer") {
-        return Err(Thrown::illegal_argument(format!(
+        return Err(ToolException::illegal_argument(format!(
             "GroupId {group} is not a consumer group ({}).",
             described.protocol_type
         )));
@@ -219,7 +219,7 @@ fn of_classic(described: describe_groups_response::DescribedGroup, coordinator: 
 pub(crate) async fn committed(
     cluster: &Cluster,
     group: &str,
-) -> Result<BTreeMap<TopicPartition, (i64, Option<i32>)>, Thrown> {
+) -> Result<BTreeMap<TopicPartition, (i64, Option<i32>)>, ToolException> {
     // Before version 8, OffsetFetch names one group at the top level; later versions have a list of groups.
     let node = coordinator(cluster, group).await?;
     let connection = cluster.connection(node.id).await?;
@@ -268,7 +268,10 @@ fn ids(metadata: &MetadataResponse) -> BTreeMap<Uuid, String> {
 }
 
 /// Fetches topic metadata. A missing topic is an error, as in Java's `describeTopics`.
-pub(crate) async fn topics(cluster: &Cluster, names: &BTreeSet<&str>) -> Result<MetadataResponse, Thrown> {
+pub(crate) async fn topics(
+    cluster: &Cluster,
+    names: &BTreeSet<&str>,
+) -> Result<MetadataResponse, ToolException> {
     if names.is_empty() {
         return Ok(MetadataResponse::default());
     }
@@ -285,7 +288,7 @@ pub(crate) async fn offsets(
     cluster: &Cluster,
     partitions: impl IntoIterator<Item = &TopicPartition>,
     spec: OffsetSpec,
-) -> Result<BTreeMap<TopicPartition, i64>, Thrown> {
+) -> Result<BTreeMap<TopicPartition, i64>, ToolException> {
     let wanted: Vec<(TopicPartition, OffsetSpec)> =
         partitions.into_iter().map(|partition| (partition.clone(), spec)).collect();
     if wanted.is_empty() {
@@ -299,13 +302,15 @@ pub(crate) async fn offsets(
             Ok(found) => {
                 offsets.insert(partition, found.offset);
             }
-            Err(code) => return Err(rethrown(Thrown::new(exception::class(code), exception::message(code)))),
+            Err(code) => {
+                return Err(rethrown(ToolException::new(exception::class(code), exception::message(code))));
+            }
         }
     }
     Ok(offsets)
 }
 
 /// Wraps an error in the `ExecutionException` that Java's `Future.get` throws.
-pub(crate) fn got<T>(result: Result<T, Thrown>) -> Result<T, Failure> {
-    result.map_err(|thrown| executed(thrown).into())
+pub(crate) fn got<T>(result: Result<T, ToolException>) -> Result<T, Failure> {
+    result.map_err(|exception| executed(exception).into())
 }

@@ -169,7 +169,7 @@ fn exported_plan_round_trips() {
 
 #[test]
 fn times_are_read_as_java_reads_them() {
-    let ms = |text: &str| plan::date_time(text).map_err(|thrown| thrown.message);
+    let ms = |text: &str| plan::date_time(text).map_err(|exception| exception.message);
     assert_eq!(ms("1970-01-02T00:00:00.000"), Ok(86_400_000));
     assert_eq!(ms("1970-01-01T09:00:00.005+09:00"), Ok(5));
     assert_eq!(ms("1970-01-01T09:00:00.005+09"), Ok(5));

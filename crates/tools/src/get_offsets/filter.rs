@@ -1,6 +1,6 @@
 //! Selects partitions, like Kafka's `TopicPartitionFilter`.
 
-use crate::runtime::Thrown;
+use crate::runtime::ToolException;
 use crate::topics::filter::TopicPattern;
 
 /// Matches a partition if any of its rules does.
@@ -20,7 +20,7 @@ enum Partitions {
 
 impl PartitionFilter {
     /// Parses `topic1:1,topic2:0-3,topic3,topic4:5-,topic5:-3`.
-    pub(super) fn of_patterns(patterns: &str) -> Result<PartitionFilter, Thrown> {
+    pub(super) fn of_patterns(patterns: &str) -> Result<PartitionFilter, ToolException> {
         patterns
             .trim_end_matches(',')
             .split(',')
@@ -33,11 +33,11 @@ impl PartitionFilter {
     pub(super) fn of_topic_and_partitions(
         topic: Option<&str>,
         partitions: Option<&str>,
-    ) -> Result<PartitionFilter, Thrown> {
+    ) -> Result<PartitionFilter, ToolException> {
         let text = partitions.unwrap_or_default();
         let ids = text.split(',').filter(|_| !text.is_empty()).map(str::parse).collect::<Result<_, _>>();
         let ids = ids.map_err(|_| {
-            Thrown::illegal_argument(format!(
+            ToolException::illegal_argument(format!(
                 "--partitions expects a comma separated list of numeric partition ids, but received: {text}"
             ))
         })?;
@@ -57,16 +57,19 @@ impl PartitionFilter {
 }
 
 impl Rule {
-    fn new(text: &str) -> Result<Rule, Thrown> {
+    fn new(text: &str) -> Result<Rule, ToolException> {
         let invalid = || {
             let why = format!("org.apache.kafka.tools.TerseException: Invalid rule specification: {text}");
-            Thrown::new("java.lang.RuntimeException", why)
+            ToolException::new("java.lang.RuntimeException", why)
         };
         let (topic, partitions) = text.split_once(':').unwrap_or((text, ""));
         let number = |text: &str, none: i32| match text {
             "" => Ok(none),
             digits if digits.bytes().all(|b| b.is_ascii_digit()) => digits.parse().map_err(|_| {
-                Thrown::new("java.lang.NumberFormatException", format!("For input string: \"{digits}\""))
+                ToolException::new(
+                    "java.lang.NumberFormatException",
+                    format!("For input string: \"{digits}\""),
+                )
             }),
             _ => Err(invalid()),
         };

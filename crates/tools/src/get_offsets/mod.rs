@@ -12,7 +12,7 @@ use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition, exception};
 
 use crate::args::jopt::{ParsedOptions, Parser};
 use crate::console_producer::valid_bootstrap;
-use crate::runtime::{self, Out, Stop, Thrown};
+use crate::runtime::{self, Out, Stop, ToolException};
 
 use filter::PartitionFilter;
 
@@ -53,7 +53,8 @@ pub(crate) fn parser() -> Parser {
 
 fn get_offsets(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
-    let opts = p.parse(args).map_err(|misuse| occurred(misuse.message()).and_err(misuse.more()))?;
+    let opts =
+        p.parse(args).map_err(|parse_error| occurred(parse_error.message()).and_err(parse_error.more()))?;
     p.help_or_version(&opts, "An interactive shell for getting topic-partition offsets.", out)?;
     p.check_required(&opts, &["bootstrap-server"])?;
     valid_bootstrap(opts.value("bootstrap-server").unwrap_or_default())
@@ -66,7 +67,7 @@ fn get_offsets(args: &[String], out: &mut Out) -> Result<(), Stop> {
         Some(patterns) => PartitionFilter::of_patterns(patterns),
         None => PartitionFilter::of_topic_and_partitions(opts.value("topic"), opts.value("partitions")),
     };
-    let filter = filter.map_err(|thrown| occurred(&thrown.message))?;
+    let filter = filter.map_err(|exception| occurred(&exception.message))?;
     let properties = runtime::properties(opts.value("command-config"))?;
     let server = opts.value("bootstrap-server").unwrap_or_default();
     runtime::block_on(async {
@@ -83,9 +84,9 @@ fn occurred(message: impl std::fmt::Display) -> Stop {
     Stop::error(format!("Error occurred: {message}"))
 }
 
-fn failed(thrown: Thrown) -> Stop {
-    let thrown = thrown.calling("listTopics");
-    occurred(thrown.text())
+fn failed(exception: ToolException) -> Stop {
+    let exception = exception.calling("listTopics");
+    occurred(exception.text())
 }
 
 async fn offsets(

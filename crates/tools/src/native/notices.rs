@@ -64,7 +64,7 @@ pub(super) async fn metrics_of_all(cluster: &Cluster) -> Vec<(i32, Result<String
     of_each(cluster, |cluster, id, host| async move { metrics(&cluster, id, &host).await }).await
 }
 
-/// Calls `ask` concurrently with the ID and host of each live broker. The results are sorted by ID.
+/// Calls `query` concurrently with the ID and host of each live broker. The results are sorted by ID.
 async fn of_each<F>(cluster: &Cluster, query: impl Fn(Cluster, i32, String) -> F) -> Vec<(i32, F::Output)>
 where
     F: Future<Output: Send> + Send + 'static,

@@ -68,7 +68,7 @@ pub(super) async fn connect(bootstrap: &str) -> Result<Cluster, ClusterError> {
 
 async fn survey(bootstrap: &str) -> Result<Survey, ClusterError> {
     let cluster = connect(bootstrap).await?;
-    let view = Survey::ask(&cluster).await;
+    let view = Survey::fetch(&cluster).await;
     cluster.close();
     view
 }
@@ -77,9 +77,9 @@ async fn survey(bootstrap: &str) -> Result<Survey, ClusterError> {
 /// cannot be compacted.
 async fn survey_with_notices(bootstrap: &str) -> Result<(Survey, Vec<String>), ClusterError> {
     let cluster = connect(bootstrap).await?;
-    let view = Survey::ask(&cluster).await;
+    let view = Survey::fetch(&cluster).await;
     let notices = match &view {
-        Ok(view) => notices::of_all(&cluster, &view.complaints()).await,
+        Ok(view) => notices::of_all(&cluster, &view.problems()).await,
         Err(_) => Vec::new(),
     };
     cluster.close();
@@ -135,7 +135,7 @@ pub(super) fn health(args: &[OsString]) -> ExitCode {
                 continue;
             }
             let complaints: Vec<String> = match &found {
-                Ok(view) => view.complaints().into_iter().map(|(_, message)| message).collect(),
+                Ok(view) => view.problems().into_iter().map(|(_, message)| message).collect(),
                 Err(error) => vec![unreachable(&arguments.bootstrap, error)],
             };
             match arguments.output.form() {
@@ -159,7 +159,7 @@ pub(super) fn coloured(health: Health) -> String {
         Health::Degraded => Colour::Yellow,
         Health::Down | Health::Unreachable => Colour::Red,
     };
-    stdio::coloured(health.word(), colour)
+    stdio::coloured(health.as_str(), colour)
 }
 
 fn now_ms() -> i64 {
@@ -171,7 +171,7 @@ fn text(view: &Survey, notices: &[String], now_ms: i64) -> String {
     let mut out = String::new();
     let health = view.health();
     let _ = writeln!(out, "cluster {}: {}", view.cluster_id, coloured(health));
-    for message in view.complaints().iter().map(|(_, message)| message).chain(notices) {
+    for message in view.problems().iter().map(|(_, message)| message).chain(notices) {
         let _ = writeln!(out, "  {message}");
     }
     let _ = writeln!(out, "\nbrokers");

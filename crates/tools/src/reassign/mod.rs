@@ -17,7 +17,7 @@ use ottla_client::{Cluster, ClusterError, TopicPartition};
 
 use crate::args::jopt::ParsedOptions;
 use crate::consumer_groups::executed;
-use crate::runtime::{self, Out, Stop, Thrown, java};
+use crate::runtime::{self, Out, Stop, ToolException, java};
 #[cfg(test)]
 pub(crate) use options::parser;
 use plan::{DirMove, ReassignmentSpec, Replica, command_failed, join};
@@ -32,7 +32,7 @@ pub fn run(args: &[OsString]) -> ExitCode {
 
 /// The failure of an action.
 pub(crate) enum Failure {
-    Thrown(Thrown),
+    Exception(ToolException),
     Stop(Stop),
 }
 
@@ -40,22 +40,22 @@ impl Failure {
     /// Returns the error message without the Java class.
     pub(crate) fn text(self) -> String {
         match self {
-            Failure::Thrown(Thrown { message, causes, .. }) if causes.is_empty() => message,
-            Failure::Thrown(Thrown { message, causes, .. }) => format!("{message}\n{causes}"),
+            Failure::Exception(ToolException { message, causes, .. }) if causes.is_empty() => message,
+            Failure::Exception(ToolException { message, causes, .. }) => format!("{message}\n{causes}"),
             Failure::Stop(stop) => format!("{}{}", stop.out, stop.err).trim_end().to_owned(),
         }
     }
 }
 
-impl From<Thrown> for Failure {
-    fn from(thrown: Thrown) -> Failure {
-        Failure::Thrown(thrown)
+impl From<ToolException> for Failure {
+    fn from(exception: ToolException) -> Failure {
+        Failure::Exception(exception)
     }
 }
 
 impl From<ClusterError> for Failure {
     fn from(error: ClusterError) -> Failure {
-        Failure::Thrown(executed(error.into()))
+        Failure::Exception(executed(error.into()))
     }
 }
 
@@ -72,13 +72,13 @@ fn terse(message: impl std::fmt::Display) -> Failure {
 
 fn reassign(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut parser = options::parser();
-    let opts = parser.parse(args).map_err(|misuse| {
+    let opts = parser.parse(args).map_err(|parse_error| {
         // Kafka's tool converts numbers only after it has started, so it reports an invalid one like a
         // runtime error.
-        if misuse.is_conversion() {
-            Stop::on_stdout(format!("Error: {}", misuse.message()))
+        if parse_error.is_conversion() {
+            Stop::on_stdout(format!("Error: {}", parse_error.message()))
         } else {
-            Stop::error(misuse.message()).and_err(misuse.more())
+            Stop::error(parse_error.message()).and_err(parse_error.more())
         }
     })?;
     options::check(&parser, &opts, out)?;
@@ -87,12 +87,13 @@ fn reassign(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let done = runtime::block_on(async {
         let (server, controller) = (opts.value("bootstrap-server"), opts.value("bootstrap-controller"));
         let cluster = runtime::open_either(server, controller, &properties).await;
-        let cluster = cluster.map_err(|thrown| executed(thrown.calling("listPartitionReassignments")))?;
+        let cluster =
+            cluster.map_err(|exception| executed(exception.calling("listPartitionReassignments")))?;
         act(&cluster, &opts, out).await
     });
     done.map_err(|failure| match failure {
-        Failure::Thrown(thrown) => {
-            Stop::on_stdout(format!("Error: {}", thrown.message)).and_err(thrown.causes)
+        Failure::Exception(exception) => {
+            Stop::on_stdout(format!("Error: {}", exception.message)).and_err(exception.causes)
         }
         Failure::Stop(stop) => stop,
     })

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::json;
 use crate::json_output;
-use crate::runtime::{Thrown, java_list};
+use crate::runtime::{ToolException, java_list};
 
 /// The `log_dirs` entry that lets the broker choose the directory.
 pub(crate) const ANY_LOG_DIR: &str = "any";
@@ -43,21 +43,25 @@ pub(super) struct ReassignmentSpec {
     pub(super) dirs: BTreeMap<Replica, String>,
 }
 
-pub(super) fn command_failed(message: impl Into<String>) -> Thrown {
-    Thrown::new(COMMAND_FAILED, message)
+pub(super) fn command_failed(message: impl Into<String>) -> ToolException {
+    ToolException::new(COMMAND_FAILED, message)
 }
 
-fn version(data: &serde_json::Map<String, Value>) -> Result<(), Thrown> {
+fn version(data: &serde_json::Map<String, Value>) -> Result<(), ToolException> {
     match data.get("version").map(json::int).transpose()? {
         None | Some(1) => Ok(()),
-        Some(other) => Err(Thrown::new(OPERATION, format!("Not supported version field value {other}"))),
+        Some(other) => {
+            Err(ToolException::new(OPERATION, format!("Not supported version field value {other}")))
+        }
     }
 }
 
 /// Parses the file of `--reassignment-json-file`.
-pub(super) fn reassignment(text: &str, path: &str) -> Result<ReassignmentSpec, Thrown> {
-    let data = json::parse(text, path)
-        .map_err(|thrown| Thrown { message: format!("{}: {}", thrown.class, thrown.message), ..thrown })?;
+pub(super) fn reassignment(text: &str, path: &str) -> Result<ReassignmentSpec, ToolException> {
+    let data = json::parse(text, path).map_err(|exception| ToolException {
+        message: format!("{}: {}", exception.class, exception.message),
+        ..exception
+    })?;
     let data = json::object(&data)?;
     version(data)?;
     let mut spec = ReassignmentSpec::default();
@@ -87,7 +91,7 @@ pub(super) fn reassignment(text: &str, path: &str) -> Result<ReassignmentSpec, T
 }
 
 /// Validates a file for `--execute`: no duplicate partitions or replicas, and no empty replica lists.
-pub(super) fn executable(spec: &ReassignmentSpec) -> Result<Assignment, Thrown> {
+pub(super) fn executable(spec: &ReassignmentSpec) -> Result<Assignment, ToolException> {
     if spec.partitions.is_empty() {
         return Err(command_failed("Partition reassignment list cannot be empty"));
     }
@@ -118,10 +122,14 @@ pub(super) fn executable(spec: &ReassignmentSpec) -> Result<Assignment, Thrown> 
 }
 
 /// Parses `--broker-list` and the topics of `--topics-to-move-json-file`.
-pub(super) fn to_generate(text: &str, path: &str, brokers: &str) -> Result<(Vec<i32>, Vec<String>), Thrown> {
+pub(super) fn to_generate(
+    text: &str,
+    path: &str,
+    brokers: &str,
+) -> Result<(Vec<i32>, Vec<String>), ToolException> {
     let number = |text: &str| {
         let message = || format!("For input string: \"{text}\"");
-        text.parse::<i32>().map_err(|_| Thrown::new("java.lang.NumberFormatException", message()))
+        text.parse::<i32>().map_err(|_| ToolException::new("java.lang.NumberFormatException", message()))
     };
     let brokers: Vec<i32> = brokers.trim_end_matches(',').split(',').map(number).collect::<Result<_, _>>()?;
     let twice = duplicates(&brokers);
@@ -129,8 +137,10 @@ pub(super) fn to_generate(text: &str, path: &str, brokers: &str) -> Result<(Vec<
         let twice = java_list(twice);
         return Err(command_failed(format!("Broker list contains duplicate entries: {twice}")));
     }
-    let data = json::parse(text, path)
-        .map_err(|thrown| Thrown { message: "The input string is not a valid JSON".into(), ..thrown })?;
+    let data = json::parse(text, path).map_err(|exception| ToolException {
+        message: "The input string is not a valid JSON".into(),
+        ..exception
+    })?;
     let data = json::object(&data)?;
     version(data)?;
     let mut topics: Vec<String> = Vec::new();

@@ -20,7 +20,7 @@ use ottla_protocol::messages::{
 use super::Failure;
 use super::plan::{Assignment, Ongoing, Replica, command_failed};
 use crate::consumer_groups::executed;
-use crate::runtime::{Thrown, java};
+use crate::runtime::{ToolException, java};
 
 const TIMEOUT_MS: i32 = 60_000;
 const TOPIC: i8 = 2;
@@ -44,7 +44,7 @@ pub(super) struct Dirs {
 }
 
 fn check_error(code: i16, message: Option<&str>) -> Result<(), Failure> {
-    Thrown::of_item(code, message).map_err(|thrown| executed(thrown).into())
+    ToolException::of_item(code, message).map_err(|exception| executed(exception).into())
 }
 
 /// Lists all ongoing reassignments.
@@ -116,7 +116,7 @@ pub(super) async fn replicas_of(
 }
 
 fn unknown(message: String) -> Failure {
-    executed(Thrown::new(exception::class(ErrorCode::UnknownTopicOrPartition), message)).into()
+    executed(ToolException::new(exception::class(ErrorCode::UnknownTopicOrPartition), message)).into()
 }
 
 /// Returns every replica of an assignment.
@@ -183,7 +183,7 @@ pub(super) fn propose(
         .collect();
     let rackless = usable.iter().filter(|broker| broker.rack.is_none()).count();
     if rack_aware && rackless != 0 && rackless != usable.len() {
-        return Err(Thrown::new(
+        return Err(ToolException::new(
             "org.apache.kafka.server.common.AdminOperationException",
             "Not all brokers have rack information. Add --disable-rack-aware in command line to make replica assignment without rack information.",
         )
@@ -197,7 +197,7 @@ pub(super) fn propose(
     for (topic, partitions) in topics {
         let factor = i16::try_from(partitions[0].len()).unwrap_or(i16::MAX);
         let placed = place(&usable, partitions.len(), factor, &mut UuidRandom).map_err(|error| {
-            Thrown::of_item(error.code.into(), error.message.as_deref())
+            ToolException::of_item(error.code.into(), error.message.as_deref())
                 .expect_err("a placement error has a nonzero code")
         })?;
         for (partition, replicas) in (0..).zip(placed) {
@@ -231,10 +231,12 @@ pub(crate) async fn alter(
     let mut errors = BTreeMap::new();
     for topic in &response.responses {
         for partition in &topic.partitions {
-            if let Err(thrown) = Thrown::of_item(partition.error_code, partition.error_message.as_deref()) {
+            if let Err(exception) =
+                ToolException::of_item(partition.error_code, partition.error_message.as_deref())
+            {
                 errors.insert(
                     TopicPartition::new(topic.name.as_str(), partition.partition_index),
-                    thrown.message,
+                    exception.message,
                 );
             }
         }
@@ -266,13 +268,13 @@ pub(crate) async fn alter_dirs(
             for partition in &topic.partitions {
                 let at = TopicPartition::new(topic.topic_name.as_str(), partition.partition_index);
                 let replica = Replica { broker, at };
-                match Thrown::of_item(partition.error_code, None) {
+                match ToolException::of_item(partition.error_code, None) {
                     Ok(()) => started.push(replica),
                     // The broker does not have the replica yet.
                     Err(_) if partition.error_code == ErrorCode::ReplicaNotAvailable as i16 => {}
-                    Err(thrown) => {
+                    Err(exception) => {
                         let failed = command_failed(format!("Failed to alter dir for {replica}"));
-                        return Err(failed.caused(&thrown.text()).into());
+                        return Err(failed.caused(&exception.text()).into());
                     }
                 }
             }

@@ -62,9 +62,10 @@ fn file_errors_are_reported() {
 
 #[test]
 fn broken_json_has_a_line_and_a_column() {
-    let thrown = plan::reassignment("{\"version\":1,\n  \"partitions\":[}\n", "f.json").expect_err("no JSON");
-    assert!(thrown.causes.contains("f.json: expected value at line 2 column 17"), "{}", thrown.causes);
-    assert!(thrown.causes.contains("\n      \"partitions\":[}"), "{}", thrown.causes);
+    let exception =
+        plan::reassignment("{\"version\":1,\n  \"partitions\":[}\n", "f.json").expect_err("no JSON");
+    assert!(exception.causes.contains("f.json: expected value at line 2 column 17"), "{}", exception.causes);
+    assert!(exception.causes.contains("\n      \"partitions\":[}"), "{}", exception.causes);
 }
 
 #[test]

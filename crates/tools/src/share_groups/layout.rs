@@ -10,7 +10,7 @@ use ottla_protocol::messages::share_group_describe_response::{DescribedGroup, Me
 
 use crate::consumer_groups::layout::{assignment, length, pad};
 use crate::consumer_groups::{Failure, error_line};
-use crate::runtime::{Out, Stop, Thrown, java};
+use crate::runtime::{Out, Stop, ToolException, java};
 
 /// A share group's start offset in a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,14 +37,14 @@ fn widest<'a>(cells: impl Iterator<Item = &'a str>) -> usize {
 }
 
 /// Parses `--state stable,empty`. An empty list means all states.
-pub(crate) fn states(input: &str, valid: &[&str]) -> Result<Vec<String>, Thrown> {
+pub(crate) fn states(input: &str, valid: &[&str]) -> Result<Vec<String>, ToolException> {
     if input.is_empty() {
         return Ok(Vec::new());
     }
     let one = |name: &str| valid.iter().find(|valid| valid.eq_ignore_ascii_case(name.trim()));
     let named = input.split(',').map(|name| one(name).map(|name| (*name).to_owned()));
     named.collect::<Option<_>>().ok_or_else(|| {
-        Thrown::illegal_argument(format!(
+        ToolException::illegal_argument(format!(
             "Invalid state list '{input}'. Valid states are: {}",
             valid.join(", ")
         ))
@@ -164,22 +164,22 @@ pub(super) fn members(group: &DescribedGroup, verbose: bool) -> String {
 }
 
 /// Checks that a group in `state` may be deleted. `None` means that no group of this type has that name.
-pub(crate) fn may_delete(kind: &str, name: &str, state: Option<&str>) -> Result<(), Thrown> {
+pub(crate) fn may_delete(kind: &str, name: &str, state: Option<&str>) -> Result<(), ToolException> {
     let lower = kind.to_lowercase();
     match state {
-        None if kind == "Share" => Err(Thrown::new(
+        None if kind == "Share" => Err(ToolException::new(
             exception::class(ErrorCode::GroupIdNotFound),
             format!("Group '{name}' is not a {lower} group."),
         )),
-        None => {
-            Err(Thrown::illegal_argument(format!("Group '{name}' does not exist or is not a {lower} group.")))
-        }
-        Some("Dead") => Err(Thrown::new(
+        None => Err(ToolException::illegal_argument(format!(
+            "Group '{name}' does not exist or is not a {lower} group."
+        ))),
+        Some("Dead") => Err(ToolException::new(
             "java.lang.IllegalStateException",
             format!("{kind} group '{name}' group state is DEAD."),
         )),
         Some("Empty" | "") => Ok(()),
-        Some(_) => Err(Thrown::new(
+        Some(_) => Err(ToolException::new(
             exception::class(ErrorCode::NonEmptyGroup),
             format!("{kind} group '{name}' is not EMPTY."),
         )),
@@ -189,7 +189,7 @@ pub(crate) fn may_delete(kind: &str, name: &str, state: Option<&str>) -> Result<
 /// Prints the results of deleting groups.
 pub(crate) fn deletions(
     kind: &str,
-    results: BTreeMap<String, Result<(), Thrown>>,
+    results: BTreeMap<String, Result<(), ToolException>>,
     out: &mut Out,
 ) -> Result<(), Failure> {
     let results = java::hash_order(results.into_iter().collect::<Vec<_>>(), |(name, _)| name);
@@ -204,8 +204,8 @@ pub(crate) fn deletions(
     }
     writeln!(out, "{}", error_line(&format!("Deletion of some {kind} groups failed:")))?;
     for (name, result) in &results {
-        if let Err(thrown) = result {
-            let text = thrown.clone().caused("").text();
+        if let Err(exception) = result {
+            let text = exception.clone().caused("").text();
             writeln!(out, "* Group '{name}' could not be deleted due to: {text}")?;
         }
     }

@@ -31,7 +31,7 @@ use ottla_protocol::messages::{
 use crate::args::jopt::ParsedOptions;
 use crate::consumer_groups::command::{self, Command};
 use crate::consumer_groups::{Failure, error_line, executed, java_order, server};
-use crate::runtime::{self, Out, Stop, Thrown};
+use crate::runtime::{self, Out, Stop, ToolException};
 use layout::Offset;
 
 /// The group type, as ListGroups spells it.
@@ -78,16 +78,16 @@ struct Group {
     coordinator: Node,
 }
 
-async fn described(cluster: &Cluster, name: &str) -> Result<Group, Thrown> {
+async fn described(cluster: &Cluster, name: &str) -> Result<Group, ToolException> {
     let coordinator = server::coordinator(cluster, name).await?;
     let request =
         ShareGroupDescribeRequest { group_ids: vec![name.to_owned()], include_authorized_operations: false };
     let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
     let Some(mut described) = response.groups.into_iter().find(|group| group.group_id == name) else {
         let message = format!("the coordinator did not describe {name}");
-        return Err(Thrown::new("java.lang.IllegalStateException", message));
+        return Err(ToolException::new("java.lang.IllegalStateException", message));
     };
-    Thrown::of_item(described.error_code, described.error_message.as_deref())?;
+    ToolException::of_item(described.error_code, described.error_message.as_deref())?;
     described.group_state = server::java_spelling(&STATES, &described.group_state);
     Ok(Group { described, coordinator })
 }
@@ -127,7 +127,7 @@ pub(crate) async fn as_consumers(cluster: &Cluster, name: &str) -> Option<server
 pub(crate) async fn starts(
     cluster: &Cluster,
     name: &str,
-) -> Result<BTreeMap<TopicPartition, (i64, Option<i32>)>, Thrown> {
+) -> Result<BTreeMap<TopicPartition, (i64, Option<i32>)>, ToolException> {
     let offsets = offsets(cluster, name).await?.into_iter();
     Ok(offsets.filter_map(|(at, offset)| offset.map(|it| (at, (it.start, it.leader_epoch)))).collect())
 }
@@ -170,13 +170,16 @@ fn may_show(name: &str, state: &str, rows: usize, out: &mut Out) -> Result<bool,
 }
 
 /// Fetches the group's start offsets. An offset that is not initialized yet is `None`.
-async fn offsets(cluster: &Cluster, name: &str) -> Result<BTreeMap<TopicPartition, Option<Offset>>, Thrown> {
+async fn offsets(
+    cluster: &Cluster,
+    name: &str,
+) -> Result<BTreeMap<TopicPartition, Option<Offset>>, ToolException> {
     let group = DescribeShareGroupOffsetsRequestGroup { group_id: name.to_owned(), topics: None };
     let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
     let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
     let mut offsets = BTreeMap::new();
     for group in response.groups.into_iter().filter(|group| group.group_id == name) {
-        Thrown::of_item(group.error_code, group.error_message.as_deref())?;
+        ToolException::of_item(group.error_code, group.error_message.as_deref())?;
         for topic in group.topics {
             for part in topic.partitions {
                 let at = TopicPartition::new(topic.topic_name.as_str(), part.partition_index);
@@ -206,12 +209,12 @@ async fn delete(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Resul
         true => existing.iter().map(|group| group.group_id.clone()).collect(),
         false => opts.values("group").into_iter().map(str::to_owned).collect(),
     };
-    let mut results: BTreeMap<String, Result<(), Thrown>> = BTreeMap::new();
+    let mut results: BTreeMap<String, Result<(), ToolException>> = BTreeMap::new();
     for name in requested {
         let listed = existing.iter().find(|group| group.group_id == name);
         let result = match layout::may_delete("Share", &name, listed.map(|group| &*group.group_state)) {
             Ok(()) => command::delete(cluster, &name).await,
-            Err(thrown) => Err(thrown),
+            Err(exception) => Err(exception),
         };
         results.insert(name, result);
     }
@@ -223,7 +226,7 @@ pub(crate) async fn alter(
     cluster: &Cluster,
     name: &str,
     targets: &BTreeMap<TopicPartition, i64>,
-) -> Result<(), Thrown> {
+) -> Result<(), ToolException> {
     let mut topics: Vec<AlterShareGroupOffsetsRequestTopic> = Vec::new();
     for (at, offset) in targets {
         if topics.last().is_none_or(|topic| topic.topic_name != *at.topic) {
@@ -240,15 +243,15 @@ pub(crate) async fn alter(
     }
     let request = AlterShareGroupOffsetsRequest { group_id: name.to_owned(), topics };
     let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
-    let mut failed: Vec<(TopicPartition, Thrown)> = Vec::new();
-    if let Err(thrown) = Thrown::of_item(response.error_code, response.error_message.as_deref()) {
-        failed.extend(targets.keys().map(|at| (at.clone(), thrown.clone())));
+    let mut failed: Vec<(TopicPartition, ToolException)> = Vec::new();
+    if let Err(exception) = ToolException::of_item(response.error_code, response.error_message.as_deref()) {
+        failed.extend(targets.keys().map(|at| (at.clone(), exception.clone())));
     } else {
         for topic in &response.responses {
             for part in &topic.partitions {
                 let at = TopicPartition::new(topic.topic_name.as_str(), part.partition_index);
-                let wrong = Thrown::of_item(part.error_code, part.error_message.as_deref()).err();
-                failed.extend(wrong.map(|thrown| (at, thrown)));
+                let wrong = ToolException::of_item(part.error_code, part.error_message.as_deref()).err();
+                failed.extend(wrong.map(|exception| (at, exception)));
             }
         }
     }
@@ -257,7 +260,7 @@ pub(crate) async fn alter(
     let partitions = runtime::java_list(failed.iter().map(|(at, _)| at));
     let message =
         format!("{} Failed altering group offsets for the following partitions: {partitions}", first.message);
-    Err(Thrown { message, ..first.clone() })
+    Err(ToolException { message, ..first.clone() })
 }
 
 async fn delete_offsets(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
@@ -270,8 +273,8 @@ async fn delete_offsets(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) 
     };
     let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
     let mut rows: BTreeMap<&str, Result<(), String>> = BTreeMap::new();
-    let whole = Thrown::of_item(response.error_code, response.error_message.as_deref());
-    if let Err(thrown) = &whole {
+    let whole = ToolException::of_item(response.error_code, response.error_message.as_deref());
+    if let Err(exception) = &whole {
         let expected = matches!(
             ErrorCode::from_i16(response.error_code),
             Some(
@@ -282,17 +285,17 @@ async fn delete_offsets(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) 
             )
         );
         let line = match expected {
-            true => thrown.message.clone(),
-            false => format!("Encounter some unknown error: {}: {}", thrown.class, thrown.message),
+            true => exception.message.clone(),
+            false => format!("Encounter some unknown error: {}: {}", exception.class, exception.message),
         };
         writeln!(out, "{}", error_line(&line))?;
     }
     for topic in topics {
         let own = response.responses.iter().find(|result| result.topic_name == topic);
         let result = whole.clone().and_then(|()| {
-            own.map_or(Ok(()), |own| Thrown::of_item(own.error_code, own.error_message.as_deref()))
+            own.map_or(Ok(()), |own| ToolException::of_item(own.error_code, own.error_message.as_deref()))
         });
-        rows.insert(topic, result.map_err(|thrown| thrown.message));
+        rows.insert(topic, result.map_err(|exception| exception.message));
     }
     write!(out, "{}", layout::deleted_offsets(&rows))?;
     if rows.values().all(Result::is_ok) { Ok(()) } else { Err(Stop::quiet(1).into()) }

@@ -42,11 +42,11 @@ async fn inactive(cluster: &Cluster, name: &str) -> Result<(), Failure> {
     match described(cluster, name).await {
         Ok(group) if matches!(group.described.group_state.as_str(), "Empty" | "Dead") => Ok(()),
         Ok(_) => Err(Stop::error(format!("Share group '{name}' is not empty.")).into()),
-        Err(thrown) if thrown.class == exception::class(ErrorCode::GroupIdNotFound) => Ok(()),
-        Err(thrown) if thrown.class == exception::class(ErrorCode::UnsupportedVersion) => {
-            Err(executed(thrown).into())
+        Err(exception) if exception.class == exception::class(ErrorCode::GroupIdNotFound) => Ok(()),
+        Err(exception) if exception.class == exception::class(ErrorCode::UnsupportedVersion) => {
+            Err(executed(exception).into())
         }
-        Err(thrown) => Err(Stop::error(thrown.message).and_err(thrown.causes).into()),
+        Err(exception) => Err(Stop::error(exception.message).and_err(exception.causes).into()),
     }
 }
 

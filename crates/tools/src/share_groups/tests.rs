@@ -11,7 +11,7 @@ use ottla_protocol::messages::share_group_describe_response::{
 use super::layout::{self, Offset};
 use super::share_groups;
 use crate::consumer_groups::command::usage_error;
-use crate::runtime::{Out, Reason, Thrown};
+use crate::runtime::{Out, Reason, ToolException};
 
 #[test]
 fn usage_errors_match_kafka() {
@@ -137,9 +137,9 @@ fn failed_deletions_are_reported() {
          * Group 'c' could not be deleted due to: org.apache.kafka.common.errors.GroupIdNotFoundException: Group 'c' is not a share group.\n\
          \nThese share groups were deleted successfully: 'a'\n"
     );
-    let unsupported = Thrown {
+    let unsupported = ToolException {
         reason: Reason::Unsupported(ApiKey::ShareGroupDescribe),
-        ..Thrown::new("x", "y: The node does not support SHARE_GROUP_DESCRIBE")
+        ..ToolException::new("x", "y: The node does not support SHARE_GROUP_DESCRIBE")
     };
     let stop = super::COMMAND.stop(unsupported.into(), &super::options::parser());
     assert!(stop.out.starts_with("\nError: Executing share group command failed due to y: The node"));

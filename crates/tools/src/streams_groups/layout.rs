@@ -9,7 +9,7 @@ use ottla_protocol::messages::streams_group_describe_response::{Assignment, Desc
 use super::subtopologies;
 use crate::consumer_groups::java_order;
 use crate::consumer_groups::layout::{length, pad};
-use crate::runtime::Thrown;
+use crate::runtime::ToolException;
 
 /// A group's offsets and lag in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,12 +38,15 @@ fn or_missing(value: Option<impl ToString>) -> String {
 }
 
 /// Returns the partitions that the active tasks read.
-pub(super) fn read_by_tasks(group: &DescribedGroup) -> Result<BTreeSet<TopicPartition>, Thrown> {
+pub(super) fn read_by_tasks(group: &DescribedGroup) -> Result<BTreeSet<TopicPartition>, ToolException> {
     let mut partitions = BTreeSet::new();
     for member in &group.members {
         let read = streams::source_partitions(group.topology.as_ref(), &member.assignment.active_tasks);
         partitions.extend(read.map_err(|error| {
-            Thrown::illegal_argument(format!("Subtopology {} not found in group description!", error.id))
+            ToolException::illegal_argument(format!(
+                "Subtopology {} not found in group description!",
+                error.id
+            ))
         })?);
     }
     Ok(partitions)
@@ -235,7 +238,7 @@ pub(super) fn resets(groups: &[(String, Vec<(TopicPartition, i64)>)]) -> String 
 /// Formats the results of deleting the internal topics of deleted groups.
 pub(super) fn topics_deleted<'a>(
     groups: impl Iterator<Item = &'a String>,
-    failed: &[(String, Thrown)],
+    failed: &[(String, ToolException)],
 ) -> String {
     if failed.is_empty() {
         let groups: Vec<&str> = groups.map(String::as_str).collect();
@@ -245,11 +248,11 @@ pub(super) fn topics_deleted<'a>(
         );
     }
     let mut text = String::from("Deletion of some associated internal topics failed:\n");
-    for (group, thrown) in failed {
+    for (group, exception) in failed {
         let _ = writeln!(
             text,
             "* Internal topics of the streams group '{group}' could not be deleted due to: {}: {}",
-            thrown.class, thrown.message
+            exception.class, exception.message
         );
     }
     text

@@ -27,7 +27,7 @@ use ottla_protocol::messages::{DeleteTopicsRequest, StreamsGroupDescribeRequest}
 use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::command::{self, Command};
 use crate::consumer_groups::{self, Failure, error_line, executed, rethrown, server};
-use crate::runtime::{self, Out, Stop, Thrown};
+use crate::runtime::{self, Out, Stop, ToolException};
 use crate::share_groups::layout as shared;
 use crate::streams_reset::is_internal;
 use layout::PartitionLag;
@@ -76,7 +76,7 @@ async fn act(cluster: &Cluster, p: &Parser, opts: &ParsedOptions, out: &mut Out)
 }
 
 /// Describes a group and returns it with its coordinator.
-async fn described(cluster: &Cluster, name: &str) -> Result<(DescribedGroup, Node), Thrown> {
+async fn described(cluster: &Cluster, name: &str) -> Result<(DescribedGroup, Node), ToolException> {
     described_with(cluster, name, false).await
 }
 
@@ -85,7 +85,7 @@ async fn described_with(
     cluster: &Cluster,
     name: &str,
     include_topology_description: bool,
-) -> Result<(DescribedGroup, Node), Thrown> {
+) -> Result<(DescribedGroup, Node), ToolException> {
     let coordinator = server::coordinator(cluster, name).await?;
     let request = StreamsGroupDescribeRequest {
         group_ids: vec![name.to_owned()],
@@ -95,9 +95,9 @@ async fn described_with(
     let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
     let Some(mut described) = response.groups.into_iter().find(|group| group.group_id == name) else {
         let message = format!("the coordinator did not describe {name}");
-        return Err(Thrown::new("java.lang.IllegalStateException", message));
+        return Err(ToolException::new("java.lang.IllegalStateException", message));
     };
-    Thrown::of_item(described.error_code, described.error_message.as_deref())?;
+    ToolException::of_item(described.error_code, described.error_message.as_deref())?;
     described.group_state = server::java_spelling(&STATES, &described.group_state);
     Ok((described, coordinator))
 }
@@ -228,8 +228,8 @@ async fn committed_inputs(cluster: &Cluster, name: &str) -> Result<Committed, Fa
 async fn internal_topics(cluster: &Cluster, name: &str, out: &mut Out) -> Result<Vec<String>, Failure> {
     let group = match described(cluster, name).await {
         Ok((group, _)) => group,
-        Err(thrown) => {
-            let line = format!("Retrieving internal topics failed due to {}", executed(thrown).message);
+        Err(exception) => {
+            let line = format!("Retrieving internal topics failed due to {}", executed(exception).message);
             writeln!(out, "{}", error_line(&line))?;
             return Ok(Vec::new());
         }
@@ -249,7 +249,10 @@ async fn internal_topics(cluster: &Cluster, name: &str, out: &mut Out) -> Result
 }
 
 /// Deletes topics and returns those that failed, with their errors.
-async fn delete_topics(cluster: &Cluster, topics: &[String]) -> Result<Vec<(String, Thrown)>, Thrown> {
+async fn delete_topics(
+    cluster: &Cluster,
+    topics: &[String],
+) -> Result<Vec<(String, ToolException)>, ToolException> {
     let state = |name: &String| DeleteTopicState { name: Some(name.clone()), ..Default::default() };
     let request = DeleteTopicsRequest {
         topics: topics.iter().map(state).collect(),
@@ -259,7 +262,7 @@ async fn delete_topics(cluster: &Cluster, topics: &[String]) -> Result<Vec<(Stri
     let mut response = cluster.controller(&request).await?;
     response.responses.sort_by(|one, other| one.name.cmp(&other.name));
     let failed = response.responses.into_iter().filter_map(|result| {
-        let outcome = Thrown::of_item(result.error_code, result.error_message.as_deref());
+        let outcome = ToolException::of_item(result.error_code, result.error_message.as_deref());
         Some((result.name.unwrap_or_default(), outcome.err()?))
     });
     Ok(failed.collect())
@@ -280,21 +283,21 @@ async fn delete(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Resul
         }
         let result = match may {
             Ok(()) => command::delete(cluster, &name).await,
-            Err(thrown) => Err(thrown),
+            Err(exception) => Err(exception),
         };
         results.insert(name, result);
     }
     topics.retain(|name, _| results.get(name).is_some_and(Result::is_ok));
-    let mut failed: Vec<(String, Thrown)> = Vec::new();
+    let mut failed: Vec<(String, ToolException)> = Vec::new();
     for (name, topics) in &topics {
         match delete_topics(cluster, topics).await {
             Ok(wrong) => {
                 for (topic, _) in &wrong {
                     writeln!(out, "Failed to delete internal topic: {topic}")?;
                 }
-                failed.extend(wrong.into_iter().next().map(|(_, thrown)| (name.clone(), thrown)));
+                failed.extend(wrong.into_iter().next().map(|(_, exception)| (name.clone(), exception)));
             }
-            Err(thrown) => failed.push((name.clone(), thrown)),
+            Err(exception) => failed.push((name.clone(), exception)),
         }
     }
     let ended = shared::deletions("streams", results, out);
@@ -302,7 +305,7 @@ async fn delete(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Resul
         write!(out, "{}", layout::topics_deleted(topics.keys(), &failed))?;
     }
     let unknown = exception::class(ErrorCode::UnknownTopicOrPartition);
-    if failed.iter().any(|(_, thrown)| thrown.class != unknown) {
+    if failed.iter().any(|(_, exception)| exception.class != unknown) {
         return Err(Stop::quiet(1).into());
     }
     ended

@@ -11,7 +11,7 @@ use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::command;
 use crate::consumer_groups::plan::{self, Offsets};
 use crate::consumer_groups::{self as groups, Failure, error_line, rethrown, server};
-use crate::runtime::{self, Out, Stop, Thrown, java};
+use crate::runtime::{self, Out, Stop, ToolException, java};
 
 pub(super) async fn reset(
     cluster: &Cluster,
@@ -24,8 +24,8 @@ pub(super) async fn reset(
     for name in command::names(cluster, GROUP_TYPE, opts).await? {
         let group = match described(cluster, &name).await {
             Ok((group, _)) => Some(group),
-            Err(thrown) if thrown.class == exception::class(ErrorCode::GroupIdNotFound) => None,
-            Err(thrown) => return Err(rethrown(thrown).into()),
+            Err(exception) if exception.class == exception::class(ErrorCode::GroupIdNotFound) => None,
+            Err(exception) => return Err(rethrown(exception).into()),
         };
         let state = group.as_ref().map_or("Dead", |group| group.group_state.as_str());
         if !matches!(state, "Empty" | "Dead") {
@@ -149,18 +149,18 @@ async fn delete_internal(
     if topics.is_empty() {
         return Ok(true);
     }
-    let failed: Result<Vec<(String, Thrown)>, Thrown> = delete_topics(cluster, &topics).await;
-    let thrown = match failed {
-        Ok(failed) => failed.into_iter().next().map(|(_, thrown)| thrown),
-        Err(thrown) => Some(thrown),
+    let failed: Result<Vec<(String, ToolException)>, ToolException> = delete_topics(cluster, &topics).await;
+    let exception = match failed {
+        Ok(failed) => failed.into_iter().next().map(|(_, exception)| exception),
+        Err(exception) => Some(exception),
     };
-    let Some(thrown) = thrown else { return Ok(true) };
-    let line = if thrown.class == exception::class(ErrorCode::UnknownTopicOrPartition) {
+    let Some(exception) = exception else { return Ok(true) };
+    let line = if exception.class == exception::class(ErrorCode::UnknownTopicOrPartition) {
         format!("Deleting internal topics for group '{name}' failed because the topics do not exist.")
     } else {
         format!(
             "Deleting internal topics for group '{name}' failed due to {}",
-            groups::executed(thrown).message
+            groups::executed(exception).message
         )
     };
     writeln!(out, "{}", error_line(&line))?;

@@ -12,7 +12,7 @@ use ottla_protocol::messages::streams_group_describe_response::{
 use super::layout::{self, PartitionLag};
 use super::{streams_groups, topology};
 use crate::consumer_groups::command::usage_error;
-use crate::runtime::{Reason, Thrown};
+use crate::runtime::{Reason, ToolException};
 
 #[test]
 fn usage_errors_match_kafka() {
@@ -97,7 +97,9 @@ fn active_tasks_read_their_topics() {
     assert_eq!(read, ["g-x-repartition-0", "g-x-repartition-1", "in-0", "in-1"]);
     let mut broken = group();
     broken.members[0].assignment.active_tasks[0].subtopology_id = "9".into();
-    assert!(layout::read_by_tasks(&broken).is_err_and(|thrown| thrown.message.starts_with("Subtopology 9")));
+    assert!(
+        layout::read_by_tasks(&broken).is_err_and(|exception| exception.message.starts_with("Subtopology 9"))
+    );
     let made: Vec<String> = layout::internal_topic_names(&group()).into_iter().collect();
     assert_eq!(made, ["g-store-changelog", "g-x-repartition"]);
 }
@@ -199,9 +201,9 @@ fn resets_are_a_table_of_fixed_widths() {
 
 #[test]
 fn a_cluster_without_streams_groups_is_explained() {
-    let unsupported = Thrown {
+    let unsupported = ToolException {
         reason: Reason::Unsupported(ApiKey::StreamsGroupDescribe),
-        ..Thrown::new("x", "y: The node does not support STREAMS_GROUP_DESCRIBE")
+        ..ToolException::new("x", "y: The node does not support STREAMS_GROUP_DESCRIBE")
     };
     let stop = super::COMMAND.stop(unsupported.into(), &super::options::parser());
     assert!(stop.out.starts_with("\nError: Executing streams group command failed due to y: The node"));

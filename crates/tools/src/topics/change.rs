@@ -15,7 +15,7 @@ use ottla_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, Del
 
 use super::{Failure, must_exist, named, written};
 use crate::args::jopt::ParsedOptions;
-use crate::runtime::{Out, Thrown, java};
+use crate::runtime::{Out, ToolException, java};
 
 /// The timeout of controller requests.
 const TIMEOUT_MS: i32 = 30_000;
@@ -33,10 +33,10 @@ pub(super) async fn create(cluster: &Cluster, opts: &ParsedOptions, out: &mut Ou
     let factor = opts.integer("replication-factor");
     if factor.is_some_and(|factor| !(1..=i32::from(i16::MAX)).contains(&factor)) {
         let message = format!("The replication factor must be between 1 and {} inclusive", i16::MAX);
-        return Err(Thrown::illegal_argument(message).into());
+        return Err(ToolException::illegal_argument(message).into());
     }
     if opts.integer("partitions").is_some_and(|partitions| partitions < 1) {
-        return Err(Thrown::illegal_argument("The partitions must be greater than 0").into());
+        return Err(ToolException::illegal_argument("The partitions must be greater than 0").into());
     }
     let request = CreateTopicsRequest {
         topics: vec![CreatableTopic {
@@ -60,7 +60,7 @@ pub(super) async fn create(cluster: &Cluster, opts: &ParsedOptions, out: &mut Ou
         if topic.error_code == ErrorCode::TopicAlreadyExists as i16 && opts.has("if-not-exists") {
             return Ok(());
         }
-        Thrown::of_item(topic.error_code, topic.error_message.as_deref())?;
+        ToolException::of_item(topic.error_code, topic.error_message.as_deref())?;
     }
     written(writeln!(out, "Created topic {name}."))
 }
@@ -90,7 +90,7 @@ pub(super) async fn alter(cluster: &Cluster, opts: &ParsedOptions) -> Result<(),
     let request = CreatePartitionsRequest { topics: requested, timeout_ms: TIMEOUT_MS, validate_only: false };
     let response = cluster.controller(&request).await?;
     for topic in &response.results {
-        Thrown::of_item(topic.error_code, topic.error_message.as_deref())?;
+        ToolException::of_item(topic.error_code, topic.error_message.as_deref())?;
     }
     Ok(())
 }
@@ -111,13 +111,13 @@ pub(super) async fn delete(cluster: &Cluster, opts: &ParsedOptions) -> Result<()
     };
     let response = cluster.controller(&request).await?;
     for topic in &response.responses {
-        Thrown::of_item(topic.error_code, topic.error_message.as_deref())?;
+        ToolException::of_item(topic.error_code, topic.error_message.as_deref())?;
     }
     Ok(())
 }
 
 /// Parses `--replica-assignment`, such as `1:2,2:3`, into the replicas of each partition.
-pub(super) fn assignment(opts: &ParsedOptions) -> Result<Vec<Vec<i32>>, Thrown> {
+pub(super) fn assignment(opts: &ParsedOptions) -> Result<Vec<Vec<i32>>, ToolException> {
     let mut partitions: Vec<Vec<i32>> = Vec::new();
     let Some(text) = opts.value("replica-assignment").filter(|text| !text.is_empty()) else {
         return Ok(partitions);
@@ -125,7 +125,8 @@ pub(super) fn assignment(opts: &ParsedOptions) -> Result<Vec<Vec<i32>>, Thrown> 
     for (i, list) in text.trim_end_matches(',').split(',').enumerate() {
         let brokers: Result<Vec<i32>, String> =
             list.trim_end_matches(':').split(':').map(|id| java::int(id.trim())).collect();
-        let brokers = brokers.map_err(|message| Thrown::new("java.lang.NumberFormatException", message))?;
+        let brokers =
+            brokers.map_err(|message| ToolException::new("java.lang.NumberFormatException", message))?;
         let mut twice: Vec<String> = Vec::new();
         for (at, broker) in brokers.iter().enumerate() {
             let again = brokers[..at].contains(broker);
@@ -134,14 +135,14 @@ pub(super) fn assignment(opts: &ParsedOptions) -> Result<Vec<Vec<i32>>, Thrown> 
             }
         }
         if !twice.is_empty() {
-            return Err(Thrown::new(
+            return Err(ToolException::new(
                 "org.apache.kafka.tools.AdminCommandFailedException",
                 format!("Partition replica lists may not contain duplicate entries: {}", twice.join(",")),
             ));
         }
         if partitions.first().is_some_and(|first| first.len() != brokers.len()) {
             let brokers = crate::runtime::java_list(&brokers);
-            return Err(Thrown::new(
+            return Err(ToolException::new(
                 "org.apache.kafka.tools.AdminOperationException",
                 format!("Partition {i} has different replication factor: {brokers}"),
             ));
@@ -152,13 +153,13 @@ pub(super) fn assignment(opts: &ParsedOptions) -> Result<Vec<Vec<i32>>, Thrown> 
 }
 
 /// Parses the `--config name=value` options. The last value of a name wins.
-pub(super) fn configs(given: &[&str]) -> Result<Vec<CreatableTopicConfig>, Thrown> {
+pub(super) fn configs(given: &[&str]) -> Result<Vec<CreatableTopicConfig>, ToolException> {
     let mut configs: Vec<CreatableTopicConfig> = Vec::new();
     for pair in given {
         // Java's split drops empty parts at the end: "key=" is one part, "key=a=b" is three.
         let parts: Vec<&str> = pair.trim_end_matches('=').split('=').collect();
         let [name, value] = parts.as_slice() else {
-            return Err(Thrown::illegal_argument(
+            return Err(ToolException::illegal_argument(
                 "requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".",
             ));
         };

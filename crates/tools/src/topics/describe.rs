@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::{Failure, must_exist, named, written};
 use crate::args::jopt::ParsedOptions;
-use crate::runtime::{Out, Thrown, java};
+use crate::runtime::{Out, ToolException, java};
 
 /// A topic resource in DescribeConfigs.
 const TOPIC: i8 = 2;
@@ -53,7 +53,7 @@ pub(super) async fn describe(cluster: &Cluster, opts: &ParsedOptions, out: &mut 
                 // checked.
                 let single = text.len() % 4 == 1
                     && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
-                Thrown::illegal_argument(match single {
+                ToolException::illegal_argument(match single {
                     true => "Last unit does not have enough valid bits".to_owned(),
                     false => error.to_string(),
                 })
@@ -85,7 +85,9 @@ async fn by_id(cluster: &Cluster, opts: &ParsedOptions, id: Uuid) -> Result<Vec<
     }
     if !exists {
         let id = uuid_text::encode(&id);
-        return Err(Thrown::illegal_argument(format!("TopicId '{id}' does not exist as expected")).into());
+        return Err(
+            ToolException::illegal_argument(format!("TopicId '{id}' does not exist as expected")).into()
+        );
     }
     let requested = MetadataRequestTopic { topic_id: id, name: None };
     let request = MetadataRequest {
@@ -96,7 +98,7 @@ async fn by_id(cluster: &Cluster, opts: &ParsedOptions, id: Uuid) -> Result<Vec<
     let response = cluster.any(&request).await?;
     let mut topics = Vec::new();
     for topic in response.topics {
-        Thrown::of_item(topic.error_code, None)?;
+        ToolException::of_item(topic.error_code, None)?;
         let partitions = topic.partitions.into_iter().map(|partition| Partition {
             index: partition.partition_index,
             leader: partition.leader_id,
@@ -134,7 +136,7 @@ async fn by_name(cluster: &Cluster, opts: &ParsedOptions) -> Result<Vec<Topic>, 
             other => other?,
         };
         for topic in response.topics {
-            Thrown::of_item(topic.error_code, None)?;
+            ToolException::of_item(topic.error_code, None)?;
             let name = topic.name.unwrap_or_default();
             let id = topic.topic_id;
             let slot =
@@ -163,7 +165,7 @@ async fn by_metadata(cluster: &Cluster, names: &[String]) -> Result<Vec<Topic>, 
     let response = cluster.metadata(Some(&names)).await?;
     let mut topics = Vec::new();
     for topic in response.topics {
-        Thrown::of_item(topic.error_code, None)?;
+        ToolException::of_item(topic.error_code, None)?;
         let partitions = topic.partitions.into_iter().map(|partition| Partition {
             index: partition.partition_index,
             leader: partition.leader_id,
@@ -209,7 +211,7 @@ async fn configs(
     let response = cluster.any(&request).await?;
     let mut by_name = BTreeMap::new();
     for result in response.results {
-        Thrown::of_item(result.error_code, result.error_message.as_deref())?;
+        ToolException::of_item(result.error_code, result.error_message.as_deref())?;
         by_name.insert(result.resource_name, java::hash_order(result.configs, |config| &config.name));
     }
     Ok(topics.iter().map(|topic| by_name.remove(&topic.name).unwrap_or_default()).collect())
@@ -235,7 +237,7 @@ async fn reassignments(cluster: &Cluster, topics: &[Topic]) -> Result<Reassignme
         Err(error) if is_unavailable(&error) => return Ok(Reassignments::new()),
         other => other?,
     };
-    Thrown::of_item(response.error_code, response.error_message.as_deref())?;
+    ToolException::of_item(response.error_code, response.error_message.as_deref())?;
     let mut ongoing = Reassignments::new();
     for topic in response.topics {
         for partition in topic.partitions {

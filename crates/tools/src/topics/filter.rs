@@ -2,7 +2,7 @@
 
 use ottla_pattern::JavaPattern;
 
-use crate::runtime::Thrown;
+use crate::runtime::ToolException;
 
 /// Kafka's internal topics.
 const INTERNAL: [&str; 3] = ["__consumer_offsets", "__share_group_state", "__transaction_state"];
@@ -14,12 +14,12 @@ pub(crate) struct TopicPattern(JavaPattern);
 impl TopicPattern {
     /// Parses a pattern as Kafka does: commas separate alternatives, and spaces and surrounding quotes are
     /// ignored.
-    pub(crate) fn new(text: &str) -> Result<TopicPattern, Thrown> {
+    pub(crate) fn new(text: &str) -> Result<TopicPattern, ToolException> {
         let pattern = text.trim().replace(',', "|").replace(' ', "");
         let pattern = pattern.trim_matches(['"', '\'']);
-        JavaPattern::new(pattern)
-            .map(TopicPattern)
-            .map_err(|_| Thrown::new("java.lang.RuntimeException", format!("{pattern} is an invalid regex.")))
+        JavaPattern::new(pattern).map(TopicPattern).map_err(|_| {
+            ToolException::new("java.lang.RuntimeException", format!("{pattern} is an invalid regex."))
+        })
     }
 
     /// Returns whether `topic` matches.
@@ -34,7 +34,7 @@ pub(crate) fn is_internal(topic: &str) -> bool {
 }
 
 /// Validates a topic name, like Kafka's `Topic.validate`.
-pub(crate) fn validate(topic: &str) -> Result<(), Thrown> {
+pub(crate) fn validate(topic: &str) -> Result<(), ToolException> {
     const LONGEST: usize = 249;
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let why = if topic.is_empty() {
@@ -51,7 +51,7 @@ pub(crate) fn validate(topic: &str) -> Result<(), Thrown> {
         return Ok(());
     };
     let class = "org.apache.kafka.common.errors.InvalidTopicException";
-    Err(Thrown::new(class, format!("Topic name is invalid: {why}")))
+    Err(ToolException::new(class, format!("Topic name is invalid: {why}")))
 }
 
 #[cfg(test)]

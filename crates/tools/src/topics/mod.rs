@@ -17,7 +17,7 @@ pub(crate) use options::CONFIGS;
 
 use crate::args::jopt::ParsedOptions;
 use crate::not_found;
-use crate::runtime::{self, Out, Stop, Thrown};
+use crate::runtime::{self, Out, Stop, ToolException};
 
 #[cfg(test)]
 pub(crate) use options::parser;
@@ -29,13 +29,13 @@ pub fn run(args: &[OsString]) -> ExitCode {
 
 fn topics(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut parser = options::parser();
-    let opts = parser.parse(args).map_err(|misuse| {
+    let opts = parser.parse(args).map_err(|parse_error| {
         // Kafka's tool converts numbers only after it has started, so it reports an invalid one like a
         // runtime error.
-        if misuse.is_conversion() {
-            Stop::on_stdout(format!("Error while executing topic command : {}", misuse.message()))
+        if parse_error.is_conversion() {
+            Stop::on_stdout(format!("Error while executing topic command : {}", parse_error.message()))
         } else {
-            misuse.into()
+            parse_error.into()
         }
     })?;
     options::check(&parser, &opts, out)?;
@@ -44,11 +44,12 @@ fn topics(args: &[String], out: &mut Out) -> Result<(), Stop> {
     runtime::block_on(async {
         let done = async {
             let call = if opts.has("create") { "createTopics" } else { "listTopics" };
-            let cluster = runtime::open(server, &properties).await.map_err(|thrown| thrown.calling(call))?;
+            let cluster =
+                runtime::open(server, &properties).await.map_err(|exception| exception.calling(call))?;
             act(&cluster, &opts, out).await
         };
         done.await.map_err(|failure| match failure {
-            Failure::Thrown(thrown) => report_error(&thrown),
+            Failure::Exception(exception) => report_error(&exception),
             Failure::Stop(stop) => stop,
         })
     })
@@ -56,29 +57,29 @@ fn topics(args: &[String], out: &mut Out) -> Result<(), Stop> {
 
 /// Separates exceptions, which get this tool's error format, from other failures such as a broken pipe.
 pub(super) enum Failure {
-    Thrown(Thrown),
+    Exception(ToolException),
     Stop(Stop),
 }
 
-impl<T: Into<Thrown>> From<T> for Failure {
-    fn from(thrown: T) -> Failure {
-        Failure::Thrown(thrown.into())
+impl<T: Into<ToolException>> From<T> for Failure {
+    fn from(exception: T) -> Failure {
+        Failure::Exception(exception.into())
     }
 }
 
 /// Reports an exception like Kafka's tool: the message on standard output, and the exception in the log.
-fn report_error(thrown: &Thrown) -> Stop {
-    if thrown.class == exception::CONFIG_EXCEPTION {
+fn report_error(exception: &ToolException) -> Stop {
+    if exception.class == exception::CONFIG_EXCEPTION {
         // A failure to create the client is reported only on standard error.
-        return Stop::error("Failed to create new KafkaAdminClient").and_err(thrown.text());
+        return Stop::error("Failed to create new KafkaAdminClient").and_err(exception.text());
     }
     runtime::log(
         "ERROR",
-        &format!("{}: {}", thrown.class, thrown.message),
+        &format!("{}: {}", exception.class, exception.message),
         "org.apache.kafka.tools.TopicCommand",
     );
-    Stop::on_stdout(format!("Error while executing topic command : {}", thrown.message))
-        .and_err(&thrown.causes)
+    Stop::on_stdout(format!("Error while executing topic command : {}", exception.message))
+        .and_err(&exception.causes)
 }
 
 async fn act(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
@@ -118,11 +119,11 @@ async fn named(cluster: &Cluster, opts: &ParsedOptions) -> Result<Vec<String>, F
 }
 
 /// Fails with Kafka's error, plus a suggestion, if `--topic` matches nothing.
-async fn must_exist(cluster: &Cluster, topics: &[String], opts: &ParsedOptions) -> Result<(), Thrown> {
+async fn must_exist(cluster: &Cluster, topics: &[String], opts: &ParsedOptions) -> Result<(), ToolException> {
     match opts.value("topic") {
         Some(name) if !name.is_empty() && !opts.has("if-exists") && topics.is_empty() => {
             let hint = not_found::hint(name, &not_found::topics(cluster).await);
-            Err(Thrown::illegal_argument(format!("Topic '{name}' does not exist as expected"))
+            Err(ToolException::illegal_argument(format!("Topic '{name}' does not exist as expected"))
                 .caused(hint.trim_start_matches('\n')))
         }
         _ => Ok(()),

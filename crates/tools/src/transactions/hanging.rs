@@ -8,7 +8,7 @@ use ottla_protocol::messages::describe_producers_response::ProducerState;
 
 use super::{failed, now_ms, server};
 use crate::args::argparse::Namespace;
-use crate::runtime::{self, Out, Stop, Thrown};
+use crate::runtime::{self, Out, Stop, ToolException};
 
 /// The most partitions in one request.
 const BATCH: usize = 500;
@@ -38,11 +38,11 @@ pub(super) async fn find(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Re
     let partitions = scope(cluster, ns, broker).await?;
     let mut open = Vec::new();
     for batch in partitions.chunks(BATCH) {
-        let producers = server::producers(cluster, batch, broker).await.map_err(|thrown| {
+        let producers = server::producers(cluster, batch, broker).await.map_err(|exception| {
             let broker = broker.map_or("Optional.empty".to_owned(), |id| format!("Optional[{id}]"));
             failed(
                 format!("Failed to describe producers for {} partitions on broker {broker}", batch.len()),
-                thrown,
+                exception,
             )
         })?;
         open.extend(long_open(producers, longest_ms, now_ms()));
@@ -69,8 +69,8 @@ async fn scope(cluster: &Cluster, ns: &Namespace, broker: Option<i32>) -> Result
     for described in &metadata.topics {
         let name = described.name.as_deref().unwrap_or_default();
         if topic.is_some() {
-            Thrown::of_item(described.error_code, None)
-                .map_err(|thrown| failed("Failed to describe 1 topics".to_owned(), thrown))?;
+            ToolException::of_item(described.error_code, None)
+                .map_err(|exception| failed("Failed to describe 1 topics".to_owned(), exception))?;
         }
         for at in &described.partitions {
             if broker.is_none_or(|broker| at.replica_nodes.contains(&broker)) {
@@ -98,8 +98,8 @@ pub(super) fn long_open(
 async fn unknown_to_coordinators(cluster: &Cluster, open: Vec<Open>) -> Result<Vec<Open>, Stop> {
     let producers: BTreeSet<i64> = open.iter().map(|open| open.producer.producer_id).collect();
     let listed = server::list(cluster, producers.iter().copied().collect(), -1, None).await;
-    let listed = listed.map_err(|thrown| {
-        failed(format!("Failed to list transactions for {} producers", producers.len()), thrown)
+    let listed = listed.map_err(|exception| {
+        failed(format!("Failed to list transactions for {} producers", producers.len()), exception)
     })?;
     let ids: BTreeMap<i64, String> = listed
         .into_values()
@@ -113,9 +113,9 @@ async fn unknown_to_coordinators(cluster: &Cluster, open: Vec<Open>) -> Result<V
             Ok((_, state)) => {
                 known.insert(*producer, server::partitions(&state));
             }
-            Err(thrown) if thrown.class == exception::class(ErrorCode::TransactionalIdNotFound) => {}
-            Err(thrown) => {
-                return Err(failed(format!("Failed to describe {} transactions", ids.len()), thrown));
+            Err(exception) if exception.class == exception::class(ErrorCode::TransactionalIdNotFound) => {}
+            Err(exception) => {
+                return Err(failed(format!("Failed to describe {} transactions", ids.len()), exception));
             }
         }
     }

@@ -17,7 +17,7 @@ use ottla_client::{Cluster, TopicPartition};
 use ottla_protocol::messages::describe_producers_response::ProducerState;
 
 use crate::args::argparse::Namespace;
-use crate::runtime::{self, Out, Stop, Thrown};
+use crate::runtime::{self, Out, Stop, ToolException};
 use server::Marker;
 
 /// Runs the tool.
@@ -40,7 +40,7 @@ fn transactions(args: &[String], out: &mut Out) -> Result<(), Stop> {
         };
         let cluster = runtime::open(server, &properties).await;
         let cluster =
-            cluster.map_err(|thrown| failed(failure_message(command, &ns), thrown.calling(call)))?;
+            cluster.map_err(|exception| failed(failure_message(command, &ns), exception.calling(call)))?;
         match command {
             "list" => list(&cluster, &ns, out).await,
             "describe" => describe(&cluster, &ns, out).await,
@@ -98,9 +98,9 @@ fn failure_message(command: &str, ns: &Namespace) -> String {
 }
 
 /// Formats a failure like Kafka's `printErrorAndExit`.
-fn failed(action: String, thrown: Thrown) -> Stop {
-    Stop::error(format!("{action}: {}. Enable debug logging for additional detail.", thrown.message))
-        .and_err(thrown.causes)
+fn failed(action: String, exception: ToolException) -> Stop {
+    Stop::error(format!("{action}: {}. Enable debug logging for additional detail.", exception.message))
+        .and_err(exception.causes)
 }
 
 fn partition(ns: &Namespace) -> TopicPartition {
@@ -116,7 +116,7 @@ async fn list(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<(), St
     let duration = ns.long("duration_filter").unwrap_or(-1);
     let pattern = ns.text("transactional_id_pattern").filter(|pattern| !pattern.is_empty());
     let listed = server::list(cluster, Vec::new(), duration, pattern).await;
-    let listed = listed.map_err(|thrown| failed(failure_message("list", ns), thrown))?;
+    let listed = listed.map_err(|exception| failed(failure_message("list", ns), exception))?;
     let rows: Vec<Vec<String>> = listed
         .into_iter()
         .flat_map(|(broker, listings)| {
@@ -137,7 +137,8 @@ async fn list(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<(), St
 async fn describe(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<(), Stop> {
     let id = ns.text("transactional_id").unwrap_or_default();
     let described = server::describe(cluster, id).await;
-    let (coordinator, state) = described.map_err(|thrown| failed(failure_message("describe", ns), thrown))?;
+    let (coordinator, state) =
+        described.map_err(|exception| failed(failure_message("describe", ns), exception))?;
     runtime::table(out, &DESCRIPTION, &[description(coordinator, id, &state, now_ms())])?;
     Ok(())
 }
@@ -178,7 +179,8 @@ fn description(coordinator: i32, id: &str, state: &server::Described, now_ms: i6
 async fn describe_producers(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<(), Stop> {
     let at = partition(ns);
     let producers = server::producers(cluster, std::slice::from_ref(&at), ns.integer("broker_id")).await;
-    let producers = producers.map_err(|thrown| failed(failure_message("describe-producers", ns), thrown))?;
+    let producers =
+        producers.map_err(|exception| failed(failure_message("describe-producers", ns), exception))?;
     let rows: Vec<Vec<String>> = producers.into_values().flatten().map(|state| producer(&state)).collect();
     runtime::table(out, &PRODUCERS, &rows)?;
     Ok(())
@@ -210,7 +212,7 @@ async fn abort(cluster: &Cluster, ns: &Namespace) -> Result<(), Stop> {
     let marker = match ns.long("start_offset") {
         Some(start) => {
             let producers = server::producers(cluster, std::slice::from_ref(&at), None).await;
-            let producers = producers.map_err(|thrown| failed(failure_message("abort", ns), thrown))?;
+            let producers = producers.map_err(|exception| failed(failure_message("abort", ns), exception))?;
             let open =
                 producers.into_values().flatten().find(|state| state.current_txn_start_offset == start);
             let Some(open) = open.filter(|_| start >= 0) else {
@@ -237,11 +239,11 @@ async fn abort(cluster: &Cluster, ns: &Namespace) -> Result<(), Stop> {
         },
     };
     let aborted = server::abort(cluster, &marker).await;
-    aborted.map_err(|thrown| failed(format!("Failed to abort transaction {marker}"), thrown))
+    aborted.map_err(|exception| failed(format!("Failed to abort transaction {marker}"), exception))
 }
 
 async fn force_terminate(cluster: &Cluster, ns: &Namespace) -> Result<(), Stop> {
     let id = ns.text("transactionalId").unwrap_or_default();
     let fenced = server::fence(cluster, id).await;
-    fenced.map_err(|thrown| failed(failure_message("forceTerminateTransaction", ns), thrown))
+    fenced.map_err(|exception| failed(failure_message("forceTerminateTransaction", ns), exception))
 }

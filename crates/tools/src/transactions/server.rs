@@ -15,7 +15,7 @@ use ottla_protocol::messages::{
 };
 
 use crate::consumer_groups::server::java_spelling;
-use crate::runtime::Thrown;
+use crate::runtime::ToolException;
 
 pub(super) use ottla_protocol::messages::describe_transactions_response::TransactionState as Described;
 
@@ -38,9 +38,9 @@ pub(super) fn state(word: &str) -> String {
 }
 
 /// Returns the exception of an error code, with the message that the Java client's handler gives it.
-fn thrown(code: i16, message: String) -> Thrown {
+fn exception(code: i16, message: String) -> ToolException {
     let code = ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError);
-    Thrown::new(exception::class(code), message)
+    ToolException::new(exception::class(code), message)
 }
 
 /// Returns the top-level error code of a failed response, so that the caller can choose the message.
@@ -57,7 +57,7 @@ pub(super) async fn list(
     producer_ids: Vec<i64>,
     duration_ms: i64,
     pattern: Option<&str>,
-) -> Result<BTreeMap<i32, Vec<Listing>>, Thrown> {
+) -> Result<BTreeMap<i32, Vec<Listing>>, ToolException> {
     let request = ListTransactionsRequest {
         state_filters: Vec::new(),
         producer_id_filters: producer_ids,
@@ -82,33 +82,34 @@ pub(super) async fn list(
     Ok(listed)
 }
 
-fn listing_failed(code: i16, sent: &str) -> Thrown {
+fn listing_failed(code: i16, sent: &str) -> ToolException {
     if ErrorCode::from_i16(code) == Some(ErrorCode::CoordinatorNotAvailable) {
-        return thrown(code, format!("{sent} failed because the coordinator is shutting down"));
+        return exception(code, format!("{sent} failed because the coordinator is shutting down"));
     }
     let why = ErrorCode::from_i16(code).map_or("unknown", exception::message);
-    thrown(code, format!("{sent} failed with an unexpected exception")).caused(&format!("    cause: {why}"))
+    exception(code, format!("{sent} failed with an unexpected exception"))
+        .caused(&format!("    cause: {why}"))
 }
 
 /// Describes a transactional ID and returns it with its coordinator's ID.
-pub(super) async fn describe(cluster: &Cluster, id: &str) -> Result<(i32, Described), Thrown> {
+pub(super) async fn describe(cluster: &Cluster, id: &str) -> Result<(i32, Described), ToolException> {
     let mut found = cluster.find_coordinators(CoordinatorKind::Transaction, &[id]).await?;
     let node = match found.remove(id) {
         Some(Err(error)) if error.code() == Some(ErrorCode::TransactionalIdAuthorizationFailed) => {
             let message = format!(
                 "FindCoordinator request for transactionalId `CoordinatorKey(idValue='{id}', type=TRANSACTION)` failed due to authorization failure"
             );
-            return Err(thrown(ErrorCode::TransactionalIdAuthorizationFailed.into(), message));
+            return Err(exception(ErrorCode::TransactionalIdAuthorizationFailed.into(), message));
         }
         Some(node) => node?,
-        None => return Err(thrown(ErrorCode::CoordinatorNotAvailable.into(), "no coordinator".into())),
+        None => return Err(exception(ErrorCode::CoordinatorNotAvailable.into(), "no coordinator".into())),
     };
     let request = DescribeTransactionsRequest { transactional_ids: vec![id.to_owned()] };
     let response = cluster.coordinator(CoordinatorKind::Transaction, id, &request).await?;
     let Some(state) = response.transaction_states.into_iter().find(|state| state.transactional_id == id)
     else {
         let message = format!("the coordinator did not describe {id}");
-        return Err(Thrown::new("java.lang.IllegalStateException", message));
+        return Err(ToolException::new("java.lang.IllegalStateException", message));
     };
     let why = match ErrorCode::from_i16(state.error_code) {
         Some(ErrorCode::None) => return Ok((node.id, state)),
@@ -117,7 +118,7 @@ pub(super) async fn describe(cluster: &Cluster, id: &str) -> Result<(i32, Descri
         _ => "failed due to unexpected error",
     };
     let message = format!("DescribeTransactions request for transactionalId `{id}` {why}");
-    Err(thrown(state.error_code, message))
+    Err(exception(state.error_code, message))
 }
 
 /// The partitions in a transaction, sorted.
@@ -133,7 +134,7 @@ pub(super) async fn producers(
     cluster: &Cluster,
     partitions: &[TopicPartition],
     broker: Option<i32>,
-) -> Result<BTreeMap<TopicPartition, Vec<ProducerState>>, Thrown> {
+) -> Result<BTreeMap<TopicPartition, Vec<ProducerState>>, ToolException> {
     let mut by_node: BTreeMap<i32, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
     let leaders = match broker {
         Some(_) => BTreeMap::new(),
@@ -178,7 +179,7 @@ pub(super) async fn producers(
                     ),
                 };
                 let code = ErrorCode::from_i16(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
-                return Err(thrown(response.error_code, why)
+                return Err(exception(response.error_code, why)
                     .caused(&format!("    cause: {}", exception::message(code))));
             }
         }
@@ -187,8 +188,8 @@ pub(super) async fn producers(
 }
 
 /// Returns the exception of Kafka's client for a timeout while looking up a leader.
-fn timed_out_looking(at: &TopicPartition) -> Thrown {
-    Thrown::new(
+fn timed_out_looking(at: &TopicPartition) -> ToolException {
+    ToolException::new(
         "org.apache.kafka.common.errors.TimeoutException",
         "Timed out waiting for a node assignment. Call: describeProducers(api=METADATA)",
     )
@@ -218,7 +219,7 @@ impl fmt::Display for Marker {
 }
 
 /// Writes an abort marker through the partition's leader.
-pub(super) async fn abort(cluster: &Cluster, marker: &Marker) -> Result<(), Thrown> {
+pub(super) async fn abort(cluster: &Cluster, marker: &Marker) -> Result<(), ToolException> {
     let at = &marker.at;
     let leaders = cluster.leaders(std::slice::from_ref(at)).await?;
     let leader = *leaders.get(at).ok_or_else(|| timed_out_looking(at))?;
@@ -244,7 +245,7 @@ pub(super) async fn abort(cluster: &Cluster, marker: &Marker) -> Result<(), Thro
         .filter(|result| result.partition_index == at.partition)
         .map(|result| result.error_code);
     let Some(code) = codes.next() else {
-        return Err(Thrown::new(
+        return Err(ToolException::new(
             "org.apache.kafka.common.KafkaException",
             format!("WriteTxnMarkers response included no entry with topic partition {at}"),
         ));
@@ -253,12 +254,12 @@ pub(super) async fn abort(cluster: &Cluster, marker: &Marker) -> Result<(), Thro
     Err(match ErrorCode::from_i16(code) {
         Some(ErrorCode::None) => return Ok(()),
         Some(ErrorCode::ClusterAuthorizationFailed) => {
-            thrown(code, format!("{request} failed due to cluster authorization error"))
+            exception(code, format!("{request} failed due to cluster authorization error"))
         }
         Some(ErrorCode::InvalidProducerEpoch) => {
-            thrown(code, format!("{request} failed due an invalid producer epoch"))
+            exception(code, format!("{request} failed due an invalid producer epoch"))
         }
-        Some(ErrorCode::TransactionCoordinatorFenced) => thrown(
+        Some(ErrorCode::TransactionCoordinatorFenced) => exception(
             code,
             format!(
                 "{request} failed since the provided coordinator epoch {} has been fenced by the active coordinator",
@@ -267,13 +268,13 @@ pub(super) async fn abort(cluster: &Cluster, marker: &Marker) -> Result<(), Thro
         ),
         other => {
             let why = other.map_or("unknown", exception::message);
-            thrown(code, format!("{request} failed due to unexpected error: {why}"))
+            exception(code, format!("{request} failed due to unexpected error: {why}"))
         }
     })
 }
 
 /// Fences a transactional ID by bumping its epoch, which aborts any open transaction.
-pub(super) async fn fence(cluster: &Cluster, id: &str) -> Result<(), Thrown> {
+pub(super) async fn fence(cluster: &Cluster, id: &str) -> Result<(), ToolException> {
     let request = InitProducerIdRequest {
         transactional_id: Some(id.to_owned()),
         transaction_timeout_ms: FENCE_TIMEOUT_MS,
@@ -298,7 +299,7 @@ pub(super) async fn fence(cluster: &Cluster, id: &str) -> Result<(), Thrown> {
         }
         _ => "failed due to unexpected error",
     };
-    Err(thrown(code, format!("{sent} {why}")))
+    Err(exception(code, format!("{sent} {why}")))
 }
 
 fn error_is_of(error: &ClusterError, name: &str) -> bool {

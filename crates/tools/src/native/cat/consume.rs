@@ -194,7 +194,7 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
                     })
                     .map_err(|error| error.to_string())?;
                 if ended.is_err() || !beyond.is_empty() {
-                    consumer.give_back(&fetched, &consumed).map_err(|error| error.to_string())?;
+                    consumer.rewind(&fetched, &consumed).map_err(|error| error.to_string())?;
                     // Every record before the end offset has been printed. Seek to it, because there may be
                     // no record at that offset.
                     for tp in &beyond {

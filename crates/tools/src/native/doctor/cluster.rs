@@ -32,7 +32,7 @@ pub(super) async fn check(bootstrap: &str) -> (Findings, Health) {
         findings.warn(format_args!("{address}: {error}"));
     }
     let mut health = Health::Unreachable;
-    match Survey::ask(&cluster).await {
+    match Survey::fetch(&cluster).await {
         Ok(view) => {
             health = view.health();
             for broker in view.brokers.iter().filter(|broker| !broker.fenced) {
@@ -40,7 +40,7 @@ pub(super) async fn check(bootstrap: &str) -> (Findings, Health) {
                     advertised(&mut findings, node.id, &node.host, node.port, bootstrap).await;
                 }
             }
-            let complaints = view.complaints();
+            let complaints = view.problems();
             for (health, message) in &complaints {
                 if *health == Health::Down { findings.block(message) } else { findings.warn(message) }
             }

@@ -159,7 +159,7 @@ pub(super) fn run(args: &[OsString]) -> ExitCode {
         None => block_on(async {
             let (findings, health) = cluster::check(&arguments.bootstrap).await;
             // Use the same terms as `ottla health` and `ottla status`.
-            let good = if health == Health::Healthy { "all is well" } else { health.word() };
+            let good = if health == Health::Healthy { "all is well" } else { health.as_str() };
             findings.end(form, good, "unhealthy")
         }),
     }

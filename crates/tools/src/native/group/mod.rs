@@ -22,7 +22,7 @@ use super::{Output, OutputFormat, block_on, end, join, parse};
 use crate::consumer_groups::describe;
 use crate::consumer_groups::server::{self, Group};
 use crate::not_found;
-use crate::runtime::Thrown;
+use crate::runtime::ToolException;
 use crate::{share_groups, stdio, streams_groups};
 use show::{GroupDescription, Members};
 
@@ -100,9 +100,9 @@ impl Command {
 }
 
 /// Formats an exception for the user: its innermost message and any known causes, without the Java class.
-fn error_text(thrown: Thrown) -> String {
-    let message = &thrown.innermost().message;
-    if thrown.causes.is_empty() { message.to_owned() } else { format!("{message}\n{}", thrown.causes) }
+fn error_text(exception: ToolException) -> String {
+    let message = &exception.innermost().message;
+    if exception.causes.is_empty() { message.to_owned() } else { format!("{message}\n{}", exception.causes) }
 }
 
 /// Runs the subcommand once. With `in_place` (for `--watch`), clears the terminal before printing.
@@ -167,7 +167,7 @@ async fn delete(cluster: &Cluster, names: &[String], form: OutputFormat) -> Exit
             }
             Err(error) => {
                 let code = error.code().unwrap_or(ErrorCode::UnknownServerError).code();
-                outcomes.add(group, code, Some(&error_text(Thrown::from(error))));
+                outcomes.add(group, code, Some(&error_text(ToolException::from(error))));
             }
         }
     }
@@ -202,7 +202,7 @@ impl ExistingGroup {
             return Ok(None);
         }
         let partitions: Vec<TopicPartition> = partitions.into_iter().collect();
-        let in_flight = InFlight::ask(cluster, &self.group.id, &partitions).await;
+        let in_flight = InFlight::fetch(cluster, &self.group.id, &partitions).await;
         in_flight.map(Some).map_err(|error| error.to_string())
     }
 }
@@ -214,8 +214,8 @@ type Offsets = BTreeMap<TopicPartition, (i64, Option<i32>)>;
 async fn find_group(cluster: &Cluster, name: &str) -> Result<ExistingGroup, String> {
     match server::describe(cluster, name).await {
         Ok(group) if group.state != "Dead" => return Ok(ExistingGroup { group, is_share_group: false }),
-        Err(thrown) if thrown.class != exception::class(ErrorCode::GroupIdNotFound) => {
-            return Err(format!("{name}: {}", error_text(thrown)));
+        Err(exception) if exception.class != exception::class(ErrorCode::GroupIdNotFound) => {
+            return Err(format!("{name}: {}", error_text(exception)));
         }
         _ => {}
     }

@@ -42,8 +42,8 @@ pub(super) enum ResetTarget {
 
 impl ResetTarget {
     pub(super) fn read(text: &str, now_ms: i64) -> Result<ResetTarget, String> {
-        let time = |parsed: Result<i64, crate::runtime::Thrown>| {
-            parsed.map_err(|thrown| format!("--to {text}: {}", thrown.message))
+        let time = |parsed: Result<i64, crate::runtime::ToolException>| {
+            parsed.map_err(|exception| format!("--to {text}: {}", exception.message))
         };
         Ok(match text {
             "earliest" => ResetTarget::Earliest,

@@ -1,7 +1,7 @@
 //! Tests of the argument parsing and output of `ottla group`.
 
 use clap::Parser as _;
-use ottla_client::in_flight::{Held, InFlight, Records};
+use ottla_client::in_flight::{InFlight, InFlightEntry, Records};
 use ottla_client::{Node, TopicPartition};
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 
@@ -11,7 +11,7 @@ use super::show::{self, GroupDescription, Members};
 use super::{Arguments, error_text};
 use crate::consumer_groups::layout::OffsetRow;
 use crate::consumer_groups::server::{Group, Member};
-use crate::runtime::Thrown;
+use crate::runtime::ToolException;
 
 #[test]
 fn parses_every_reset_target() {
@@ -93,7 +93,7 @@ fn shared() -> GroupDescription {
     );
     shared.group.members.push(other);
     let at = TopicPartition::new("t", 0);
-    let held = |member: Option<&str>, count, oldest_ms, most_deliveries| Held {
+    let held = |member: Option<&str>, count, oldest_ms, most_deliveries| InFlightEntry {
         at: at.clone(),
         member: member.map(str::to_owned),
         records: Records { count, oldest_ms, most_deliveries },
@@ -195,8 +195,8 @@ fn reset_shows_old_and_new_offsets() {
 
 #[test]
 fn exceptions_are_printed_without_their_class() {
-    let thrown = Thrown::new("org.apache.kafka.common.errors.TimeoutException", "too late");
-    let thrown = thrown.within("java.util.concurrent.ExecutionException");
-    assert_eq!(thrown.message, "org.apache.kafka.common.errors.TimeoutException: too late");
-    assert_eq!(error_text(thrown), "too late");
+    let exception = ToolException::new("org.apache.kafka.common.errors.TimeoutException", "too late");
+    let exception = exception.within("java.util.concurrent.ExecutionException");
+    assert_eq!(exception.message, "org.apache.kafka.common.errors.TimeoutException: too late");
+    assert_eq!(error_text(exception), "too late");
 }

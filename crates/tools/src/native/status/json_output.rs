@@ -12,7 +12,7 @@ pub(super) struct HealthJson {
 
 impl HealthJson {
     pub(super) fn of(health: Health, complaints: Vec<String>) -> HealthJson {
-        HealthJson { health: health.word(), complaints }
+        HealthJson { health: health.as_str(), complaints }
     }
 }
 
@@ -103,8 +103,8 @@ impl<'a> StatusJson<'a> {
         });
         StatusJson {
             cluster_id: &view.cluster_id,
-            health: view.health().word(),
-            complaints: view.complaints().into_iter().map(|(_, message)| message).collect(),
+            health: view.health().as_str(),
+            complaints: view.problems().into_iter().map(|(_, message)| message).collect(),
             notices,
             brokers: brokers.collect(),
             quorum: quorum(view),
