@@ -273,7 +273,7 @@ impl<W> LeaderSharePartition<W> {
         }
     }
 
-    /// Reports the result of a [`LeaderEffect::Store`]. The partition [stops](SharePartitionLeader::ended) if its leader
+    /// Reports the result of a [`LeaderEffect::Store`]. The partition [stops](LeaderSharePartition::ended) if its leader
     /// epoch or state epoch was fenced, or its state no longer exists.
     pub fn stored(&mut self, now_ms: i64, outcome: Result<(), ErrorCode>, settings: &Settings) {
         use ErrorCode::{
