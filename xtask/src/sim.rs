@@ -15,7 +15,7 @@ pub fn run(words: &[&str]) -> Result<()> {
 
 /// Runs the first seeds with the simulator of the workspace build, which has overflow checks.
 pub fn short() -> Result<()> {
-    seeds("sim", &process::target().join("debug/ottla-sim"), 10, 60)
+    seeds("sim", &process::target().join("debug/ottla-sim"), 20, 150)
 }
 
 /// Runs more seeds with a fully optimised simulator.
