@@ -103,14 +103,14 @@ fn every_dynamic_key_is_reloaded_or_has_a_documented_limit() {
     for key in supported_keys().filter(|key| key.is_dynamic()) {
         let name = key.name;
         let is_reloaded = is_topic_default(name) || RELOADED.iter().any(|prefix| name.starts_with(prefix));
-        let has_limit = keys_doc::UPDATE_LIMITS.iter().any(|(limited, ..)| *limited == name);
+        let has_limit = ottla_config::keys::UPDATE_LIMITS.iter().any(|(limited, ..)| *limited == name);
         assert!(is_reloaded != has_limit, "list {name} in exactly one of RELOADED and UPDATE_LIMITS");
     }
 }
 
 #[test]
 fn limits_name_supported_keys() {
-    for (name, ..) in keys_doc::UPDATE_LIMITS {
+    for (name, ..) in ottla_config::keys::UPDATE_LIMITS {
         assert!(supported_keys().any(|key| key.name == name && key.is_dynamic()), "{name}");
     }
     for (name, _) in keys_doc::SUPPORT_LIMITS {

@@ -82,7 +82,7 @@ impl VoterReachability {
     pub(super) fn no_controller_error(&self, silent: Instant) -> String {
         if self.missing.is_empty() {
             return format!(
-                "no controller: none of the {} voters leads since {}",
+                "no controller: none of the {} voters has been the leader since {}",
                 self.voters,
                 wall_clock(silent)
             );
@@ -150,7 +150,7 @@ mod tests {
         assert!(
             absence(&[])
                 .no_controller_error(then)
-                .starts_with("no controller: none of the 2 voters leads since 2")
+                .starts_with("no controller: none of the 2 voters has been the leader since 2")
         );
     }
 

@@ -66,8 +66,10 @@ mod security;
 mod share;
 mod topic;
 mod transactions;
+mod update_limits;
 
 pub use newer::is_since_4_4;
+pub use update_limits::UPDATE_LIMITS;
 
 /// The families of node keys with their titles, in documentation order.
 pub const NODE_FAMILIES: [(&str, &[Key]); 11] = [

@@ -198,7 +198,7 @@ fn text(view: &Survey, notices: &[String], now_ms: i64) -> String {
             let rows = quorum.members.iter().map(|member| {
                 let role = match (member.votes, member.id == quorum.leader) {
                     (true, true) => "leader",
-                    (true, false) if away.contains(&member.id) => "voter, away",
+                    (true, false) if away.contains(&member.id) => "voter, unavailable",
                     (true, false) => "voter",
                     (false, _) => "observer",
                 };

@@ -74,7 +74,14 @@ fn default(key: &Key) -> String {
 }
 
 /// Describes when a change of the key takes effect. Only `node.id` requires reformatting.
-fn effect(place: &str, key: &Key) -> &'static str {
+fn effect(place: &str, key: &Key) -> String {
+    match keys::UPDATE_LIMITS.iter().find(|(name, ..)| place == "node" && *name == key.name) {
+        Some((.., limit)) => format!("fully only after a restart: {limit}"),
+        None => usual_effect(place, key).to_owned(),
+    }
+}
+
+fn usual_effect(place: &str, key: &Key) -> &'static str {
     if place != "node" {
         return "immediately (kafka-configs --alter)";
     }
@@ -135,7 +142,7 @@ struct KeyDescription<'a> {
     kind: &'static str,
     allowed: String,
     default: Option<&'static str>,
-    effect: &'static str,
+    effect: String,
     served: String,
     synonyms: Vec<String>,
 }
