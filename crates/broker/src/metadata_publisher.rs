@@ -41,7 +41,7 @@ const TRANSACTION_VERSION: &str = "transaction.version";
 pub(crate) struct BrokerMetadataPublisher {
     pub(crate) config: Arc<DynamicConfig>,
     pub(crate) metadata: Arc<MetadataCache>,
-    pub(crate) life: Arc<Lifecycle>,
+    pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) logs: LocalLogs,
     pub(crate) coordinators: Coordinators,
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
@@ -56,14 +56,14 @@ impl BrokerMetadataPublisher {
     /// Applies a metadata delta, then publishes the new image.
     pub(crate) fn publish(&self, delta: Delta) {
         let image = Arc::new(delta.after().clone());
-        let life = &self.life;
+        let lifecycle = &self.lifecycle;
         let me = LocalBroker {
             id: self.config.node_id(),
-            incarnation_id: life.incarnation_id(),
-            is_leaving: life.phase() >= Phase::Leaving,
+            incarnation_id: lifecycle.incarnation_id(),
+            is_leaving: lifecycle.phase() >= Phase::Leaving,
         };
         let roles = me.roles(&delta);
-        self.logs.replicas.brokers().take(&image);
+        self.logs.replicas.brokers().update(&image);
         let level = |image: &Image| image.features.level(TRANSACTION_VERSION);
         if level(&image) != level(&self.metadata.image()) {
             self.coordinators.transactions.set_transaction_version(self.config.file(), level(&image));
@@ -74,7 +74,7 @@ impl BrokerMetadataPublisher {
             self.delete(topic, *topic_id, *index, *topic_is_gone);
         }
         if !roles.deletes.is_empty() {
-            self.logs.movers.clear_away(&self.logs.replicas);
+            self.logs.movers.discard_cancelled(&self.logs.replicas);
         }
         self.apply_roles(&image, roles.partitions);
         self.reconfigure(&delta, &image);
@@ -86,7 +86,7 @@ impl BrokerMetadataPublisher {
         if delta.changes().configs.iter().any(|resource| resource.kind == CLIENT_METRICS) {
             self.telemetry.subscribe(&image);
         }
-        let leaves_last = self.leaves_last(&image);
+        let is_last_to_leave = self.is_last_to_leave(&image);
         let stops_sharing = !share::is_served(&image) && share::is_served(&self.metadata.image());
         let has_other_queues =
             share::has_dead_letters(&image) != share::has_dead_letters(&self.metadata.image());
@@ -94,7 +94,7 @@ impl BrokerMetadataPublisher {
             delta.changes().deleted_topics().map(|topic| (topic.name.as_ref(), topic.id)).collect();
         // The last broker to stop has no other leader to offer. Clients would cache its final epochs, and
         // then reject the lower epochs of a new cluster at the same address.
-        if leaves_last {
+        if is_last_to_leave {
             self.metadata.withhold(&image)
         } else {
             self.metadata.show(image)
@@ -102,7 +102,9 @@ impl BrokerMetadataPublisher {
         if !gone.is_empty() {
             self.coordinators.groups.topics_deleted(&gone);
             let ids: Vec<Uuid> = gone.iter().map(|(_, id)| *id).collect();
-            self.coordinators.share_coordinator.tell_all(|shard, now| shard.topics_deleted(now, &ids));
+            self.coordinators
+                .share_coordinator
+                .send_event_to_all(|shard, now| shard.topics_deleted(now, &ids));
         }
         if stops_sharing {
             self.coordinators.share.clear();
@@ -114,9 +116,9 @@ impl BrokerMetadataPublisher {
     }
 
     /// Returns whether this node is shutting down and no other broker is active.
-    fn leaves_last(&self, image: &Image) -> bool {
+    fn is_last_to_leave(&self, image: &Image) -> bool {
         let is_other = |broker: &Arc<Broker>| broker.id != self.config.node_id() && broker.is_active();
-        self.life.phase() >= Phase::Leaving && !image.brokers.values().any(is_other)
+        self.lifecycle.phase() >= Phase::Leaving && !image.brokers.values().any(is_other)
     }
 
     /// Applies the partitions' new roles, opening or creating their logs as needed.
@@ -157,8 +159,8 @@ impl BrokerMetadataPublisher {
         self.admission.configure(connections::Limits::of(&config, self.config.file()));
         replicas.dirs().iter().for_each(|dir| dir.cordon(&config.dirs.cordoned));
         let rate = |key| config.settings().long(key);
-        replicas.brokers().sending.set(rate("leader.replication.throttled.rate"));
-        replicas.brokers().fetching.set(rate("follower.replication.throttled.rate"));
+        replicas.brokers().leader_quota.set(rate("leader.replication.throttled.rate"));
+        replicas.brokers().follower_quota.set(rate("follower.replication.throttled.rate"));
         replicas.brokers().set_verifies_transactions(config.transactions.verify_partitions);
         self.cleaners.reconfigure(replicas);
         self.coordinators.groups.reconfigure(image, &config);

@@ -111,7 +111,7 @@ impl LogDirMover {
 
     /// Removes the future logs of cancelled moves that are still queued, so that a restart does not resume
     /// them. Moves that the controller knows of are left to the threads, which correct the assignment first.
-    pub(crate) fn clear_away(&self, replicas: &ReplicaManager) {
+    pub(crate) fn discard_cancelled(&self, replicas: &ReplicaManager) {
         let is_over = |job: &Job| job.relocation.is_cancelled() && !job.relocation.is_assigned();
         let over = {
             let mut queue = self.queue.lock();
@@ -144,7 +144,7 @@ impl LogDirMover {
 impl Job {
     fn discard(self, replicas: &ReplicaManager) {
         drop(self.copy);
-        replicas.dirs()[self.relocation.to].discard_copy(&self.relocation.name);
+        replicas.dirs()[self.relocation.to].discard_future_log(&self.relocation.name);
     }
 
     fn close(self, replicas: &ReplicaManager) {
@@ -220,7 +220,7 @@ impl MoverThread {
         let max_bytes = replicas.config().settings().long("replica.fetch.max.bytes").max(1) as usize;
         let mut stage = Stage::Assign;
         loop {
-            replicas.life().pause().wait();
+            replicas.lifecycle().pause().wait();
             if relocation.is_cancelled() {
                 return Ok(JobOutcome::Cancelled);
             }
@@ -230,7 +230,7 @@ impl MoverThread {
             }
             let Some(copy) = held.as_mut() else {
                 let (name, to) = (&relocation.name, dir.path().display());
-                let Some(copy) = partition.open_copy(relocation, dir)? else {
+                let Some(copy) = partition.open_future_log(relocation, dir)? else {
                     warn!(
                         "removing the future log {name} in {to}: it belongs to an earlier topic with the same name"
                     );
@@ -268,7 +268,7 @@ impl MoverThread {
                 }
                 (Copied::CaughtUp, Stage::Swap) => {
                     if let Some(copy) = held.take() {
-                        *held = partition.move_in(relocation, copy, dir)?;
+                        *held = partition.replace_with_future_log(relocation, copy, dir)?;
                     }
                     if held.is_none() {
                         info!("moved {partition:?} to {}", dir.path().display());

@@ -128,7 +128,7 @@ impl Node {
         on_created: impl FnOnce(&Arc<Node>),
     ) -> Result<Arc<Node>, StartError> {
         let dirs = dirs::open(&config)?;
-        let ways = OutboundSecurity::of(&config)?;
+        let outbound = OutboundSecurity::of(&config)?;
         let sockets = listen::bind_all(&config, sockets)?;
         let bound: Vec<(String, SocketAddr)> = sockets
             .iter()
@@ -136,8 +136,8 @@ impl Node {
             .collect();
         let port = |name: &str| bound.iter().find(|(bound, _)| bound == name).map(|(_, at)| at.port());
         let plan = QuorumStartup::new(&config, &dirs, port)?;
-        let life = Lifecycle::new(dirs.cluster_id.clone(), bound, dirs.previous_broker_epoch, interrupt);
-        let services = Arc::new(parts::services(config, ways, life, &dirs, &sockets)?);
+        let lifecycle = Lifecycle::new(dirs.cluster_id.clone(), bound, dirs.previous_broker_epoch, interrupt);
+        let services = Arc::new(parts::services(config, outbound, lifecycle, &dirs, &sockets)?);
         let node = Arc::new(Node {
             services,
             threads: Mutex::default(),
@@ -162,9 +162,9 @@ impl Node {
     }
 
     fn start_controller(&self, plan: QuorumStartup) -> Result<(), StartError> {
-        let Services { volumes, replicas, config, life, controller, .. } = &*self.services;
+        let Services { volumes, replicas, config, lifecycle, controller, .. } = &*self.services;
         // Start the disk space monitor first: opening the metadata log may wait for free space.
-        let watched = volumes.watch((config, life, replicas.disk()), &self.services);
+        let watched = volumes.watch((config, lifecycle, replicas.disk()), &self.services);
         watched.map_err(StartError::Thread)?;
         let started = ControllerHost::start(replicas, plan)?;
         assert!(controller.set(Arc::new(started)).is_ok(), "NODE-1 a node has one controller host");
@@ -182,13 +182,13 @@ impl Node {
         self.start_threads(sockets)?;
         self.start_tasks(Tasks::First);
         controller.wait_for_quorum()?;
-        services.life.enter(Phase::Recovering);
+        services.lifecycle.enter(Phase::Recovering);
         if services.config.file().roles.broker {
             controller.join_cluster()?;
-            publisher.logs.put_strays_aside();
+            publisher.logs.rename_strays();
             self.start_tasks(Tasks::Broker);
         }
-        services.life.run();
+        services.lifecycle.run();
         Ok(())
     }
 
@@ -219,7 +219,7 @@ impl Node {
             .map_err(StartError::Thread)?;
         let (tasks, mut taken_on) = mpsc::unbounded_channel();
         let services = services.clone();
-        runtime.spawn(services.life.pause().hold());
+        runtime.spawn(services.lifecycle.pause().hold());
         let join = std::thread::Builder::new()
             .name("node".into())
             .spawn(move || {
@@ -229,13 +229,13 @@ impl Node {
                         match tasks {
                             Tasks::First => {
                                 let watch = broker_liveness::run(services.controller().clone());
-                                supervise::spawn(&services.life, "broker liveness watch", watch);
+                                supervise::spawn(&services.lifecycle, "broker liveness watch", watch);
                                 let watch = stores::watch(services.config.clone(), services.secured.clone());
-                                supervise::spawn(&services.life, "key store watch", watch);
+                                supervise::spawn(&services.lifecycle, "key store watch", watch);
                                 if let Some(tokens) = &services.tokens {
                                     let sweeps =
                                         expired_tokens::run(services.controller().clone(), tokens.sweep_ms);
-                                    supervise::spawn(&services.life, "token sweep", sweeps);
+                                    supervise::spawn(&services.lifecycle, "token sweep", sweeps);
                                 }
                             }
                             Tasks::Broker => parts::run_broker(&services),
@@ -254,14 +254,14 @@ impl Node {
     /// If the logs could not be closed, [`Node::failure`] returns the reason.
     pub fn stop(&self) {
         let services = &*self.services;
-        let (life, controller) = (&services.life, services.controller());
-        if !life.begin_stop() {
+        let (lifecycle, controller) = (&services.lifecycle, services.controller());
+        if !lifecycle.begin_stop() {
             return;
         }
-        life.pause().end();
-        life.enter(Phase::Leaving);
+        lifecycle.pause().end();
+        lifecycle.enter(Phase::Leaving);
         controller.leave_cluster();
-        life.enter(Phase::Stopping);
+        lifecycle.enter(Phase::Stopping);
         services.fetchers.stop();
         services.movers.stop(&services.replicas);
         // Abort writes that are waiting for disk space.
@@ -271,7 +271,7 @@ impl Node {
         self.end_threads();
         self.end_services();
         // Last, because the metadata log is in one of these directories.
-        housekeeping::close_all(&services.replicas, life.broker_epoch());
+        housekeeping::close_all(&services.replicas, lifecycle.broker_epoch());
         info!("shutdown of node {} completed", services.config.node_id());
     }
 
@@ -279,11 +279,11 @@ impl Node {
     /// controlled shutdown, flush or clean shutdown marker. The next startup recovers what was written.
     pub fn kill(&self) {
         let services = &*self.services;
-        if !services.life.begin_stop() {
+        if !services.lifecycle.begin_stop() {
             return;
         }
-        services.life.pause().end();
-        services.life.enter(Phase::Stopping);
+        services.lifecycle.pause().end();
+        services.lifecycle.enter(Phase::Stopping);
         // Abort writes that are waiting for disk space.
         services.volumes.stop();
         self.end_threads();
@@ -317,16 +317,16 @@ impl Node {
     /// [`Node::stop`] and [`Node::kill`] resume it first.
     pub fn pause(&self) {
         let services = &self.services;
-        if services.life.pause().begin() {
-            services.controller().stand_still();
-            services.replicas.disk().stand_still(services.life.pause());
-            services.life.pause().settle();
+        if services.lifecycle.pause().begin() {
+            services.controller().block_while_paused();
+            services.replicas.disk().block_while_paused(services.lifecycle.pause());
+            services.lifecycle.pause().settle();
         }
     }
 
     /// Resumes a paused node like `SIGCONT`. It then handles the buffered requests and expired timers.
     pub fn resume(&self) {
-        self.services.life.pause().end();
+        self.services.lifecycle.pause().end();
         let ahead_ms = self.ahead_ms.load(Ordering::SeqCst);
         if ahead_ms > 0 {
             housekeeping::retention_at(&self.services.replicas, wall_ms() + ahead_ms);
@@ -335,7 +335,7 @@ impl Node {
 
     /// Returns whether the node is paused.
     pub fn is_paused(&self) -> bool {
-        self.services.life.pause().is_paused()
+        self.services.lifecycle.pause().is_paused()
     }
 
     /// Simulates full disks, or ends the simulation, for tests. Only the free space that the file system
@@ -386,23 +386,23 @@ impl Node {
     /// thread panicked. The caller should then stop the node. Only one task should wait at a time, because a
     /// failure wakes only one.
     pub async fn failed(&self) {
-        self.services.life.failed().await;
+        self.services.lifecycle.failed().await;
     }
 
     /// Returns the first fatal error, whether it occurred while running or while [`Node::stop`] closed the
     /// logs.
     pub fn failure(&self) -> Option<&str> {
-        self.services.life.failure()
+        self.services.lifecycle.failure()
     }
 
     /// Returns the cluster id.
     pub fn cluster_id(&self) -> &str {
-        self.services.life.cluster_id()
+        self.services.lifecycle.cluster_id()
     }
 
     /// Returns each listener's name and bound address. Use it to find a port that was configured as 0.
     pub fn bound(&self) -> &[(String, SocketAddr)] {
-        self.services.life.bound()
+        self.services.lifecycle.bound()
     }
 
     /// Returns the address at which an in-process client can connect without credentials, and whether it is a

@@ -31,7 +31,7 @@ use crate::telemetry::ClientTelemetry;
 pub(crate) struct Services {
     pub(crate) config: Arc<DynamicConfig>,
     pub(crate) metadata: Arc<MetadataCache>,
-    pub(crate) life: Arc<Lifecycle>,
+    pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) groups: Arc<GroupCoordinator>,
     pub(crate) transactions: Arc<TransactionCoordinator>,
@@ -97,13 +97,13 @@ impl DiskEvents for Services {
         self.replicas.stop_following_offline();
     }
 
-    fn make_room(&self, expires: bool) {
-        housekeeping::make_room(&self.replicas, expires);
+    fn reclaim_space(&self, expires: bool) {
+        housekeeping::reclaim_space(&self.replicas, expires);
     }
 
-    fn hand_over(&self) {
-        if let Some(controller) = self.controller.get().filter(|_| self.life.is_serving()) {
-            full_disks::hand_over(controller);
+    fn move_leadership(&self) {
+        if let Some(controller) = self.controller.get().filter(|_| self.lifecycle.is_serving()) {
+            full_disks::move_leadership(controller);
         }
     }
 }

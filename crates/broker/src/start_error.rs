@@ -26,7 +26,7 @@ pub struct FailedDir {
 
 /// The placeholder for the configuration file's name.
 const FILE: &str = "FILE";
-const ANOTHER_CLUSTER: &str = "answers for another cluster (INCONSISTENT_CLUSTER_ID)";
+const ANOTHER_CLUSTER: &str = "belongs to another cluster (INCONSISTENT_CLUSTER_ID)";
 
 /// The reason why a node failed to start. Nothing on disk has changed, apart from repairs by log recovery.
 ///
@@ -194,7 +194,7 @@ fn another_node(path: &Path, stored: i32, configured: i32, file: &str) -> String
 
 fn other_voters(configured: &[i32], stored: &[i32], path: &Path, remedies: &str) -> String {
     format!(
-        "Configured voter set: {configured:?} is different from the voter set read from the state file: {stored:?}. Check if the quorum configuration is up to date, or wipe out the local state file if necessary\n    {} is the state file; nothing was changed. Two lists at once can elect two leaders, and what one of them commits is lost\n{remedies}",
+        "Configured voter set: {configured:?} is different from the voter set read from the state file: {stored:?}. Check if the quorum configuration is up to date, or wipe out the local state file if necessary\n    {} is the state file; nothing was changed. Two different voter lists can elect two leaders, which loses the commits of one of them\n{remedies}",
         path.display()
     )
 }
@@ -233,21 +233,21 @@ impl StartError {
     }
 
     /// Adds the controllers' cluster id to an `INCONSISTENT_CLUSTER_ID` error. Their response does not
-    /// include it, so `ask` must look it up. For any other error, `ask` is not called.
-    pub fn name_other_cluster(&mut self, ask: impl FnOnce() -> Option<String>) {
+    /// include it, so `look_up` must look it up. For any other error, `look_up` is not called.
+    pub fn name_other_cluster(&mut self, look_up: impl FnOnce() -> Option<String>) {
         if let StartError::Quorum(why) = self
             && let Some(at) = why.find(ANOTHER_CLUSTER)
-            && let Some(id) = ask()
+            && let Some(id) = look_up()
         {
             why.insert_str(at + ANOTHER_CLUSTER.len(), &format!("\n    the controllers' cluster is {id}"));
         }
     }
 
-    /// Builds the error for when the controllers `who`, configured in `key`, belong to another cluster and no
+    /// Builds the error for when the controllers `peer`, configured in `key`, belong to another cluster and no
     /// majority remains.
-    pub(crate) fn another_cluster(own: &str, who: &str, key: &str) -> StartError {
+    pub(crate) fn another_cluster(own: &str, peer: &str, key: &str) -> StartError {
         StartError::Quorum(format!(
-            "this node was formatted for cluster {own}, but {who} {ANOTHER_CLUSTER}\n    next: fix {key}, or format this node with the id of that cluster (kafka-storage.sh format -t ID ...; what it has is lost then)"
+            "this node was formatted for cluster {own}, but {peer} {ANOTHER_CLUSTER}\n    next: fix {key}, or format this node with the id of that cluster (kafka-storage.sh format -t ID ...; this discards its data)"
         ))
     }
 
@@ -318,7 +318,7 @@ mod tests {
         let [a, b] = ["a", "b"].map(|name| temp.path().join(name));
         std::fs::create_dir(&a).unwrap();
         std::fs::create_dir(&b).unwrap();
-        let said = |quorum: &str| {
+        let message = |quorum: &str| {
             let file = format!(
                 "process.roles=broker,controller\nnode.id=1\n{quorum}=1@localhost:9093\n\
                  listeners=PLAINTEXT://:9092,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER\nlog.dirs={},{}\n",
@@ -334,14 +334,14 @@ mod tests {
         };
         let (fixed, dynamic) = ("controller.quorum.voters", "controller.quorum.bootstrap.servers");
         assert!(
-            said(fixed).contains("format -t $(bin/kafka-storage.sh random-uuid) -c a.properties"),
+            message(fixed).contains("format -t $(bin/kafka-storage.sh random-uuid) -c a.properties"),
             "a new node"
         );
         MetaProperties::new("this-one", 1, Uuid::from_u128(0x100)).write(&RealDisk, &a).unwrap();
-        let text = said(fixed);
+        let text = message(fixed);
         assert!(text.starts_with(&format!("No `meta.properties` found in {} (", b.display())), "{text}");
         assert!(text.ends_with("next: bin/kafka-storage.sh format -g -t this-one -c a.properties"), "{text}");
-        let text = said(dynamic);
+        let text = message(dynamic);
         assert!(
             text.ends_with("next: bin/kafka-storage.sh format -g -N -t this-one -c a.properties"),
             "{text}"

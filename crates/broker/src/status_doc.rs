@@ -23,8 +23,8 @@ fn cell(api: &ApiInfo, listener: Listener) -> String {
 
 fn versions(api: &ApiInfo) -> String {
     let range = |low: i16, high: i16| if low == high { low.to_string() } else { format!("{low}-{high}") };
-    let told = range(api.min_version, api.highest(false));
-    if api.unstable_max { format!("{told} ({} unstable)", api.max_version) } else { told }
+    let versions = range(api.min_version, api.highest(false));
+    if api.unstable_max { format!("{versions} ({} unstable)", api.max_version) } else { versions }
 }
 
 /// Returns the text between the markers.

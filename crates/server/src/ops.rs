@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::sync::{Arc, OnceLock, Weak};
 
-use ottla_broker::{FigureKind, Node, Phase};
+use ottla_broker::{Node, Phase};
 use ottla_config::NodeConfig;
 use ottla_config::node::OpsListener;
 use ottla_ops::{
@@ -21,7 +21,7 @@ struct NodeAdapter {
     node: OnceLock<Weak<Node>>,
     before: NodeStatus,
     /// Whether any listener uses SASL or TLS according to the configuration. Only used until the node exists.
-    asks: bool,
+    requires_authentication: bool,
     open: PublicEndpoints,
 }
 
@@ -79,8 +79,10 @@ impl Port {
         let open_endpoints = config.settings().list("ottla.ops.open");
         let is_open = |endpoint: &str| open_endpoints.iter().any(|entry| entry == endpoint);
         let open = PublicEndpoints { health: is_open("health"), metrics: is_open("metrics") };
-        let asks = config.listeners.bound.iter().any(|it| it.protocol.uses_sasl() || it.protocol.uses_tls());
-        let view = NodeAdapter { node: OnceLock::new(), before: before(config), asks, open };
+        let requires_authentication =
+            config.listeners.bound.iter().any(|it| it.protocol.uses_sasl() || it.protocol.uses_tls());
+        let view =
+            NodeAdapter { node: OnceLock::new(), before: before(config), requires_authentication, open };
         Ok(Port { bound, names, view: Arc::new(view) })
     }
 
@@ -135,8 +137,8 @@ fn before(config: &NodeConfig) -> NodeStatus {
     }
 }
 
-fn door(door: ottla_broker::SaslListener) -> SaslListener {
-    let ottla_broker::SaslListener { address, is_controller, mechanism, settings } = door;
+fn sasl_listener(sasl_listener: ottla_broker::SaslListener) -> SaslListener {
+    let ottla_broker::SaslListener { address, is_controller, mechanism, settings } = sasl_listener;
     SaslListener { address, is_controller, mechanism, settings }
 }
 
@@ -175,8 +177,8 @@ impl MonitoredNode for NodeAdapter {
         let Some(node) = self.node() else { return };
         node.measure(&mut |family, labels, value| {
             let kind = match family.kind {
-                FigureKind::Counter => MetricType::Counter,
-                FigureKind::Gauge => MetricType::Gauge,
+                ottla_broker::MetricType::Counter => MetricType::Counter,
+                ottla_broker::MetricType::Gauge => MetricType::Gauge,
             };
             sink(MetricSample { name: family.name, help: family.help, kind, labels, value });
         });
@@ -188,7 +190,7 @@ impl MonitoredNode for NodeAdapter {
     }
 
     fn asks(&self) -> bool {
-        self.node().map_or(self.asks, |node| node.requires_authentication())
+        self.node().map_or(self.requires_authentication, |node| node.requires_authentication())
     }
 
     fn open(&self) -> PublicEndpoints {
@@ -196,11 +198,11 @@ impl MonitoredNode for NodeAdapter {
     }
 
     fn doors(&self, user: &str) -> Vec<SaslListener> {
-        self.node().iter().flat_map(|node| node.sasl_listeners(user)).map(door).collect()
+        self.node().iter().flat_map(|node| node.sasl_listeners(user)).map(sasl_listener).collect()
     }
 
     fn doors_for_tokens(&self) -> Vec<SaslListener> {
-        self.node().iter().flat_map(|node| node.token_listeners()).map(door).collect()
+        self.node().iter().flat_map(|node| node.token_listeners()).map(sasl_listener).collect()
     }
 
     fn holder_of(&self, token: &str) -> Option<String> {

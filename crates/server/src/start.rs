@@ -290,13 +290,13 @@ impl Running {
 mod tests {
     #[test]
     fn usage_errors_match_apache_kafka() {
-        let said = |words: &str| {
+        let message = |words: &str| {
             let words: Vec<std::ffi::OsString> = words.split(' ').map(Into::into).collect();
             super::parse(&words).err().unwrap_or_default().lines().next().unwrap_or_default().to_owned()
         };
-        assert_eq!(said("a.properties stray words"), "Found non argument parameters: stray,words");
-        assert_eq!(said("a.properties --no-such-flag"), "no-such-flag is not a recognized option");
-        assert_eq!(said("a.properties --override node.id=2"), "");
+        assert_eq!(message("a.properties stray words"), "Found non argument parameters: stray,words");
+        assert_eq!(message("a.properties --no-such-flag"), "no-such-flag is not a recognized option");
+        assert_eq!(message("a.properties --override node.id=2"), "");
     }
 
     #[test]

@@ -31,9 +31,9 @@ fn metrics(cluster: &Cluster, id: i32, query: &str) -> Result<String> {
     let mut stream = TcpStream::connect(at)?;
     stream.set_read_timeout(Some(LIMIT))?;
     write!(stream, "GET /metrics{query} HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\r\n")?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    Ok(response)
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn every_node_exports_cluster_wide_metrics() -> Result<()> {
             if missing.is_empty() {
                 break;
             }
-            ensure!(start.elapsed() < LIMIT, "node {id} does not tell {missing:?} in\n{scrape}");
+            ensure!(start.elapsed() < LIMIT, "node {id} does not export {missing:?} in\n{scrape}");
             std::thread::sleep(Duration::from_millis(100));
         }
         let (node, all) = (metrics(&cluster, id, "?only=node")?, metrics(&cluster, id, "?only=cluster")?);

@@ -14,13 +14,13 @@ use rustix::process::{Pid, Signal, kill_process};
 const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
 const TEST_TIMEOUT: Duration = Duration::from_secs(90);
 
-fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> Result<T> {
+fn until<T>(description: &str, mut look: impl FnMut() -> Option<T>) -> Result<T> {
     let start = Instant::now();
     loop {
         if let Some(found) = look() {
             return Ok(found);
         }
-        ensure!(start.elapsed() < TEST_TIMEOUT, "timed out waiting until {what}");
+        ensure!(start.elapsed() < TEST_TIMEOUT, "timed out waiting until {description}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -10,15 +10,15 @@ const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
 
 fn features(words: &[&str]) -> Result<(bool, String)> {
     let output = Command::new(OTTLA).arg("kafka-features").args(words).output()?;
-    let said = [output.stdout, output.stderr].concat();
-    Ok((output.status.success(), String::from_utf8(said)?))
+    let text = [output.stdout, output.stderr].concat();
+    Ok((output.status.success(), String::from_utf8(text)?))
 }
 
 /// Returns the highest supported and the finalized level of `metadata.version`.
 fn metadata_version(flag: &str, port: u16) -> Result<(String, String)> {
-    let (_, said) = features(&[flag, &format!("localhost:{port}"), "describe"])?;
+    let (_, text) = features(&[flag, &format!("localhost:{port}"), "describe"])?;
     let line =
-        said.lines().find(|line| line.starts_with("Feature: metadata.version ")).context(said.clone())?;
+        text.lines().find(|line| line.starts_with("Feature: metadata.version ")).context(text.clone())?;
     let after = |name: &str| line.split(name).nth(1)?.split_whitespace().next().map(str::to_owned);
     Ok((
         after("SupportedMaxVersion:").context("a level")?,
@@ -40,23 +40,23 @@ fn unstable_levels_are_described_as_in_apache_kafka() -> Result<()> {
         let node = &cluster.nodes()[0];
         let (port, controller_port) =
             (node.port.context("broker")?, node.controller_port.context("controller")?);
-        let told = metadata_version("--bootstrap-server", port)?;
-        ensure!(told == (of_broker.to_owned(), finalized.to_owned()), "{key}: {told:?}");
-        let told = metadata_version("--bootstrap-controller", controller_port)?;
-        ensure!(told == (of_controller.to_owned(), finalized.to_owned()), "{key}: {told:?}");
+        let versions = metadata_version("--bootstrap-server", port)?;
+        ensure!(versions == (of_broker.to_owned(), finalized.to_owned()), "{key}: {versions:?}");
+        let versions = metadata_version("--bootstrap-controller", controller_port)?;
+        ensure!(versions == (of_controller.to_owned(), finalized.to_owned()), "{key}: {versions:?}");
         let at = format!("localhost:{port}");
-        let (done, said) = features(&["--bootstrap-server", &at, "upgrade", "--metadata", "4.5-IV0"])?;
-        ensure!(done == (finalized == "4.5-IV0"), "{key}: {said}");
+        let (done, text) = features(&["--bootstrap-server", &at, "upgrade", "--metadata", "4.5-IV0"])?;
+        ensure!(done == (finalized == "4.5-IV0"), "{key}: {text}");
         if finalized == "4.3-IV0" {
-            let (done, said) = features(&["--bootstrap-server", &at, "upgrade", "--release-version", "4.4"])?;
-            ensure!(done && said.contains("metadata.version was upgraded to 33."), "{said}");
-            ensure!(said.contains("share.version was upgraded to 2."), "{said}");
+            let (done, text) = features(&["--bootstrap-server", &at, "upgrade", "--release-version", "4.4"])?;
+            ensure!(done && text.contains("metadata.version was upgraded to 33."), "{text}");
+            ensure!(text.contains("share.version was upgraded to 2."), "{text}");
             ensure!(
                 metadata_version("--bootstrap-server", port)?.1 == "4.4-IV2",
                 "the upgrade must be visible immediately"
             );
-            let (done, said) = features(&["--bootstrap-server", &at, "downgrade", "--metadata", "4.3-IV0"])?;
-            ensure!(!done && said.contains("Refusing to perform the requested downgrade"), "{said}");
+            let (done, text) = features(&["--bootstrap-server", &at, "downgrade", "--metadata", "4.3-IV0"])?;
+            ensure!(!done && text.contains("Refusing to perform the requested downgrade"), "{text}");
         }
     }
     Ok(())

@@ -67,10 +67,10 @@ fn api(cluster: &Cluster, id: i32, request: &str) -> Result<Value> {
     let mut stream = TcpStream::connect(at)?;
     stream.set_read_timeout(Some(LIMIT))?;
     write!(stream, "{request} HTTP/1.1\r\nHost: {at}\r\nX-Ottla-Console: 1\r\nConnection: close\r\n\r\n")?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    let (_, body) = answer.split_once("\r\n\r\n").context("a body")?;
-    serde_json::from_str(body).with_context(|| answer.clone())
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    let (_, body) = response.split_once("\r\n\r\n").context("a body")?;
+    serde_json::from_str(body).with_context(|| response.clone())
 }
 
 fn run<T>(work: impl Future<Output = Result<T>>) -> Result<T> {

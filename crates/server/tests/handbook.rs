@@ -7,9 +7,9 @@ use anyhow::{Context, Result, ensure};
 const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
 
 fn ottla(args: &[&str]) -> Result<String> {
-    let said = Command::new(OTTLA).args(args).stdin(Stdio::null()).output()?;
-    let text = String::from_utf8_lossy(&said.stdout).into_owned();
-    ensure!(said.status.success(), "{args:?}: {}{text}", String::from_utf8_lossy(&said.stderr));
+    let output = Command::new(OTTLA).args(args).stdin(Stdio::null()).output()?;
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    ensure!(output.status.success(), "{args:?}: {}{text}", String::from_utf8_lossy(&output.stderr));
     Ok(text)
 }
 
@@ -44,9 +44,9 @@ fn bash_completes_tools_commands_and_flags() -> Result<()> {
             words.len() - 1,
             words.join(" ")
         );
-        let said = Command::new("bash").args(["-c", &typed]).output()?;
-        ensure!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
-        Ok(String::from_utf8_lossy(&said.stdout).lines().map(str::to_owned).collect())
+        let output = Command::new("bash").args(["-c", &typed]).output()?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        Ok(String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect())
     };
     let has = |found: &[String], word: &str| found.iter().any(|found| found == word);
     let found = complete(&["ottla", "kafka-top"])?;

@@ -30,18 +30,18 @@ fn a_node_is_killed_paused_wiped_and_started_again() -> Result<()> {
         let (port, pid) = (cluster.node(1).port.context("a port")?, cluster.node(1).pid().context("a pid")?);
 
         cluster.pause(1)?;
-        ensure!(view(port, Duration::from_millis(200)).is_err(), "a paused node answers");
+        ensure!(view(port, Duration::from_millis(200)).is_err(), "a paused node responded");
         ensure!(exists(pid), "a paused node is there");
         cluster.resume(1)?;
         ensure!(view(port, LIMIT)?.brokers == [1], "the node must be resumed");
 
         cluster.kill(1)?;
         ensure!(!exists(pid), "the process survived kill -9");
-        ensure!(view(port, Duration::from_millis(200)).is_err(), "a dead node answers");
+        ensure!(view(port, Duration::from_millis(200)).is_err(), "a dead node responded");
         cluster.start(1)?;
         cluster.wait_ready(LIMIT)?;
         let again = cluster.controller().context("a controller")?;
-        ensure!(again.epoch > leader.epoch, "a new life is a new epoch: {leader:?}, then {again:?}");
+        ensure!(again.epoch > leader.epoch, "a restart must raise the epoch: {leader:?}, then {again:?}");
         cluster.stop(1, LIMIT)?;
         ensure!(cluster.node(1).log().contains("stopped"), "the log must report the shutdown");
     }
@@ -89,8 +89,8 @@ fn orphan(dir: &Path) -> Result<()> {
     command.arg("kafka-server-start").arg(dir.join("node-1/server.properties"));
     let start = Instant::now();
     let output = command.env(ottla_local_cluster::OWNER, "1").output()?;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(output.status.code() == Some(1) && said.contains("is gone"), "{}: {said}", output.status);
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(output.status.code() == Some(1) && stderr.contains("is gone"), "{}: {stderr}", output.status);
     ensure!(start.elapsed() < LIMIT, "the node did not exit promptly");
     Ok(())
 }

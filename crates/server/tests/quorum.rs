@@ -12,7 +12,11 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// connection or a resigning leader, not by a timeout.
 const FETCH_TIMEOUT_MS: &str = "120000";
 
-fn wait_for<T>(what: &str, cluster: &mut Cluster, mut found: impl FnMut(&Cluster) -> Option<T>) -> Result<T> {
+fn wait_for<T>(
+    description: &str,
+    cluster: &mut Cluster,
+    mut found: impl FnMut(&Cluster) -> Option<T>,
+) -> Result<T> {
     let start = Instant::now();
     loop {
         if let Some(found) = found(cluster) {
@@ -21,7 +25,12 @@ fn wait_for<T>(what: &str, cluster: &mut Cluster, mut found: impl FnMut(&Cluster
         if let Some((id, status)) = cluster.exits()?.first() {
             anyhow::bail!("node {id} ended ({status})\n{}", cluster.node(*id).log_tail(15));
         }
-        ensure!(start.elapsed() < LIMIT, "{what}: not within {} s\n{}", LIMIT.as_secs(), logs(cluster));
+        ensure!(
+            start.elapsed() < LIMIT,
+            "{description}: not within {} s\n{}",
+            LIMIT.as_secs(),
+            logs(cluster)
+        );
         std::thread::sleep(Duration::from_millis(2));
     }
 }

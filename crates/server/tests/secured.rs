@@ -51,8 +51,8 @@ impl Node {
         let formatted =
             command(&["kafka-storage", "format", "-t", "jZ3QJ0zQTCmBbVGpf0eZzg", "-c"]).output()?;
         ensure!(formatted.status.success(), "{formatted:?}");
-        let said = File::create(dir.path().join("said"))?;
-        let process = command(&["kafka-server-start"]).stdout(said.try_clone()?).stderr(said).spawn()?;
+        let out = File::create(dir.path().join("said"))?;
+        let process = command(&["kafka-server-start"]).stdout(out.try_clone()?).stderr(out).spawn()?;
         let (mut node, began) = (Node { process, port, ops_port, dir }, Instant::now());
         while !node.log().contains("Kafka Server started") {
             ensure!(node.process.try_wait()?.is_none() && began.elapsed() < LIMIT, "{}", node.log());
@@ -83,14 +83,14 @@ impl Node {
     }
 
     /// Returns the complete HTTP response of the operations port.
-    fn answer(&self, request: &str, header: &str) -> Result<String> {
+    fn http(&self, request: &str, header: &str) -> Result<String> {
         let mut stream = TcpStream::connect(("127.0.0.1", self.ops_port))?;
         stream.set_read_timeout(Some(LIMIT))?;
         let head = format!("{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{header}\r\n\r\n");
         stream.write_all(head.as_bytes())?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        Ok(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        Ok(response)
     }
 }
 
@@ -139,9 +139,9 @@ fn a_debug_bundle_has_the_cluster_and_the_node_and_no_secret() -> Result<()> {
     let run = |program: &str, line: &str| {
         let mut command = Command::new(program);
         command.args(line.split(' ')).current_dir(&dir).env("OTTLA_BOOTSTRAP", &bootstrap);
-        let said = command.env("KAFKA_OPTS", "-Djava.security.auth.login.config=client.conf").output()?;
-        ensure!(said.status.success(), "{line}: {said:?}");
-        Ok(String::from_utf8(said.stdout)?)
+        let out = command.env("KAFKA_OPTS", "-Djava.security.auth.login.config=client.conf").output()?;
+        ensure!(out.status.success(), "{line}: {out:?}");
+        Ok(String::from_utf8(out.stdout)?)
     };
     let reach = format!("--bootstrap-server {bootstrap} --command-config client.properties");
     let user = "--entity-type users --entity-name bob --add-config SCRAM-SHA-256=[password=hush-9]";
@@ -152,8 +152,8 @@ fn a_debug_bundle_has_the_cluster_and_the_node_and_no_secret() -> Result<()> {
 
     let bundle =
         "debug bundle --command-config client.properties --config server.properties --log-dir . --to";
-    let said = run(OTTLA, &format!("{bundle} up.tar.gz"))?;
-    ensure!(!said.contains("missing"), "{said}");
+    let out = run(OTTLA, &format!("{bundle} up.tar.gz"))?;
+    ensure!(!out.contains("missing"), "{out}");
     let all = run("tar", "-xzOf up.tar.gz")?;
     for there in [
         "Topic: admin",
@@ -164,16 +164,16 @@ fn a_debug_bundle_has_the_cluster_and_the_node_and_no_secret() -> Result<()> {
         "\ndelegation.token.secret.key=[hidden]",
         "https://[hidden]@localhost/token",
     ] {
-        ensure!(all.contains(there), "no {there} in {said}");
+        ensure!(all.contains(there), "no {there} in {out}");
     }
-    let told: Vec<&str> = all.lines().filter(|line| line.contains("hush") || line.contains(hmac)).collect();
-    ensure!(told.is_empty(), "{told:#?}");
+    let leaks: Vec<&str> = all.lines().filter(|line| line.contains("hush") || line.contains(hmac)).collect();
+    ensure!(leaks.is_empty(), "{leaks:#?}");
     ensure!(run(OTTLA, &format!("{bundle} up.tar.gz")).is_err(), "a file that is there stays");
 
     node.process.kill()?;
     node.process.wait()?;
-    let said = run(OTTLA, &format!("{bundle} down.tar.gz"))?;
-    ensure!(said.contains("missing  cluster: ") && said.contains("node/logs/server.log"), "{said}");
+    let out = run(OTTLA, &format!("{bundle} down.tar.gz"))?;
+    ensure!(out.contains("missing  cluster: ") && out.contains("node/logs/server.log"), "{out}");
     Ok(())
 }
 
@@ -192,23 +192,26 @@ fn a_token_opens_the_port_of_a_node_that_takes_no_password() -> Result<()> {
     let (claims, signature) = token.split_at(token.rfind('.').map_or(0, |at| at + 1));
     let forged = format!("{claims}{}", "A".repeat(signature.len()));
     for header in ["accept: */*".to_owned(), format!("authorization: Bearer {forged}")] {
-        let answer = node.answer("GET /api/overview", &header)?;
+        let response = node.http("GET /api/overview", &header)?;
         ensure!(
-            answer.starts_with("HTTP/1.1 401") && answer.contains("www-authenticate: Bearer"),
-            "{answer}"
+            response.starts_with("HTTP/1.1 401") && response.contains("www-authenticate: Bearer"),
+            "{response}"
         );
-        ensure!(!answer.contains("Basic"), "no password would help: {answer}");
+        ensure!(!response.contains("Basic"), "no password would help: {response}");
     }
     let bearer = format!("authorization: Bearer {token}");
-    let welcome = node.answer("POST /login", &format!("{bearer}\r\nx-ottla-console: 1"))?;
+    let welcome = node.http("POST /login", &format!("{bearer}\r\nx-ottla-console: 1"))?;
     let cookie = welcome.lines().find_map(|line| line.strip_prefix("set-")).unwrap_or_default();
     ensure!(cookie.starts_with("cookie: "), "{welcome}");
     for header in [&*bearer, cookie] {
-        let answer = node.answer("GET /api/overview", header)?;
-        ensure!(answer.starts_with("HTTP/1.1 200") && answer.contains("\"user\":\"alice\""), "{answer}");
+        let response = node.http("GET /api/overview", header)?;
+        ensure!(
+            response.starts_with("HTTP/1.1 200") && response.contains("\"user\":\"alice\""),
+            "{response}"
+        );
     }
     let log = node.log();
-    ensure!(log.contains("User:alice is Allowed"), "the brokers ask for her own rights: {log}");
+    ensure!(log.contains("User:alice is Allowed"), "the brokers must check the user's own ACLs: {log}");
     ensure!(!log.contains(signature), "{log}");
     Ok(())
 }

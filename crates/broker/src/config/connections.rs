@@ -98,7 +98,7 @@ pub(crate) fn leader(config: &NodeConfig, failures: u32) -> Options {
     let client_id = format!("broker-{}-fetcher-0", config.node_id);
     let options = options(config, client_id, replication.socket_timeout_ms);
     Options {
-        connect_timeout: options.patience(failures),
+        connect_timeout: options.connect_timeout_after(failures),
         receive_buffer_bytes: replication.socket_receive_buffer_bytes,
         ..options
     }
@@ -141,7 +141,7 @@ mod tests {
         assert_eq!(times(&broker(&config)), [10_000, 30_000, 30_000]);
         assert_eq!(times(&leader(&config, 0)), [10_000, 30_000, 30_000]);
         assert_eq!(times(&voter(&config)), [2_000, 2_000, 2_000]);
-        assert_eq!(leader(&config, 0).receive_buffer_bytes, None, "nobody has set it");
+        assert_eq!(leader(&config, 0).receive_buffer_bytes, None, "it is not set");
     }
 
     #[test]

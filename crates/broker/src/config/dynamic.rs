@@ -6,7 +6,7 @@ use arc_swap::ArcSwap;
 use ottla_config::NodeConfig;
 use ottla_config::describe::BrokerConfigs;
 use ottla_metadata::Image;
-use ottla_metadata::features::Offer;
+use ottla_metadata::features::FeatureSet;
 use ottla_metadata::image::ConfigResource;
 use parking_lot::{Mutex, MutexGuard};
 use tracing::warn;
@@ -20,16 +20,16 @@ pub(crate) struct DynamicConfig {
     current: ArcSwap<NodeConfig>,
     /// `unstable.api.versions.enable`, cached because every request checks it.
     unstable_api_versions: bool,
-    offer: Offer,
-    ways: OutboundSecurity,
+    offer: FeatureSet,
+    outbound: OutboundSecurity,
 }
 
 impl DynamicConfig {
-    pub(crate) fn new(file: NodeConfig, ways: OutboundSecurity) -> DynamicConfig {
+    pub(crate) fn new(file: NodeConfig, outbound: OutboundSecurity) -> DynamicConfig {
         DynamicConfig {
-            ways,
+            outbound,
             unstable_api_versions: file.settings().boolean("unstable.api.versions.enable"),
-            offer: Offer::of(file.settings().boolean("unstable.feature.versions.enable")),
+            offer: FeatureSet::of(file.settings().boolean("unstable.feature.versions.enable")),
             levels: Mutex::new(BrokerConfigs::new(file.clone())),
             current: ArcSwap::from_pointee(file.clone()),
             file,
@@ -42,7 +42,7 @@ impl DynamicConfig {
 
     /// Returns the security settings for connections to other nodes.
     pub(crate) fn outbound(&self) -> &OutboundSecurity {
-        &self.ways
+        &self.outbound
     }
 
     /// Returns the effective configuration.
@@ -65,7 +65,7 @@ impl DynamicConfig {
     }
 
     /// Returns the feature levels that this node supports.
-    pub(crate) fn offer(&self) -> Offer {
+    pub(crate) fn offer(&self) -> FeatureSet {
         self.offer
     }
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use ottla_config::alter::{self, Resource};
 use ottla_config::{NodeConfig, describe};
-use ottla_metadata::Refusal;
+use ottla_metadata::ApiError;
 use ottla_metadata::decide::{ConfigRules, EffectiveConfig};
-use ottla_metadata::features::Offer;
+use ottla_metadata::features::FeatureSet;
 use ottla_metadata::image::ConfigResource;
 use ottla_metadata::image::config::ConfigMap;
 use ottla_protocol::ErrorCode;
@@ -29,23 +29,24 @@ impl Rules {
 }
 
 /// Converts a config validation error into the controller's API error.
-pub(crate) fn refusal(refusal: &ottla_config::Refusal) -> Refusal {
-    let code = match refusal {
-        ottla_config::Refusal::Config(_) => ErrorCode::InvalidConfig,
-        ottla_config::Refusal::Request(_) => ErrorCode::InvalidRequest,
+pub(crate) fn to_api_error(error: &ottla_config::ConfigError) -> ApiError {
+    let code = match error {
+        ottla_config::ConfigError::Config(_) => ErrorCode::InvalidConfig,
+        ottla_config::ConfigError::Request(_) => ErrorCode::InvalidRequest,
     };
-    Refusal::new(code, refusal.to_string())
+    ApiError::new(code, error.to_string())
 }
 
 impl ConfigRules for Rules {
-    fn validate(&self, resource: &ConfigResource, new: &ConfigMap, old: &ConfigMap) -> Result<(), Refusal> {
+    fn validate(&self, resource: &ConfigResource, new: &ConfigMap, old: &ConfigMap) -> Result<(), ApiError> {
         let Some(kind) = Resource::of_wire(resource.kind) else {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 format!("Unknown resource type {}", resource.kind),
             ));
         };
-        alter::validate(&(self.current)(), kind, &resource.name, old, new).map_err(|error| refusal(&error))
+        alter::validate(&(self.current)(), kind, &resource.name, old, new)
+            .map_err(|error| to_api_error(&error))
     }
 
     fn is_list(&self, kind: i8, key: &str) -> bool {
@@ -74,8 +75,8 @@ impl ConfigRules for Rules {
             .collect()
     }
 
-    fn offer(&self) -> Offer {
-        Offer::of(self.file.settings().boolean("unstable.feature.versions.enable"))
+    fn offer(&self) -> FeatureSet {
+        FeatureSet::of(self.file.settings().boolean("unstable.feature.versions.enable"))
     }
 }
 
@@ -99,7 +100,7 @@ mod tests {
     fn refused(kind: i8, name: &str, pairs: &[(&str, &str)]) -> Option<(ErrorCode, String)> {
         let resource = ConfigResource::new(kind, name);
         let result = rules("").validate(&resource, &map(pairs), &ConfigMap::new());
-        result.err().map(|refusal| (refusal.code, refusal.message.unwrap_or_default()))
+        result.err().map(|error| (error.code, error.message.unwrap_or_default()))
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_replica::{alter_partition, altered_partitions};
-use ottla_replication::leader::{AlterPartitionAnswer, Refusal};
+use ottla_replication::leader::{AlterIsrError, AlterPartitionResult};
 use tracing::{debug, info};
 
 use crate::controller::ControllerHost;
@@ -29,8 +29,8 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<Controlle
         let named = proposals
             .iter()
             .map(|Proposed { partition, proposal }| ((partition.topic_id(), partition.index()), proposal));
-        let request = alter_partition(replicas.node_id(), replicas.life().broker_epoch(), named);
-        let answers = match controller.send_to_controller(request, TIMEOUT).await {
+        let request = alter_partition(replicas.node_id(), replicas.lifecycle().broker_epoch(), named);
+        let results = match controller.send_to_controller(request, TIMEOUT).await {
             Ok(response) => altered_partitions(&response),
             Err(why) => {
                 debug!("AlterPartition failed: {why}");
@@ -41,26 +41,27 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<Controlle
         let (is_flood, mut updated) = (proposals.len() > MAX_LOGGED_CHANGES, 0);
         for Proposed { partition, proposal } in proposals {
             let key = (partition.topic_id(), partition.index());
-            let answer = answers.get(&key).cloned().unwrap_or(AlterPartitionAnswer::Refused(Refusal::Other));
-            match &answer {
-                AlterPartitionAnswer::Committed { .. } if is_flood => updated += 1,
-                AlterPartitionAnswer::Committed { isr, partition_epoch, .. } => {
+            let result =
+                results.get(&key).cloned().unwrap_or(AlterPartitionResult::Refused(AlterIsrError::Other));
+            match &result {
+                AlterPartitionResult::Committed { .. } if is_flood => updated += 1,
+                AlterPartitionResult::Committed { isr, partition_epoch, .. } => {
                     let end = partition.high_watermark();
                     info!(
                         "[Partition {partition:?}] ISR updated to {isr:?} and version {partition_epoch}, high watermark {end}"
                     );
                 }
-                AlterPartitionAnswer::Refused(refusal) => {
-                    debug!("[Partition {partition:?}] the controller rejected the ISR change: {refusal:?}");
+                AlterPartitionResult::Refused(error) => {
+                    debug!("[Partition {partition:?}] the controller rejected the ISR change: {error:?}");
                 }
             }
-            if let AlterPartitionAnswer::Committed { isr, .. } = &answer
-                && let Some(led) = partition.metrics().and_then(|figures| figures.leads)
+            if let AlterPartitionResult::Committed { isr, .. } = &result
+                && let Some(led) = partition.metrics().and_then(|metrics| metrics.leader)
             {
-                replicas.note_isr(led.in_sync, isr.len());
+                replicas.record_isr_change(led.in_sync, isr.len());
             }
-            let is_open = answer == AlterPartitionAnswer::Refused(Refusal::Other);
-            partition.on_alter_partition_response(&proposal, answer);
+            let is_open = result == AlterPartitionResult::Refused(AlterIsrError::Other);
+            partition.on_alter_partition_response(&proposal, result);
             if is_open {
                 again.push(partition);
             }

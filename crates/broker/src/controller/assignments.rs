@@ -32,7 +32,7 @@ pub(super) fn missing(
     image: &Image,
     replicas: impl Iterator<Item = Replica>,
 ) -> Option<AssignReplicasToDirsRequest> {
-    let (own, broker_epoch) = (manager.node_id(), manager.life().broker_epoch());
+    let (own, broker_epoch) = (manager.node_id(), manager.lifecycle().broker_epoch());
     // Older metadata versions do not record directories.
     if broker_epoch < 0 || !image.metadata_version().has_directories() {
         return None;
@@ -59,10 +59,10 @@ pub(crate) fn assign_directory(
     if !manager.image().metadata_version().has_directories() {
         return Ok(());
     }
-    let (own, epoch) = (manager.node_id(), manager.life().broker_epoch());
+    let (own, epoch) = (manager.node_id(), manager.lifecycle().broker_epoch());
     let replica = (partition.topic_id(), partition.index());
     let Some(request) = request(own, epoch, std::iter::once((directory, replica))) else { return Ok(()) };
-    let response = controller.channel.ask_blocking(request, BLOCKING_TIMEOUT);
+    let response = controller.channel.request_blocking(request, BLOCKING_TIMEOUT);
     let response = response.map_err(|error| error.to_string())?;
     let of_partition =
         response.directories.iter().flat_map(|dir| &dir.topics).flat_map(|topic| &topic.partitions);
@@ -100,9 +100,9 @@ fn request(
 pub(super) fn send_in_background(channel: &Channel, request: AssignReplicasToDirsRequest) {
     let count: usize =
         request.directories.iter().flat_map(|d| &d.topics).map(|topic| topic.partitions.len()).sum();
-    let answer = channel.ask(request, RETRY_TIMEOUT);
+    let result = channel.request(request, RETRY_TIMEOUT);
     channel.spawn(async move {
-        match answer.await {
+        match result.await {
             Ok(response) if response.error_code != 0 => {
                 let error =
                     ErrorCode::from_i16(response.error_code).map_or("an unknown error", ErrorCode::name);

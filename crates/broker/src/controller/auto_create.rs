@@ -37,9 +37,9 @@ impl ControllerHost {
         }
         let names: Vec<String> = wanted.iter().map(|topic| topic.name.clone()).collect();
         let own = Client::own(self.replicas.dynamic_config().outbound().own.clone());
-        let answer = self.create_topics_for(&own, wanted).await;
+        let result = self.create_topics_for(&own, wanted).await;
         let mut outcomes: HashMap<String, Option<ErrorCode>> = HashMap::new();
-        match answer {
+        match result {
             Ok(response) => {
                 for topic in response.topics {
                     let error = outcome(topic.error_code);
@@ -82,10 +82,10 @@ impl ControllerHost {
         let timeout = self.creation_timeout();
         let timeout_ms = timeout.as_millis() as i32;
         let request = CreateTopicsRequest { topics, timeout_ms, validate_only: false };
-        let decide = |request: &CreateTopicsRequest, turn: &mut ControllerContext<'_>| {
+        let decide = |request: &CreateTopicsRequest, cx: &mut ControllerContext<'_>| {
             let mut context =
-                CreateContext { access: &|_, _| true, forwarded: true, random: &mut *turn.random };
-            turn.controller.view().create_topics(request, &mut context)
+                CreateContext { access: &|_, _| true, forwarded: true, random: &mut *cx.random };
+            cx.controller.view().create_topics(request, &mut context)
         };
         let request = (request, CreateTopicsRequest::MAX_VERSION);
         self.decide_or_forward(request, client, timeout, decide).await
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_topics_take_what_the_file_says_or_leave_it_to_the_controller() {
+    fn auto_created_topics_use_the_static_config_or_the_controllers_defaults() {
         let topic = creatable(&config(""), "t");
         assert_eq!((topic.num_partitions, topic.replication_factor), (-1, -1));
         let topic = creatable(&config("num.partitions=3\ndefault.replication.factor=2\n"), "t");

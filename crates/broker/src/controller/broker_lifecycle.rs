@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use ottla_config::Listener;
 use ottla_metadata::Image;
-use ottla_metadata::features::{self, Offer};
+use ottla_metadata::features::{self, FeatureSet};
 use ottla_metadata::image::LeaderRecovery;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::alter_partition_request::{
@@ -49,7 +49,7 @@ async fn shown(changes: &mut watch::Receiver<i64>, condition: impl Fn() -> bool)
 impl ControllerHost {
     /// Registers this controller with the active one (KIP-919), for DescribeCluster and feature updates.
     /// Registers again if the registration disappears. Runs in the background.
-    pub(super) fn register_controller(&self, listeners: &[Listener], offer: Offer) {
+    pub(super) fn register_controller(&self, listeners: &[Listener], offer: FeatureSet) {
         let listeners = listeners.iter().map(|listener| ControllerListener {
             name: listener.name.clone(),
             host: listener.host.clone().unwrap_or_default(),
@@ -63,7 +63,7 @@ impl ControllerHost {
         });
         let request = ControllerRegistrationRequest {
             controller_id: self.channel.own_id(),
-            incarnation_id: self.replicas.life().incarnation_id(),
+            incarnation_id: self.replicas.lifecycle().incarnation_id(),
             zk_migration_ready: false,
             listeners: listeners.collect(),
             features: features.collect(),
@@ -74,7 +74,7 @@ impl ControllerHost {
             let known = || metadata.image().controllers.get(&request.controller_id).cloned();
             let is_own = || known().is_some_and(|it| it.incarnation_id == request.incarnation_id);
             loop {
-                let runs = match channel.ask(request.clone(), CONTROLLER_REGISTRATION_BACKOFF).await {
+                let runs = match channel.request(request.clone(), CONTROLLER_REGISTRATION_BACKOFF).await {
                     // Before metadata.version 3.7 controllers do not register.
                     Ok(response) if response.error_code == ErrorCode::UnsupportedVersion.code() => {
                         let may = || metadata.image().metadata_version().has_controller_registration();
@@ -142,7 +142,7 @@ impl ControllerHost {
         let timeout =
             Duration::from_millis(manager.static_config().broker.registration_timeout_ms.max(1) as u64);
         let epoch = self.register(Instant::now() + timeout)?;
-        manager.life().registered(epoch);
+        manager.lifecycle().registered(epoch);
         info!("[BrokerLifecycleManager id={}] registered with broker epoch {epoch}", manager.node_id());
         Ok(epoch)
     }
@@ -158,7 +158,7 @@ impl ControllerHost {
             self.check_start()?;
             let error = match self
                 .channel
-                .ask_blocking(self.heartbeat_request(false), START_HEARTBEAT_TIMEOUT)
+                .request_blocking(self.heartbeat_request(false), START_HEARTBEAT_TIMEOUT)
             {
                 Ok(response) => match heartbeat_error(&response) {
                     Some(ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered) => {
@@ -192,10 +192,10 @@ impl ControllerHost {
 
     /// Fails if startup must be aborted because the node was interrupted, stopped or has failed.
     pub(super) fn check_start(&self) -> Result<(), StartError> {
-        let life = self.replicas.life();
-        match life.failure() {
+        let lifecycle = self.replicas.lifecycle();
+        match lifecycle.failure() {
             Some(why) => Err(StartError::Quorum(why.to_owned())),
-            None if life.is_interrupted() || life.is_stopping() => Err(StartError::Interrupted),
+            None if lifecycle.is_interrupted() || lifecycle.is_stopping() => Err(StartError::Interrupted),
             None => Ok(()),
         }
     }
@@ -253,7 +253,7 @@ impl ControllerHost {
             let request = self.heartbeat_request(false);
             let offline = request.offline_log_dirs.clone();
             unreported.offline(&offline, Instant::now());
-            let now = match self.channel.ask(request, interval).await {
+            let now = match self.channel.request(request, interval).await {
                 Ok(response) => match heartbeat_error(&response) {
                     None => {
                         unreported.reported(&offline);
@@ -311,7 +311,7 @@ impl ControllerHost {
     /// unclean election. The local log is authoritative, so there is nothing else to recover.
     fn report_recovered(&self) {
         let manager = &self.replicas;
-        let (own, broker_epoch) = (manager.node_id(), manager.life().broker_epoch());
+        let (own, broker_epoch) = (manager.node_id(), manager.lifecycle().broker_epoch());
         let mut topics: Vec<TopicData> = Vec::new();
         for (topic, index, partition) in manager.image().partitions() {
             if partition.leader != own || partition.recovery == LeaderRecovery::Recovered {
@@ -335,7 +335,7 @@ impl ControllerHost {
             return;
         }
         let request = AlterPartitionRequest { broker_id: own, broker_epoch, topics };
-        match self.channel.ask_blocking(request, OWN_TIMEOUT) {
+        match self.channel.request_blocking(request, OWN_TIMEOUT) {
             Ok(response) if response.error_code == 0 => {
                 info!("partitions with an unclean leader election are reported as recovered");
             }
@@ -360,7 +360,7 @@ impl ControllerHost {
             manager.dirs().iter().filter(|dir| dir.is_cordoned() || dir.is_full()).map(|dir| dir.id());
         BrokerHeartbeatRequest {
             broker_id: manager.node_id(),
-            broker_epoch: manager.life().broker_epoch(),
+            broker_epoch: manager.lifecycle().broker_epoch(),
             current_metadata_offset: manager.image().provenance.offset,
             want_fence: false,
             want_shut_down,

@@ -117,7 +117,7 @@ async fn watch(controller: Arc<ControllerHost>, id: i32, epoch: i64) {
                 (was_closed_cleanly, refusals) = (matches!(reason, CloseReason::Ended), 0);
                 debug!("the connection to broker {id} ended: {reason}");
                 // The broker may restart before a connection is refused.
-                controller.doubt_broker(id, epoch);
+                controller.mark_broker_suspect(id, epoch);
                 sleep(BACKOFF).await;
             }
             Err(Some(ConnectError::Refused { at })) if was_closed_cleanly => {
@@ -168,18 +168,18 @@ impl ControllerHost {
     }
 
     /// Marks the session of this broker epoch as suspect in the local controller.
-    fn doubt_broker(&self, id: i32, epoch: i64) {
-        let doubt = move |turn: &mut super::ControllerContext<'_>| {
-            turn.controller.doubt(id, epoch);
+    fn mark_broker_suspect(&self, id: i32, epoch: i64) {
+        let mark_suspect = move |cx: &mut super::ControllerContext<'_>| {
+            cx.controller.mark_suspect(id, epoch);
             Decision::read(())
         };
-        self.submit(doubt, |_| {});
+        self.submit(mark_suspect, |_| {});
     }
 
     /// Fences a dead broker at `epoch`. Returns false if this node is not the active controller or it was
     /// already done.
     async fn fence_lost_broker(&self, id: i32, epoch: i64) -> bool {
-        let fenced = self.committed(TIMEOUT_MS, move |turn| turn.controller.fence_lost_broker(id, epoch));
+        let fenced = self.committed(TIMEOUT_MS, move |cx| cx.controller.fence_lost_broker(id, epoch));
         fenced.await.is_ok_and(|(fenced, _)| fenced)
     }
 }

@@ -119,7 +119,7 @@ impl Channel {
 
     /// Sends `request` to the active controller, retrying until `timeout`. The future can be polled without a
     /// tokio runtime.
-    pub(crate) fn ask<R: ControllerRequest>(
+    pub(crate) fn request<R: ControllerRequest>(
         &self,
         request: R,
         timeout: Duration,
@@ -128,8 +128,8 @@ impl Channel {
         async move { receiver.await.unwrap_or(Err(Unavailable::Stopped)) }
     }
 
-    /// The blocking version of [`Channel::ask`].
-    pub(crate) fn ask_blocking<R: ControllerRequest>(
+    /// The blocking version of [`Channel::request`].
+    pub(crate) fn request_blocking<R: ControllerRequest>(
         &self,
         request: R,
         timeout: Duration,
@@ -193,9 +193,9 @@ impl Channel {
     }
 
     /// Records whether the active controller responded to an attempt.
-    pub(super) fn record_attempt(&self, answered: bool) {
+    pub(super) fn record_attempt(&self, responded: bool) {
         let mut failing_since = self.0.failing_since.lock();
-        match answered {
+        match responded {
             true => *failing_since = None,
             false => _ = failing_since.get_or_insert_with(Instant::now),
         }
@@ -239,7 +239,7 @@ impl Channel {
     ) -> Result<R::Response, Unavailable> {
         if self.leads() {
             let (request, origin) = (request.clone(), Origin { version: R::VERSION, own_process: true });
-            let decided = self.decide(move |turn| request.decide(turn, origin));
+            let decided = self.decide(move |cx| request.decide(cx, origin));
             return match tokio::time::timeout(attempts.left(), decided).await {
                 Ok(result) => result.map(|(response, _)| response),
                 Err(_) => Err(Unavailable::TimedOut),

@@ -51,7 +51,7 @@ impl ControllerHost {
     /// is false.
     pub(crate) fn leave_cluster(self: &Arc<Self>) {
         let replicas = &self.replicas;
-        if !replicas.config().broker.controlled_shutdown || replicas.life().broker_epoch() < 0 {
+        if !replicas.config().broker.controlled_shutdown || replicas.lifecycle().broker_epoch() < 0 {
             return;
         }
         let (leaving, id) = (self.clone(), replicas.node_id());
@@ -112,7 +112,7 @@ async fn request_shutdown(host: &ControllerHost) -> bool {
         let left = until.saturating_duration_since(Instant::now());
         let request =
             BrokerHeartbeatRequest { want_fence: left <= FORCE_FENCE_WINDOW, ..host.heartbeat_request(true) };
-        match host.channel.ask(request, left).await {
+        match host.channel.request(request, left).await {
             Ok(response) => match heartbeat_error(&response) {
                 None if response.should_shut_down => {
                     info!("[BrokerLifecycleManager id={}] controlled shutdown completed", replicas.node_id());
@@ -234,7 +234,7 @@ mod tests {
             HostPort::new("127.0.0.1".to_owned(), socket.local_addr().unwrap().port())
         };
         let addresses = vec![at(&there), at(&gone)];
-        assert_eq!(refusing(addresses.clone()).await, 0, "both listen, though nobody accepts");
+        assert_eq!(refusing(addresses.clone()).await, 0, "both listen, although neither accepts");
         drop(gone);
         assert_eq!(refusing(addresses).await, 1);
     }

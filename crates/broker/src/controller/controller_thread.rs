@@ -74,7 +74,7 @@ impl ControllerThread {
             Event::Job(job) => job(self),
             Event::Quorum(event) => {
                 if let QuorumEvent::Leadership(leadership) = &event {
-                    self.lead.turn(leadership.leader, leadership.epoch);
+                    self.lead.cx(leadership.leader, leadership.epoch);
                 }
                 self.controller.handle(&event, self.now_ms());
             }
@@ -94,10 +94,10 @@ impl ControllerThread {
         done: impl FnOnce(Committed<R>) + Send + 'static,
     ) {
         let now_ms = self.now_ms();
-        let Some(turn) = self.controller.begin_decision(now_ms) else {
+        let Some(cx) = self.controller.begin_decision(now_ms) else {
             return done(Err(Unavailable::NotController));
         };
-        let ottla_controller::DecisionContext { controller, random, next_offset, now_ms, epoch } = turn;
+        let ottla_controller::DecisionContext { controller, random, next_offset, now_ms, epoch } = cx;
         let decision = decide(&mut ControllerContext {
             controller,
             random,
@@ -118,7 +118,7 @@ impl ControllerThread {
                     let ticket = ProposalGuard { events: self.events.clone(), epoch, settled: false };
                     self.quorum.propose(Some(epoch), values, move |outcome| ticket.settle(outcome.err()));
                 }
-                Effect::Answer { answer, outcome } => answer(outcome),
+                Effect::Answer { answer: respond, outcome } => respond(outcome),
                 Effect::Active(epoch) => self.lead.set(epoch),
                 Effect::Resign { epoch } => self.quorum.resign(epoch),
             }

@@ -79,7 +79,7 @@ mod tests {
     use crate::security::principal::anonymous;
 
     #[test]
-    fn an_envelope_says_who_asks_and_from_where() {
+    fn envelope_carries_the_principal_and_client_address() {
         let client = Client { address: "::ffff:10.1.2.3".parse().unwrap(), principal: anonymous() };
         let envelope = client.envelope(Bytes::from_static(b"frame"));
         assert_eq!(envelope.client_host_address, Bytes::from_static(&[10, 1, 2, 3]));

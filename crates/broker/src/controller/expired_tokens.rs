@@ -15,8 +15,8 @@ pub(crate) async fn run(host: Arc<ControllerHost>, every_ms: u64) {
         tokio::time::sleep(Duration::from_millis(every_ms)).await;
         while host.is_active() {
             let now_ms = wall_ms();
-            let sweep = host
-                .committed(TIMEOUT_MS, move |turn| turn.controller.view().sweep_delegation_tokens(now_ms));
+            let sweep =
+                host.committed(TIMEOUT_MS, move |cx| cx.controller.view().sweep_delegation_tokens(now_ms));
             if !sweep.await.is_ok_and(|(is_full, _)| is_full) {
                 break;
             }

@@ -32,11 +32,11 @@ impl Channel {
         let mut attempts = self.attempts(timeout);
         loop {
             attempts.begin();
-            let answer = match self.leads() {
+            let result = match self.leads() {
                 true => here(attempts.left()).await,
                 false => there(&mut attempts).await,
             };
-            match answer {
+            match result {
                 Err(Unavailable::NotController | Unavailable::Stopped | Unavailable::TimedOut) => {}
                 settled => return settled,
             }
@@ -88,8 +88,8 @@ impl Channel {
         let mut frame = Vec::new();
         head.write(&mut frame).map_err(|_| Unavailable::TooLarge)?;
         request.encode(&mut frame, version).map_err(|_| Unavailable::TooLarge)?;
-        let answer = self.forward(attempts, frame.into(), client).await?;
-        response(api, version, &answer).ok_or(Unavailable::TooLarge)
+        let result = self.forward(attempts, frame.into(), client).await?;
+        response(api, version, &result).ok_or(Unavailable::TooLarge)
     }
 }
 
@@ -107,7 +107,7 @@ impl ControllerHost {
         let here = async |left: Duration| {
             let (request, decide) = (request.clone(), decide.clone());
             let timeout_ms = i32::try_from(left.as_millis()).unwrap_or(i32::MAX);
-            self.ask(timeout_ms, move |turn| decide(&request, turn)).await
+            self.execute(timeout_ms, move |cx| decide(&request, cx)).await
         };
         let there = async |attempts: &mut Attempts| {
             self.channel.forward_made(attempts, &*request, version, client).await
@@ -117,8 +117,8 @@ impl ControllerHost {
 }
 
 /// Skips the response header and decodes the body.
-fn response<M: Message>(api: ApiKey, version: i16, answer: &Bytes) -> Option<M> {
-    let mut r = Reader::new(answer, version, true);
+fn response<M: Message>(api: ApiKey, version: i16, result: &Bytes) -> Option<M> {
+    let mut r = Reader::new(result, version, true);
     r.i32().ok()?;
     if api.response_header_version(version) > 0 {
         r.skip_tags().ok()?;
@@ -132,11 +132,11 @@ mod tests {
     use ottla_protocol::messages::CreateTopicsResponse;
 
     #[test]
-    fn answers_are_read_behind_their_head() {
+    fn responses_are_decoded_after_their_header() {
         let body = CreateTopicsResponse { throttle_time_ms: 7, topics: Vec::new() };
-        let mut answer = vec![0, 0, 0, 9, 0];
-        body.encode(&mut answer, 7).unwrap();
-        assert_eq!(response(ApiKey::CreateTopics, 7, &Bytes::from(answer)), Some(body));
+        let mut result = vec![0, 0, 0, 9, 0];
+        body.encode(&mut result, 7).unwrap();
+        assert_eq!(response(ApiKey::CreateTopics, 7, &Bytes::from(result)), Some(body));
         let broken = response::<CreateTopicsResponse>(ApiKey::CreateTopics, 7, &Bytes::from_static(b"x"));
         assert_eq!(broken, None);
     }

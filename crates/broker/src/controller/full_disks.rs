@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_metadata::Image;
-use ottla_metadata::decide::AWAY;
+use ottla_metadata::decide::MOVE_LEADER_ELECTION;
 use ottla_protocol::messages::ElectLeadersRequest;
 use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
 use tracing::{debug, info};
@@ -16,7 +16,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_PARTITIONS: usize = 1_000;
 
 /// Requests new leaders for the partitions on full disks that have an eligible replica.
-pub(crate) fn hand_over(controller: &ControllerHost) {
+pub(crate) fn move_leadership(controller: &ControllerHost) {
     let replicas = &controller.replicas;
     let image = replicas.image();
     let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
@@ -35,13 +35,13 @@ pub(crate) fn hand_over(controller: &ControllerHost) {
     }
     let topics = topics.into_iter().map(|(topic, partitions)| TopicPartitions { topic, partitions });
     let request = ElectLeadersRequest {
-        election_type: AWAY,
+        election_type: MOVE_LEADER_ELECTION,
         topic_partitions: Some(topics.collect()),
         timeout_ms: REQUEST_TIMEOUT.as_millis() as i32,
     };
-    let answer = controller.send_to_controller(request, REQUEST_TIMEOUT);
+    let pending = controller.send_to_controller(request, REQUEST_TIMEOUT);
     controller.channel().spawn(async move {
-        match answer.await {
+        match pending.await {
             Ok(response) if response.error_code == 0 => {
                 let results =
                     response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_is_made_once_and_not_again_soon_after_it_failed() {
+    fn topic_is_created_once_and_retried_only_after_a_backoff() {
         let (known, long) = (InternalTopics::default(), Duration::from_secs(60));
         let topics = |names: &[&str]| -> Vec<CreatableTopic> {
             names.iter().map(|name| CreatableTopic { name: (*name).into(), ..Default::default() }).collect()

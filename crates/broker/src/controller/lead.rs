@@ -43,7 +43,7 @@ impl LeadershipWatch {
     }
 
     /// Records a leader change.
-    pub(super) fn turn(&self, leader: Option<i32>, epoch: i32) {
+    pub(super) fn cx(&self, leader: Option<i32>, epoch: i32) {
         self.change(|state| (state.leader, state.epoch) = (leader, epoch));
     }
 
@@ -54,8 +54,8 @@ impl LeadershipWatch {
         let after = *state;
         self.0.turned.notify_all();
         // Notify under the lock, so that subscribers see changes in order.
-        self.0.changes.send_if_modified(|told| {
-            *told = after;
+        self.0.changes.send_if_modified(|published| {
+            *published = after;
             before != after
         });
     }

@@ -188,7 +188,7 @@ impl ControllerHost {
 
     /// Runs `decide`, commits its records and waits until they are in the local image. `timeout_ms` comes
     /// from the request.
-    pub(crate) async fn ask<R: Send + 'static>(
+    pub(crate) async fn execute<R: Send + 'static>(
         &self,
         timeout_ms: i32,
         decide: impl FnOnce(&mut ControllerContext<'_>) -> Decision<R> + Send + 'static,
@@ -204,7 +204,7 @@ impl ControllerHost {
         Ok(reply)
     }
 
-    /// As [`ControllerHost::ask`], without waiting for the image.
+    /// As [`ControllerHost::execute`], without waiting for the image.
     pub(crate) async fn committed<R: Send + 'static>(
         &self,
         timeout_ms: i32,
@@ -212,15 +212,15 @@ impl ControllerHost {
     ) -> Committed<R> {
         let (sender, receiver) = oneshot::channel();
         // The requester may be gone.
-        self.submit(decide, move |answer| _ = sender.send(answer));
+        self.submit(decide, move |result| _ = sender.send(result));
         let timeout = Duration::from_millis(timeout_ms.max(MIN_TIMEOUT_MS) as u64);
         match tokio::time::timeout(timeout, receiver).await {
-            Ok(answer) => answer.unwrap_or(Err(Unavailable::Stopped)),
+            Ok(result) => result.unwrap_or(Err(Unavailable::Stopped)),
             Err(_) => Err(Unavailable::TimedOut),
         }
     }
 
-    /// Sends `request` to the active controller, retrying until `timeout` (see [`Channel::ask`]).
+    /// Sends `request` to the active controller, retrying until `timeout` (see [`Channel::request`]).
     ///
     /// # Errors
     /// [`Unavailable`] if no active controller responds in time.
@@ -229,7 +229,7 @@ impl ControllerHost {
         request: R,
         timeout: Duration,
     ) -> impl Future<Output = Result<R::Response, Unavailable>> + Send + 'static {
-        self.channel.ask(request, timeout)
+        self.channel.request(request, timeout)
     }
 
     /// Returns the channel to the active controller.
@@ -264,15 +264,15 @@ impl ControllerHost {
 
     /// The epoch of this broker's registration; -1 before it is registered.
     pub(crate) fn broker_epoch(&self) -> i64 {
-        self.replicas.life().broker_epoch()
+        self.replicas.lifecycle().broker_epoch()
     }
 
     /// Blocks the controller and quorum threads for as long as the node is paused.
-    pub(crate) fn stand_still(&self) {
-        let pause = self.replicas.life().pause();
+    pub(crate) fn block_while_paused(&self) {
+        let pause = self.replicas.lifecycle().pause();
         let (controller, quorum) = (pause.thread(), pause.thread());
-        let _ = self.events.send(Event::Job(Box::new(move |_| controller.stand_still())));
-        self.quorum.hold(move || quorum.stand_still());
+        let _ = self.events.send(Event::Job(Box::new(move |_| controller.block_while_paused())));
+        self.quorum.hold(move || quorum.block_while_paused());
     }
 
     /// Stops the quorum and joins the threads. Committed records are on disk; uncommitted requests fail.

@@ -135,9 +135,9 @@ mod tests {
     }
 
     #[test]
-    fn the_next_block_is_asked_for_before_the_last_id_is_gone() {
+    fn next_block_is_prefetched_before_ids_run_out() {
         let ids = ProducerIdManager::default();
-        assert!(ids.runs_low(), "the first block is asked for before anybody wants an id");
+        assert!(ids.runs_low(), "the first block is prefetched");
         ids.fill(0..LOW + 2);
         assert!(ids.take_cached().is_some() && !ids.runs_low());
         assert!(ids.take_cached().is_some() && ids.runs_low());

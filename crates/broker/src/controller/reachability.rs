@@ -144,9 +144,9 @@ mod tests {
     fn client_error_names_unreachable_controllers() {
         let then = Instant::now();
         let one = absence(&[("1@h:9093", "connection refused", Some(then))]);
-        let said = one.no_controller_error(then);
-        let rest = said.strip_prefix("no controller: 1@h:9093 unreachable since 2").expect(&said);
-        assert!(rest.ends_with(" UTC (connection refused)"), "{said}");
+        let message = one.no_controller_error(then);
+        let rest = message.strip_prefix("no controller: 1@h:9093 unreachable since 2").expect(&message);
+        assert!(rest.ends_with(" UTC (connection refused)"), "{message}");
         assert!(
             absence(&[])
                 .no_controller_error(then)

@@ -29,7 +29,7 @@ impl ControllerHost {
             self.check_start()?;
             let left = until.saturating_duration_since(Instant::now());
             let request = registration_request(replicas);
-            let result = self.channel.ask_blocking(request, left);
+            let result = self.channel.request_blocking(request, left);
             let response = result.map_err(|error| StartError::Registration(error.to_string()))?;
             let Some(code) = registration_error(&response) else { return Ok(response.broker_epoch) };
             let why = registration_error_message(replicas, code);
@@ -67,10 +67,10 @@ incarnation can last for {} ms",
     pub(super) async fn register_again(&self, timeout: Duration) -> String {
         let replicas = &self.replicas;
         let request = registration_request(replicas);
-        match self.channel.ask(request, timeout).await {
+        match self.channel.request(request, timeout).await {
             Ok(response) => match registration_error(&response) {
                 None => {
-                    replicas.life().registered(response.broker_epoch);
+                    replicas.lifecycle().registered(response.broker_epoch);
                     info!(
                         "[BrokerLifecycleManager id={}] registered again with broker epoch {}",
                         replicas.node_id(),
@@ -93,17 +93,17 @@ incarnation can last for {} ms",
         let replicas = &self.replicas;
         let id = replicas.node_id();
         if !replicas.static_config().quorum.early_fencing
-            || !has_shut_down_cleanly(&replicas.image(), id, replicas.life().previous_broker_epoch())
+            || !has_shut_down_cleanly(&replicas.image(), id, replicas.lifecycle().previous_broker_epoch())
         {
             return false;
         }
-        let result = self.channel.ask_blocking(UnregisterBrokerRequest { broker_id: id }, timeout);
+        let result = self.channel.request_blocking(UnregisterBrokerRequest { broker_id: id }, timeout);
         let ended = result.as_ref().is_ok_and(|response| response.error_code == 0);
         if ended {
             info!(
                 "[BrokerLifecycleManager id={id}] unregistered this broker's previous incarnation (epoch {}) to register \
 again: it shut down cleanly on this disk and is in no ISR or ELR",
-                replicas.life().previous_broker_epoch()
+                replicas.lifecycle().previous_broker_epoch()
             );
         }
         ended
@@ -159,7 +159,7 @@ fn registration_error_message(replicas: &ReplicaManager, code: ErrorCode) -> Str
         ErrorCode::InconsistentClusterId => {
             format!(
                 "INCONSISTENT_CLUSTER_ID: the controllers belong to another cluster than {}",
-                replicas.life().cluster_id()
+                replicas.lifecycle().cluster_id()
             )
         }
         code => format!("the controller rejected the registration of broker {id}: {}", code.name()),
@@ -167,15 +167,15 @@ fn registration_error_message(replicas: &ReplicaManager, code: ErrorCode) -> Str
 }
 
 fn registration_request(replicas: &ReplicaManager) -> BrokerRegistrationRequest {
-    let (config, life) = (replicas.static_config(), replicas.life());
-    let listeners = resolve(&config.listeners.advertised, |name| life.bound_port(name), machine_name);
+    let (config, lifecycle) = (replicas.static_config(), replicas.lifecycle());
+    let listeners = resolve(&config.listeners.advertised, |name| lifecycle.bound_port(name), machine_name);
     let mut log_dirs: Vec<_> =
         replicas.dirs().iter().filter(|dir| dir.is_online()).map(|dir| dir.id()).collect();
     log_dirs.sort_by(ottla_metadata::image::directory::compare);
     BrokerRegistrationRequest {
         broker_id: config.node_id,
-        cluster_id: life.cluster_id().to_owned(),
-        incarnation_id: life.incarnation_id(),
+        cluster_id: lifecycle.cluster_id().to_owned(),
+        incarnation_id: lifecycle.incarnation_id(),
         listeners: listeners
             .into_iter()
             .map(|listener| Listener {
@@ -189,7 +189,7 @@ fn registration_request(replicas: &ReplicaManager) -> BrokerRegistrationRequest 
         rack: config.rack.clone(),
         is_migrating_zk_broker: false,
         log_dirs,
-        previous_broker_epoch: replicas.life().previous_broker_epoch(),
+        previous_broker_epoch: replicas.lifecycle().previous_broker_epoch(),
     }
 }
 
@@ -238,7 +238,10 @@ mod tests {
     #[test]
     fn previous_incarnation_must_be_clean_fenced_and_in_no_isr() {
         assert!(has_shut_down_cleanly(&image(true, &[1, 2], &[], &[]), 3, 40));
-        assert!(!has_shut_down_cleanly(&image(true, &[1, 2], &[], &[]), 3, 39), "another life is registered");
+        assert!(
+            !has_shut_down_cleanly(&image(true, &[1, 2], &[], &[]), 3, 39),
+            "another incarnation is registered"
+        );
         assert!(
             !has_shut_down_cleanly(&image(true, &[1, 2], &[], &[]), 3, -1),
             "it did not close this disk in order"

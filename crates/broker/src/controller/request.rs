@@ -30,7 +30,7 @@ pub(crate) trait ControllerRequest: Request<Response: Send> + Send + Sync + 'sta
     const VERSION: i16;
 
     /// Handles the request, returning the metadata records to append and the response.
-    fn decide(&self, turn: &mut ControllerContext<'_>, origin: Origin) -> Decision<Self::Response>;
+    fn decide(&self, cx: &mut ControllerContext<'_>, origin: Origin) -> Decision<Self::Response>;
 
     /// Builds the error response for when the controller is unavailable.
     fn failed(why: Unavailable) -> Self::Response;
@@ -42,27 +42,23 @@ pub(crate) trait ControllerRequest: Request<Response: Send> + Send + Sync + 'sta
 impl ControllerRequest for BrokerRegistrationRequest {
     const VERSION: i16 = 4;
 
-    fn decide(
-        &self,
-        turn: &mut ControllerContext<'_>,
-        origin: Origin,
-    ) -> Decision<BrokerRegistrationResponse> {
+    fn decide(&self, cx: &mut ControllerContext<'_>, origin: Origin) -> Decision<BrokerRegistrationResponse> {
         let context = RegistrationContext {
             request_version: origin.version,
-            next_offset: turn.next_offset,
-            kraft_version: turn.quorum.status().kraft_version,
-            now_ms: turn.now_ms,
+            next_offset: cx.next_offset,
+            kraft_version: cx.quorum.status().kraft_version,
+            now_ms: cx.now_ms,
             own_process: origin.own_process,
         };
-        let refusal = turn
+        let rejection = cx
             .controller
             .sessions()
-            .and_then(|sessions| turn.controller.view().registration_refusal(self, sessions, context));
-        if let Some(refusal) = refusal {
+            .and_then(|sessions| cx.controller.view().registration_error(self, sessions, context));
+        if let Some(rejection) = rejection {
             // The response has no field for the reason, so log it.
-            info!("[QuorumController] rejected the registration of broker {}: {refusal}", self.broker_id);
+            info!("[QuorumController] rejected the registration of broker {}: {rejection}", self.broker_id);
         }
-        turn.controller.register_broker(self, context)
+        cx.controller.register_broker(self, context)
     }
 
     fn failed(why: Unavailable) -> BrokerRegistrationResponse {
@@ -77,8 +73,8 @@ impl ControllerRequest for BrokerRegistrationRequest {
 impl ControllerRequest for BrokerHeartbeatRequest {
     const VERSION: i16 = BrokerHeartbeatRequest::MAX_VERSION;
 
-    fn decide(&self, turn: &mut ControllerContext<'_>, _: Origin) -> Decision<BrokerHeartbeatResponse> {
-        turn.controller.broker_heartbeat(self, turn.next_offset, turn.now_ms)
+    fn decide(&self, cx: &mut ControllerContext<'_>, _: Origin) -> Decision<BrokerHeartbeatResponse> {
+        cx.controller.broker_heartbeat(self, cx.next_offset, cx.now_ms)
     }
 
     fn failed(why: Unavailable) -> BrokerHeartbeatResponse {
@@ -93,12 +89,8 @@ impl ControllerRequest for BrokerHeartbeatRequest {
 impl ControllerRequest for ControllerRegistrationRequest {
     const VERSION: i16 = ControllerRegistrationRequest::MAX_VERSION;
 
-    fn decide(
-        &self,
-        turn: &mut ControllerContext<'_>,
-        _: Origin,
-    ) -> Decision<ControllerRegistrationResponse> {
-        turn.controller.view().register_controller(self)
+    fn decide(&self, cx: &mut ControllerContext<'_>, _: Origin) -> Decision<ControllerRegistrationResponse> {
+        cx.controller.view().register_controller(self)
     }
 
     fn failed(why: Unavailable) -> ControllerRegistrationResponse {
@@ -117,8 +109,8 @@ impl ControllerRequest for ControllerRegistrationRequest {
 impl ControllerRequest for AllocateProducerIdsRequest {
     const VERSION: i16 = AllocateProducerIdsRequest::MAX_VERSION;
 
-    fn decide(&self, turn: &mut ControllerContext<'_>, _: Origin) -> Decision<AllocateProducerIdsResponse> {
-        turn.controller.view().allocate_producer_ids(self)
+    fn decide(&self, cx: &mut ControllerContext<'_>, _: Origin) -> Decision<AllocateProducerIdsResponse> {
+        cx.controller.view().allocate_producer_ids(self)
     }
 
     fn failed(why: Unavailable) -> AllocateProducerIdsResponse {
@@ -133,8 +125,8 @@ impl ControllerRequest for AllocateProducerIdsRequest {
 impl ControllerRequest for AlterPartitionRequest {
     const VERSION: i16 = AlterPartitionRequest::MAX_VERSION;
 
-    fn decide(&self, turn: &mut ControllerContext<'_>, origin: Origin) -> Decision<AlterPartitionResponse> {
-        turn.controller.view().alter_partition(self, origin.version)
+    fn decide(&self, cx: &mut ControllerContext<'_>, origin: Origin) -> Decision<AlterPartitionResponse> {
+        cx.controller.view().alter_partition(self, origin.version)
     }
 
     fn failed(why: Unavailable) -> AlterPartitionResponse {
@@ -149,8 +141,8 @@ impl ControllerRequest for AlterPartitionRequest {
 impl ControllerRequest for AssignReplicasToDirsRequest {
     const VERSION: i16 = AssignReplicasToDirsRequest::MAX_VERSION;
 
-    fn decide(&self, turn: &mut ControllerContext<'_>, _: Origin) -> Decision<AssignReplicasToDirsResponse> {
-        turn.controller.view().assign_replicas_to_dirs(self)
+    fn decide(&self, cx: &mut ControllerContext<'_>, _: Origin) -> Decision<AssignReplicasToDirsResponse> {
+        cx.controller.view().assign_replicas_to_dirs(self)
     }
 
     fn failed(why: Unavailable) -> AssignReplicasToDirsResponse {
@@ -165,8 +157,8 @@ impl ControllerRequest for AssignReplicasToDirsRequest {
 impl ControllerRequest for ElectLeadersRequest {
     const VERSION: i16 = ElectLeadersRequest::MAX_VERSION;
 
-    fn decide(&self, turn: &mut ControllerContext<'_>, _: Origin) -> Decision<ElectLeadersResponse> {
-        turn.controller.elect_leaders(self)
+    fn decide(&self, cx: &mut ControllerContext<'_>, _: Origin) -> Decision<ElectLeadersResponse> {
+        cx.controller.elect_leaders(self)
     }
 
     fn failed(why: Unavailable) -> ElectLeadersResponse {
@@ -181,8 +173,8 @@ impl ControllerRequest for ElectLeadersRequest {
 impl ControllerRequest for UnregisterBrokerRequest {
     const VERSION: i16 = UnregisterBrokerRequest::MAX_VERSION;
 
-    fn decide(&self, turn: &mut ControllerContext<'_>, _: Origin) -> Decision<UnregisterBrokerResponse> {
-        turn.controller.view().unregister_broker(self)
+    fn decide(&self, cx: &mut ControllerContext<'_>, _: Origin) -> Decision<UnregisterBrokerResponse> {
+        cx.controller.view().unregister_broker(self)
     }
 
     fn failed(why: Unavailable) -> UnregisterBrokerResponse {

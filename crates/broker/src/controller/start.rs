@@ -12,8 +12,8 @@ use ottla_controller::{
     Backlog, MetadataLoader, Periods, QuorumController, QuorumEvent, QuorumListener, SnapshotRules,
 };
 use ottla_metadata::decide::Bootstrap;
-use ottla_metadata::features::{self, Offer};
-use ottla_metadata::{Controller, Delta, MetadataError, Settings, understood_by};
+use ottla_metadata::features::{self, FeatureSet};
+use ottla_metadata::{Controller, Delta, MetadataError, Settings, decode_supported};
 use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_quorum::{Driver, DriverConfig, LogLimits, ReplicaConfig, Retention, SurveyError, format, survey};
 use ottla_raft::{Endpoints, HostPort, VersionRange, VoterSet};
@@ -73,14 +73,14 @@ impl ControllerHost {
         replicas: &Arc<ReplicaManager>,
         plan: QuorumStartup,
     ) -> Result<ControllerHost, StartError> {
-        let (config, life) = (replicas.static_config(), replicas.life());
+        let (config, lifecycle) = (replicas.static_config(), replicas.lifecycle());
         let to_controllers = replicas.dynamic_config().outbound().to_controllers.clone();
         let QuorumStartup { replica, bootstrap, controllers, metadata_log } = plan;
         let alone = replica.raft.static_voters.is_empty() && replica.raft.bootstrap.is_empty();
         let (events, controller_inbox) = unbounded();
         let (committed, publisher_inbox) = unbounded();
         let backlog = Arc::<Backlog>::default();
-        let listener = listener(backlog.clone(), events.clone(), committed, life.clone());
+        let listener = listener(backlog.clone(), events.clone(), committed, lifecycle.clone());
         let (wire, sender) = transport::channel(config, to_controllers.clone());
         let peers = sender.peers();
         let (driver, quorum) =
@@ -102,7 +102,7 @@ impl ControllerHost {
                 "this directory was formatted without voters, and no other controller is configured to provide them\n    next: format it with --standalone, or set controller.quorum.bootstrap.servers".into(),
             ));
         }
-        let sender = match sender.start(quorum.clone(), life.pause().hold()) {
+        let sender = match sender.start(quorum.clone(), lifecycle.pause().hold()) {
             Ok(thread) => thread,
             Err(error) => {
                 stop_quorum(driver);
@@ -126,7 +126,7 @@ impl ControllerHost {
             (connections::controller(config), to_controllers),
         )
         .map_err(StartError::Thread)?;
-        channel.spawn(life.pause().hold());
+        channel.spawn(lifecycle.pause().hold());
         let publisher = ImagePublisher::new(
             replicas.clone(),
             quorum.clone(),
@@ -135,7 +135,7 @@ impl ControllerHost {
             shown.clone(),
         );
         let controller =
-            Controller::new(settings(config, life.cluster_id()), Box::new(config_rules(replicas)));
+            Controller::new(settings(config, lifecycle.cluster_id()), Box::new(config_rules(replicas)));
         let seed = Uuid::new_v4().as_u128() as u64;
         let periods = Periods {
             no_op_ms: config.metadata.idle_interval_ms.map(i64::from),
@@ -148,7 +148,7 @@ impl ControllerHost {
         let controller = QuorumController::new(controller, bootstrap, seed, periods);
         let controller = ControllerThread::new(controller, quorum.clone(), events.clone(), lead.clone());
         let controller =
-            spawn(("controller", "controller thread"), life, move || controller.run(&controller_inbox))?;
+            spawn(("controller", "controller thread"), lifecycle, move || controller.run(&controller_inbox))?;
         Ok(ControllerHost {
             events,
             channel,
@@ -174,7 +174,7 @@ impl ControllerHost {
     /// [`ControllerHost::wait_for_quorum`] waits for it to catch up.
     pub(crate) fn publish_to(&self, publish: impl Fn(Delta) + Send + 'static) -> Result<(), StartError> {
         let Some((publisher, inbox)) = self.publisher.lock().take() else { return Ok(()) };
-        let thread = spawn(("metadata", "metadata thread"), self.replicas.life(), move || {
+        let thread = spawn(("metadata", "metadata thread"), self.replicas.lifecycle(), move || {
             publisher.run(&inbox, &publish)
         })?;
         if let Some(threads) = &mut *self.threads.lock() {
@@ -189,12 +189,12 @@ pub(super) fn listener(
     backlog: Arc<Backlog>,
     controller: Sender<Event>,
     publisher: Sender<QuorumEvent>,
-    life: Arc<Lifecycle>,
+    lifecycle: Arc<Lifecycle>,
 ) -> QuorumListener {
     QuorumListener::new(backlog, move |event| {
         // Both receivers outlive the quorum.
         match &event {
-            QuorumEvent::Failed(why) => return life.fail(why),
+            QuorumEvent::Failed(why) => return lifecycle.fail(why),
             QuorumEvent::Committed(_) | QuorumEvent::Snapshot(_) => _ = publisher.send(event.clone()),
             QuorumEvent::Leadership(_) => {}
         }
@@ -204,11 +204,11 @@ pub(super) fn listener(
 
 /// Runs `work` on a named thread whose panic fails the node.
 fn spawn(
-    (name, what): (&'static str, &'static str),
-    life: &Arc<Lifecycle>,
+    (name, description): (&'static str, &'static str),
+    lifecycle: &Arc<Lifecycle>,
     work: impl FnOnce() + Send + 'static,
 ) -> Result<JoinHandle<()>, StartError> {
-    let supervised = Supervised::new(life, what);
+    let supervised = Supervised::new(lifecycle, description);
     let work = move || {
         let _supervised = supervised;
         work();
@@ -222,8 +222,8 @@ fn config_rules(replicas: &Arc<ReplicaManager>) -> Rules {
 }
 
 /// Returns the feature levels that this node supports.
-fn offer(config: &NodeConfig) -> Offer {
-    Offer::of(config.settings().boolean("unstable.feature.versions.enable"))
+fn offer(config: &NodeConfig) -> FeatureSet {
+    FeatureSet::of(config.settings().boolean("unstable.feature.versions.enable"))
 }
 
 /// Extracts the controller's settings from the node configuration.
@@ -242,9 +242,11 @@ pub(super) fn settings(config: &NodeConfig, cluster_id: &str) -> Settings {
 
 /// Checks that this release supports every record in the metadata log, so that an unsupported one is found
 /// before the directory is modified.
-fn check_metadata_log(dirs: &Dirs, offer: Offer) -> Result<(), StartError> {
+fn check_metadata_log(dirs: &Dirs, offer: FeatureSet) -> Result<(), StartError> {
     let path = dirs.metadata.path();
-    survey(&**dirs.metadata.disk(), path, &mut |record| understood_by(offer, record).map(drop), &mut |level| {
+    let mut check_record =
+        |record: &Bytes| decode_supported(offer, record).map(drop).map_err(|error| error.to_string());
+    survey(&**dirs.metadata.disk(), path, &mut check_record, &mut |level| {
         let (name, min, max) = (features::KRAFT_VERSION, KRAFT_VERSIONS.min, KRAFT_VERSIONS.max);
         if (min..=max).contains(&level) {
             return Ok(());
@@ -260,15 +262,15 @@ fn check_metadata_log(dirs: &Dirs, offer: Offer) -> Result<(), StartError> {
 }
 
 /// Builds the error for a directory that a newer release wrote. That release can still use it.
-fn newer_release_error(met: impl Display, directory: &Path) -> StartError {
+fn newer_release_error(cause: impl Display, directory: &Path) -> StartError {
     StartError::Quorum(format!(
-        "{met}\n    a newer release wrote this; nothing in {} was changed\n    next: start this node with the program that ran it before, which can go on with the directory as it is",
+        "{cause}\n    a newer release wrote this; nothing in {} was changed\n    next: start this node with the program that ran it before, which can go on with the directory as it is",
         directory.display()
     ))
 }
 
 /// Reads the bootstrap records of a new cluster.
-fn read_bootstrap(dirs: &Dirs, offer: Offer) -> Result<Bootstrap, StartError> {
+fn read_bootstrap(dirs: &Dirs, offer: FeatureSet) -> Result<Bootstrap, StartError> {
     let path = dirs.metadata.path();
     let values = format::read_bootstrap(&**dirs.metadata.disk(), path)
         .map_err(|error| StartError::Quorum(error.to_string()))?;
@@ -278,9 +280,10 @@ fn read_bootstrap(dirs: &Dirs, offer: Offer) -> Result<Bootstrap, StartError> {
     })
 }
 
-fn bootstrap(values: &[Bytes], offer: Offer) -> Result<Bootstrap, String> {
+fn bootstrap(values: &[Bytes], offer: FeatureSet) -> Result<Bootstrap, String> {
     let decode = |(index, value): (usize, &Bytes)| {
-        let known = understood_by(offer, value)
+        let known = decode_supported(offer, value)
+            .map_err(|e| e.to_string())
             .and_then(|_| MetadataRecord::decode_framed(value).map_err(|e| e.to_string()));
         known.map_err(|why| format!("record {index}: {why}"))
     };
@@ -380,12 +383,12 @@ mod tests {
     }
 
     #[test]
-    fn a_held_fetch_is_answered_well_before_its_follower_gives_up() {
+    fn delayed_fetch_completes_well_before_the_fetch_timeout() {
         assert_eq!([0, 500, 1_000, 2_000].map(fetch_max_wait_ms), [1, 250, 500, 500]);
     }
 
     #[test]
-    fn what_is_advertised_has_a_host_and_a_port() {
+    fn advertised_endpoints_have_a_host_and_a_port() {
         let listeners = [listener("A", None, 0), listener("B", Some("h"), 9)];
         let resolved = resolve(&listeners, |name| (name == "A").then_some(4711), || "me");
         assert_eq!(resolved, [listener("A", Some("me"), 4711), listener("B", Some("h"), 9)]);
@@ -401,13 +404,15 @@ mod tests {
             .iter()
             .map(|(record, version)| record.encode_framed(*version).unwrap().into())
             .collect();
-        assert_eq!(bootstrap(&values, Offer::Finished).unwrap().version(), MetadataVersion::LATEST);
-        assert!(bootstrap(&[], Offer::Finished).unwrap_err().contains("no metadata.version"));
-        assert!(bootstrap(&[Bytes::from_static(&[9])], Offer::Finished).unwrap_err().contains("record 0"));
+        assert_eq!(bootstrap(&values, FeatureSet::Finished).unwrap().version(), MetadataVersion::LATEST);
+        assert!(bootstrap(&[], FeatureSet::Finished).unwrap_err().contains("no metadata.version"));
+        assert!(
+            bootstrap(&[Bytes::from_static(&[9])], FeatureSet::Finished).unwrap_err().contains("record 0")
+        );
         // An unsupported feature must fail startup before it reaches the log.
         let strange = FeatureLevelRecord { name: "quite.new".to_owned(), feature_level: 1 };
         let strange = MetadataRecord::from(strange).encode_framed(0).unwrap();
         let all: Vec<Bytes> = values.iter().cloned().chain([strange.into()]).collect();
-        assert!(bootstrap(&all, Offer::Finished).unwrap_err().contains("quite.new"));
+        assert!(bootstrap(&all, FeatureSet::Finished).unwrap_err().contains("quite.new"));
     }
 }

@@ -79,12 +79,12 @@ impl Host {
         Host { quorum, driver, controller, events, committed, lead }
     }
 
-    fn ask<R: Send + 'static>(
+    fn execute<R: Send + 'static>(
         &self,
         decide: impl FnOnce(&mut ControllerContext<'_>) -> ottla_metadata::Decision<R> + Send + 'static,
     ) -> Receiver<Committed<R>> {
         let (sender, receiver) = unbounded();
-        let job: Job = Box::new(move |thread| thread.decide(decide, move |answer| _ = sender.send(answer)));
+        let job: Job = Box::new(move |thread| thread.decide(decide, move |pending| _ = sender.send(pending)));
         self.events.send(Event::Job(job)).expect("a running controller");
         receiver
     }
@@ -99,17 +99,17 @@ impl Host {
             log_dirs: vec![Uuid::from_u128(0xaaaa_0000_0000_0000_0000)],
             ..Default::default()
         };
-        let answer = self.ask(move |turn| {
+        let pending = self.execute(move |cx| {
             let context = ottla_metadata::decide::RegistrationContext {
                 request_version: 4,
-                next_offset: turn.next_offset,
-                kraft_version: turn.quorum.status().kraft_version,
-                now_ms: turn.now_ms,
+                next_offset: cx.next_offset,
+                kraft_version: cx.quorum.status().kraft_version,
+                now_ms: cx.now_ms,
                 own_process: true,
             };
-            turn.controller.register_broker(&request, context)
+            cx.controller.register_broker(&request, context)
         });
-        let (response, offset) = answer.recv_timeout(TEST_TIMEOUT).expect("an answer").expect("decided");
+        let (response, offset) = pending.recv_timeout(TEST_TIMEOUT).expect("a response").expect("decided");
         assert_eq!(response.error_code, 0);
         (response.broker_epoch, offset)
     }
@@ -122,25 +122,25 @@ impl Host {
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-        self.ask(move |turn| {
+        self.execute(move |cx| {
             let mut context =
-                CreateContext { access: &|_, _| true, forwarded: true, random: &mut *turn.random };
-            turn.controller.view().create_topics(&request, &mut context)
+                CreateContext { access: &|_, _| true, forwarded: true, random: &mut *cx.random };
+            cx.controller.view().create_topics(&request, &mut context)
         })
     }
 
     fn allocate(&self, broker_epoch: i64) -> Receiver<Committed<i64>> {
         let request = AllocateProducerIdsRequest { broker_id: 1, broker_epoch };
-        self.ask(move |turn| {
-            turn.controller.view().allocate_producer_ids(&request).map(|response| response.producer_id_start)
+        self.execute(move |cx| {
+            cx.controller.view().allocate_producer_ids(&request).map(|response| response.producer_id_start)
         })
     }
 
     /// Returns the controller's image once all earlier records are committed.
     fn image(&self) -> Image {
         loop {
-            let answer = self.ask(|turn| ottla_metadata::Decision::read(turn.controller.image().clone()));
-            match answer.recv_timeout(TEST_TIMEOUT).expect("an answer") {
+            let pending = self.execute(|cx| ottla_metadata::Decision::read(cx.controller.image().clone()));
+            match pending.recv_timeout(TEST_TIMEOUT).expect("a response") {
                 Ok((image, _)) => return image,
                 // The controller may be between epochs, so retry.
                 Err(error) => assert_eq!(error, Unavailable::NotController),
@@ -158,7 +158,7 @@ impl Host {
         let rules = SnapshotRules { after_bytes: u64::MAX, after_ms: None };
         let mut loader = MetadataLoader::new(Arc::default(), rules, 0);
         for event in self.committed.try_iter() {
-            loader.handle(&event, 0).expect("what was decided can be replayed");
+            loader.handle(&event, 0).expect("the records can be replayed");
         }
         _ = loader.publish();
         loader.image().clone()
@@ -180,21 +180,21 @@ fn a_new_cluster_begins_with_its_bootstrap_records() {
 }
 
 #[test]
-fn answers_come_when_committed_and_say_where() {
+fn responses_follow_the_commit_and_carry_its_offset() {
     let directory = tempfile::tempdir().expect("a directory");
     let host = Host::start(directory.path(), Some(1));
     let (epoch, offset) = host.register();
     assert_eq!(epoch, offset, "a broker's epoch is the offset of its registration");
     let first: Vec<_> = (0..50).map(|_| host.allocate(epoch)).collect();
     let mut last = offset;
-    for (number, answer) in first.into_iter().enumerate() {
-        let (start, offset) = answer.recv_timeout(TEST_TIMEOUT).expect("an answer").expect("decided");
-        assert_eq!(start, number as i64 * 1_000, "each sees what those before it decided");
+    for (number, pending) in first.into_iter().enumerate() {
+        let (start, offset) = pending.recv_timeout(TEST_TIMEOUT).expect("a response").expect("decided");
+        assert_eq!(start, number as i64 * 1_000, "each request sees the effects of earlier ones");
         assert!(offset > last);
         last = offset;
     }
-    let refused = host.allocate(epoch + 1).recv_timeout(TEST_TIMEOUT).expect("an answer").expect("decided");
-    assert!(refused.1 >= last, "an answer without records is true after those before it");
+    let refused = host.allocate(epoch + 1).recv_timeout(TEST_TIMEOUT).expect("a response").expect("decided");
+    assert!(refused.1 >= last, "a response without records waits for earlier records");
     let image = host.image();
     assert_eq!(image.next_producer_id.0, 50_000);
     assert_eq!(host.stop().next_producer_id, image.next_producer_id);
@@ -206,16 +206,16 @@ fn rafts_own_records_between_decisions_shift_nothing() {
     let host = Host::start(directory.path(), None);
     let (epoch, _) = host.register();
     let before = host.allocate(epoch);
-    let raised = host.ask(|turn| {
-        let raised = turn.quorum.upgrade_kraft_version(turn.epoch, 1, false);
+    let raised = host.execute(|cx| {
+        let raised = cx.quorum.upgrade_kraft_version(cx.epoch, 1, false);
         ottla_metadata::Decision::read(raised)
     });
     let after: Vec<_> = (0..5).map(|_| host.allocate(epoch)).collect();
-    assert!(before.recv_timeout(TEST_TIMEOUT).expect("an answer").is_ok());
-    let raised = raised.recv_timeout(TEST_TIMEOUT).expect("an answer").expect("decided").0;
+    assert!(before.recv_timeout(TEST_TIMEOUT).expect("a response").is_ok());
+    let raised = raised.recv_timeout(TEST_TIMEOUT).expect("a response").expect("decided").0;
     assert_eq!(raised, Ok(Ok(true)));
-    for answer in after {
-        assert!(answer.recv_timeout(TEST_TIMEOUT).expect("an answer").is_ok());
+    for pending in after {
+        assert!(pending.recv_timeout(TEST_TIMEOUT).expect("a response").is_ok());
     }
     // The next offset is exact again, so the next registration's epoch is its own offset.
     let (epoch, offset) = host.register();
@@ -232,7 +232,7 @@ fn losing_leadership_loses_no_response_and_no_record() {
     let mut granted = 0;
     for _ in 0..5 {
         let epoch = host.quorum.status().epoch;
-        let answers: Vec<_> = (0..20)
+        let all_pending: Vec<_> = (0..20)
             .map(|n| {
                 if n == 10 {
                     host.quorum.resign(epoch);
@@ -240,8 +240,8 @@ fn losing_leadership_loses_no_response_and_no_record() {
                 host.allocate(broker_epoch)
             })
             .collect();
-        for answer in answers {
-            match answer.recv_timeout(TEST_TIMEOUT).expect("every request is answered") {
+        for pending in all_pending {
+            match pending.recv_timeout(TEST_TIMEOUT).expect("every request gets a response") {
                 Ok(_) => granted += 1,
                 Err(error) => assert_eq!(error, Unavailable::NotController),
             }
@@ -250,7 +250,7 @@ fn losing_leadership_loses_no_response_and_no_record() {
     }
     let mut again = Err(Unavailable::NotController);
     for _ in 0..12_000 {
-        again = host.allocate(broker_epoch).recv_timeout(TEST_TIMEOUT).expect("an answer");
+        again = host.allocate(broker_epoch).recv_timeout(TEST_TIMEOUT).expect("a response");
         if again.is_ok() {
             break;
         }
@@ -275,50 +275,49 @@ fn two_clients_that_create_one_topic_get_one_topic() {
         current_metadata_offset: offset,
         ..Default::default()
     };
-    let beat =
-        host.ask(move |turn| turn.controller.broker_heartbeat(&request, turn.next_offset, turn.now_ms));
-    assert!(!beat.recv_timeout(TEST_TIMEOUT).expect("an answer").expect("decided").0.is_fenced);
-    let answers = [host.create("t"), host.create("t")];
-    let codes = answers.map(|answer| {
-        let (response, _) = answer.recv_timeout(TEST_TIMEOUT).expect("an answer").expect("decided");
+    let beat = host.execute(move |cx| cx.controller.broker_heartbeat(&request, cx.next_offset, cx.now_ms));
+    assert!(!beat.recv_timeout(TEST_TIMEOUT).expect("a response").expect("decided").0.is_fenced);
+    let all_pending = [host.create("t"), host.create("t")];
+    let codes = all_pending.map(|pending| {
+        let (response, _) = pending.recv_timeout(TEST_TIMEOUT).expect("a response").expect("decided");
         response.topics[0].error_code
     });
-    assert_eq!(codes, [0, 36], "the second is told that the topic exists");
+    assert_eq!(codes, [0, 36], "the second gets TOPIC_ALREADY_EXISTS");
     let image = host.stop();
     assert_eq!((image.topics.len(), image.topics.partition_count()), (1, 3));
 }
 
 #[test]
-fn a_controller_that_stopped_answers_nobody_twice() {
+fn stopped_controller_responds_at_most_once() {
     let directory = tempfile::tempdir().expect("a directory");
     let host = Host::start(directory.path(), None);
     let (epoch, _) = host.register();
-    let answers: Vec<_> = (0..30).map(|_| host.allocate(epoch)).collect();
+    let all_pending: Vec<_> = (0..30).map(|_| host.allocate(epoch)).collect();
     host.stop();
-    for answer in answers {
+    for pending in all_pending {
         // Committed, failed or dropped with the controller, but never left hanging.
-        let first = answer.recv_timeout(TEST_TIMEOUT);
+        let first = pending.recv_timeout(TEST_TIMEOUT);
         assert!(!matches!(first, Err(RecvTimeoutError::Timeout)));
-        assert!(answer.try_recv().is_err(), "at most one answer");
+        assert!(pending.try_recv().is_err(), "at most one response");
     }
 }
 
 #[test]
 fn unavailable_errors_have_a_code_and_a_message() {
     use ottla_protocol::ErrorCode;
-    let told = |error: Unavailable| (error.code(), error.to_string());
-    let nobody = "No controller appears to be active.".to_owned();
-    assert_eq!(told(Unavailable::NotController), (ErrorCode::NotController, nobody));
+    let describe = |error: Unavailable| (error.code(), error.to_string());
+    let not_active = "No controller appears to be active.".to_owned();
+    assert_eq!(describe(Unavailable::NotController), (ErrorCode::NotController, not_active));
     assert_eq!(
-        told(Unavailable::TimedOut),
+        describe(Unavailable::TimedOut),
         (ErrorCode::RequestTimedOut, "The request timed out.".to_owned())
     );
     let gone = "no controller: 1@h:9093 unreachable since 2026-11-21 14:39:07 UTC (connection refused)";
-    let said = told(Unavailable::NoController(gone.into()));
+    let description = describe(Unavailable::NoController(gone.into()));
     assert_eq!(
-        said,
+        description,
         (ErrorCode::RequestTimedOut, gone.to_owned()),
-        "Kafka's clients show it, and do not ask again"
+        "Kafka's clients show it, and do not retry"
     );
     assert_eq!(Unavailable::Stopped.code(), ErrorCode::NotController);
     assert_eq!(Unavailable::TooLarge.code(), ErrorCode::UnknownServerError);

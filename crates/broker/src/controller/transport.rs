@@ -191,7 +191,7 @@ async fn exchange(to: &Connection, request: Request) -> Result<Option<Response>,
             Some(wire::updated(call(to, version, &wire::update_voter(&update)).await?))
         }
         Request::ApiVersions => Some(wire::versions(&to.versions().answer)),
-        Request::DescribeQuorum => unreachable!("RAFT-WIRE-1 raft describes the quorum, and never asks"),
+        Request::DescribeQuorum => unreachable!("RAFT-WIRE-1 raft serves DescribeQuorum, but never sends it"),
     })
 }
 

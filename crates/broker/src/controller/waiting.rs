@@ -117,14 +117,14 @@ fn is_led(role: &str) -> bool {
 fn of_another_cluster(replicas: &ReplicaManager, status: &Status) -> Option<StartError> {
     let quorum = &replicas.static_config().quorum;
     // Bootstrap servers have negative placeholder ids. Once the voters are known, count only those.
-    let (known, strangers, majority) = match status.voters.len() {
+    let (known, foreign, majority) = match status.voters.len() {
         0 => (quorum.bootstrap_servers.len(), status.strangers.len(), quorum.bootstrap_servers.len()),
         voters => {
-            let strangers = status.strangers.iter().filter(|id| status.voters.get(**id).is_some());
-            (voters, strangers.count(), status.voters.majority())
+            let foreign = status.strangers.iter().filter(|id| status.voters.get(**id).is_some());
+            (voters, foreign.count(), status.voters.majority())
         }
     };
-    if !is_hopeless(known, strangers, majority) || status.leader.is_some() {
+    if !is_majority_impossible(known, foreign, majority) || status.leader.is_some() {
         return None;
     }
     let key = if quorum.voters.is_empty() {
@@ -138,18 +138,18 @@ fn of_another_cluster(replicas: &ReplicaManager, status: &Status) -> Option<Star
         .filter_map(|id| quorum.voters.iter().find(|voter| voter.id == *id))
         .map(|voter| format!("controller {}@{}", voter.id, voter.address))
         .collect();
-    let who = if names.is_empty() { format!("a controller of {key}") } else { names.join(", ") };
-    Some(StartError::another_cluster(replicas.life().cluster_id(), &who, key))
+    let peer = if names.is_empty() { format!("a controller of {key}") } else { names.join(", ") };
+    Some(StartError::another_cluster(replicas.lifecycle().cluster_id(), &peer, key))
 }
 
-/// Returns whether the controllers that are not `strangers` (of another cluster) are too few for a majority.
-fn is_hopeless(known: usize, strangers: usize, majority: usize) -> bool {
-    strangers > 0 && known.saturating_sub(strangers) < majority
+/// Returns whether the controllers that are not `foreign` (of another cluster) are too few for a majority.
+fn is_majority_impossible(known: usize, foreign: usize, majority: usize) -> bool {
+    foreign > 0 && known.saturating_sub(foreign) < majority
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{is_hopeless, is_led};
+    use super::{is_led, is_majority_impossible};
 
     #[test]
     fn a_voter_that_looks_for_a_leader_has_none() {
@@ -160,9 +160,9 @@ mod tests {
 
     #[test]
     fn one_foreign_controller_of_three_does_not_fail_startup() {
-        assert!(!is_hopeless(3, 0, 2));
-        assert!(!is_hopeless(3, 1, 2), "the other two are a quorum");
-        assert!(is_hopeless(3, 2, 2), "this one is the stranger");
-        assert!(is_hopeless(1, 1, 1), "a broker at the wrong controller");
+        assert!(!is_majority_impossible(3, 0, 2));
+        assert!(!is_majority_impossible(3, 1, 2), "the other two are a quorum");
+        assert!(is_majority_impossible(3, 2, 2), "this node belongs to another cluster");
+        assert!(is_majority_impossible(1, 1, 1), "a broker at the wrong controller");
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use ottla_coordinator::{CoordinatorShard, Journal, Moment, Said, ShardDriver, Token};
+use ottla_coordinator::{CoordinatorShard, Journal, Moment, ShardDriver, ShardOutput, Token};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tracing::info;
@@ -28,7 +28,7 @@ pub(super) struct CoordinatorContext<S: CoordinatorShard> {
 }
 
 pub(super) struct Inner<S: CoordinatorShard> {
-    pub(super) keeper: ShardDriver<S>,
+    pub(super) driver: ShardDriver<S>,
     pub(super) waiting: HashMap<Token, oneshot::Sender<S::Response>>,
     pub(super) last_token: Token,
     /// Whether a task is watching the high watermark for this shard.
@@ -41,36 +41,36 @@ impl<S: CoordinatorShard> CoordinatorContext<S> {
     pub(super) fn new(
         index: i32,
         partition: Option<Arc<dyn CoordinatorLog>>,
-        keeper: ShardDriver<S>,
+        driver: ShardDriver<S>,
         outputs: ShardOutputs<S>,
     ) -> Arc<CoordinatorContext<S>> {
         let inner =
-            Inner { keeper, waiting: HashMap::new(), last_token: 0, is_watched: false, resigned: false };
+            Inner { driver, waiting: HashMap::new(), last_token: 0, is_watched: false, resigned: false };
         Arc::new(CoordinatorContext { index, partition, outputs, inner: Mutex::new(inner) })
     }
 
     /// Executes the shard's pending effects in order: appends, responses, log lines and background tasks.
-    pub(super) fn settle(self: &Arc<Self>, inner: &mut Inner<S>, now: Moment) {
-        let Inner { keeper, waiting, .. } = inner;
-        let (lines, behind, errands) = &self.outputs;
+    pub(super) fn process_effects(self: &Arc<Self>, inner: &mut Inner<S>, now: Moment) {
+        let Inner { driver, waiting, .. } = inner;
+        let (lines, behind, background_tasks) = &self.outputs;
         let mut writer = self.partition.clone().map(PartitionWriter);
         let journal = writer.as_mut().map(|writer| writer as &mut dyn Journal);
-        keeper.process_effects(journal, now, &mut |said| match said {
-            Said::Reply { token, response } => {
+        driver.process_effects(journal, now, &mut |output| match output {
+            ShardOutput::Reply { token, response } => {
                 if let Some(waiting) = waiting.remove(&token) {
                     // The client may have disconnected.
                     let _ = waiting.send(response);
                 }
             }
-            Said::Notice(notice) => {
+            ShardOutput::Notice(notice) => {
                 if let Some(leave) = lines.spend(now.running_ms) {
                     info!("[{}] {}{leave}", S::NAME, sanitize(&notice.to_string()));
                 }
             }
             // The receiver is gone only during shutdown, just before the shard is unloaded.
-            Said::Errand(errand) => drop(errands.send((self.index, errand))),
+            ShardOutput::Errand(task) => drop(background_tasks.send((self.index, task))),
         });
-        if inner.keeper.awaits_high_watermark() && !inner.is_watched {
+        if inner.driver.awaits_high_watermark() && !inner.is_watched {
             inner.is_watched = true;
             let _ = behind.send(self.clone());
         }
@@ -80,8 +80,8 @@ impl<S: CoordinatorShard> CoordinatorContext<S> {
     pub(super) fn unload(self: &Arc<Self>, now: Moment) {
         let mut inner = self.inner.lock();
         inner.resigned = true;
-        inner.keeper.unload(now);
-        self.settle(&mut inner, now);
+        inner.driver.unload(now);
+        self.process_effects(&mut inner, now);
         drop(inner);
         if let Some(partition) = &self.partition {
             // Wake the task that watches the high watermark, so that it exits.

@@ -11,7 +11,7 @@ use ottla_groups::consumer::{Assignor, ConsumerConfig, MigrationPolicy};
 use ottla_groups::modern::OFFLOAD_FROM;
 use ottla_groups::share::ShareConfig;
 use ottla_groups::streams::StreamsConfig;
-use ottla_groups::{Client, Config, Errand, GroupResponse, Request, Response, Settings, Shard};
+use ottla_groups::{BackgroundTask, Client, Config, GroupResponse, Request, Response, Settings, Shard};
 use ottla_metadata::delta::Changes;
 use ottla_metadata::image::config::{BROKER, GROUP};
 use ottla_metadata::{Delta, Image};
@@ -51,24 +51,24 @@ impl GroupCoordinator {
     }
 
     /// Submits a request to the shard of `partition`. The response may be ready immediately.
-    pub(crate) fn ask(&self, partition: i32, client: Client<'_>, request: Request) -> GroupFuture {
-        self.put(partition, |shard, now, token| {
+    pub(crate) fn submit_request(&self, partition: i32, client: Client<'_>, request: Request) -> GroupFuture {
+        self.schedule_operation(partition, |shard, now, token| {
             shard.at(now).handle(now.running_ms, client, token, request);
         })
     }
 
     /// Deletes the committed offsets of deleted topics.
     pub(crate) fn topics_deleted(&self, topics: &[(&str, Uuid)]) {
-        self.tell_all(|shard, now| shard.at(now).topics_deleted(now.running_ms, topics));
+        self.send_event_to_all(|shard, now| shard.at(now).topics_deleted(now.running_ms, topics));
     }
 
     /// Passes a metadata change to the shards if it affects groups.
     pub(crate) fn publish(&self, delta: &Delta, image: &Arc<Image>, config: &Arc<NodeConfig>) {
         let changes = delta.changes();
-        let is_told = |kind: i8| [BROKER, GROUP].contains(&kind);
+        let is_relevant = |kind: i8| [BROKER, GROUP].contains(&kind);
         let concerns_groups = !changes.topics.is_empty()
             || !changes.brokers.is_empty()
-            || changes.configs.iter().any(|resource| is_told(resource.kind));
+            || changes.configs.iter().any(|resource| is_relevant(resource.kind));
         if concerns_groups {
             let newest = changes.created_topics().next().map(|_| image.provenance.offset);
             self.configure(image, config, newest, &changed_topics(changes, image));
@@ -97,32 +97,36 @@ impl GroupCoordinator {
             image: Arc::new(GroupMetadata::new(image.clone(), config.clone(), newest)),
         };
         self.set_config(settings.clone());
-        self.tell_all(|shard, _| shard.configure(settings.clone(), changed));
+        self.send_event_to_all(|shard, _| shard.configure(settings.clone(), changed));
     }
 
     /// Runs the shards' background tasks (regex resolution and assignment) until the node stops.
-    pub(crate) async fn run_errands(self: Arc<Self>, replicas: Arc<ReplicaManager>) {
-        let Some(mut errands) = self.errands() else { return };
-        while let Some((partition, errand)) = errands.recv().await {
-            match errand {
-                Errand::Resolve(resolve) => {
+    pub(crate) async fn run_background_tasks(self: Arc<Self>, replicas: Arc<ReplicaManager>) {
+        let Some(mut background_tasks) = self.background_tasks() else { return };
+        while let Some((partition, task)) = background_tasks.recv().await {
+            match task {
+                BackgroundTask::Resolve(resolve) => {
                     let groups = self.clone();
                     replicas.disk().run(move || {
                         let found = resolve.run(wall_ms());
-                        groups.tell(partition, |shard, now| {
+                        groups.send_event(partition, |shard, now| {
                             shard.at(now).resolved(now.running_ms, &resolve.group, found);
                         });
                     });
                 }
                 // One at a time, and not on the disk pool, where slow I/O would delay the rebalance.
-                Errand::Assign(assign) => match tokio::task::spawn_blocking(move || assign.run()).await {
-                    Ok(assigned) => {
-                        self.tell(partition, |shard, now| shard.at(now).assigned(now.running_ms, assigned));
+                BackgroundTask::Assign(assign) => {
+                    match tokio::task::spawn_blocking(move || assign.run()).await {
+                        Ok(assigned) => {
+                            self.send_event(partition, |shard, now| {
+                                shard.at(now).assigned(now.running_ms, assigned)
+                            });
+                        }
+                        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                        // The node is stopping.
+                        Err(_) => return,
                     }
-                    Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-                    // The node is stopping.
-                    Err(_) => return,
-                },
+                }
             }
         }
     }

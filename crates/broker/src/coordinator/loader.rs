@@ -31,10 +31,10 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                 if inner.resigned {
                     return;
                 }
-                inner.keeper.loaded();
-                context.settle(&mut inner, now);
-                let holds = inner.keeper.shard().holds();
-                let (deadline, keyless) = (inner.keeper.next_deadline(), inner.keeper.keyless_records());
+                inner.driver.loaded();
+                context.process_effects(&mut inner, now);
+                let holds = inner.driver.shard().holds();
+                let (deadline, keyless) = (inner.driver.next_deadline(), inner.driver.keyless_records());
                 drop(inner);
                 if keyless > 0 {
                     warn!("[{}] skipped {keyless} records without a key in {}-{index}", S::NAME, S::TOPIC);
@@ -81,7 +81,7 @@ fn replay<S: CoordinatorShard>(
         if inner.resigned {
             return Ok(records);
         }
-        let read = inner.keeper.read(&mut decompressor, &bytes, offset);
+        let read = inner.driver.read(&mut decompressor, &bytes, offset);
         let (count, next) = read.map_err(|error| error.to_string())?;
         records += count;
         offset = next;

@@ -69,7 +69,7 @@ impl MemberConnection {
     pub(crate) fn on_client_closed(&self) {
         let Some(SeenMembers { groups, members }) = self.seen.take() else { return };
         for Member { partition, group, id, seen_ms, interval_ms } in members {
-            groups.tell(partition, |shard, now| {
+            groups.send_event(partition, |shard, now| {
                 shard.at(now).member_disconnected(now.running_ms, &group, &id, seen_ms, interval_ms);
             });
         }

@@ -35,7 +35,7 @@ pub(crate) struct CoordinatorRuntime<S: CoordinatorShard> {
     /// Sends shards with uncommitted appends to the task that watches their high watermarks.
     behind: mpsc::UnboundedSender<Arc<CoordinatorContext<S>>>,
     pub(super) to_follow: Mutex<Option<mpsc::UnboundedReceiver<Arc<CoordinatorContext<S>>>>>,
-    errands: mpsc::UnboundedSender<(i32, S::Errand)>,
+    background_tasks: mpsc::UnboundedSender<(i32, S::Errand)>,
     to_run: Mutex<Option<BackgroundTasks<S>>>,
     /// The last logged reason why clients cannot be served.
     last_logged: Mutex<String>,
@@ -55,8 +55,8 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         unloaded.unload(clock.now());
         let lines = Arc::new(LineBudget::new(LINES.0, LINES.1));
         let (behind, to_follow) = mpsc::unbounded_channel();
-        let (errands, to_run) = mpsc::unbounded_channel();
-        let outputs = (lines.clone(), behind.clone(), errands.clone());
+        let (background_tasks, to_run) = mpsc::unbounded_channel();
+        let outputs = (lines.clone(), behind.clone(), background_tasks.clone());
         CoordinatorRuntime {
             config: RwLock::new(config),
             clock,
@@ -67,7 +67,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             earlier: Notify::new(),
             behind,
             to_follow: Mutex::new(Some(to_follow)),
-            errands,
+            background_tasks,
             to_run: Mutex::new(Some(to_run)),
             last_logged: Mutex::default(),
         }
@@ -93,13 +93,13 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             let context = context.clone();
             drop(shards);
             let mut inner = context.inner.lock();
-            inner.keeper.set_leader_epoch(leader_epoch);
-            context.settle(&mut inner, self.clock.now());
+            inner.driver.set_leader_epoch(leader_epoch);
+            context.process_effects(&mut inner, self.clock.now());
             return None;
         }
-        let keeper = ShardDriver::new(self.config.read().clone(), leader_epoch);
-        let outputs = (self.lines.clone(), self.behind.clone(), self.errands.clone());
-        let context = CoordinatorContext::new(index, Some(partition.clone()), keeper, outputs);
+        let driver = ShardDriver::new(self.config.read().clone(), leader_epoch);
+        let outputs = (self.lines.clone(), self.behind.clone(), self.background_tasks.clone());
+        let context = CoordinatorContext::new(index, Some(partition.clone()), driver, outputs);
         let before = shards.insert(index, context.clone());
         drop(shards);
         if let Some(before) = before {
@@ -121,7 +121,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     }
 
     /// Submits a request to the shard of `partition`. The response may be ready immediately.
-    pub(crate) fn put(
+    pub(crate) fn schedule_operation(
         &self,
         partition: i32,
         request: impl FnOnce(&mut S, Moment, Token),
@@ -131,7 +131,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             inner.last_token += 1;
             let token = inner.last_token;
             inner.waiting.insert(token, sender);
-            request(inner.keeper.shard_mut(), now, token);
+            request(inner.driver.shard_mut(), now, token);
         });
         match receiver.try_recv() {
             Ok(response) => ResponseFuture::Ready(response),
@@ -140,8 +140,8 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     }
 
     /// Sends the shard of `partition` an event that has no response.
-    pub(crate) fn tell(&self, partition: i32, event: impl FnOnce(&mut S, Moment)) {
-        self.with(partition, |inner, now| event(inner.keeper.shard_mut(), now));
+    pub(crate) fn send_event(&self, partition: i32, event: impl FnOnce(&mut S, Moment)) {
+        self.with(partition, |inner, now| event(inner.driver.shard_mut(), now));
     }
 
     fn with(&self, partition: i32, act: impl FnOnce(&mut Inner<S>, Moment)) {
@@ -149,8 +149,8 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         let now = self.clock.now();
         let mut inner = context.inner.lock();
         act(&mut inner, now);
-        context.settle(&mut inner, now);
-        let deadline = inner.keeper.next_deadline();
+        context.process_effects(&mut inner, now);
+        let deadline = inner.driver.next_deadline();
         drop(inner);
         self.schedule(deadline);
     }
@@ -161,14 +161,14 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     }
 
     /// Reads from the shard of `partition` under its lock.
-    pub(crate) fn look<T>(&self, partition: i32, see: impl FnOnce(&S) -> T) -> T {
-        see(self.context(partition).inner.lock().keeper.shard())
+    pub(crate) fn read_shard<T>(&self, partition: i32, read: impl FnOnce(&S) -> T) -> T {
+        read(self.context(partition).inner.lock().driver.shard())
     }
 
     /// Sends an event to every shard.
-    pub(crate) fn tell_all(&self, event: impl Fn(&mut S, Moment)) {
+    pub(crate) fn send_event_to_all(&self, event: impl Fn(&mut S, Moment)) {
         for index in self.led() {
-            self.tell(index, &event);
+            self.send_event(index, &event);
         }
     }
 
@@ -204,7 +204,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     }
 
     /// Takes the receiver of the shards' background tasks. Returns `None` after the first call.
-    pub(crate) fn errands(&self) -> Option<BackgroundTasks<S>> {
+    pub(crate) fn background_tasks(&self) -> Option<BackgroundTasks<S>> {
         self.to_run.lock().take()
     }
 

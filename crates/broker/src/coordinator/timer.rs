@@ -35,11 +35,11 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             for context in shards {
                 let now = self.clock.now();
                 let mut inner = context.inner.lock();
-                if inner.keeper.next_deadline().is_some_and(|deadline| deadline <= now.running_ms) {
-                    inner.keeper.tick(now);
-                    context.settle(&mut inner, now);
+                if inner.driver.next_deadline().is_some_and(|deadline| deadline <= now.running_ms) {
+                    inner.driver.tick(now);
+                    context.process_effects(&mut inner, now);
                 }
-                let deadline = inner.keeper.next_deadline();
+                let deadline = inner.driver.next_deadline();
                 drop(inner);
                 self.schedule(deadline);
             }
@@ -55,9 +55,9 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             partition.waiters().park(&parked);
             let (goes_on, deadline) = {
                 let mut inner = context.inner.lock();
-                context.settle(&mut inner, self.clock.now());
-                inner.is_watched = inner.keeper.awaits_high_watermark();
-                (inner.is_watched, inner.keeper.next_deadline())
+                context.process_effects(&mut inner, self.clock.now());
+                inner.is_watched = inner.driver.awaits_high_watermark();
+                (inner.is_watched, inner.driver.next_deadline())
             };
             self.schedule(deadline);
             if !goes_on {

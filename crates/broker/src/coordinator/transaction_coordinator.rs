@@ -20,15 +20,15 @@ impl TransactionCoordinator {
     }
 
     /// Submits a request to the shard of `partition`. The response may be ready immediately.
-    pub(crate) fn ask(&self, partition: i32, request: Request) -> TransactionFuture {
-        self.put(partition, |shard, now, token| shard.handle(now, token, request))
+    pub(crate) fn submit_request(&self, partition: i32, request: Request) -> TransactionFuture {
+        self.schedule_operation(partition, |shard, now, token| shard.handle(now, token, request))
     }
 
     /// Applies a newly finalized `transaction.version` to all shards.
     pub(crate) fn set_transaction_version(&self, config: &NodeConfig, transaction_version: i16) {
         let config = settings(config, transaction_version);
         self.set_config(config.clone());
-        self.tell_all(|shard, _| shard.configure(config.clone()));
+        self.send_event_to_all(|shard, _| shard.configure(config.clone()));
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_protocol::ErrorCode;
-use ottla_transactions::{LedBy, Markers, TopicPartition, marker_outcomes};
+use ottla_transactions::{Markers, PartitionLeader, TopicPartition, marker_outcomes};
 
 use super::{GroupCoordinator, InterBrokerChannel, TransactionCoordinator, txn_markers};
 use crate::partition::ReplicaManager;
@@ -20,8 +20,8 @@ pub(crate) struct TransactionMarkerWriter {
 impl TransactionMarkerWriter {
     /// Sends the markers that the shards emit, until the node stops.
     pub(crate) async fn run(self) {
-        let Some(mut errands) = self.transactions.errands() else { return };
-        while let Some((index, markers)) = errands.recv().await {
+        let Some(mut background_tasks) = self.transactions.background_tasks() else { return };
+        while let Some((index, markers)) = background_tasks.recv().await {
             self.send(index, markers);
         }
     }
@@ -31,9 +31,11 @@ impl TransactionMarkerWriter {
         let image = self.replicas.image();
         let listener = &self.replicas.config().listeners.inter_broker_name;
         let routes = markers.routes(|at| match image.partition(&at.topic, at.partition) {
-            None => LedBy::Deleted,
-            Some(partition) if image.is_alive(partition.leader, listener) => LedBy::Broker(partition.leader),
-            Some(_) => LedBy::Nobody,
+            None => PartitionLeader::Deleted,
+            Some(partition) if image.is_alive(partition.leader, listener) => {
+                PartitionLeader::Broker(partition.leader)
+            }
+            Some(_) => PartitionLeader::Nobody,
         });
         let markers = Arc::new(markers);
         for (leader, partitions) in routes.to_write {
@@ -54,7 +56,7 @@ impl TransactionMarkerWriter {
     fn report(&self, index: i32, markers: &Markers, outcomes: Vec<(TopicPartition, ErrorCode)>) {
         if !outcomes.is_empty() {
             let id = &markers.transactional_id;
-            self.transactions.tell(index, |shard, now| shard.marked(now, id, markers.id, outcomes));
+            self.transactions.send_event(index, |shard, now| shard.marked(now, id, markers.id, outcomes));
         }
     }
 }

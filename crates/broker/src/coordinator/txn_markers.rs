@@ -34,8 +34,8 @@ impl Written {
         match self {
             Written::Refused(error) => error,
             Written::Appended(None) => ErrorCode::None,
-            Written::Appended(Some(wait)) => wait.done(deadline).await.err().unwrap_or(ErrorCode::None),
-            Written::Offsets(answer) => match answer.classic().await {
+            Written::Appended(Some(delayed)) => delayed.wait(deadline).await.err().unwrap_or(ErrorCode::None),
+            Written::Offsets(reply) => match reply.classic().await {
                 Some(Response::EndTransaction(error)) => marker_error(error),
                 _ => ErrorCode::NotLeaderOrFollower,
             },
@@ -109,7 +109,7 @@ fn append(
             transaction_version: marker.transaction_version.into(),
         };
         let request = Request::EndTransaction { producer, marker };
-        return Written::Offsets(groups.ask(index, client, request));
+        return Written::Offsets(groups.submit_request(index, client, request));
     }
     let (commit, coordinator_epoch) = (marker.transaction_result, marker.coordinator_epoch);
     let now_ms = wall_ms();
@@ -117,7 +117,7 @@ fn append(
     let batch = end_transaction_batch(0, -1, now_ms, producer, commit, coordinator_epoch);
     let check = TransactionCheck { guard: None, version: marker.transaction_version.into() };
     match partition.append_own(&batch, None, now_ms, check) {
-        Ok(appended) => Written::Appended(DelayedProduce::of((partition, appended), -1, (0, 0))),
+        Ok(appended) => Written::Appended(DelayedProduce::new((partition, appended), -1, (0, 0))),
         Err(error) => Written::Refused(error),
     }
 }

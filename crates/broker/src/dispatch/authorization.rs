@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ottla_metadata::Image;
 use ottla_protocol::messages::{BrokerRegistrationResponse, EnvelopeResponse};
 use ottla_protocol::{ApiKey, ErrorCode};
-use ottla_security::guard::{self, RequestContext, ResponseFilter, Topics, Verdict};
+use ottla_security::guard::{self, AuthorizationResult, RequestContext, ResponseFilter, Topics};
 use uuid::Uuid;
 
 use crate::reply::{CloseReason, InsertData, Outcome, Reply, ReplyTo};
@@ -16,7 +16,7 @@ use crate::request::Call;
 /// The topic metadata that the authorization checks need.
 struct TopicLookup {
     image: Arc<Image>,
-    are_made_on_demand: bool,
+    auto_create: bool,
 }
 
 impl Topics for TopicLookup {
@@ -29,7 +29,7 @@ impl Topics for TopicLookup {
     }
 
     fn are_made_on_demand(&self) -> bool {
-        self.are_made_on_demand
+        self.auto_create
     }
 }
 
@@ -66,37 +66,37 @@ pub(crate) fn run(
     if is_delegation_token_api(call.api()) && !call.context.may_use_delegation_tokens() {
         return handler(call);
     }
-    let are_made_on_demand = services.config.current().topics.auto_create;
-    let topics: Arc<dyn Topics> = Arc::new(TopicLookup { image, are_made_on_demand });
-    let asked = RequestContext {
+    let auto_create = services.config.current().topics.auto_create;
+    let topics: Arc<dyn Topics> = Arc::new(TopicLookup { image, auto_create });
+    let request = RequestContext {
         api: call.api(),
         version: call.version(),
         body: call.body,
         listener: call.context.listener,
         topics: &topics,
     };
-    let verdict = guard::check(asked, &access);
+    let result = guard::check(request, &access);
     // A super user's request was checked only for the audit log.
     if is_super {
         return handler(call);
     }
-    let verdict = verdict.map_err(|error| CloseReason::AuthorizationCheck { api: call.api(), error })?;
+    let result = result.map_err(|error| CloseReason::AuthorizationCheck { api: call.api(), error })?;
     let to = call.reply_to();
-    match verdict {
-        Verdict::Allowed => {
+    match result {
+        AuthorizationResult::Allowed => {
             if is_produce {
-                permits.borrow_mut().remember(asked, &access);
+                permits.borrow_mut().remember(request, &access);
             }
             handler(call)
         }
-        Verdict::Changed(body) => handler(&call.with_frame(&call.with_body(&body))?),
-        Verdict::Partly(None, complete) => Ok(with_denials(handler(call)?, complete, to)),
-        Verdict::Partly(Some(body), complete) => {
+        AuthorizationResult::Changed(body) => handler(&call.with_frame(&call.with_body(&body))?),
+        AuthorizationResult::Partly(None, filter) => Ok(with_denials(handler(call)?, filter, to)),
+        AuthorizationResult::Partly(Some(body), filter) => {
             let outcome = handler(&call.with_frame(&call.with_body(&body))?)?;
-            Ok(with_denials(outcome, complete, to))
+            Ok(with_denials(outcome, filter, to))
         }
-        Verdict::Denied(body) => to.with_body(&body).map(Outcome::Reply),
-        Verdict::Closed => {
+        AuthorizationResult::Denied(body) => to.with_body(&body).map(Outcome::Reply),
+        AuthorizationResult::Closed => {
             Err(CloseReason::Other("authorization failed, and the response has no field to report it"))
         }
     }
@@ -124,34 +124,34 @@ fn is_delegation_token_api(api: ApiKey) -> bool {
     )
 }
 
-fn with_denials(outcome: Outcome, complete: ResponseFilter, to: ReplyTo) -> Outcome {
+fn with_denials(outcome: Outcome, filter: ResponseFilter, to: ReplyTo) -> Outcome {
     match outcome {
-        Outcome::Reply(reply) => Outcome::Delayed(Box::pin(async move { add_denials(reply, complete, to) })),
+        Outcome::Reply(reply) => Outcome::Delayed(Box::pin(async move { add_denials(reply, filter, to) })),
         Outcome::Delayed(pending) => {
-            Outcome::Delayed(Box::pin(async move { add_denials(pending.await?, complete, to) }))
+            Outcome::Delayed(Box::pin(async move { add_denials(pending.await?, filter, to) }))
         }
         Outcome::Exclusive(pending) => {
-            Outcome::Exclusive(Box::pin(async move { add_denials(pending.await?, complete, to) }))
+            Outcome::Exclusive(Box::pin(async move { add_denials(pending.await?, filter, to) }))
         }
         Outcome::NoResponse => Outcome::NoResponse,
     }
 }
 
 /// Adds the errors for the denied resources, which the handler never saw, to its response.
-fn add_denials(reply: Reply, complete: ResponseFilter, to: ReplyTo) -> Result<Reply, CloseReason> {
+fn add_denials(reply: Reply, filter: ResponseFilter, to: ReplyTo) -> Result<Reply, CloseReason> {
     let last = reply.last;
-    let mut whole = Vec::new();
-    let mut taken = 0;
+    let mut bytes = Vec::new();
+    let mut copied = 0;
     for insert in reply.inserts {
-        whole.extend_from_slice(&reply.bytes[taken..insert.at]);
-        taken = insert.at;
+        bytes.extend_from_slice(&reply.bytes[copied..insert.at]);
+        copied = insert.at;
         match insert.data {
-            InsertData::Bytes(data) => whole.extend_from_slice(&data),
-            InsertData::File(slice) => whole.extend(slice.to_vec()?),
+            InsertData::Bytes(data) => bytes.extend_from_slice(&data),
+            InsertData::File(slice) => bytes.extend(slice.to_vec()?),
         }
     }
-    whole.extend_from_slice(&reply.bytes[taken..]);
-    let body = Bytes::from(whole).slice(to.head_bytes()..);
-    let body = complete(body).map_err(|error| CloseReason::AuthorizationCheck { api: to.api, error })?;
+    bytes.extend_from_slice(&reply.bytes[copied..]);
+    let body = Bytes::from(bytes).slice(to.head_bytes()..);
+    let body = filter(body).map_err(|error| CloseReason::AuthorizationCheck { api: to.api, error })?;
     Ok(Reply { last, ..to.with_body(&body)? })
 }

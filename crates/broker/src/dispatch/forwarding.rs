@@ -32,7 +32,7 @@ pub(crate) fn serve(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         return Ok(outcome);
     }
     let handler = dispatch::handler_of(call)?;
-    let is_starting = call.context.listener == Listener::Broker && !call.services().life.is_serving();
+    let is_starting = call.context.listener == Listener::Broker && !call.services().lifecycle.is_serving();
     if is_starting && call.api() != ApiKey::ApiVersions {
         startup::check(call)?;
         let owned = call.to_owned_call();
@@ -47,13 +47,13 @@ pub(crate) fn serve(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 }
 
 fn route(call: &Call<'_>, handler: Handler) -> Result<Outcome, CloseReason> {
-    call.services().requests.note(call.api());
+    call.services().requests.record(call.api());
     match call.context.listener {
         Listener::Broker if is_forwarded_unchanged(call.api()) => {
-            Ok(by_active_controller(call.to_owned_call(), handler))
+            Ok(route_to_active_controller(call.to_owned_call(), handler))
         }
         Listener::Controller if is_forwardable(call.api()) => {
-            Ok(by_own_controller(call.to_owned_call(), handler))
+            Ok(handle_on_local_controller(call.to_owned_call(), handler))
         }
         _ => handler.run(call),
     }
@@ -75,9 +75,9 @@ fn is_forwarded_unchanged(api: ApiKey) -> bool {
 
 /// Handles the request on this node's controller if it is active, and forwards it to the active controller
 /// otherwise.
-fn by_active_controller(mut owned: OwnedCall, handler: Handler) -> Outcome {
+fn route_to_active_controller(mut owned: OwnedCall, handler: Handler) -> Outcome {
     Outcome::Delayed(Box::pin(async move {
-        let settled = {
+        let result = {
             let call = owned.call();
             let (channel, client) = (call.services().controller().channel(), call.context.client());
             let local = async |_| match run_to_response(&call, handler).await {
@@ -92,7 +92,7 @@ fn by_active_controller(mut owned: OwnedCall, handler: Handler) -> Outcome {
             };
             channel.with_active_controller(FORWARD_TIMEOUT, local, remote).await
         };
-        match settled {
+        match result {
             Ok(response) => response,
             Err(reason) => respond_unavailable(&mut owned, handler, reason).await,
         }
@@ -101,7 +101,7 @@ fn by_active_controller(mut owned: OwnedCall, handler: Handler) -> Outcome {
 
 /// Handles the request on this node's controller, active or not. A client that connects to controllers
 /// directly finds the active one itself.
-fn by_own_controller(mut owned: OwnedCall, handler: Handler) -> Outcome {
+fn handle_on_local_controller(mut owned: OwnedCall, handler: Handler) -> Outcome {
     Outcome::Delayed(Box::pin(async move {
         match run_to_response(&owned.call(), handler).await {
             Err(CloseReason::ControllerUnavailable(reason)) => {

@@ -17,11 +17,11 @@ use crate::reply::{CloseReason, Outcome};
 pub(crate) use crate::request::Call;
 
 /// A function that handles one API.
-type Function = fn(&Call<'_>) -> Result<Outcome, CloseReason>;
+type HandlerFn = fn(&Call<'_>) -> Result<Outcome, CloseReason>;
 
 /// A request handler that can only be called through [`Handler::run`], so authorization cannot be skipped.
 #[derive(Clone, Copy)]
-pub(crate) struct Handler(Function);
+pub(crate) struct Handler(HandlerFn);
 
 impl Handler {
     /// Authorizes the request and runs its handler. Every request passes through here, on every listener and
@@ -39,8 +39,8 @@ pub(crate) fn handler_of(call: &Call<'_>) -> Result<Handler, CloseReason> {
     let (api, version, listener) = (call.api(), call.version(), call.context.listener);
     let info = api.info();
     // A forwarded request may use an API that the controller listener does not serve directly.
-    let is_on = call.context.forwarded || info.on(listener);
-    let Some(function) = function(api, listener).filter(|_| is_on) else {
+    let is_allowed = call.context.forwarded || info.on(listener);
+    let Some(function) = function(api, listener).filter(|_| is_allowed) else {
         return Err(CloseReason::NotServed { api });
     };
     // ApiVersions answers an unsupported version itself, with the versions that it supports.
@@ -50,7 +50,7 @@ pub(crate) fn handler_of(call: &Call<'_>) -> Result<Handler, CloseReason> {
     Ok(Handler(function))
 }
 
-fn function(api: ApiKey, listener: Listener) -> Option<Function> {
+fn function(api: ApiKey, listener: Listener) -> Option<HandlerFn> {
     match listener {
         Listener::Broker => broker_handler(api),
         Listener::Controller => controller_handler(api),
@@ -63,7 +63,7 @@ pub(crate) fn is_served(api: &ApiInfo, listener: Listener) -> bool {
 }
 
 /// Returns the handler of an API that broker and controller listeners serve in the same way.
-fn shared_handler(api: ApiKey) -> Option<Function> {
+fn shared_handler(api: ApiKey) -> Option<HandlerFn> {
     Some(match api {
         ApiKey::ApiVersions => |call| handle::api_versions::handle(call, is_served),
         ApiKey::CreateTopics => handle::topics::create,
@@ -99,7 +99,7 @@ fn shared_handler(api: ApiKey) -> Option<Function> {
     })
 }
 
-fn broker_handler(api: ApiKey) -> Option<Function> {
+fn broker_handler(api: ApiKey) -> Option<HandlerFn> {
     Some(match api {
         ApiKey::Produce => handle::produce::handle,
         ApiKey::Fetch => handle::fetch::handle,
@@ -142,7 +142,7 @@ fn broker_handler(api: ApiKey) -> Option<Function> {
         ApiKey::ReadShareGroupStateSummary => handle::share_state::summarize,
         ApiKey::StreamsGroupHeartbeat => handle::streams_groups::heartbeat,
         ApiKey::StreamsGroupDescribe => handle::streams_groups::describe,
-        ApiKey::StreamsGroupTopologyDescriptionUpdate => handle::streams_groups::take_description,
+        ApiKey::StreamsGroupTopologyDescriptionUpdate => handle::streams_groups::update_description,
         ApiKey::DescribeClientQuotas => handle::client_quotas::describe,
         ApiKey::ListConfigResources => handle::configs::list_resources,
         ApiKey::DescribeLogDirs => handle::log_dirs::describe,
@@ -154,7 +154,7 @@ fn broker_handler(api: ApiKey) -> Option<Function> {
     })
 }
 
-fn controller_handler(api: ApiKey) -> Option<Function> {
+fn controller_handler(api: ApiKey) -> Option<HandlerFn> {
     Some(match api {
         ApiKey::Vote => handle::raft_rpc::vote,
         ApiKey::BeginQuorumEpoch => handle::raft_rpc::begin_epoch,

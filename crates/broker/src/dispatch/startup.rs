@@ -29,7 +29,7 @@ pub(crate) fn check(call: &Call<'_>) -> Result<(), CloseReason> {
 /// Waits for startup to finish and returns `None`. On timeout, returns an error response for DescribeCluster
 /// and closes the connection for other APIs.
 pub(crate) async fn wait(call: &Call<'_>) -> Result<Option<Reply>, CloseReason> {
-    if is_serving(call.services().life.serving(), startup_wait(call.api())).await {
+    if is_serving(call.services().lifecycle.serving(), startup_wait(call.api())).await {
         return Ok(None);
     }
     if call.api() != ApiKey::DescribeCluster {

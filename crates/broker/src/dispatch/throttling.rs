@@ -25,9 +25,9 @@ pub(crate) fn serve(
     if thread.services.quotas.generation() == 0 {
         return forwarding::serve(&call);
     }
-    let began = Instant::now();
+    let started = Instant::now();
     let outcome = forwarding::serve(&call)?;
-    let thread_time = began.elapsed();
+    let thread_time = started.elapsed();
     let client_quotas = match context.listener {
         Listener::Broker => {
             let (user, client_id) = (&context.principal.name, call.head.client_id.unwrap_or_default());
@@ -76,9 +76,9 @@ impl RequestUsage {
     fn throttle_when_ready(mut self, mut pending: Pending) -> Pending {
         Box::pin(async move {
             let reply = poll_fn(|cx| -> Poll<_> {
-                let began = Instant::now();
+                let started = Instant::now();
                 let polled = pending.as_mut().poll(cx);
-                self.thread_time += began.elapsed();
+                self.thread_time += started.elapsed();
                 polled
             });
             let reply = reply.await?;
@@ -88,15 +88,15 @@ impl RequestUsage {
 
     /// Records the usage, sets `throttle_time_ms` in the response and mutes the connection.
     fn throttle(&self, reply: Reply) -> Result<Reply, CloseReason> {
-        let own_ms = self.record(reply.size());
-        let (own_ms, response_ms) = match self.to.api {
+        let quota_ms = self.record(reply.size());
+        let (quota_ms, response_ms) = match self.to.api {
             // Fetch decides on throttling before it builds the response, which is empty if throttled.
             ApiKey::Fetch => (0, reply.throttle_time_ms(self.to)),
-            api if has_mutation_quota(api) => (own_ms, reply.throttle_time_ms(self.to)),
-            _ => (own_ms, 0),
+            api if has_mutation_quota(api) => (quota_ms, reply.throttle_time_ms(self.to)),
+            _ => (quota_ms, 0),
         };
-        self.mute(own_ms.max(response_ms));
-        if own_ms > response_ms { reply.with_throttle_time(self.to, own_ms) } else { Ok(reply) }
+        self.mute(quota_ms.max(response_ms));
+        if quota_ms > response_ms { reply.with_throttle_time(self.to, quota_ms) } else { Ok(reply) }
     }
 
     /// Records the usage, given the size of the response, and returns the throttle time in milliseconds.

@@ -33,11 +33,11 @@ impl DelayedFetch {
     /// response.
     pub(crate) fn start(self) -> Result<Outcome, CloseReason> {
         if let Some(replica) = self.params.replica() {
-            self.replicas.brokers().heard(replica);
+            self.replicas.brokers().record_fetch(replica);
         }
         {
             let mut session = self.context.session.lock();
-            session.read_as(self.params.reader);
+            session.set_reader(self.params.reader);
             if !self.params.rack.is_empty() {
                 // The preferred read replica can change without any change to the partition's log.
                 session.mark_all_due();
@@ -63,8 +63,8 @@ impl DelayedFetch {
                 TopicRef::Name(name) => self.replicas.by_name(name, requested.partition),
                 TopicRef::Id(id) => self.replicas.by_id(*id, requested.partition),
             },
-            |requested, partition, left, at_least_one| {
-                self.read_partition(requested, partition, left, at_least_one, first)
+            |requested, partition, remaining_bytes, at_least_one| {
+                self.read_partition(requested, partition, remaining_bytes, at_least_one, first)
             },
         ))
     }
@@ -75,11 +75,11 @@ impl DelayedFetch {
         &self,
         requested: &FetchPartition,
         partition: Arc<Partition>,
-        left: usize,
+        remaining_bytes: usize,
         at_least_one: bool,
         first: bool,
     ) -> ReadResult {
-        let max_bytes = left.min(usize::try_from(requested.max_bytes).unwrap_or(0));
+        let max_bytes = remaining_bytes.min(usize::try_from(requested.max_bytes).unwrap_or(0));
         let read = partition.fetch(&requested.fetch, max_bytes, at_least_one, self.params.reader_at(first));
         if self.params.replica().is_none() {
             let traffic = partition.traffic();
@@ -110,13 +110,13 @@ impl DelayedFetch {
     /// of a deleted topic would then fetch in a tight loop. They do complete a follower's fetch: a follower
     /// retries partitions that this leader does not know yet.
     fn can_complete(&self, reads: &Reads, missing: Option<usize>) -> bool {
-        let is_gone = match missing {
+        let has_missing = match missing {
             None if reads.missing == self.context.partitions => true,
             _ if self.params.replica().is_some() => reads.missing > 0,
             Some(missing) => reads.missing > missing,
             None => false,
         };
-        is_gone || reads.is_urgent || reads.bytes >= self.params.min_bytes || reads.is_cut_short
+        has_missing || reads.must_respond || reads.bytes >= self.params.min_bytes || reads.is_cut_short
     }
 
     /// Waits until the fetch can complete or `max_wait_ms` expires.
@@ -124,24 +124,24 @@ impl DelayedFetch {
         let deadline = Instant::now() + Duration::from_millis(self.params.max_wait_ms);
         let signal = self.context.session.lock().signal();
         let missing = Some(reads.missing);
-        signal.set_lacks_watermark(0);
+        signal.set_unsent_watermark_epoch(0);
         loop {
-            if reads.owes_watermark && signal.lacks_watermark() == 0 {
+            if reads.owes_watermark && signal.unsent_watermark_epoch() == 0 {
                 self.watermark_delay.add(&signal, self.context.next_epoch);
             }
-            self.context.session.lock().wait_on(&reads, self.context.is_full);
+            self.context.session.lock().prepare_to_wait(&reads, self.context.is_full);
             // The read results keep segment files open.
             drop(reads);
-            let is_over = timeout_at(deadline, signal.woken()).await.is_err() || signal.is_ended();
+            let is_expired = timeout_at(deadline, signal.woken()).await.is_err() || signal.is_delay_expired();
             reads = match self.read(false) {
                 Some(reads) => reads,
                 None => {
                     // The wake-up was meant for the newer request that owns the session.
-                    signal.pass_on();
+                    signal.wake_next();
                     return self.respond_superseded();
                 }
             };
-            if is_over || self.can_complete(&reads, missing) {
+            if is_expired || self.can_complete(&reads, missing) {
                 return self.respond(reads);
             }
         }
@@ -170,7 +170,7 @@ impl DelayedFetch {
                 let empty = FetchResponse { throttle_time_ms, session_id, ..Default::default() };
                 return self.params.to.with(&empty);
             }
-            session.signal().set_lacks_watermark(0);
+            session.signal().set_unsent_watermark_epoch(0);
             (session.response_partitions(reads, self.context.is_full), session.id())
         };
         response(&self.params, &self.replicas, partitions, session_id)

@@ -84,7 +84,7 @@ pub(super) struct Reads {
     /// Bytes of records.
     pub(super) bytes: usize,
     /// Whether an error, a diverging epoch or a preferred read replica requires an immediate response.
-    pub(super) is_urgent: bool,
+    pub(super) must_respond: bool,
     /// Whether a read stopped at the end of a segment although more records follow.
     pub(super) is_cut_short: bool,
     /// The number of partitions that do not exist.
@@ -154,7 +154,7 @@ impl FetchSession {
 
     /// Sets the reader. If it differs from the previous request's (in isolation level, for example), all
     /// partitions become due, because the earlier results do not apply to it.
-    pub(super) fn read_as(&mut self, reader: Reader) {
+    pub(super) fn set_reader(&mut self, reader: Reader) {
         if self.reader.replace(reader).is_some_and(|before| before != reader) {
             self.mark_all_due();
         }
@@ -174,8 +174,8 @@ impl FetchSession {
         due_next.into_iter().for_each(|slot| self.set_due(slot));
         self.mark_changed_due();
         let served = std::mem::take(&mut self.served);
-        for want in requested {
-            let slot = self.put(want);
+        for fetch_partition in requested {
+            let slot = self.upsert(fetch_partition);
             if self.partitions[slot as usize].as_ref().is_some_and(|cached| !cached.was_served) {
                 self.set_due(slot);
             }
@@ -199,7 +199,7 @@ impl FetchSession {
     }
 
     /// Updates a partition in its slot, allocating one if needed, and returns the slot.
-    fn put(&mut self, requested: FetchPartition) -> u32 {
+    fn upsert(&mut self, requested: FetchPartition) -> u32 {
         let slot = match self.slots.entry((requested.topic.clone(), requested.partition)) {
             Entry::Occupied(known) => *known.get(),
             Entry::Vacant(new) => {
@@ -236,7 +236,7 @@ impl FetchSession {
 
     /// Marks the partitions that have changed as due.
     fn mark_changed_due(&mut self) {
-        for slot in self.signal.take_moved() {
+        for slot in self.signal.take_changed() {
             if let Some(Some(cached)) = self.partitions.get(slot as usize) {
                 cached.watch.rearm();
                 self.set_due(slot);
@@ -256,7 +256,7 @@ impl FetchSession {
         let mut reads = Reads { results: Vec::with_capacity(self.due.len()), ..Reads::default() };
         for &slot in &self.due {
             let Some(cached) = &mut self.partitions[slot as usize] else { continue };
-            let left = max_bytes - reads.bytes.min(max_bytes);
+            let remaining_bytes = max_bytes - reads.bytes.min(max_bytes);
             let found = find(&cached.requested);
             let is_missing =
                 matches!(found, Err(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId));
@@ -268,16 +268,16 @@ impl FetchSession {
                 }
                 // The first batch is returned even if it exceeds every limit, so that the consumer makes
                 // progress (KIP-74).
-                read(&cached.requested, partition, left, reads.bytes == 0)
+                read(&cached.requested, partition, remaining_bytes, reads.bytes == 0)
             });
             match &result {
                 Ok(PartitionRead { read, preferred_read_replica, .. }) => {
                     reads.bytes += read.slice.as_ref().map_or(0, Slice::len);
-                    reads.is_urgent |= read.diverging.is_some() || preferred_read_replica.is_some();
+                    reads.must_respond |= read.diverging.is_some() || preferred_read_replica.is_some();
                     reads.owes_watermark |= read.owes_watermark;
                     reads.is_cut_short |= read.is_cut_short;
                 }
-                Err(_) => reads.is_urgent |= !is_missing,
+                Err(_) => reads.must_respond |= !is_missing,
             }
             reads.results.push((slot, result));
         }
@@ -286,7 +286,7 @@ impl FetchSession {
 
     /// Prepares to wait after reads that did not complete the fetch: partitions with nothing to report stop
     /// being due.
-    pub(super) fn wait_on(&mut self, reads: &Reads, is_full: bool) {
+    pub(super) fn prepare_to_wait(&mut self, reads: &Reads, is_full: bool) {
         self.due.clear();
         for (slot, result) in &reads.results {
             let Some(cached) = &mut self.partitions[*slot as usize] else { continue };

@@ -73,12 +73,12 @@ struct CacheEntry {
 
 impl FetchSessionCache {
     /// Creates the node's cache for consumers, with `max.incremental.fetch.session.cache.slots` slots.
-    pub(crate) fn of_consumers(slots: usize) -> FetchSessionCache {
+    pub(crate) fn for_consumers(slots: usize) -> FetchSessionCache {
         FetchSessionCache { slots, evict_after_ms: EVICT_AFTER_MS, by_id: Mutex::default() }
     }
 
     /// Creates the cache of one connection, which holds only the follower's newest session.
-    pub(crate) fn of_replica() -> FetchSessionCache {
+    pub(crate) fn for_follower() -> FetchSessionCache {
         FetchSessionCache { slots: 1, evict_after_ms: i64::MIN, by_id: Mutex::default() }
     }
 
@@ -98,15 +98,18 @@ impl FetchSessionCache {
             if id != NO_SESSION {
                 self.by_id.lock().remove(&id);
             }
-            let is_kept = epoch == INITIAL_EPOCH && !requested.is_empty() && !is_too_large(requested.len());
-            let kept = is_kept.then(|| self.begin(requested.len(), uses_ids, now_ms, random)).flatten();
-            return Ok(FetchContext::full(kept, uses_ids, requested));
+            let should_cache =
+                epoch == INITIAL_EPOCH && !requested.is_empty() && !is_too_large(requested.len());
+            let cached = should_cache
+                .then(|| self.create_session(requested.len(), uses_ids, now_ms, random))
+                .flatten();
+            return Ok(FetchContext::full(cached, uses_ids, requested));
         }
         let session = {
             let mut by_id = self.by_id.lock();
-            let kept = by_id.get_mut(&id).ok_or(SessionError::NotFound)?;
-            kept.last_used_ms = now_ms;
-            kept.session.clone()
+            let cached = by_id.get_mut(&id).ok_or(SessionError::NotFound)?;
+            cached.last_used_ms = now_ms;
+            cached.session.clone()
         };
         let (next_epoch, partitions) = {
             let mut session = session.lock();
@@ -130,7 +133,7 @@ impl FetchSessionCache {
     }
 
     /// Creates and caches a session. Returns `None` if the cache is full and no session can be evicted.
-    fn begin(
+    fn create_session(
         &self,
         partitions: usize,
         uses_ids: bool,
@@ -139,8 +142,8 @@ impl FetchSessionCache {
     ) -> Option<Arc<Mutex<FetchSession>>> {
         let mut by_id = self.by_id.lock();
         if by_id.len() >= self.slots {
-            let victim = self.victim(&by_id, partitions, now_ms)?;
-            by_id.remove(&victim);
+            let eviction_candidate = self.eviction_candidate(&by_id, partitions, now_ms)?;
+            by_id.remove(&eviction_candidate);
         }
         let id = loop {
             let id = random() & i32::MAX;
@@ -155,13 +158,14 @@ impl FetchSessionCache {
 
     /// Chooses the session to evict for a new one of `size` partitions: an idle session, or else the smallest
     /// old session if it is smaller.
-    fn victim(&self, by_id: &HashMap<i32, CacheEntry>, size: usize, now_ms: i64) -> Option<i32> {
-        let (last_used_ms, stalest) = by_id.iter().map(|(id, kept)| (kept.last_used_ms, *id)).min()?;
+    fn eviction_candidate(&self, by_id: &HashMap<i32, CacheEntry>, size: usize, now_ms: i64) -> Option<i32> {
+        let (last_used_ms, least_recently_used) =
+            by_id.iter().map(|(id, cached)| (cached.last_used_ms, *id)).min()?;
         if now_ms - last_used_ms > self.evict_after_ms {
-            return Some(stalest);
+            return Some(least_recently_used);
         }
-        let old = by_id.iter().filter(|(_, kept)| now_ms - kept.created_ms > self.evict_after_ms);
-        let (smallest, id) = old.map(|(id, kept)| (kept.session.lock().len(), *id)).min()?;
+        let old = by_id.iter().filter(|(_, cached)| now_ms - cached.created_ms > self.evict_after_ms);
+        let (smallest, id) = old.map(|(id, cached)| (cached.session.lock().len(), *id)).min()?;
         (size > smallest).then_some(id)
     }
 }
@@ -169,11 +173,11 @@ impl FetchSessionCache {
 impl FetchContext {
     /// Creates the context of a full fetch: the first request of a session, or a sessionless one.
     fn full(
-        kept: Option<Arc<Mutex<FetchSession>>>,
+        cached: Option<Arc<Mutex<FetchSession>>>,
         uses_ids: bool,
         requested: Vec<FetchPartition>,
     ) -> FetchContext {
-        let session = kept.unwrap_or_else(|| Arc::new(Mutex::new(FetchSession::new(NO_SESSION, uses_ids))));
+        let session = cached.unwrap_or_else(|| Arc::new(Mutex::new(FetchSession::new(NO_SESSION, uses_ids))));
         let (next_epoch, partitions) = {
             let mut session = session.lock();
             session.update(requested, &[]);

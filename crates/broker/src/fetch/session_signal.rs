@@ -12,53 +12,53 @@ use crate::partition::wait::PartitionListener;
 #[derive(Debug, Default)]
 pub(crate) struct SessionSignal {
     /// The session slots of the partitions that have changed.
-    moved: Mutex<Vec<u32>>,
-    any: Notify,
+    changed: Mutex<Vec<u32>>,
+    notify: Notify,
     /// The epoch of the waiting fetch if it only lacks a new high watermark; otherwise 0.
-    lacks_watermark: AtomicI32,
+    unsent_watermark_epoch: AtomicI32,
     /// Whether the high watermark delay of that fetch has expired.
-    is_ended: AtomicBool,
+    is_delay_expired: AtomicBool,
 }
 
 impl SessionSignal {
     /// Takes the slots that changed since the last call. A slot is reported again only after
     /// [`PartitionWatch::rearm`].
-    pub(super) fn take_moved(&self) -> Vec<u32> {
-        std::mem::take(&mut *self.moved.lock())
+    pub(super) fn take_changed(&self) -> Vec<u32> {
+        std::mem::take(&mut *self.changed.lock())
     }
 
     /// Passes a wake-up on to another waiter.
-    pub(super) fn pass_on(&self) {
-        self.any.notify_one();
+    pub(super) fn wake_next(&self) {
+        self.notify.notify_one();
     }
 
     /// Waits until a partition changes or the high watermark delay expires.
     pub(super) async fn woken(&self) {
-        while !self.is_ended() && self.moved.lock().is_empty() {
-            self.any.notified().await;
+        while !self.is_delay_expired() && self.changed.lock().is_empty() {
+            self.notify.notified().await;
         }
     }
 
     /// Records that the fetch with this epoch is waiting with an unsent high watermark. 0 clears the record.
-    pub(super) fn set_lacks_watermark(&self, epoch: i32) {
-        self.is_ended.store(false, Ordering::Relaxed);
-        self.lacks_watermark.store(epoch, Ordering::Relaxed);
+    pub(super) fn set_unsent_watermark_epoch(&self, epoch: i32) {
+        self.is_delay_expired.store(false, Ordering::Relaxed);
+        self.unsent_watermark_epoch.store(epoch, Ordering::Relaxed);
     }
 
     /// Returns the epoch of the fetch that is waiting with an unsent high watermark, or 0.
-    pub(super) fn lacks_watermark(&self) -> i32 {
-        self.lacks_watermark.load(Ordering::Relaxed)
+    pub(super) fn unsent_watermark_epoch(&self) -> i32 {
+        self.unsent_watermark_epoch.load(Ordering::Relaxed)
     }
 
     /// Completes the waiting fetch, so that it returns the high watermark even without records.
-    pub(super) fn end_wait(&self) {
-        self.is_ended.store(true, Ordering::Relaxed);
-        self.any.notify_one();
+    pub(super) fn expire_delay(&self) {
+        self.is_delay_expired.store(true, Ordering::Relaxed);
+        self.notify.notify_one();
     }
 
     /// Returns whether the high watermark delay has expired.
-    pub(super) fn is_ended(&self) -> bool {
-        self.is_ended.load(Ordering::Relaxed)
+    pub(super) fn is_delay_expired(&self) -> bool {
+        self.is_delay_expired.load(Ordering::Relaxed)
     }
 }
 
@@ -68,21 +68,21 @@ pub(super) struct PartitionWatch {
     slot: u32,
     signal: Arc<SessionSignal>,
     /// Whether the slot is already in the signal's list of changed slots.
-    noted: AtomicBool,
+    is_queued: AtomicBool,
     closed: AtomicBool,
 }
 
 impl PartitionWatch {
     pub(super) fn new(slot: u32, signal: &Arc<SessionSignal>) -> Arc<PartitionWatch> {
-        let (noted, closed) = (AtomicBool::new(false), AtomicBool::new(false));
-        Arc::new(PartitionWatch { slot, signal: signal.clone(), noted, closed })
+        let (is_queued, closed) = (AtomicBool::new(false), AtomicBool::new(false));
+        Arc::new(PartitionWatch { slot, signal: signal.clone(), is_queued, closed })
     }
 
     /// Enables the next notification. Call it before reading the partition, so that no change is missed.
     pub(super) fn rearm(&self) {
         // A swap, not a store: the read must see the writes before a notification that found the flag already
         // set.
-        self.noted.swap(false, Ordering::AcqRel);
+        self.is_queued.swap(false, Ordering::AcqRel);
     }
 
     /// Unsubscribes from the partition.
@@ -92,10 +92,10 @@ impl PartitionWatch {
 }
 
 impl PartitionListener for PartitionWatch {
-    fn moved(&self) {
-        if !self.noted.swap(true, Ordering::AcqRel) {
-            self.signal.moved.lock().push(self.slot);
-            self.signal.any.notify_one();
+    fn on_change(&self) {
+        if !self.is_queued.swap(true, Ordering::AcqRel) {
+            self.signal.changed.lock().push(self.slot);
+            self.signal.notify.notify_one();
         }
     }
 
@@ -118,15 +118,15 @@ mod tests {
         waiters.wake_all();
         waiters.wake_all();
         signal.woken().await;
-        assert_eq!(signal.take_moved(), [4, 7], "each once");
+        assert_eq!(signal.take_changed(), [4, 7], "each once");
         waiters.wake_all();
-        assert!(signal.take_moved().is_empty(), "the watches were not rearmed");
+        assert!(signal.take_changed().is_empty(), "the watches were not rearmed");
         first.rearm();
         waiters.wake_all();
-        assert_eq!(signal.take_moved(), [4]);
+        assert_eq!(signal.take_changed(), [4]);
         first.rearm();
         first.close();
         waiters.wake_all();
-        assert!(signal.take_moved().is_empty(), "the watch is closed");
+        assert!(signal.take_changed().is_empty(), "the watch is closed");
     }
 }

@@ -23,18 +23,18 @@ const EARLY_TIMER: Duration = Duration::from_millis(400);
 #[derive(Default)]
 pub(crate) struct WatermarkDelay {
     fetches: RefCell<Vec<(Arc<SessionSignal>, i32)>>,
-    any: Notify,
+    notify: Notify,
 }
 
 impl WatermarkDelay {
     /// Registers a fetch that waits with an unsent high watermark. `epoch` is the session's next epoch.
     pub(super) fn add(&self, signal: &Arc<SessionSignal>, epoch: i32) {
-        signal.set_lacks_watermark(epoch);
+        signal.set_unsent_watermark_epoch(epoch);
         let mut fetches = self.fetches.borrow_mut();
         // If the session is already registered, the next tick notices the new epoch.
         if !fetches.iter().any(|(known, _)| Arc::ptr_eq(known, signal)) {
             fetches.push((signal.clone(), epoch));
-            self.any.notify_one();
+            self.notify.notify_one();
         }
     }
 
@@ -42,10 +42,10 @@ impl WatermarkDelay {
     /// whether any remain.
     fn tick(&self) -> bool {
         let mut fetches = self.fetches.borrow_mut();
-        fetches.retain_mut(|(signal, epoch)| match signal.lacks_watermark() {
+        fetches.retain_mut(|(signal, epoch)| match signal.unsent_watermark_epoch() {
             0 => false,
             now if now == *epoch => {
-                signal.end_wait();
+                signal.expire_delay();
                 false
             }
             now => {
@@ -59,12 +59,12 @@ impl WatermarkDelay {
 
 /// Runs the fetch timers of a network thread.
 pub(crate) async fn run_timers(delay: Rc<WatermarkDelay>) {
-    tokio::join!(end_waits(&delay), keep_early_timer());
+    tokio::join!(expire_delays(&delay), keep_early_timer());
 }
 
-async fn end_waits(delay: &WatermarkDelay) {
+async fn expire_delays(delay: &WatermarkDelay) {
     loop {
-        delay.any.notified().await;
+        delay.notify.notified().await;
         loop {
             tokio::time::sleep(WATERMARK_DELAY).await;
             if !delay.tick() {
@@ -93,16 +93,16 @@ mod tests {
     fn only_a_fetch_that_has_waited_is_ended() {
         let (delay, signal) = (WatermarkDelay::default(), Arc::<SessionSignal>::default());
         delay.add(&signal, 5);
-        assert!(!signal.is_ended());
+        assert!(!signal.is_delay_expired());
         // That fetch completed with records, and the next one is waiting.
-        signal.set_lacks_watermark(0);
+        signal.set_unsent_watermark_epoch(0);
         delay.add(&signal, 6);
-        assert!(delay.tick() && !signal.is_ended(), "the newer fetch waits for another tick");
-        assert!(!delay.tick() && signal.is_ended());
-        signal.set_lacks_watermark(0);
-        assert!(!signal.is_ended(), "an expired delay does not affect the next fetch");
+        assert!(delay.tick() && !signal.is_delay_expired(), "the newer fetch waits for another tick");
+        assert!(!delay.tick() && signal.is_delay_expired());
+        signal.set_unsent_watermark_epoch(0);
+        assert!(!signal.is_delay_expired(), "an expired delay does not affect the next fetch");
         delay.add(&signal, 7);
-        signal.set_lacks_watermark(0);
-        assert!(!delay.tick() && !signal.is_ended(), "no fetch is waiting");
+        signal.set_unsent_watermark_epoch(0);
+        assert!(!delay.tick() && !signal.is_delay_expired(), "no fetch is waiting");
     }
 }

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_goes_on_until_it_is_lost() {
+    fn session_continues_until_it_is_lost() {
         let mut session = FetchSessionHandler::default();
         assert_eq!((session.next(), session.is_full_fetch()), ((0, 0), true));
         session.on_response(99);

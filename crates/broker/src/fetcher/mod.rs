@@ -92,7 +92,7 @@ fn run(replicas: &Arc<ReplicaManager>, count: usize) -> io::Result<Running> {
     // Install the queues before scanning the partitions, so that no concurrent change is missed.
     replicas.brokers().set_queues(queues.clone());
     for partition in replicas.partitions().all() {
-        replicas.brokers().followers_changed(&partition);
+        replicas.brokers().notify_fetcher(&partition);
     }
     let mut running = Running { threads: Vec::new(), stop: watch::Sender::new(false) };
     for (number, queue) in queues.into_iter().enumerate() {
@@ -103,8 +103,8 @@ fn run(replicas: &Arc<ReplicaManager>, count: usize) -> io::Result<Running> {
                 Ok(runtime) => runtime,
                 Err(error) => return replicas.fail(&format!("a replica fetcher cannot start: {error}")),
             };
-            let _supervised = Supervised::new(replicas.life(), "replica fetcher");
-            runtime.spawn(replicas.life().pause().hold());
+            let _supervised = Supervised::new(replicas.lifecycle(), "replica fetcher");
+            runtime.spawn(replicas.lifecycle().pause().hold());
             runtime.block_on(async {
                 tokio::select! {
                     _ = stop.wait_for(|stop| *stop) => {}
@@ -192,6 +192,6 @@ async fn follow(replicas: &Arc<ReplicaManager>, queue: &FetchQueue) {
 }
 
 async fn watched(replicas: Arc<ReplicaManager>, fetcher: Arc<ReplicaFetcher>) {
-    let _supervised = Supervised::new(replicas.life(), "replica fetcher");
+    let _supervised = Supervised::new(replicas.lifecycle(), "replica fetcher");
     replica_fetcher::run(replicas, fetcher).await;
 }

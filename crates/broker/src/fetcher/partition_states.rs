@@ -9,7 +9,7 @@ use ottla_replication::follower::{Fetch, OffsetQuery};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::partition::Question;
+use crate::partition::FollowerRequest;
 
 /// A partition: topic id and index.
 pub(super) type Key = (Uuid, i32);
@@ -23,7 +23,7 @@ pub(super) type RequestEntry<P> = (Key, P, Fetch);
 /// The follower interface of a partition, which tests replace.
 pub(super) trait FollowerPartition {
     /// Returns the next request for `leader`.
-    fn next_request(&self, leader: i32) -> Question;
+    fn next_request(&self, leader: i32) -> FollowerRequest;
     /// The topic's name.
     fn topic(&self) -> &str;
 }
@@ -137,7 +137,7 @@ impl<P: FollowerPartition + Clone> PartitionStates<P> {
                 continue;
             }
             match state.partition.next_request(self.leader) {
-                Question::Fetch(fetch) => {
+                FollowerRequest::Fetch(fetch) => {
                     self.fetching += usize::from(state.desired.is_none());
                     state.desired = Some(fetch);
                     if state.sent != Some(fetch) {
@@ -145,12 +145,12 @@ impl<P: FollowerPartition + Clone> PartitionStates<P> {
                     }
                     continue;
                 }
-                Question::Offset(query) => offsets.push((key, state.partition.clone(), query)),
-                Question::Wait { until_ms } => {
+                FollowerRequest::Offset(query) => offsets.push((key, state.partition.clone(), query)),
+                FollowerRequest::Wait { until_ms } => {
                     let wait = Duration::from_millis((until_ms - now_ms).max(1) as u64);
                     self.timers.push(Reverse((now + wait, key)));
                 }
-                Question::Nothing => {}
+                FollowerRequest::Nothing => {}
             }
             self.suspend(key);
         }
@@ -250,10 +250,10 @@ mod tests {
     use super::*;
 
     #[derive(Clone)]
-    struct Fake(Rc<Cell<Question>>);
+    struct Fake(Rc<Cell<FollowerRequest>>);
 
     impl FollowerPartition for Fake {
-        fn next_request(&self, _: i32) -> Question {
+        fn next_request(&self, _: i32) -> FollowerRequest {
             self.0.get()
         }
         fn topic(&self) -> &str {
@@ -261,8 +261,14 @@ mod tests {
         }
     }
 
-    fn at(offset: i64) -> Question {
-        Question::Fetch(Fetch { leader_epoch: 1, offset, last_epoch: None, log_start: 0, high_watermark: 0 })
+    fn at(offset: i64) -> FollowerRequest {
+        FollowerRequest::Fetch(Fetch {
+            leader_epoch: 1,
+            offset,
+            last_epoch: None,
+            log_start: 0,
+            high_watermark: 0,
+        })
     }
 
     fn key(index: i32) -> Key {
@@ -323,7 +329,7 @@ mod tests {
         states.evaluate(now, 0);
         sent_request(&mut states, true);
         assert!(states.back_off(key(0), now, Duration::from_secs(1)));
-        fakes[1].0.set(Question::Wait { until_ms: 30 });
+        fakes[1].0.set(FollowerRequest::Wait { until_ms: 30 });
         states.due(key(1));
         assert!(!states.has_forgotten());
         states.evaluate(now, 0);
@@ -355,7 +361,7 @@ mod tests {
     fn offset_queries_precede_fetches() {
         let (mut states, fakes) = three();
         let query = OffsetQuery { leader_epoch: 1, which: ottla_replication::follower::LeaderOffset::Latest };
-        fakes[1].0.set(Question::Offset(query));
+        fakes[1].0.set(FollowerRequest::Offset(query));
         let offsets = states.evaluate(Instant::now(), 0);
         assert_eq!(offsets.len(), 1);
         assert_eq!((offsets[0].0, states.fetching()), (key(1), 2));

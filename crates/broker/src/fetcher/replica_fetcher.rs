@@ -25,7 +25,7 @@ use super::fetch_session_handler::FetchSessionHandler;
 use super::partition_states::{FollowerPartition, Key, PartitionStates};
 use crate::config::connections;
 use crate::partition::ReplicaManager;
-use crate::partition::{Partition, Question};
+use crate::partition::{FollowerRequest, Partition};
 
 /// The first Fetch version that carries the follower's broker epoch (KIP-903).
 const REPLICA_STATE_VERSION: i16 = 15;
@@ -92,10 +92,10 @@ impl ReplicaFetcher {
 }
 
 impl FollowerPartition for Arc<Partition> {
-    fn next_request(&self, leader: i32) -> Question {
+    fn next_request(&self, leader: i32) -> FollowerRequest {
         match self.following() {
-            Some((followed, _)) if followed == leader => self.question(),
-            _ => Question::Nothing,
+            Some((followed, _)) if followed == leader => self.next_fetcher_request(),
+            _ => FollowerRequest::Nothing,
         }
     }
 
@@ -199,11 +199,11 @@ async fn fetch_from(
             continue;
         }
         let request = request(replicas, &session, states, version);
-        let answer = connection.call_within(version, &request, socket_timeout);
-        let mut answer = std::pin::pin!(answer);
+        let reply = connection.call_within(version, &request, socket_timeout);
+        let mut reply = std::pin::pin!(reply);
         let response = loop {
             tokio::select! {
-                response = &mut answer => break response,
+                response = &mut reply => break response,
                 () = fetcher.changed.notified() => {
                     // The leader handles requests in order, so a new partition would wait behind this fetch.
                     if fetcher.is_urgent.load(Ordering::Acquire) && states.fetching() <= MAX_PARTITIONS_TO_RECONNECT {
@@ -257,7 +257,7 @@ fn request(
         forgotten_topics.entry(topic_id).or_insert_with(empty).partitions.push(index);
     }
     let state =
-        ReplicaState { replica_id: replicas.node_id(), replica_epoch: replicas.life().broker_epoch() };
+        ReplicaState { replica_id: replicas.node_id(), replica_epoch: replicas.lifecycle().broker_epoch() };
     let (replica_id, replica_state) = match version >= REPLICA_STATE_VERSION {
         true => (-1, state),
         false => (state.replica_id, ReplicaState::default()),
@@ -338,7 +338,7 @@ fn handle_partition_response(
     if !is_leader_stale {
         states.clear_backoff(key);
     }
-    let answer = match error {
+    let reply = match error {
         Some(error) => Err(error),
         None => Ok(Fetched {
             diverging: (data.diverging_epoch.end_offset >= 0).then_some(EpochEnd {
@@ -353,7 +353,7 @@ fn handle_partition_response(
             log_start: data.log_start_offset,
         }),
     };
-    partition.fetched(&sent_request, answer);
+    partition.fetched(&sent_request, reply);
 }
 
 /// Queries the leader's log start or end offset with ListOffsets.
@@ -376,11 +376,11 @@ async fn list_offset(
         ListOffsetsRequest { replica_id: replicas.node_id(), topics: vec![topic], ..Default::default() };
     let response = connection.call(&request).await.map_err(|error| error.to_string())?;
     let found = response.topics.first().and_then(|topic| topic.partitions.first());
-    let answer = match found {
+    let reply = match found {
         Some(found) if found.error_code == 0 => Ok(found.offset),
         Some(found) => Err(ErrorCode::from_i16(found.error_code).unwrap_or(ErrorCode::UnknownServerError)),
         None => Err(ErrorCode::UnknownServerError),
     };
-    partition.on_list_offsets_response(&query, answer);
+    partition.on_list_offsets_response(&query, reply);
     Ok(())
 }

@@ -54,7 +54,7 @@ fn relocate_all(
         AlterReplicaLogDirTopicResult { topic_name: topic.to_owned(), partitions: partitions.collect() }
     });
     let results = results.collect();
-    services.movers.clear_away(&services.replicas);
+    services.movers.discard_cancelled(&services.replicas);
     AlterReplicaLogDirsResponse { results, ..Default::default() }
 }
 
@@ -70,7 +70,7 @@ fn relocate(services: &Arc<Services>, path: &str, topic: &str, index: i32) -> Re
     }
     let partition = services.replicas.partitions().by_name(topic, index);
     // Naming the replica's current directory cancels a move.
-    if partition.as_ref().is_some_and(|partition| partition.stay_in(to)) {
+    if partition.as_ref().is_some_and(|partition| partition.cancel_move_if_in(to)) {
         return Ok(());
     }
     if dir.is_cordoned() {
@@ -95,7 +95,7 @@ fn relocate(services: &Arc<Services>, path: &str, topic: &str, index: i32) -> Re
     }
     if partition.relocation().is_none_or(|now| now.to != to) {
         let relocation = Relocation::new(to, name);
-        if let Err(why) = partition.make_copy(&relocation, dir) {
+        if let Err(why) = partition.create_future_log(&relocation, dir) {
             error!(
                 "failed to move {partition:?} to {path}: {why}; the replica stays in its current directory"
             );

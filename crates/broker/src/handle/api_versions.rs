@@ -1,6 +1,6 @@
 //! ApiVersions (key 18): the APIs that this listener serves, and the cluster's features (KIP-511, KIP-584).
 
-use ottla_metadata::features::{self, Offer};
+use ottla_metadata::features::{self, FeatureSet};
 use ottla_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use ottla_protocol::messages::{ApiVersionsRequestView, ApiVersionsResponse};
 use ottla_protocol::{APIS, ApiInfo, ApiKey, ErrorCode, Listener};
@@ -30,7 +30,7 @@ pub(crate) fn handle(call: &Call<'_>, is_served: IsServed) -> Result<Outcome, Cl
     }
     let request: ApiVersionsRequestView<'_> = call.view()?;
     let services = call.services();
-    let own = (services.life.cluster_id(), services.config.node_id());
+    let own = (services.lifecycle.cluster_id(), services.config.node_id());
     if let Some(error) = request_error(&request, version, own, call.context.listener) {
         return call.reply(&ApiVersionsResponse { error_code: error.code(), ..Default::default() });
     }
@@ -91,7 +91,7 @@ fn build_response(call: &Call<'_>, version: i16, is_served: IsServed) -> ApiVers
     // As in Apache Kafka, controllers advertise unstable features according to the setting for unstable APIs,
     // and brokers according to the one for features.
     let offer = match listener {
-        Listener::Controller => Offer::of(services.config.unstable_api_versions()),
+        Listener::Controller => FeatureSet::of(services.config.unstable_api_versions()),
         Listener::Broker => services.config.offer(),
     };
     let mut supported = features::supported_by(offer);

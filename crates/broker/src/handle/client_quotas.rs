@@ -43,8 +43,8 @@ pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
                     .collect()
             })
             .collect();
-        let result = controller.submit(TIMEOUT_MS, move |turn| {
-            turn.controller.view().alter_client_quotas(&request, &|host| hosts.contains(host))
+        let result = controller.submit(TIMEOUT_MS, move |cx| {
+            cx.controller.view().alter_client_quotas(&request, &|host| hosts.contains(host))
         });
         let body = result.await?.unwrap_or_else(|error| AlterClientQuotasResponse {
             entries: entities

@@ -54,7 +54,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         if request.include_cluster_authorized_operations { operations::CLUSTER } else { i32::MIN };
     call.reply(&DescribeClusterResponse {
         endpoint_type: here,
-        cluster_id: services.life.cluster_id().to_owned(),
+        cluster_id: services.lifecycle.cluster_id().to_owned(),
         // A node that is not in the list would only confuse clients.
         controller_id: if brokers.iter().any(|b| b.broker_id == controller_id) { controller_id } else { -1 },
         brokers,
@@ -124,7 +124,7 @@ pub(crate) fn elect_leaders(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     Ok(Outcome::Delayed(Box::pin(async move {
         let requested = request.topic_partitions.clone().unwrap_or_default();
         let result =
-            controller.submit(request.timeout_ms, move |turn| turn.controller.view().elect_leaders(&request));
+            controller.submit(request.timeout_ms, move |cx| cx.controller.view().elect_leaders(&request));
         let mut body = result.await?.unwrap_or_else(|error| {
             let with_error = |&partition_id: &i32| PartitionResult {
                 partition_id,
@@ -156,8 +156,8 @@ pub(crate) fn update_features(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request_version = call.version();
     let (controller, to) = (OwnController::of(call), call.reply_to());
     Ok(Outcome::Delayed(Box::pin(async move {
-        let result = controller.submit(request.timeout_ms.max(TIMEOUT_MS), move |turn| {
-            decide_features(turn, &request, request_version)
+        let result = controller.submit(request.timeout_ms.max(TIMEOUT_MS), move |cx| {
+            decide_features(cx, &request, request_version)
         });
         let body = result.await?.unwrap_or_else(|error| features_refused(error.code(), error.to_string()));
         to.with(&body)
@@ -167,21 +167,21 @@ pub(crate) fn update_features(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 /// Computes the records of a feature update. `kraft.version` is stored in Raft control records, so Raft
 /// upgrades it first. If that fails, nothing is appended.
 fn decide_features(
-    turn: &mut ControllerContext<'_>,
+    cx: &mut ControllerContext<'_>,
     request: &UpdateFeaturesRequest,
     request_version: i16,
 ) -> Decision<UpdateFeaturesResponse> {
-    let status = turn.quorum.status();
+    let status = cx.quorum.status();
     let context = FeatureContext {
         request_version,
         kraft_version: status.kraft_version,
         voters: status.voters.ids().collect(),
     };
-    let decision = turn.controller.view().update_features(request, &context);
+    let decision = cx.controller.view().update_features(request, &context);
     let Some(level) = decision.reply.raise_kraft_version else {
         return decision.map(|reply| reply.response);
     };
-    let refusal = match turn.quorum.upgrade_kraft_version(turn.epoch, level, false) {
+    let rejection = match cx.quorum.upgrade_kraft_version(cx.epoch, level, false) {
         Ok(Ok(_)) => return decision.map(|reply| reply.response),
         Ok(Err(ottla_raft::UpgradeError::NotLeader(_))) | Err(ottla_quorum::Stopped) => {
             let error = Unavailable::NotController;
@@ -195,7 +195,7 @@ fn decide_features(
             (ErrorCode::InvalidUpdateVersion, message)
         }
     };
-    Decision::read(features_refused(refusal.0, refusal.1))
+    Decision::read(features_refused(rejection.0, rejection.1))
 }
 
 fn features_refused(code: ErrorCode, message: String) -> UpdateFeaturesResponse {
@@ -207,7 +207,7 @@ pub(crate) fn unregister_broker(call: &Call<'_>) -> Result<Outcome, CloseReason>
     let (controller, to) = (OwnController::of(call), call.reply_to());
     Ok(Outcome::Delayed(Box::pin(async move {
         let result =
-            controller.submit(TIMEOUT_MS, move |turn| turn.controller.view().unregister_broker(&request));
+            controller.submit(TIMEOUT_MS, move |cx| cx.controller.view().unregister_broker(&request));
         let body = result.await?.unwrap_or_else(|error| UnregisterBrokerResponse {
             error_code: error.code().code(),
             error_message: Some(error.to_string()),
@@ -221,9 +221,9 @@ pub(crate) fn unregister_controller(call: &Call<'_>) -> Result<Outcome, CloseRea
     let request: UnregisterControllerRequest = call.owned()?;
     let (controller, to) = (OwnController::of(call), call.reply_to());
     Ok(Outcome::Delayed(Box::pin(async move {
-        let result = controller.submit(TIMEOUT_MS, move |turn| {
-            let voters: Vec<i32> = turn.quorum.status().voters.ids().collect();
-            turn.controller.view().unregister_controller(&request, &voters)
+        let result = controller.submit(TIMEOUT_MS, move |cx| {
+            let voters: Vec<i32> = cx.quorum.status().voters.ids().collect();
+            cx.controller.view().unregister_controller(&request, &voters)
         });
         let body = result.await?.unwrap_or_else(|error| UnregisterControllerResponse {
             error_code: error.code().code(),

@@ -13,7 +13,7 @@ pub(crate) use describe::{describe, list_resources};
 
 use ottla_metadata::image::ConfigResource;
 use ottla_metadata::image::config::ConfigMap;
-use ottla_metadata::{Image, Refusal};
+use ottla_metadata::{ApiError, Image};
 use ottla_protocol::ErrorCode;
 
 /// Returns the dynamic configuration of a resource.
@@ -21,6 +21,6 @@ fn values(image: &Image, resource: &ConfigResource) -> ConfigMap {
     image.configs.of(resource).map(|values| (**values).clone()).unwrap_or_default()
 }
 
-fn invalid(message: impl Into<String>) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, message)
+fn invalid(message: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, message)
 }

@@ -42,9 +42,12 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     };
     let host = call.context.host();
     let (services, client) = (call.services(), client(call, &host));
-    let pending = services.groups.put(services.group_partition(&request.group_id), |shard, now, token| {
-        shard.at(now).consumer_group_heartbeat(now.running_ms, client, token, &request, visible);
-    });
+    let pending = services.groups.schedule_operation(
+        services.group_partition(&request.group_id),
+        |shard, now, token| {
+            shard.at(now).consumer_group_heartbeat(now.running_ms, client, token, &request, visible);
+        },
+    );
     call.note_member_alive(&request.group_id, &request.member_id);
     respond(call, pending)
 }

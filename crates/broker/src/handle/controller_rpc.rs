@@ -27,7 +27,7 @@ fn decide<R: ControllerRequest>(call: &Call<'_>, request: R) -> Result<Outcome, 
     let origin = Origin { version: call.version(), own_process: false };
     let (services, to) = (call.services().clone(), call.reply_to());
     Ok(Outcome::Delayed(Box::pin(async move {
-        let decide = move |turn: &mut crate::controller::ControllerContext<'_>| request.decide(turn, origin);
+        let decide = move |cx: &mut crate::controller::ControllerContext<'_>| request.decide(cx, origin);
         let result = services.controller().committed(TIMEOUT_MS, decide).await;
         to.with(&result.map_or_else(R::failed, |(reply, _)| reply))
     })))

@@ -79,9 +79,9 @@ pub(crate) fn create_token(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         }
     };
     let now_ms = call.now_ms();
-    let decide = move |request: &CreateDelegationTokenRequest, turn: &mut ControllerContext<'_>| {
+    let decide = move |request: &CreateDelegationTokenRequest, cx: &mut ControllerContext<'_>| {
         let (requester, times) = ((principal.r#type.as_str(), principal.name.as_str()), tokens.times(now_ms));
-        let view = turn.controller.view();
+        let view = cx.controller.view();
         let decision = view.create_delegation_token(request, requester, tokens.fresh(), times);
         decision.map(|mut response| {
             if !has_requester {
@@ -108,9 +108,9 @@ pub(crate) fn renew_token(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         }
     };
     let (principal, now_ms) = (call.context.principal_text(), call.now_ms());
-    let decide = move |request: &RenewDelegationTokenRequest, turn: &mut ControllerContext<'_>| {
-        let id = tokens.id_of(turn.controller.image(), &request.hmac);
-        let (view, times) = (turn.controller.view(), tokens.times(now_ms));
+    let decide = move |request: &RenewDelegationTokenRequest, cx: &mut ControllerContext<'_>| {
+        let id = tokens.id_of(cx.controller.image(), &request.hmac);
+        let (view, times) = (cx.controller.view(), tokens.times(now_ms));
         view.renew_delegation_token(id.as_deref(), &principal, request.renew_period_ms, times)
     };
     let failed = |error_code| RenewDelegationTokenResponse { error_code, ..Default::default() };
@@ -130,9 +130,9 @@ pub(crate) fn expire_token(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         }
     };
     let (principal, now_ms) = (call.context.principal_text(), call.now_ms());
-    let decide = move |request: &ExpireDelegationTokenRequest, turn: &mut ControllerContext<'_>| {
-        let id = tokens.id_of(turn.controller.image(), &request.hmac);
-        let (view, times) = (turn.controller.view(), tokens.times(now_ms));
+    let decide = move |request: &ExpireDelegationTokenRequest, cx: &mut ControllerContext<'_>| {
+        let id = tokens.id_of(cx.controller.image(), &request.hmac);
+        let (view, times) = (cx.controller.view(), tokens.times(now_ms));
         view.expire_delegation_token(id.as_deref(), &principal, request.expiry_time_period_ms, times)
     };
     let failed = |error_code| ExpireDelegationTokenResponse { error_code, ..Default::default() };
@@ -155,7 +155,7 @@ pub(crate) fn describe_tokens(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         owners.iter().map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name)).collect()
     });
     let is_requested = |token: &&Arc<Token>| {
-        owners.as_ref().is_none_or(|owners| owners.iter().any(|owner| concerns(token, owner)))
+        owners.as_ref().is_none_or(|owners| owners.iter().any(|owner| is_owner_or_renewer(token, owner)))
     };
     let image = call.services().metadata.image();
     let found = image.tokens.values().filter(is_requested);
@@ -164,7 +164,7 @@ pub(crate) fn describe_tokens(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 }
 
 /// Returns whether the principal is the token's owner, its requester or a renewer.
-fn concerns(token: &Token, principal: &str) -> bool {
+fn is_owner_or_renewer(token: &Token, principal: &str) -> bool {
     token.owner == principal
         || token.requester == principal
         || token.renewers.iter().any(|renewer| renewer == principal)

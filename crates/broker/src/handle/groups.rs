@@ -37,7 +37,7 @@ fn submit_for_member(call: &Call<'_>, group_id: &str, member_id: &str, request: 
 
 pub(super) fn submit_to_partition(call: &Call<'_>, partition: i32, request: Request) -> GroupFuture {
     let host = call.context.host();
-    call.services().groups.ask(partition, client(call, &host), request)
+    call.services().groups.submit_request(partition, client(call, &host), request)
 }
 
 pub(super) fn client<'a>(call: &Call<'a>, host: &'a str) -> Client<'a> {
@@ -139,7 +139,9 @@ pub(super) fn describe_each<G: 'static, M: Message>(
     let shards = by_partition(call, group_ids).into_iter();
     let futures: Vec<GroupFuture> = shards
         .map(|(partition, groups)| {
-            call.services().groups.put(partition, |shard, now, token| submit(shard, now, token, groups))
+            call.services()
+                .groups
+                .schedule_operation(partition, |shard, now, token| submit(shard, now, token, groups))
         })
         .collect();
     let to = call.reply_to();
@@ -215,7 +217,9 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         let client = Client { id: "", host: "", api_version: to.version };
         let futures: Vec<GroupFuture> = groups
             .into_iter()
-            .map(|(partition, groups)| services.groups.ask(partition, client, Request::DeleteGroups(groups)))
+            .map(|(partition, groups)| {
+                services.groups.submit_request(partition, client, Request::DeleteGroups(groups))
+            })
             .collect();
         let mut results = Vec::new();
         for pending in futures {

@@ -53,10 +53,10 @@ fn for_transactional_id(call: &Call<'_>, previous: (i64, i16)) -> Result<Outcome
     Ok(Outcome::Delayed(Box::pin(async move {
         let id = request.transactional_id.as_deref().unwrap_or_default();
         let partition = services.transaction_partition(id);
-        if let Err(error) = transactions::stock(&services, partition).await {
+        if let Err(error) = transactions::ensure_spare_producer_id(&services, partition).await {
             return to.with(&error_response(error));
         }
-        let response = services.transactions.ask(partition, Request::InitProducerId(request));
+        let response = services.transactions.submit_request(partition, Request::InitProducerId(request));
         let Some(Response::InitProducerId(mut body)) = response.wait().await else {
             return to.with(&error_response(ErrorCode::NotCoordinator));
         };

@@ -10,7 +10,7 @@ use ottla_protocol::messages::list_offsets_response::{
 };
 use ottla_protocol::messages::{ListOffsetsRequestView, ListOffsetsResponse};
 
-use crate::partition::{Asker, Moment};
+use crate::partition::{OffsetSpec, Requester};
 use crate::reply::{ByTopic, CloseReason, Outcome};
 use crate::request::Call;
 
@@ -40,7 +40,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             }
         }
     }
-    let asker = asker(request.replica_id, read_committed);
+    let requester = requester(request.replica_id, read_committed);
     let mut topics = ByTopic::default();
     for topic in request.topics {
         for p in topic.partitions {
@@ -53,18 +53,18 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
                 name: (*name).to_owned(),
                 partitions: Vec::with_capacity(topic.partitions.len().min(1024)),
             });
-            entry.partitions.push(partition_response(call, topic.name, &p, asker, is_twice));
+            entry.partitions.push(partition_response(call, topic.name, &p, requester, is_twice));
         }
     }
     let topics = topics.into_topics();
     call.reply(&ListOffsetsResponse { topics, ..Default::default() })
 }
 
-fn asker(replica_id: i32, read_committed: bool) -> Asker {
+fn requester(replica_id: i32, read_committed: bool) -> Requester {
     match replica_id {
-        CONSUMER => Asker::Consumer { read_committed },
-        DEBUGGER => Asker::Debugger,
-        _ => Asker::Broker,
+        CONSUMER => Requester::Consumer { read_committed },
+        DEBUGGER => Requester::Debugger,
+        _ => Requester::Broker,
     }
 }
 
@@ -72,7 +72,7 @@ fn partition_response(
     call: &Call<'_>,
     topic: &str,
     requested: &ListOffsetsPartition,
-    asker: Asker,
+    requester: Requester,
     is_twice: bool,
 ) -> ListOffsetsPartitionResponse {
     let mut response = ListOffsetsPartitionResponse {
@@ -84,7 +84,7 @@ fn partition_response(
     };
     let found = match is_twice {
         true => Err(ErrorCode::InvalidRequest),
-        false => look_up(call, topic, requested, asker),
+        false => look_up(call, topic, requested, requester),
     };
     match found {
         Ok(Some(found)) => {
@@ -109,7 +109,7 @@ fn look_up(
     call: &Call<'_>,
     topic: &str,
     requested: &ListOffsetsPartition,
-    asker: Asker,
+    requester: Requester,
 ) -> Result<Option<crate::partition::FoundOffset>, ErrorCode> {
     // Each special timestamp requires the version that introduced it.
     let needs_version = match requested.timestamp {
@@ -125,13 +125,13 @@ fn look_up(
         return Err(ErrorCode::UnsupportedVersion);
     }
     let partition = call.services().replicas.by_name(topic, requested.partition_index)?;
-    let moment = match requested.timestamp {
-        -1 => Moment::Latest,
+    let spec = match requested.timestamp {
+        -1 => OffsetSpec::Latest,
         // Without tiered storage the earliest local offset is the earliest of all.
-        -2 | -4 => Moment::Earliest,
-        -3 => Moment::MaxTimestamp,
-        -5 | -6 => Moment::Tiered,
-        timestamp_ms => Moment::At(timestamp_ms),
+        -2 | -4 => OffsetSpec::Earliest,
+        -3 => OffsetSpec::MaxTimestamp,
+        -5 | -6 => OffsetSpec::Tiered,
+        timestamp_ms => OffsetSpec::At(timestamp_ms),
     };
-    partition.offset_of(moment, asker, requested.current_leader_epoch)
+    partition.offset_of(spec, requester, requested.current_leader_epoch)
 }

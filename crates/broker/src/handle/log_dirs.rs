@@ -34,7 +34,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             );
             // A replica that is moving between directories is listed in both.
             if let Some(relocation) = partition.relocation() {
-                let end = partition.metrics().map_or(0, |figures| figures.log_end);
+                let end = partition.metrics().map_or(0, |metrics| metrics.log_end);
                 let (size, lag) = relocation.progress(end);
                 by_dir[relocation.to].entry(partition.topic().to_owned()).or_default().push(
                     DescribeLogDirsPartition {

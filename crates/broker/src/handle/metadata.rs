@@ -205,7 +205,7 @@ fn build_response(
 ) -> MetadataResponse {
     MetadataResponse {
         brokers: brokers(image, &options.listener_name),
-        cluster_id: Some(services.life.cluster_id().to_owned()),
+        cluster_id: Some(services.lifecycle.cluster_id().to_owned()),
         controller_id: advertised_controller(image, services.config.node_id(), &options.listener_name),
         topics,
         cluster_authorized_operations: if options.cluster_operations {

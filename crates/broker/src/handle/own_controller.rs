@@ -39,7 +39,7 @@ impl OwnController {
         if let Some(why) = &self.controller_error {
             return Ok(Err(why.clone()));
         }
-        match self.host.ask(timeout_ms, decide).await {
+        match self.host.execute(timeout_ms, decide).await {
             Err(why @ (Unavailable::NotController | Unavailable::Stopped)) => {
                 Err(CloseReason::ControllerUnavailable(why))
             }
@@ -80,7 +80,7 @@ impl Decider {
             }
             None => {
                 let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
-                self.own.submit(timeout_ms, move |turn| decide(&request, turn)).await
+                self.own.submit(timeout_ms, move |cx| decide(&request, cx)).await
             }
         }
     }

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use crate::handle::verification::{Verification, VerificationResults, needs_verification};
 use crate::metadata::topic_names;
 use crate::partition::delayed_produce::DelayedProduce;
-use crate::partition::{AppendRefusal, Appended, Partition};
+use crate::partition::{AppendRejection, Appended, Partition};
 use crate::reply::{CloseReason, Outcome, Reply};
 use crate::request::Call;
 use partition_error::PartitionError;
@@ -98,9 +98,9 @@ fn begin_verification(
 /// Appends the records once the transaction coordinator has responded. Later requests on the connection wait,
 /// which preserves their order.
 fn append_after_verification(call: &Call<'_>, verification: Verification) -> Outcome {
-    let kept = call.to_owned_call();
+    let owned = call.to_owned_call();
     Outcome::Exclusive(Box::pin(async move {
-        let call = kept.call();
+        let call = owned.call();
         let results = verification.verify_for_produce(call.services()).await;
         // With acks=0 nothing is sent.
         append_all(&call, &call.view()?, &results)?.reply(Ok(Reply::default())).await
@@ -112,13 +112,13 @@ fn append_all(
     request: &ProduceRequestView<'_>,
     results: &VerificationResults,
 ) -> Result<Outcome, CloseReason> {
-    let mut waits = Vec::new();
+    let mut delayed_produces = Vec::new();
     let mut failed = false;
     let mut endpoints: Vec<NodeEndpoint> = Vec::new();
     let mut responses: Vec<TopicProduceResponse> = Vec::with_capacity(request.topic_data.len().min(1024));
     let overridden = request_checks::overridden(request);
     for (topic_at, topic) in request.topic_data.iter().enumerate() {
-        let place = match overridden {
+        let position = match overridden {
             Some(_) => request_checks::topic_index(&mut responses, &topic),
             None => request_checks::push_topic(&mut responses, &topic),
         };
@@ -127,7 +127,7 @@ fn append_all(
                 continue;
             }
             let outcome = append(call, request, results, &topic, data.index, data.records);
-            let partitions = &mut responses[place].partition_responses;
+            let partitions = &mut responses[position].partition_responses;
             partitions.push(match outcome {
                 Ok(appended) => {
                     let done = &appended.1;
@@ -138,7 +138,11 @@ fn append_all(
                         log_start_offset: done.log_start_offset,
                         ..Default::default()
                     };
-                    waits.extend(DelayedProduce::of(appended, request.acks, (place, partitions.len())));
+                    delayed_produces.extend(DelayedProduce::new(
+                        appended,
+                        request.acks,
+                        (position, partitions.len()),
+                    ));
                     response
                 }
                 Err(partition_error) => {
@@ -155,16 +159,16 @@ fn append_all(
         return Ok(Outcome::NoResponse);
     }
     let response = ProduceResponse { responses, node_endpoints: endpoints, ..Default::default() };
-    if waits.is_empty() {
+    if delayed_produces.is_empty() {
         return call.reply(&response);
     }
     let (to, timeout_ms) = (call.reply_to(), request.timeout_ms.max(0) as u64);
     let deadline = Instant::now() + Duration::from_millis(timeout_ms);
     Ok(Outcome::Delayed(Box::pin(async move {
         let mut response = response;
-        for wait in waits {
-            let (topic, partition) = wait.place;
-            if let Err(error) = wait.done(deadline).await {
+        for delayed in delayed_produces {
+            let (topic, partition) = delayed.position;
+            if let Err(error) = delayed.wait(deadline).await {
                 // As in Kafka, the response keeps the offsets, because the records are in the log.
                 response.responses[topic].partition_responses[partition].error_code = error.code();
             }
@@ -197,31 +201,32 @@ fn append(
     if !matches!(request.acks, -1..=1) {
         let unknown = [ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId];
         let unknown = partition.err().filter(|error| unknown.contains(error));
-        return Err(PartitionError::before(unknown.unwrap_or(ErrorCode::InvalidRequiredAcks)));
+        return Err(PartitionError::before_append(unknown.unwrap_or(ErrorCode::InvalidRequiredAcks)));
     }
-    let partition = partition.map_err(PartitionError::before)?;
+    let partition = partition.map_err(PartitionError::before_append)?;
     if topic_names::is_internal(partition.topic()) && call.head.client_id != Some(ADMIN_CLIENT_ID) {
-        return Err(PartitionError::before(ErrorCode::InvalidTopicException));
+        return Err(PartitionError::before_append(ErrorCode::InvalidTopicException));
     }
     let guard = results.of(partition.topic(), index);
-    let guard = guard.map_err(|(error, why)| PartitionError::unverified(error, why))?;
-    let mut tools = call.thread.tools.borrow_mut();
+    let guard = guard.map_err(|(error, reason)| PartitionError::unverified(error, reason))?;
+    let mut compression_buffers = call.thread.compression_buffers.borrow_mut();
     let records = records.unwrap_or_default();
     let traffic = partition.traffic();
     traffic.produce_requests.add(1);
     let now_ms = call.now_ms();
-    let appended = partition.append_produced(records, request.acks, now_ms, &mut tools, guard, |batch| {
-        if call.version() < ZSTD_FROM && batch.compression() == Some(Compression::Zstd) {
-            return Err(AppendRefusal::Code(ErrorCode::UnsupportedCompressionType));
-        }
-        Ok(())
-    });
+    let appended =
+        partition.append_produced(records, request.acks, now_ms, &mut compression_buffers, guard, |batch| {
+            if call.version() < ZSTD_FROM && batch.compression() == Some(Compression::Zstd) {
+                return Err(AppendRejection::Code(ErrorCode::UnsupportedCompressionType));
+            }
+            Ok(())
+        });
     match appended {
         Ok(appended) => {
             traffic.messages_in.add((appended.next_offset - appended.base_offset).max(0) as u64);
             traffic.bytes_in.add(records.len() as u64);
             Ok((partition, appended))
         }
-        Err(why) => Err(PartitionError::by(&partition, why)),
+        Err(reason) => Err(PartitionError::from_append(&partition, reason)),
     }
 }

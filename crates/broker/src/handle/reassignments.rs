@@ -18,8 +18,8 @@ pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     }
     let (controller, to) = (OwnController::of(call), call.reply_to());
     Ok(Outcome::Delayed(Box::pin(async move {
-        let result = controller.submit(request.timeout_ms, move |turn| {
-            turn.controller.view().alter_partition_reassignments(&request)
+        let result = controller.submit(request.timeout_ms, move |cx| {
+            cx.controller.view().alter_partition_reassignments(&request)
         });
         let body = result.await?.unwrap_or_else(|error| AlterPartitionReassignmentsResponse {
             error_code: error.code().code(),
@@ -34,8 +34,8 @@ pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ListPartitionReassignmentsRequest = call.owned()?;
     let (controller, to) = (OwnController::of(call), call.reply_to());
     Ok(Outcome::Delayed(Box::pin(async move {
-        let result = controller.submit(request.timeout_ms, move |turn| {
-            Decision::read(turn.controller.view().list_partition_reassignments(&request))
+        let result = controller.submit(request.timeout_ms, move |cx| {
+            Decision::read(cx.controller.view().list_partition_reassignments(&request))
         });
         let body = result.await?.unwrap_or_else(|error| ListPartitionReassignmentsResponse {
             error_code: error.code().code(),

@@ -82,9 +82,8 @@ pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         let names = request.deletions.iter().map(|deletion| &deletion.name);
         let names: Vec<String> =
             names.chain(request.upsertions.iter().map(|upsertion| &upsertion.name)).cloned().collect();
-        let outcome = controller.submit(TIMEOUT_MS, move |turn| {
-            turn.controller.view().alter_scram_credentials(&request, &derived)
-        });
+        let outcome = controller
+            .submit(TIMEOUT_MS, move |cx| cx.controller.view().alter_scram_credentials(&request, &derived));
         let body = outcome.await?.unwrap_or_else(|error| {
             let result = |user| AlterUserScramCredentialsResult {
                 user,

@@ -40,7 +40,7 @@ pub(super) fn submit_to_shard(services: &Services, group: &str, request: ShareRe
 }
 
 fn submit_as(services: &Services, partition: i32, client: Client<'_>, request: ShareRequest) -> GroupFuture {
-    services.groups.put(partition, |shard, now, token| {
+    services.groups.schedule_operation(partition, |shard, now, token| {
         shard.at(now).share_group(now.running_ms, client, token, request);
     })
 }

@@ -63,9 +63,12 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     }
     let host = call.context.host();
     let (services, sender) = (call.services(), client(call, &host));
-    let pending = services.groups.put(services.group_partition(&request.group_id), |shard, now, token| {
-        shard.at(now).streams_group_heartbeat(now.running_ms, sender, token, &request);
-    });
+    let pending = services.groups.schedule_operation(
+        services.group_partition(&request.group_id),
+        |shard, now, token| {
+            shard.at(now).streams_group_heartbeat(now.running_ms, sender, token, &request);
+        },
+    );
     call.note_member_alive(&request.group_id, &request.member_id);
     let member = Member {
         services: services.clone(),
@@ -178,7 +181,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 
 /// Rejects a topology description. Ottla does not store them, so heartbeats never request one. Apache Kafka
 /// responds the same way when it has no plug-in for them.
-pub(crate) fn take_description(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+pub(crate) fn update_description(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let _: StreamsGroupTopologyDescriptionUpdateRequestView<'_> = call.view()?;
     let keeps_none = "The broker has no streams group topology description plugin configured.";
     call.reply(&StreamsGroupTopologyDescriptionUpdateResponse {

@@ -36,10 +36,10 @@ pub(crate) fn create(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let (forwarded, mut quota) = (call.is_forwarded(), quota(call, STRICT_CREATE_FROM));
     Ok(Outcome::Delayed(Box::pin(async move {
         let names: Vec<String> = request.topics.iter().map(|topic| topic.name.clone()).collect();
-        let result = controller.submit(request.timeout_ms, move |turn| {
-            let mut context = CreateContext { access: &|_, _| true, forwarded, random: &mut *turn.random };
+        let result = controller.submit(request.timeout_ms, move |cx| {
+            let mut context = CreateContext { access: &|_, _| true, forwarded, random: &mut *cx.random };
             let mut spend = |count| quota.spend(count);
-            let decision = turn.controller.view().create_topics_within(&request, &mut context, &mut spend);
+            let decision = cx.controller.view().create_topics_within(&request, &mut context, &mut spend);
             decision.map(|response| CreateTopicsResponse {
                 throttle_time_ms: quota.throttle_time_ms(),
                 ..response
@@ -75,8 +75,8 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::nil()));
         let one_by_one = request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id));
         let named: Vec<_> = by_name.chain(one_by_one).collect();
-        let result = controller.submit(request.timeout_ms, move |turn| {
-            let view = turn.controller.view();
+        let result = controller.submit(request.timeout_ms, move |cx| {
+            let view = cx.controller.view();
             let mut spend = |count| quota.spend(count);
             let decision = view.delete_topics_within(&request, version, &|_, _| true, &mut spend);
             decision.map(|response| DeleteTopicsResponse {
@@ -104,11 +104,10 @@ pub(crate) fn create_partitions(call: &Call<'_>) -> Result<Outcome, CloseReason>
     let (controller, to) = (OwnController::of(call), call.reply_to());
     Ok(Outcome::Delayed(Box::pin(async move {
         let names: Vec<String> = request.topics.iter().map(|topic| topic.name.clone()).collect();
-        let result = controller.submit(request.timeout_ms, move |turn| {
-            let view = turn.controller.view();
+        let result = controller.submit(request.timeout_ms, move |cx| {
+            let view = cx.controller.view();
             let mut spend = |count| quota.spend(count);
-            let decision =
-                view.create_partitions_within(&request, &|_, _| true, &mut *turn.random, &mut spend);
+            let decision = view.create_partitions_within(&request, &|_, _| true, &mut *cx.random, &mut spend);
             decision.map(|response| CreatePartitionsResponse {
                 throttle_time_ms: quota.throttle_time_ms(),
                 ..response

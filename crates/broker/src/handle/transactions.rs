@@ -40,7 +40,7 @@ const FENCED_FROM: i16 = 2;
 const PARTITION_BYTES: usize = 200;
 
 fn submit(services: &Services, transactional_id: &str, request: Request) -> TransactionFuture {
-    services.transactions.ask(services.transaction_partition(transactional_id), request)
+    services.transactions.submit_request(services.transaction_partition(transactional_id), request)
 }
 
 /// Maps PRODUCER_FENCED to INVALID_PRODUCER_EPOCH for versions before `since`.
@@ -192,9 +192,10 @@ pub(crate) fn end(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     Ok(Outcome::Delayed(Box::pin(async move {
         let partition = services.transaction_partition(&request.transactional_id);
         // Ignore a failure: the shard returns an error if it needs a producer id and has none.
-        let _ = stock(&services, partition).await;
+        let _ = ensure_spare_producer_id(&services, partition).await;
         let client_version = if version >= EPOCH_BUMP_FROM { 2 } else { 0 };
-        let pending = services.transactions.ask(partition, Request::EndTxn { request, client_version });
+        let pending =
+            services.transactions.submit_request(partition, Request::EndTxn { request, client_version });
         let Response::EndTxn(mut body) = pending.wait().await.ok_or(COORDINATOR_STOPPED)? else {
             return Err(COORDINATOR_STOPPED);
         };
@@ -208,10 +209,13 @@ pub(crate) fn end(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 }
 
 /// Ensures that the shard has a spare producer id.
-pub(super) async fn stock(services: &Arc<Services>, partition: i32) -> Result<(), ErrorCode> {
-    if services.transactions.look(partition, ottla_transactions::Shard::lacks_producer_id) {
+pub(super) async fn ensure_spare_producer_id(
+    services: &Arc<Services>,
+    partition: i32,
+) -> Result<(), ErrorCode> {
+    if services.transactions.read_shard(partition, ottla_transactions::Shard::lacks_producer_id) {
         let fresh = services.producer_ids.give(services.controller()).await?;
-        services.transactions.tell(partition, |shard, _| shard.add_producer_id(fresh));
+        services.transactions.send_event(partition, |shard, _| shard.add_producer_id(fresh));
     }
     Ok(())
 }
@@ -226,7 +230,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     }
     let futures: Vec<TransactionFuture> = shards
         .into_iter()
-        .map(|(partition, ids)| services.transactions.ask(partition, Request::Describe(ids)))
+        .map(|(partition, ids)| services.transactions.submit_request(partition, Request::Describe(ids)))
         .collect();
     let to = call.reply_to();
     Ok(Outcome::Delayed(Box::pin(async move {
@@ -251,7 +255,7 @@ pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     };
     let host = &call.services().transactions;
     let unknown_state_filters = unknown_states(&request.state_filters);
-    let submit = |index| host.ask(index, Request::List(request.clone()));
+    let submit = |index| host.submit_request(index, Request::List(request.clone()));
     let futures: Vec<TransactionFuture> = host.led().into_iter().map(submit).collect();
     let (to, access) = (call.reply_to(), call.access());
     Ok(Outcome::Delayed(Box::pin(async move {

@@ -81,7 +81,8 @@ pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             guard = Some(begun.number());
         }
         let client = Client { id: &client_id, host: &host, api_version: version };
-        let pending = services.groups.ask(index, client, Request::TxnOffsetCommit { request, guard });
+        let pending =
+            services.groups.submit_request(index, client, Request::TxnOffsetCommit { request, guard });
         let Some(Response::TxnOffsetCommit(mut body)) = pending.classic().await else {
             return Err(COORDINATOR_STOPPED);
         };

@@ -74,7 +74,7 @@ impl Verification {
 
     async fn send_locally(&self, services: &Services, index: i32) -> Vec<ErrorCode> {
         let count = self.partitions.len();
-        match services.transactions.ask(index, self.local_request()).wait().await {
+        match services.transactions.submit_request(index, self.local_request()).wait().await {
             Some(Response::AddPartitions(error)) => vec![error; count],
             Some(Response::Verify(errors)) => errors,
             _ => vec![ErrorCode::NotCoordinator; count],

@@ -196,11 +196,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_life_goes_only_forward() {
-        let life = Lifecycle::default();
-        assert!(life.begin_stop() && !life.begin_stop());
-        life.enter(Phase::Leaving);
-        life.run();
-        assert_eq!(life.phase(), Phase::Leaving, "told to stop while it starts");
+    fn phases_only_advance() {
+        let lifecycle = Lifecycle::default();
+        assert!(lifecycle.begin_stop() && !lifecycle.begin_stop());
+        lifecycle.enter(Phase::Leaving);
+        lifecycle.run();
+        assert_eq!(lifecycle.phase(), Phase::Leaving, "stopped during startup");
     }
 }

@@ -81,7 +81,7 @@ impl Pause {
         async move {
             // The thread keeps the sender.
             while is_paused.wait_for(|now| *now).await.is_ok() {
-                thread.stand_still();
+                thread.block_while_paused();
             }
         }
     }
@@ -92,7 +92,7 @@ pub(crate) struct Thread(Arc<Pause>);
 
 impl Thread {
     /// Blocks the calling thread until the node resumes.
-    pub(crate) fn stand_still(&self) {
+    pub(crate) fn block_while_paused(&self) {
         let Pause { threads, changed, .. } = &*self.0;
         let mut threads = threads.lock();
         threads.still += 1;
@@ -167,6 +167,6 @@ mod tests {
         pause.settle();
         assert!(begun.elapsed() < SETTLE);
         pause.end();
-        pause.thread().stand_still();
+        pause.thread().block_while_paused();
     }
 }

@@ -11,23 +11,23 @@ use crate::lifecycle::Lifecycle;
 
 /// A guard that fails the node if it is dropped during a panic.
 pub(crate) struct Supervised {
-    life: Weak<Lifecycle>,
+    lifecycle: Weak<Lifecycle>,
     name: &'static str,
 }
 
 impl Supervised {
     /// Creates the guard for the thread or task with this name. Keep it for as long as that runs.
-    pub(crate) fn new(life: &Arc<Lifecycle>, name: &'static str) -> Supervised {
-        Supervised { life: Arc::downgrade(life), name }
+    pub(crate) fn new(lifecycle: &Arc<Lifecycle>, name: &'static str) -> Supervised {
+        Supervised { lifecycle: Arc::downgrade(lifecycle), name }
     }
 }
 
 impl Drop for Supervised {
     fn drop(&mut self) {
         if std::thread::panicking()
-            && let Some(life) = self.life.upgrade()
+            && let Some(lifecycle) = self.lifecycle.upgrade()
         {
-            life.fail(&format!("the {} panicked", self.name));
+            lifecycle.fail(&format!("the {} panicked", self.name));
         }
     }
 }
@@ -41,11 +41,11 @@ pub(crate) fn panic_if_requested(name: &str) {
 
 /// Spawns a task whose panic fails the node.
 pub(crate) fn spawn(
-    life: &Arc<Lifecycle>,
+    lifecycle: &Arc<Lifecycle>,
     name: &'static str,
     work: impl Future<Output = ()> + Send + 'static,
 ) {
-    let supervised = Supervised::new(life, name);
+    let supervised = Supervised::new(lifecycle, name);
     tokio::spawn(async move {
         let _supervised = supervised;
         work.await;
@@ -61,36 +61,36 @@ mod tests {
 
     use super::*;
 
-    async fn has_failed(life: &Lifecycle, within: Duration) -> bool {
-        timeout(within, life.failed()).await.is_ok()
+    async fn has_failed(lifecycle: &Lifecycle, within: Duration) -> bool {
+        timeout(within, lifecycle.failed()).await.is_ok()
     }
 
     #[tokio::test(flavor = "current_thread")]
     async fn a_task_that_panics_stops_the_node() {
-        let life = Arc::new(Lifecycle::default());
-        spawn(&life, "heartbeat task", async {
+        let lifecycle = Arc::new(Lifecycle::default());
+        spawn(&lifecycle, "heartbeat task", async {
             tokio::task::yield_now().await;
             panic!("on purpose");
         });
-        assert!(has_failed(&life, Duration::from_secs(60)).await);
+        assert!(has_failed(&lifecycle, Duration::from_secs(60)).await);
     }
 
     #[tokio::test(flavor = "current_thread")]
     async fn a_task_that_ends_stops_nothing() {
-        let (life, ended) = (Arc::new(Lifecycle::default()), Arc::new(Notify::new()));
+        let (lifecycle, ended) = (Arc::new(Lifecycle::default()), Arc::new(Notify::new()));
         let signal = ended.clone();
-        spawn(&life, "ISR task", async move { signal.notify_one() });
+        spawn(&lifecycle, "ISR task", async move { signal.notify_one() });
         timeout(Duration::from_secs(60), ended.notified()).await.expect("it ends");
         tokio::task::yield_now().await;
-        assert!(!has_failed(&life, Duration::ZERO).await);
-        assert_eq!(Arc::weak_count(&life), 0, "and nobody watches it any more");
+        assert!(!has_failed(&lifecycle, Duration::ZERO).await);
+        assert_eq!(Arc::weak_count(&lifecycle), 0, "the task is no longer supervised");
     }
 
     #[tokio::test(flavor = "current_thread")]
     async fn a_thread_that_panics_stops_the_node_and_one_that_ends_does_not() {
-        let life = Arc::new(Lifecycle::default());
+        let lifecycle = Arc::new(Lifecycle::default());
         let run = |work: fn()| {
-            let supervised = Supervised::new(&life, "replica fetcher");
+            let supervised = Supervised::new(&lifecycle, "replica fetcher");
             std::thread::spawn(move || {
                 let _supervised = supervised;
                 work();
@@ -98,16 +98,16 @@ mod tests {
             .join()
         };
         run(|| {}).expect("it ends");
-        assert!(!has_failed(&life, Duration::ZERO).await);
+        assert!(!has_failed(&lifecycle, Duration::ZERO).await);
         assert!(run(|| panic!("on purpose")).is_err());
-        assert!(has_failed(&life, Duration::ZERO).await);
+        assert!(has_failed(&lifecycle, Duration::ZERO).await);
     }
 
     #[test]
     fn a_panic_after_the_node_is_dropped_is_ignored() {
-        let life = Arc::new(Lifecycle::default());
-        let supervised = Supervised::new(&life, "replica fetcher");
-        drop(life);
+        let lifecycle = Arc::new(Lifecycle::default());
+        let supervised = Supervised::new(&lifecycle, "replica fetcher");
+        drop(lifecycle);
         let ended = std::thread::spawn(move || {
             let _supervised = supervised;
             panic!("on purpose");

@@ -21,7 +21,7 @@ pub(crate) fn keep(replicas: &Arc<ReplicaManager>) {
     let all = replicas.partitions().all();
     let used: u64 = all.iter().map(|partition| partition.size_bytes()).sum();
     let Some(surplus) = used.checked_sub(budget).filter(|surplus| *surplus > 0) else { return };
-    let logs: Vec<Vec<Segment>> = all.iter().map(|partition| partition.expendable()).collect();
+    let logs: Vec<Vec<Segment>> = all.iter().map(|partition| partition.deletable_segments()).collect();
     for (partition, count) in all.iter().zip(plan(surplus, &logs)).filter(|(_, count)| *count > 0) {
         match partition.delete_oldest(count, wall_ms()) {
             Ok(deleted) => info!(
@@ -59,6 +59,6 @@ mod tests {
         assert_eq!(plan(1, &logs), [1, 0, 0]);
         assert_eq!(plan(300, &logs), [1, 0, 2]);
         assert_eq!(plan(301, &logs), [2, 0, 2]);
-        assert_eq!(plan(9_999, &logs), [2, 0, 3], "what may not go stays, budget or not");
+        assert_eq!(plan(9_999, &logs), [2, 0, 3], "undeletable segments stay even over the budget");
     }
 }

@@ -108,7 +108,7 @@ fn retain(partition: &Arc<Partition>, now_ms: i64) {
 
 /// Frees space on disks that run low: removes deleted files without their delay and, if `expires`, applies
 /// retention first.
-pub(crate) fn make_room(replicas: &Arc<ReplicaManager>, expires: bool) {
+pub(crate) fn reclaim_space(replicas: &Arc<ReplicaManager>, expires: bool) {
     let is_low = |at: usize| replicas.dirs()[at].log().level() >= Level::Low;
     if expires {
         let now_ms = wall_ms();
@@ -118,7 +118,7 @@ pub(crate) fn make_room(replicas: &Arc<ReplicaManager>, expires: bool) {
             .for_each(|partition| retain(partition, now_ms));
     }
     for (_, dir) in replicas.dirs().iter().enumerate().filter(|(at, _)| is_low(*at)) {
-        dir.remove_doomed(i64::MAX);
+        dir.remove_scheduled(i64::MAX);
     }
 }
 
@@ -146,7 +146,7 @@ fn release(replicas: &Arc<ReplicaManager>) {
 
 fn remove_files(replicas: &Arc<ReplicaManager>) {
     for dir in replicas.dirs() {
-        dir.remove_doomed(wall_ms());
+        dir.remove_scheduled(wall_ms());
     }
     if replicas.dirs().iter().all(|dir| !dir.is_online()) {
         replicas.fail("all log directories have failed");
@@ -172,7 +172,7 @@ pub(crate) fn write(replicas: &ReplicaManager, kind: CheckpointKind) {
     let dirs = replicas.dirs();
     let mut left: Vec<usize> = (0..dirs.len()).collect();
     for _ in 0..TRIES {
-        let cuts: Vec<u64> = dirs.iter().map(|dir| dir.cuts()).collect();
+        let truncations: Vec<u64> = dirs.iter().map(|dir| dir.truncations()).collect();
         let mut entries: Vec<Vec<CheckpointEntry>> = dirs.iter().map(|_| Vec::new()).collect();
         for partition in replicas.partitions().all() {
             if let Some(offset) = partition.checkpoints().and_then(|it| it.of_kind(kind)) {
@@ -180,7 +180,8 @@ pub(crate) fn write(replicas: &ReplicaManager, kind: CheckpointKind) {
             }
         }
         left.retain(|at| {
-            let is_written = dirs[*at].write_checkpoint(kind, std::mem::take(&mut entries[*at]), cuts[*at]);
+            let is_written =
+                dirs[*at].write_checkpoint(kind, std::mem::take(&mut entries[*at]), truncations[*at]);
             !is_written && dirs[*at].is_online()
         });
         if left.is_empty() {
@@ -247,7 +248,7 @@ pub(crate) fn close_all(replicas: &ReplicaManager, broker_epoch: i64) {
     for (kind, entries) in kinds.into_iter().zip(files) {
         for (at, (dir, entries)) in replicas.dirs().iter().zip(entries).enumerate() {
             // A clean shutdown requires the checkpoints.
-            clean[at] &= dir.write_checkpoint(kind, entries, dir.cuts());
+            clean[at] &= dir.write_checkpoint(kind, entries, dir.truncations());
         }
     }
     for ((dir, clean), logs) in replicas.dirs().iter().zip(clean).zip(logs) {
@@ -263,7 +264,7 @@ pub(crate) fn close_all(replicas: &ReplicaManager, broker_epoch: i64) {
     // The exit status must show that records may not have reached the disk.
     if let Some(error) = online.iter().find_map(|dir| dir.log().offline()) {
         replicas.fail(&format!("the logs could not be closed: {error}"));
-    } else if online.is_empty() && replicas.life().failure().is_none() {
+    } else if online.is_empty() && replicas.lifecycle().failure().is_none() {
         replicas.fail("all log directories have failed");
     }
     unlock_all(replicas);

@@ -39,7 +39,7 @@ impl Throttler {
         let mut new = bytes as f64;
         while should_continue() {
             let rate = bytes_per_second().max(1.0);
-            let owed = self.owe(std::mem::take(&mut new), rate);
+            let owed = self.add_debt(std::mem::take(&mut new), rate);
             let wait = (owed / rate - BURST.as_secs_f64()).min(NAP.as_secs_f64());
             if wait <= 0.0 {
                 return true;
@@ -49,7 +49,7 @@ impl Throttler {
         false
     }
 
-    fn owe(&self, new: f64, rate: f64) -> f64 {
+    fn add_debt(&self, new: f64, rate: f64) -> f64 {
         let mut debt = self.0.lock();
         let now = Instant::now();
         let paid = rate * now.duration_since(debt.at).as_secs_f64();
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_takes_as_long_as_the_limit_says() {
+    fn throttler_enforces_the_rate_limit() {
         let started = Instant::now();
         let pace = Throttler::default();
         let limit = || 1_000_000.0;

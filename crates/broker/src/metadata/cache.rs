@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_withheld_is_waited_for_and_not_shown() {
+    fn withheld_image_can_be_awaited_but_is_not_visible() {
         let cache = MetadataCache::default();
         let changes = cache.changes();
         let at = |offset| {

@@ -102,14 +102,14 @@ impl LocalLogs {
         );
         match opened {
             Ok(mut partition) => {
-                partition.count_with(self.replicas.traffic().of(local.topic_id));
+                partition.set_traffic(self.replicas.traffic().of(local.topic_id));
                 let partition = Arc::new(partition);
                 self.replicas.partitions().insert(partition.clone());
                 // Resume a move between log directories that a restart interrupted.
                 for (to, other) in self.replicas.dirs().iter().enumerate().filter(|(to, _)| *to != dir) {
                     if let Some(name) = other.take_copy(&local.topic, local.index) {
-                        let ways = (&self.replicas, &self.controller);
-                        self.movers.begin(ways, partition.clone(), Relocation::new(to, name));
+                        let services = (&self.replicas, &self.controller);
+                        self.movers.begin(services, partition.clone(), Relocation::new(to, name));
                     }
                 }
                 Some(partition)
@@ -132,11 +132,11 @@ impl LocalLogs {
     }
 
     /// Renames stray partitions (on disk but not in the metadata) instead of deleting them, as Kafka does.
-    pub(crate) fn put_strays_aside(&self) {
+    pub(crate) fn rename_strays(&self) {
         for dir in self.replicas.dirs() {
             for stray in dir.strays() {
                 let (topic, index) = (stray.topic.clone(), stray.partition);
-                match dir.put_aside(&stray) {
+                match dir.rename_as_stray(&stray) {
                     Ok(aside) => warn!(
                         "partition {topic}-{index} in {} is not in the metadata; it was renamed to {aside}",
                         dir.path().display()
@@ -148,6 +148,6 @@ impl LocalLogs {
             dir.discard_copies();
         }
         // If a partition has future logs in several directories, keep only one.
-        self.movers.clear_away(&self.replicas);
+        self.movers.discard_cancelled(&self.replicas);
     }
 }

@@ -61,7 +61,7 @@ fn a_partition_led_by_an_earlier_incarnation_is_opened_but_not_led() {
     let dir = tempfile::tempdir().unwrap();
     let node = alone(dir.path());
     let (services, publisher) = (node.services(), node.publisher());
-    let own = services.life.incarnation_id();
+    let own = services.lifecycle.incarnation_id();
     for (incarnation, leads) in [(Uuid::from_u128(1), false), (own, true)] {
         let topic = Uuid::new_v4();
         publisher.publish(led_by(incarnation, topic, 7));
@@ -77,7 +77,7 @@ fn a_reelected_leader_reloads_share_partition_state() {
     let dir = tempfile::tempdir().unwrap();
     let node = alone(dir.path());
     let (services, publisher) = (node.services(), node.publisher());
-    let (own, topic) = (services.life.incarnation_id(), Uuid::new_v4());
+    let (own, topic) = (services.lifecycle.incarnation_id(), Uuid::new_v4());
     publisher.publish(led_by(own, topic, 7));
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let share = runtime.block_on(async { services.share.get("readers", topic, 0) }).unwrap();

@@ -74,7 +74,7 @@ impl Default for Requests {
 }
 
 impl Requests {
-    pub(crate) fn note(&self, api: ApiKey) {
+    pub(crate) fn record(&self, api: ApiKey) {
         if let Some(count) = self.0.get(api as usize) {
             count.add(1);
         }
@@ -116,9 +116,9 @@ mod tests {
     #[test]
     fn requests_are_counted_by_their_names() {
         let requests = Requests::default();
-        requests.note(ApiKey::Fetch);
-        requests.note(ApiKey::Fetch);
-        requests.note(ApiKey::DescribeCluster);
+        requests.record(ApiKey::Fetch);
+        requests.record(ApiKey::Fetch);
+        requests.record(ApiKey::DescribeCluster);
         assert_eq!(requests.seen().collect::<Vec<_>>(), [("Fetch", 2), ("DescribeCluster", 1)]);
     }
 }

@@ -78,7 +78,7 @@ impl Disks {
         let dir = &services.replicas.dirs()[to];
         let path = dir.log().partition_path(&name);
         let relocation = Relocation::new(to, name);
-        partition.make_copy(&relocation, dir).unwrap();
+        partition.create_future_log(&relocation, dir).unwrap();
         services.begin_move(partition.clone(), relocation);
         path
     }
@@ -90,10 +90,10 @@ impl Drop for Disks {
     }
 }
 
-fn until(what: &str, is_so: impl Fn() -> bool) {
+fn until(description: &str, is_so: impl Fn() -> bool) {
     let started = Instant::now();
     while !is_so() {
-        assert!(started.elapsed() < Duration::from_secs(60), "{what}");
+        assert!(started.elapsed() < Duration::from_secs(60), "{description}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
@@ -108,7 +108,9 @@ fn a_move_onto_a_full_disk_lets_the_others_pass() {
     until("the second one is through", || passes.dir() == to);
     assert_ne!(waits.dir(), FULL);
     disks.node.services().replicas.dirs()[FULL].log().set_level(Level::Plenty);
-    until("with room the first one is, too", || waits.dir() == FULL && disks.is_recorded(&waits, FULL));
+    until("the first one moves too once there is space", || {
+        waits.dir() == FULL && disks.is_recorded(&waits, FULL)
+    });
 }
 
 #[test]
@@ -122,8 +124,8 @@ fn the_controller_hears_that_a_move_it_had_accepted_is_taken_back() {
     partition.relocation().unwrap().assign();
     assign_directory(services.controller(), &partition, services.replicas.dirs()[FULL].id()).unwrap();
     until("the metadata name the new directory", || disks.is_recorded(&partition, FULL));
-    assert!(partition.stay_in(from));
-    services.movers.clear_away(&services.replicas);
+    assert!(partition.cancel_move_if_in(from));
+    services.movers.discard_cancelled(&services.replicas);
     until("the old one again, and the copy is gone", || {
         disks.is_recorded(&partition, from) && !copy.exists()
     });

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ottla_protocol::Listener;
 use ottla_security::Principal;
 use ottla_security::sasl::Mechanism;
-use ottla_security::sasl::authenticator::{Authenticator, Reaction};
+use ottla_security::sasl::authenticator::{Authenticator, SaslStep};
 use ottla_security::tls::{self, distinguished_name};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -140,9 +140,9 @@ async fn sasl_authenticate<S: AsyncRead + AsyncWrite + Unpin>(
         // SCRAM credentials are in the metadata, which a starting broker has not loaded yet.
         if matches!(login.mechanism(), Some(Mechanism::Scram(_)))
             && peer.listener == Listener::Broker
-            && !services.life.is_serving()
+            && !services.lifecycle.is_serving()
         {
-            let mut serving = services.life.serving();
+            let mut serving = services.lifecycle.serving();
             let ready = timeout(METADATA_WAIT, serving.wait_for(|serves| *serves)).await;
             if !ready.is_ok_and(|ready| ready.is_ok()) {
                 return Err(HandshakeError::Disconnected);
@@ -154,7 +154,7 @@ async fn sasl_authenticate<S: AsyncRead + AsyncWrite + Unpin>(
             bearer.prepare(&frame).await;
         }
         match sasl_step(&mut login, &frame, (services, thread.now_ms()), sasl, peer) {
-            Reaction::Versions => {
+            SaslStep::Versions => {
                 let call = Call::read(thread, peer, &frame);
                 let outcome = call.and_then(|call| forwarding::serve(&call));
                 let Ok(Outcome::Reply(reply)) = outcome else {
@@ -164,17 +164,17 @@ async fn sasl_authenticate<S: AsyncRead + AsyncWrite + Unpin>(
                 login.api_versions_sent(reply.bytes.get(8..10) != Some(&[0, 0]));
                 send(stream, &reply.bytes).await?;
             }
-            Reaction::Answer(answer) => send(stream, &answer).await?,
-            Reaction::Welcome { answer, who, mechanism, lifetime_ms } => {
-                send(stream, &answer).await?;
-                let principal = Principal::user(&who.user).by_token(who.by_token);
+            SaslStep::Answer(response) => send(stream, &response).await?,
+            SaslStep::Welcome { answer: response, who: identity, mechanism, lifetime_ms } => {
+                send(stream, &response).await?;
+                let principal = Principal::user(&identity.user).by_token(identity.by_token);
                 return Ok((principal, Login { mechanism, lifetime_ms }));
             }
-            Reaction::Refused { answer, is_late, .. } => {
+            SaslStep::Refused { answer: response, is_late, .. } => {
                 if is_late {
                     sleep(sasl.failure_delay).await;
                 }
-                send(stream, &answer).await?;
+                send(stream, &response).await?;
                 stream.shutdown().await?;
                 return Err(HandshakeError::AlreadyLogged);
             }

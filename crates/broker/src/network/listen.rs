@@ -159,7 +159,7 @@ impl Acceptor {
             gate: services.config.outbound().gate.clone(),
             threads: threads.to_vec(),
         };
-        let hold = services.life.pause().hold();
+        let hold = services.lifecycle.pause().hold();
         let join = std::thread::Builder::new().name("acceptor".into()).spawn(move || {
             runtime.spawn(hold);
             runtime.block_on(async move {
@@ -199,7 +199,12 @@ struct AcceptLoop {
 impl AcceptLoop {
     /// Waits until the connection has a descriptor that is not reserved for the logs. Further connections
     /// wait in the backlog.
-    async fn outside_the_reserve(&self, mut stream: TcpStream, name: &str, listener: Listener) -> TcpStream {
+    async fn wait_for_unreserved_descriptor(
+        &self,
+        mut stream: TcpStream,
+        name: &str,
+        listener: Listener,
+    ) -> TcpStream {
         let mut is_reported = false;
         loop {
             let limit = DescriptorLimit::current();
@@ -248,7 +253,7 @@ impl AcceptLoop {
                     }
                 }
             };
-            let stream = self.outside_the_reserve(stream, &listener_name, listener).await;
+            let stream = self.wait_for_unreserved_descriptor(stream, &listener_name, listener).await;
             if !self.gate.is_open() {
                 continue;
             }

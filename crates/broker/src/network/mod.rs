@@ -102,7 +102,7 @@ pub(crate) struct Handle {
 /// connections.
 pub(crate) fn start(index: usize, services: Arc<Services>, limits: Limits) -> io::Result<Handle> {
     let (admission, gate) = (services.admission.clone(), services.config.outbound().gate.clone());
-    let hold = services.life.pause().hold();
+    let hold = services.lifecycle.pause().hold();
     let (accepted, mut incoming) = mpsc::unbounded_channel::<Accepted>();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build()?;
     let join = std::thread::Builder::new().name(format!("network-{index}")).spawn(move || {
@@ -150,7 +150,7 @@ fn adopt(connections: &Rc<Connections>, accepted: Accepted) -> io::Result<()> {
         listener,
         forwarded: false,
         session: None,
-        replica_session: FetchSessionCache::of_replica(),
+        replica_session: FetchSessionCache::for_follower(),
         permits: RefCell::default(),
         channel: Channel::default(),
         members: MemberConnection::default(),

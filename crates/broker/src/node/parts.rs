@@ -40,20 +40,20 @@ const DISK_THREADS: usize = 2;
 /// Constructs the node's components.
 pub(super) fn services(
     config: NodeConfig,
-    ways: OutboundSecurity,
-    life: Lifecycle,
+    outbound: OutboundSecurity,
+    lifecycle: Lifecycle,
     dirs: &Dirs,
     sockets: &[BoundListener],
 ) -> Result<Services, StartError> {
-    let (life, metadata) = (Arc::new(life), Arc::<MetadataCache>::default());
-    let disk = DiskPool::start(DISK_THREADS, &life).map_err(StartError::Thread)?;
+    let (lifecycle, metadata) = (Arc::new(lifecycle), Arc::<MetadataCache>::default());
+    let disk = DiskPool::start(DISK_THREADS, &lifecycle).map_err(StartError::Thread)?;
     let volumes = DiskMonitor::new(dirs, &config);
-    let dynamic = Arc::new(DynamicConfig::new(config, ways.clone()));
-    let replicas = ReplicaManager::new(dynamic.clone(), metadata.clone(), life.clone(), dirs, disk);
+    let dynamic = Arc::new(DynamicConfig::new(config, outbound.clone()));
+    let replicas = ReplicaManager::new(dynamic.clone(), metadata.clone(), lifecycle.clone(), dirs, disk);
     let file = dynamic.file();
     let lines = Arc::new(LineBudget::new(LINES.0, LINES.1));
     let replicas = Arc::new(replicas);
-    let inter_broker = Arc::new(InterBrokerChannel::new(file, ways.to_brokers, metadata.clone()));
+    let inter_broker = Arc::new(InterBrokerChannel::new(file, outbound.to_brokers, metadata.clone()));
     let share_coordinator = Arc::new(ShareCoordinator::of(file));
     let persister = Arc::new(Persister::new(
         dynamic.clone(),
@@ -70,7 +70,7 @@ pub(super) fn services(
         internal_topics: Arc::default(),
         inter_broker,
         producer_ids: ProducerIdManager::default(),
-        fetch_sessions: FetchSessionCache::of_consumers(file.requests.fetch_session_slots.max(0) as usize),
+        fetch_sessions: FetchSessionCache::for_consumers(file.requests.fetch_session_slots.max(0) as usize),
         fetchers: Arc::default(),
         movers: Arc::default(),
         cleaners: Arc::default(),
@@ -87,7 +87,7 @@ pub(super) fn services(
         replicas,
         config: dynamic,
         metadata,
-        life,
+        lifecycle,
     })
 }
 
@@ -96,7 +96,7 @@ pub(super) fn publisher(services: &Services) -> BrokerMetadataPublisher {
     BrokerMetadataPublisher {
         config: services.config.clone(),
         metadata: services.metadata.clone(),
-        life: services.life.clone(),
+        lifecycle: services.lifecycle.clone(),
         logs: LocalLogs {
             replicas: services.replicas.clone(),
             movers: services.movers.clone(),
@@ -120,7 +120,8 @@ pub(super) fn publisher(services: &Services) -> BrokerMetadataPublisher {
 
 /// Starts the background tasks of a broker that has joined the cluster.
 pub(super) fn run_broker(services: &Arc<Services>) {
-    let Services { groups, transactions, share_coordinator, replicas, inter_broker, life, .. } = &**services;
+    let Services { groups, transactions, share_coordinator, replicas, inter_broker, lifecycle, .. } =
+        &**services;
     let controller = services.controller();
     let markers = TransactionMarkerWriter {
         transactions: transactions.clone(),
@@ -128,32 +129,36 @@ pub(super) fn run_broker(services: &Arc<Services>) {
         replicas: replicas.clone(),
         inter_broker: inter_broker.clone(),
     };
-    supervise::spawn(life, "group timer", groups.clone().run_timers());
-    supervise::spawn(life, "group errands", groups.clone().run_errands(replicas.clone()));
-    supervise::spawn(life, "transaction timer", transactions.clone().run_timers());
-    supervise::spawn(life, "share state timer", share_coordinator.clone().run_timers());
-    supervise::spawn(life, "share timer", services.share.clone().run_timers());
+    supervise::spawn(lifecycle, "group timer", groups.clone().run_timers());
+    supervise::spawn(
+        lifecycle,
+        "group background tasks",
+        groups.clone().run_background_tasks(replicas.clone()),
+    );
+    supervise::spawn(lifecycle, "transaction timer", transactions.clone().run_timers());
+    supervise::spawn(lifecycle, "share state timer", share_coordinator.clone().run_timers());
+    supervise::spawn(lifecycle, "share timer", services.share.clone().run_timers());
     let queues = share::DeadLetterQueues {
         replicas: replicas.clone(),
         inter_broker: inter_broker.clone(),
         lines: services.lines.clone(),
     };
-    supervise::spawn(life, "dead-letter writer", queues.run(services.share.clone()));
+    supervise::spawn(lifecycle, "dead-letter writer", queues.run(services.share.clone()));
     let cleaning = share::prune_state_topic(share_coordinator.clone(), replicas.clone());
-    supervise::spawn(life, "share state cleaner", cleaning);
-    supervise::spawn(life, "inter-broker channel", inter_broker.clone().run());
-    supervise::spawn(life, "marker writer", markers.run());
-    supervise::spawn(life, "housekeeper", housekeeping::run(replicas.clone()));
+    supervise::spawn(lifecycle, "share state cleaner", cleaning);
+    supervise::spawn(lifecycle, "inter-broker channel", inter_broker.clone().run());
+    supervise::spawn(lifecycle, "marker writer", markers.run());
+    supervise::spawn(lifecycle, "housekeeper", housekeeping::run(replicas.clone()));
     services.cleaners.start(replicas);
     let heartbeater = controller.clone();
-    supervise::spawn(life, "heartbeat task", async move { heartbeater.run_heartbeats().await });
+    supervise::spawn(lifecycle, "heartbeat task", async move { heartbeater.run_heartbeats().await });
     let prefetcher = services.clone();
-    supervise::spawn(life, "producer id task", async move {
+    supervise::spawn(lifecycle, "producer id task", async move {
         prefetcher.producer_ids.prepare(prefetcher.controller()).await;
     });
-    supervise::spawn(life, "ISR task", alter_partition::run(replicas.clone(), controller.clone()));
-    supervise::spawn(life, "ISR watch", alter_partition::watch(replicas.clone()));
+    supervise::spawn(lifecycle, "ISR task", alter_partition::run(replicas.clone(), controller.clone()));
+    supervise::spawn(lifecycle, "ISR watch", alter_partition::watch(replicas.clone()));
     if let Err(error) = services.fetchers.start(replicas) {
-        life.fail(&format!("the replica fetchers cannot start: {error}"));
+        lifecycle.fail(&format!("the replica fetchers cannot start: {error}"));
     }
 }

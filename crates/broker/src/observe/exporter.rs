@@ -18,7 +18,7 @@ impl Services {
         const INFO: Family = gauge("kafka_broker_info", "Information about the Kafka Broker.");
         const PARTITIONS: Family = gauge("kafka_topic_partitions", "Number of partitions for this Topic");
         let listeners = &self.config.file().listeners;
-        let for_clients = self.life.bound().iter().find(|(name, _)| !listeners.is_controller(name));
+        let for_clients = self.lifecycle.bound().iter().find(|(name, _)| !listeners.is_controller(name));
         let serving = || image.brokers.values().filter(|broker| !broker.fenced);
         sink(&BROKERS, &[], serving().count() as f64);
         for broker in serving() {

@@ -27,7 +27,7 @@ impl Services {
         self.report_node(sink);
         self.quotas.report(sink);
         if self.config.file().roles.broker {
-            self.telemetry.tell(wall_ms(), sink);
+            self.telemetry.report(wall_ms(), sink);
             self.report_broker(sink);
             self.report_shares(&image, sink);
         }
@@ -51,12 +51,12 @@ impl Services {
         );
         const OFFLINE: Family =
             gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that failed.");
-        sink(&PHASE, &[], f64::from(self.life.phase() as u8));
+        sink(&PHASE, &[], f64::from(self.lifecycle.phase() as u8));
         for (api, count) in self.requests.seen() {
             sink(&REQUESTS, &[("request", api)], count as f64);
         }
         let mut open: BTreeMap<Arc<str>, usize> =
-            self.life.bound().iter().map(|(name, _)| (name.as_str().into(), 0)).collect();
+            self.lifecycle.bound().iter().map(|(name, _)| (name.as_str().into(), 0)).collect();
         open.extend(self.admission.open());
         for (listener, count) in open {
             sink(&CONNECTIONS, &[("listener", &listener)], count as f64);
@@ -104,12 +104,12 @@ impl Services {
             .partitions()
             .all()
             .into_iter()
-            .filter_map(|partition| partition.metrics().map(|figures| (partition, figures)))
+            .filter_map(|partition| partition.metrics().map(|metrics| (partition, metrics)))
             .collect();
         held.sort_by(|(a, _), (b, _)| (a.topic(), a.index()).cmp(&(b.topic(), b.index())));
         report_traffic(&held, sink);
         report_replicas(&held, sink);
-        self.cleaners.tell(&self.replicas, sink);
+        self.cleaners.report(&self.replicas, sink);
         const SHRINKS: Family = counter(
             "kafka_server_replicamanager_isrshrinks_total",
             "ISR shrinks of partitions that this node leads.",
@@ -294,7 +294,7 @@ fn report_replicas(held: &LocalPartitions, sink: &mut MetricSink<'_>) {
         "kafka_server_replicamanager_atminisrpartitioncount",
         "Partitions that this node leads whose ISR size equals min.insync.replicas.",
     );
-    let led = || held.iter().filter_map(|(_, figures)| figures.leads);
+    let led = || held.iter().filter_map(|(_, metrics)| metrics.leader);
     sink(&LEADERS, &[], led().count() as f64);
     sink(&PARTITIONS, &[], held.len() as f64);
     sink(&UNDER, &[], led().filter(|leads| leads.is_under_replicated).count() as f64);
@@ -312,9 +312,9 @@ fn report_logs(held: &LocalPartitions, sink: &mut MetricSink<'_>) {
         (gauge("kafka_log_log_numlogsegments", "Segments of a partition's log."), |f| f.segments as f64),
     ];
     for (family, read) in FAMILIES {
-        for (partition, figures) in held {
+        for (partition, metrics) in held {
             let index = partition.index().to_string();
-            sink(family, &[("topic", partition.topic()), ("partition", &index)], read(figures));
+            sink(family, &[("topic", partition.topic()), ("partition", &index)], read(metrics));
         }
     }
 }
@@ -340,18 +340,18 @@ fn report_leaders(held: &LocalPartitions, sink: &mut MetricSink<'_>) {
         (gauge("kafka_cluster_partition_atminisr", "1 if the ISR is at min ISR."), |_, led| {
             bool_gauge(led.is_at_min_isr)
         }),
-        (gauge("kafka_topic_partition_current_offset", "High watermark of a partition."), |figures, _| {
-            figures.high_watermark as f64
+        (gauge("kafka_topic_partition_current_offset", "High watermark of a partition."), |metrics, _| {
+            metrics.high_watermark as f64
         }),
-        (gauge("kafka_topic_partition_oldest_offset", "First offset that is kept."), |figures, _| {
-            figures.log_start as f64
+        (gauge("kafka_topic_partition_oldest_offset", "First offset that is kept."), |metrics, _| {
+            metrics.log_start as f64
         }),
     ];
     for (family, read) in FAMILIES {
-        for (partition, figures) in held {
-            let Some(led) = &figures.leads else { continue };
+        for (partition, metrics) in held {
+            let Some(led) = &metrics.leader else { continue };
             let index = partition.index().to_string();
-            let value = read(figures, led);
+            let value = read(metrics, led);
             sink(family, &[("topic", partition.topic()), ("partition", &index)], value);
         }
     }

@@ -55,10 +55,10 @@ impl Services {
         let image = self.metadata.image();
         let mut seen = Observation {
             node_id: self.config.node_id(),
-            cluster_id: self.life.cluster_id().to_owned(),
+            cluster_id: self.lifecycle.cluster_id().to_owned(),
             is_broker: config.roles.broker,
             is_controller: config.roles.controller,
-            phase: self.life.phase(),
+            phase: self.lifecycle.phase(),
             obstacles: Vec::new(),
             notices: Vec::new(),
             leader: None,
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_waits_for_its_quorum_says_so_and_is_not_ready() {
+    fn node_waiting_for_its_quorum_reports_it_and_is_not_ready() {
         for phase in [Phase::Starting, Phase::Recovering] {
             assert_eq!(readiness(phase, true, true, false).0, [MISSING]);
             assert_eq!(readiness(phase, true, false, false).0.len(), 1, "not ready before it serves");

@@ -48,7 +48,7 @@ impl Services {
         let listeners = &self.config.file().listeners;
         let is_plain = |name: &str| !self.secured.iter().any(|listener| listener.listener.name == name);
         let of = |controller: bool| {
-            let mut named = self.life.bound().iter();
+            let mut named = self.lifecycle.bound().iter();
             let named = named.find(|(name, _)| listeners.is_controller(name) == controller && is_plain(name));
             named.map(|(_, at)| (reachable(*at), controller))
         };
@@ -127,7 +127,7 @@ impl Services {
                 format!("{host}:{}", advertised.port)
             };
         }
-        let bound = self.life.bound().iter().find(|(known, _)| known == name);
+        let bound = self.lifecycle.bound().iter().find(|(known, _)| known == name);
         bound.map(|(_, at)| reachable(*at).to_string()).unwrap_or_default()
     }
 

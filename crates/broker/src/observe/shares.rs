@@ -17,33 +17,33 @@ const FAMILIES: [(Family, Read); 4] = [
             "kafka_server_sharepartitionmetrics_inflightmessagecount",
             "Records of a partition that members of a share group have acquired.",
         ),
-        |figures| of_members(figures).count as f64,
+        |metrics| of_members(metrics).count as f64,
     ),
     (
         gauge(
             "ottla_share_group_oldest_in_flight_seconds",
             "Age of the oldest acquired record. Renewing a lock resets it.",
         ),
-        |figures| of_members(figures).oldest_ms as f64 / 1000.0,
+        |metrics| of_members(metrics).oldest_ms as f64 / 1000.0,
     ),
     (
         gauge(
             "ottla_share_group_most_deliveries",
             "Highest delivery count among the records that are still in flight.",
         ),
-        |figures| f64::from(figures.held.values().copied().sum::<Records>().most_deliveries),
+        |metrics| f64::from(metrics.held.values().copied().sum::<Records>().most_deliveries),
     ),
     (
         gauge(
             "ottla_share_group_start_offset",
             "Share-partition start offset: the first record that is not yet completed.",
         ),
-        |figures| figures.start_offset as f64,
+        |metrics| metrics.start_offset as f64,
     ),
 ];
 
-fn of_members(figures: &SharePartitionStats) -> Records {
-    figures.held.iter().filter(|(member, _)| member.is_some()).map(|(_, records)| *records).sum()
+fn of_members(metrics: &SharePartitionStats) -> Records {
+    metrics.held.iter().filter(|(member, _)| member.is_some()).map(|(_, records)| *records).sum()
 }
 
 impl Services {
@@ -55,11 +55,11 @@ impl Services {
         }
         all.sort_by(|(a, _), (b, _)| a.cmp(b));
         for (family, read) in &FAMILIES {
-            for (key, figures) in &all {
+            for (key, metrics) in &all {
                 let Some(topic) = image.topics.by_id(key.topic_id) else { continue };
                 let partition = key.partition.to_string();
                 let labels = [("group", &*key.group_id), ("topic", &*topic.name), ("partition", &*partition)];
-                sink(family, &labels, read(figures));
+                sink(family, &labels, read(metrics));
             }
         }
     }

@@ -9,13 +9,13 @@ use ottla_records::BatchHeader;
 use parking_lot::MutexGuard;
 use tokio::sync::oneshot;
 
-use super::{AppendRefusal, CompressionBuffers, Partition, State, TransactionCheck};
+use super::{AppendRejection, CompressionBuffers, Partition, State, TransactionCheck};
 
 /// The result of a leader append.
 pub(crate) struct Appended {
     done: ottla_replica::Appended,
     /// The flush that the response must wait for, if the topic's flush policy requires one.
-    pub(crate) durable: Option<Durable>,
+    pub(crate) pending_flush: Option<PendingFlush>,
 }
 
 impl Deref for Appended {
@@ -27,9 +27,9 @@ impl Deref for Appended {
 }
 
 /// A pending flush.
-pub(crate) struct Durable(oneshot::Receiver<bool>);
+pub(crate) struct PendingFlush(oneshot::Receiver<bool>);
 
-impl Durable {
+impl PendingFlush {
     /// Waits for the flush and returns whether it succeeded.
     pub(crate) async fn flushed(self) -> bool {
         self.0.await.unwrap_or(false)
@@ -44,15 +44,15 @@ impl Partition {
         records: &[u8],
         acks: i16,
         now_ms: i64,
-        tools: &mut CompressionBuffers,
+        compression_buffers: &mut CompressionBuffers,
         guard: Option<VerificationGuard>,
-        check: impl FnOnce(&BatchHeader) -> Result<(), AppendRefusal>,
-    ) -> Result<Appended, AppendRefusal> {
+        check: impl FnOnce(&BatchHeader) -> Result<(), AppendRejection>,
+    ) -> Result<Appended, AppendRejection> {
         let rules = {
             let state = self.state.lock();
-            let rules = state.replica.admit(acks == -1).map_err(AppendRefusal::Code)?;
+            let rules = state.replica.admit(acks == -1).map_err(AppendRejection::Code)?;
             if state.dir.is_full() {
-                return Err(AppendRefusal::Full(state.dir.no_room()));
+                return Err(AppendRejection::Full(state.dir.disk_full_message()));
             }
             rules
         };
@@ -61,14 +61,14 @@ impl Partition {
             check(&header)?;
         }
         // Validate outside the lock, so that other producers can append concurrently.
-        rules.accept(records, now_ms, tools, |accepted| {
+        rules.accept(records, now_ms, compression_buffers, |accepted| {
             let mut state = self.state.lock();
             let appended =
                 self.call(&mut state, |replica, host| replica.append(accepted, now_ms, guard, host));
             match appended {
                 Ok(done) => Ok(self.appended(state, done)),
-                Err(AppendRefusal::Full(_)) => Err(AppendRefusal::Full(state.dir.no_room())),
-                Err(refusal) => Err(refusal),
+                Err(AppendRejection::Full(_)) => Err(AppendRejection::Full(state.dir.disk_full_message())),
+                Err(rejection) => Err(rejection),
             }
         })
     }
@@ -109,9 +109,9 @@ impl Partition {
         mut state: MutexGuard<'_, State>,
         done: ottla_replica::Appended,
     ) -> Appended {
-        let durable = done.flush_due.then(|| self.flush_soon(&mut state));
+        let pending_flush = done.flush_due.then(|| self.flush_soon(&mut state));
         self.dispatch_effects(state);
-        Appended { done, durable }
+        Appended { done, pending_flush }
     }
 
     /// Runs the flush of rolled segments in the background. Must be called without the partition's lock.
@@ -122,35 +122,35 @@ impl Partition {
         });
     }
 
-    pub(super) fn note_flushed(self: &Arc<Self>, flushed: &Flushed) {
+    pub(super) fn on_flushed(self: &Arc<Self>, flushed: &Flushed) {
         self.with_replica(|replica, host| replica.flushed(flushed, host));
     }
 
     /// Submits the log's unflushed files to the directory's flusher, which batches the fsyncs of many
     /// partitions.
-    pub(super) fn flush_soon(self: &Arc<Self>, state: &mut State) -> Durable {
-        let (done, durable) = oneshot::channel();
+    pub(super) fn flush_soon(self: &Arc<Self>, state: &mut State) -> PendingFlush {
+        let (done, pending_flush) = oneshot::channel();
         let work = match state.replica.log_mut().map_or(Ok(None), |log| log.flush_work()) {
             Ok(Some(work)) => work,
             Ok(None) => {
                 let _ = done.send(true);
-                return Durable(durable);
+                return PendingFlush(pending_flush);
             }
             Err(error) => {
                 tracing::error!("cannot flush {self:?}: {error}");
                 let _ = done.send(false);
-                return Durable(durable);
+                return PendingFlush(pending_flush);
             }
         };
         let partition = self.clone();
         state.dir.log().flusher().submit(work, move |flushed| {
             let succeeded = flushed.is_ok();
             match flushed {
-                Ok(flushed) => partition.note_flushed(&flushed),
+                Ok(flushed) => partition.on_flushed(&flushed),
                 Err(error) => tracing::error!("cannot flush {partition:?}: {error}"),
             }
             let _ = done.send(succeeded);
         });
-        Durable(durable)
+        PendingFlush(pending_flush)
     }
 }

@@ -28,7 +28,7 @@ struct RegisteredBroker {
 /// The cluster state that all of this node's partitions share.
 #[derive(Debug)]
 pub(crate) struct BrokerRegistry {
-    own: BrokerId,
+    node_id: BrokerId,
     lag_time_max_ms: i64,
     fetch_backoff_ms: i64,
     clock: Instant,
@@ -39,13 +39,13 @@ pub(crate) struct BrokerRegistry {
     /// The queues of the replica fetchers; none while there are no fetchers.
     queues: ArcSwap<Vec<Arc<FetchQueue>>>,
     /// The leader and follower replication quotas.
-    pub(crate) sending: Throttle,
-    pub(crate) fetching: Throttle,
+    pub(crate) leader_quota: Throttle,
+    pub(crate) follower_quota: Throttle,
     /// `transaction.partition.verification.enable`: accept transactional records only if the coordinator
     /// confirms the transaction.
     verifies_transactions: AtomicBool,
     /// The time of each broker's last follower fetch, for any partition.
-    heard: ArcSwap<HashMap<BrokerId, AtomicI64>>,
+    last_fetch_ms: ArcSwap<HashMap<BrokerId, AtomicI64>>,
 }
 
 /// An ISR shrink or expansion that a partition leader proposes.
@@ -72,13 +72,13 @@ impl BrokerRegistry {
     /// Creates a registry from `replica.lag.time.max.ms`, `replica.fetch.backoff.ms` and the replication
     /// quota's `windows` (count, seconds each).
     pub(crate) fn new(
-        own: BrokerId,
+        node_id: BrokerId,
         lag_time_max_ms: i64,
         fetch_backoff_ms: i64,
         windows: (i32, i32),
     ) -> Arc<BrokerRegistry> {
         Arc::new(BrokerRegistry {
-            own,
+            node_id,
             lag_time_max_ms,
             fetch_backoff_ms,
             clock: Instant::now(),
@@ -86,10 +86,10 @@ impl BrokerRegistry {
             proposals: Mutex::default(),
             proposed: Notify::new(),
             queues: ArcSwap::default(),
-            sending: Throttle::new(windows.0, windows.1),
-            fetching: Throttle::new(windows.0, windows.1),
+            leader_quota: Throttle::new(windows.0, windows.1),
+            follower_quota: Throttle::new(windows.0, windows.1),
             verifies_transactions: AtomicBool::new(true),
-            heard: ArcSwap::default(),
+            last_fetch_ms: ArcSwap::default(),
         })
     }
 
@@ -102,8 +102,8 @@ impl BrokerRegistry {
     }
 
     /// Returns this broker's id.
-    pub(crate) fn own(&self) -> BrokerId {
-        self.own
+    pub(crate) fn node_id(&self) -> BrokerId {
+        self.node_id
     }
 
     pub(crate) fn lag_time_max_ms(&self) -> i64 {
@@ -120,7 +120,7 @@ impl BrokerRegistry {
     }
 
     /// Updates the brokers from a new metadata image.
-    pub(crate) fn take(&self, image: &Image) {
+    pub(crate) fn update(&self, image: &Image) {
         let brokers = image.brokers.iter().map(|(id, known)| {
             let broker = Broker {
                 epoch: known.epoch,
@@ -131,12 +131,12 @@ impl BrokerRegistry {
         });
         let brokers: HashMap<_, _> = brokers.collect();
         if **self.brokers.load() != brokers {
-            let before = self.heard.load();
-            let heard = |id: &BrokerId| {
+            let before = self.last_fetch_ms.load();
+            let last_fetch_ms = |id: &BrokerId| {
                 let at = before.get(id).map_or(i64::MIN, |at| at.load(Ordering::Relaxed));
                 (*id, AtomicI64::new(at))
             };
-            self.heard.store(Arc::new(brokers.keys().map(heard).collect()));
+            self.last_fetch_ms.store(Arc::new(brokers.keys().map(last_fetch_ms).collect()));
             self.brokers.store(Arc::new(brokers));
         }
     }
@@ -146,8 +146,8 @@ impl BrokerRegistry {
     }
 
     /// Records a follower fetch from broker `id`.
-    pub(crate) fn heard(&self, id: BrokerId) {
-        if let Some(at) = self.heard.load().get(&id) {
+    pub(crate) fn record_fetch(&self, id: BrokerId) {
+        if let Some(at) = self.last_fetch_ms.load().get(&id) {
             at.store(self.now_ms(), Ordering::Relaxed);
         }
     }
@@ -170,11 +170,11 @@ impl BrokerRegistry {
     }
 
     /// Notifies the partition's fetcher thread that its leader or fetch state has changed.
-    pub(crate) fn followers_changed(&self, partition: &Arc<Partition>) {
+    pub(crate) fn notify_fetcher(&self, partition: &Arc<Partition>) {
         let queues = self.queues.load();
         if !queues.is_empty() {
-            let spread = partition.topic_id().as_u128() as usize ^ partition.index() as usize;
-            queues[spread % queues.len()].push(partition.clone());
+            let hash = partition.topic_id().as_u128() as usize ^ partition.index() as usize;
+            queues[hash % queues.len()].push(partition.clone());
         }
     }
 
@@ -190,7 +190,7 @@ impl Brokers for BrokerRegistry {
     }
 
     fn last_fetch_ms(&self, id: BrokerId) -> Option<i64> {
-        let at = self.heard.load().get(&id)?.load(Ordering::Relaxed);
+        let at = self.last_fetch_ms.load().get(&id)?.load(Ordering::Relaxed);
         (at != i64::MIN).then_some(at)
     }
 }

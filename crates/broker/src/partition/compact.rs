@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use ottla_log::{CheckpointKind, Compactor, Error, FlushWork, Flushed};
-use ottla_replica::{Backlog, Cleaning, Compacted, Holder, Replica, Turn};
+use ottla_replica::{Backlog, Cleaning, CleaningStep, Compacted, Replica, ReplicaOwner};
 
 use super::Partition;
 use crate::lifecycle::clock::wall_ms;
@@ -25,7 +25,7 @@ struct CleanerAccess<'a> {
     write_checkpoint: &'a dyn Fn(CheckpointKind),
 }
 
-impl Holder for CleanerAccess<'_> {
+impl ReplicaOwner for CleanerAccess<'_> {
     fn lend<R>(&mut self, action: impl FnOnce(&mut Replica) -> R) -> Option<R> {
         let mut state = self.partition.state.lock();
         // After a move the replica has a different log, so stop.
@@ -55,29 +55,29 @@ impl Partition {
 
     /// Returns the compaction backlog, or `None` if the topic is not compacted or the partition is moving.
     pub(crate) fn backlog(&self, now_ms: i64) -> Result<Option<Backlog>, Error> {
-        let is_coordinators = [topic_names::OFFSETS, topic_names::TRANSACTIONS].contains(&&*self.topic);
+        let is_coordinator_topic = [topic_names::OFFSETS, topic_names::TRANSACTIONS].contains(&&*self.topic);
         let mut state = self.state.lock();
         if state.relocation.is_some() {
             return Ok(None);
         }
-        state.replica.backlog(is_coordinators.then_some(COORDINATOR_COMPACTION_BYTES), now_ms)
+        state.replica.backlog(is_coordinator_topic.then_some(COORDINATOR_COMPACTION_BYTES), now_ms)
     }
 
-    /// Compacts the partition. Returns `None` if `pace` aborted the run or there was nothing to do.
+    /// Compacts the partition. Returns `None` if `throttle` aborted the run or there was nothing to do.
     pub(crate) fn compact(
         &self,
-        tools: &mut Compactor,
-        pace: &mut dyn FnMut(usize) -> bool,
+        compactor: &mut Compactor,
+        throttle: &mut dyn FnMut(usize) -> bool,
         write_checkpoint: &dyn Fn(CheckpointKind),
     ) -> Result<Option<Compacted>, Error> {
         let dir = self.state.lock().dir.clone();
-        let mut held = CleanerAccess { partition: self, dir, write_checkpoint };
+        let mut access = CleanerAccess { partition: self, dir, write_checkpoint };
         let mut cleaning = Cleaning::default();
         loop {
-            match cleaning.step(&mut held, tools, pace)? {
-                Turn::GoesOn => {}
-                Turn::Done(compacted) => return Ok(Some(compacted)),
-                Turn::Stopped => return Ok(None),
+            match cleaning.step(&mut access, compactor, throttle)? {
+                CleaningStep::GoesOn => {}
+                CleaningStep::Done(compacted) => return Ok(Some(compacted)),
+                CleaningStep::Stopped => return Ok(None),
             }
         }
     }

@@ -7,32 +7,32 @@ use ottla_protocol::ErrorCode;
 use tokio::time::{Instant, timeout_at};
 
 use crate::partition::wait::Parked;
-use crate::partition::{Appended, Durable, Partition};
+use crate::partition::{Appended, Partition, PendingFlush};
 
 /// One partition's pending acknowledgement: a flush, replication to the ISR (`acks=all`), or both.
 pub(crate) struct DelayedProduce {
     /// The indexes of the topic and the partition in the response.
-    pub(crate) place: (usize, usize),
-    durable: Option<Durable>,
+    pub(crate) position: (usize, usize),
+    pending_flush: Option<PendingFlush>,
     replicated: Option<(Arc<Partition>, i32, i64)>,
 }
 
 impl DelayedProduce {
     /// Returns `None` if the append can be acknowledged immediately.
-    pub(crate) fn of(
+    pub(crate) fn new(
         (partition, done): (Arc<Partition>, Appended),
         acks: i16,
-        place: (usize, usize),
+        position: (usize, usize),
     ) -> Option<DelayedProduce> {
         let replicated =
             (acks == -1 && !done.committed).then_some((partition, done.leader_epoch, done.next_offset));
-        let wait = DelayedProduce { place, durable: done.durable, replicated };
-        (wait.durable.is_some() || wait.replicated.is_some()).then_some(wait)
+        let delayed = DelayedProduce { position, pending_flush: done.pending_flush, replicated };
+        (delayed.pending_flush.is_some() || delayed.replicated.is_some()).then_some(delayed)
     }
 
-    pub(crate) async fn done(self, deadline: Instant) -> Result<(), ErrorCode> {
-        if let Some(durable) = self.durable
-            && !durable.flushed().await
+    pub(crate) async fn wait(self, deadline: Instant) -> Result<(), ErrorCode> {
+        if let Some(pending_flush) = self.pending_flush
+            && !pending_flush.flushed().await
         {
             return Err(ErrorCode::KafkaStorageError);
         }

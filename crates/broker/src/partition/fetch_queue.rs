@@ -10,25 +10,25 @@ use crate::partition::Partition;
 /// One fetcher thread's partitions whose leader or fetch state has changed.
 #[derive(Debug, Default)]
 pub(crate) struct FetchQueue {
-    moved: Mutex<Vec<Arc<Partition>>>,
-    any: Notify,
+    changed: Mutex<Vec<Arc<Partition>>>,
+    notify: Notify,
 }
 
 impl FetchQueue {
     /// Queues a partition. Its leader is looked up when it is dequeued.
     pub(crate) fn push(&self, partition: Arc<Partition>) {
-        self.moved.lock().push(partition);
-        self.any.notify_one();
+        self.changed.lock().push(partition);
+        self.notify.notify_one();
     }
 
     /// Waits for partitions and takes all that are queued.
     pub(crate) async fn take(&self) -> Vec<Arc<Partition>> {
         loop {
-            let moved = std::mem::take(&mut *self.moved.lock());
-            if !moved.is_empty() {
-                return moved;
+            let changed = std::mem::take(&mut *self.changed.lock());
+            if !changed.is_empty() {
+                return changed;
             }
-            self.any.notified().await;
+            self.notify.notified().await;
         }
     }
 }

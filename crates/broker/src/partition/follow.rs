@@ -8,7 +8,7 @@ use ottla_protocol::ErrorCode;
 use ottla_replica::Fetched;
 use ottla_replication::follower::{Fetch, OffsetQuery};
 
-use super::{Partition, Question, State};
+use super::{FollowerRequest, Partition, State};
 use crate::metadata::topic_names;
 
 /// The fetch backoff while the follower replication quota is exceeded.
@@ -18,20 +18,21 @@ const DISK_FULL_BACKOFF_MS: i64 = 1_000;
 
 impl Partition {
     /// Returns the next request for the leader. Truncates the local log first if necessary.
-    pub(crate) fn question(self: &Arc<Self>) -> Question {
+    pub(crate) fn next_fetcher_request(self: &Arc<Self>) -> FollowerRequest {
         let mut state = self.state.lock();
         // An offline replica must not fetch: it would join the ISR, and the leader would wait for it.
         if !state.dir.is_online() {
-            return Question::Nothing;
+            return FollowerRequest::Nothing;
         }
-        let question = self.call(&mut state, |replica, host| replica.next_request(host));
-        let backoff_ms = match question {
-            Question::Fetch(fetch) => self.backoff_ms(&mut state, fetch.leader_epoch),
+        let request = self.call(&mut state, |replica, host| replica.next_request(host));
+        let backoff_ms = match request {
+            FollowerRequest::Fetch(fetch) => self.backoff_ms(&mut state, fetch.leader_epoch),
             _ => None,
         };
         self.dispatch_effects(state);
-        backoff_ms
-            .map_or(question, |backoff_ms| Question::Wait { until_ms: self.brokers.now_ms() + backoff_ms })
+        backoff_ms.map_or(request, |backoff_ms| FollowerRequest::Wait {
+            until_ms: self.brokers.now_ms() + backoff_ms,
+        })
     }
 
     /// Returns how long to pause fetching because of a full disk or the replication quota.
@@ -46,9 +47,9 @@ impl Partition {
         // A caught-up replica is in the ISR, or soon will be, so it is not throttled.
         let is_behind =
             || state.replica.follower().is_some_and(|follower| follower.lag().is_none_or(|lag| lag > 0));
-        let is_throttled = self.is_fetch_throttled(state)
+        let is_throttled = self.is_follower_throttled(state)
             && is_behind()
-            && self.brokers.fetching.is_exceeded(self.brokers.now_ms());
+            && self.brokers.follower_quota.is_exceeded(self.brokers.now_ms());
         is_throttled.then_some(THROTTLE_BACKOFF_MS)
     }
 
@@ -61,9 +62,9 @@ impl Partition {
     /// Applies the leader's Fetch response: an error, a diverging epoch or records.
     pub(crate) fn fetched(self: &Arc<Self>, request: &Fetch, response: Result<Fetched<'_>, ErrorCode>) {
         let mut state = self.state.lock();
-        if self.is_fetch_throttled(&state) {
+        if self.is_follower_throttled(&state) {
             let bytes = response.map_or(0, |fetched| fetched.records.len());
-            self.brokers.fetching.record(bytes, self.brokers.now_ms());
+            self.brokers.follower_quota.record(bytes, self.brokers.now_ms());
         }
         let mut response = response;
         if let Ok(fetched) = &mut response

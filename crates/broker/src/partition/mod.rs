@@ -11,6 +11,7 @@ mod compact;
 pub(crate) mod delayed_produce;
 pub(crate) mod fetch_queue;
 mod follow;
+mod maintenance;
 mod open;
 mod read;
 mod relocate;
@@ -20,7 +21,6 @@ mod role;
 mod table;
 #[cfg(test)]
 pub(crate) mod tests;
-mod upkeep;
 pub(crate) mod wait;
 
 use std::sync::Arc;
@@ -32,10 +32,11 @@ use ottla_replica::Replica;
 use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
-pub(crate) use append::{Appended, Durable};
+pub(crate) use append::{Appended, PendingFlush};
 pub(crate) use open::OpenError;
 pub(crate) use ottla_replica::{
-    AppendRefusal, Asker, CompressionBuffers, FoundOffset, Moment, Question, Reader, TransactionCheck,
+    AppendRejection, CompressionBuffers, FollowerRequest, FoundOffset, OffsetSpec, Reader, Requester,
+    TransactionCheck,
 };
 pub(crate) use relocate::{Copied, Relocation};
 pub(crate) use replica_manager::ReplicaManager;
@@ -72,7 +73,7 @@ pub(crate) struct PartitionMetrics {
     pub(crate) size_bytes: u64,
     pub(crate) segments: usize,
     /// Present if this node is the leader.
-    pub(crate) leads: Option<LeaderMetrics>,
+    pub(crate) leader: Option<LeaderMetrics>,
 }
 
 /// The replication metrics of a partition leader.
@@ -123,7 +124,7 @@ impl Partition {
     }
 
     /// Shares the topic's traffic counters with this partition.
-    pub(crate) fn count_with(&mut self, traffic: Arc<TopicTraffic>) {
+    pub(crate) fn set_traffic(&mut self, traffic: Arc<TopicTraffic>) {
         self.traffic = traffic;
     }
 
@@ -170,7 +171,7 @@ impl Partition {
             self.waiters.wake_all();
         }
         if effects.asks_anew {
-            self.brokers.followers_changed(self);
+            self.brokers.notify_fetcher(self);
         }
     }
 
@@ -189,7 +190,7 @@ impl Partition {
             high_watermark: log.high_watermark(),
             size_bytes: log.size(),
             segments: log.segments().len(),
-            leads: state.replica.leader().map(|leader| LeaderMetrics {
+            leader: state.replica.leader().map(|leader| LeaderMetrics {
                 replicas: leader.replicas().len(),
                 in_sync: leader.isr().len(),
                 is_under_replicated: leader.is_under_replicated(),

@@ -64,9 +64,9 @@ impl Partition {
                 Opened::Log(log, report) => break (*log, report),
                 // The topic was deleted and recreated while this node was down.
                 Opened::OfAnother { topic_id: other } => {
-                    let aside = dir.put_aside(&name).map_err(log_error)?;
+                    let stray_name = dir.rename_as_stray(&name).map_err(log_error)?;
                     warn!(
-                        "partition {topic}-{index} in {} belongs to another topic of this name: topic id {} in partition.metadata, {} in the metadata; it was renamed to {aside}",
+                        "partition {topic}-{index} in {} belongs to another topic of this name: topic id {} in partition.metadata, {} in the metadata; it was renamed to {stray_name}",
                         dir.path().display(),
                         ottla_records::uuid_text::encode(&other),
                         ottla_records::uuid_text::encode(&topic_id)

@@ -8,7 +8,7 @@ use ottla_replica::{FetchRead, Producer};
 use ottla_replication::follower::Fetch;
 
 use super::replica_host::ReplicaHost;
-use super::{Asker, FoundOffset, Moment, Partition, Reader, State};
+use super::{FoundOffset, OffsetSpec, Partition, Reader, Requester, State};
 
 const CLOSED: &str = "the partition is closed";
 
@@ -23,7 +23,7 @@ impl Partition {
         reader: Reader,
     ) -> Result<FetchRead, ErrorCode> {
         let mut state = self.state.lock();
-        let is_throttled = matches!(reader, Reader::Replica { .. }) && self.is_sending_throttled(&state);
+        let is_throttled = matches!(reader, Reader::Replica { .. }) && self.is_leader_throttled(&state);
         let State { replica, dir, .. } = &mut *state;
         let host = ReplicaHost { partition: self, dir, is_throttled };
         let read = replica.fetch(fetch, max_bytes, at_least_one, reader, &host);
@@ -31,7 +31,7 @@ impl Partition {
         let read = read?;
         // An empty read does not count against the quota.
         if let Some(slice) = read.slice.as_ref().filter(|_| is_throttled) {
-            self.brokers.sending.record(slice.len(), self.brokers.now_ms());
+            self.brokers.leader_quota.record(slice.len(), self.brokers.now_ms());
         }
         Ok(read)
     }
@@ -69,11 +69,11 @@ impl Partition {
     /// Looks up an offset for ListOffsets. Returns `None` if no record has such a late timestamp.
     pub(crate) fn offset_of(
         &self,
-        moment: Moment,
-        asker: Asker,
+        spec: OffsetSpec,
+        requester: Requester,
         current_leader_epoch: i32,
     ) -> Result<Option<FoundOffset>, ErrorCode> {
-        self.state.lock().replica.offset_of(moment, asker, current_leader_epoch)
+        self.state.lock().replica.offset_of(spec, requester, current_leader_epoch)
     }
 
     /// Returns the largest leader epoch up to `epoch` and its end offset, or (-1, -1) if there is none.

@@ -62,7 +62,7 @@ impl Relocation {
         (self.size.load(Ordering::Relaxed), (end - self.end.load(Ordering::Relaxed)).max(0))
     }
 
-    fn note(&self, copy: &Log) {
+    fn record_progress(&self, copy: &Log) {
         self.end.store(copy.log_end(), Ordering::Relaxed);
         self.size.store(copy.size(), Ordering::Relaxed);
     }
@@ -90,8 +90,8 @@ impl Partition {
     /// or already in the destination.
     pub(crate) fn begin_relocation(&self, relocation: &Arc<Relocation>) {
         let mut state = self.state.lock();
-        if let Some(former) = state.relocation.take() {
-            former.cancel();
+        if let Some(previous) = state.relocation.take() {
+            previous.cancel();
         }
         match state.replica.log().is_some() && relocation.to != self.dir() {
             true => state.relocation = Some(relocation.clone()),
@@ -106,7 +106,7 @@ impl Partition {
     }
 
     /// Returns whether the partition is in `dir`. If it is, cancels any move.
-    pub(crate) fn stay_in(&self, dir: usize) -> bool {
+    pub(crate) fn cancel_move_if_in(&self, dir: usize) -> bool {
         let mut state = self.state.lock();
         let is_there = self.dir() == dir;
         if let Some(relocation) = state.relocation.take_if(|_| is_there) {
@@ -121,22 +121,22 @@ impl Partition {
         relocation.map_or_else(|| self.dir(), |relocation| relocation.to)
     }
 
-    fn config_of_copy(&self) -> Arc<LogConfig> {
+    fn future_log_config(&self) -> Arc<LogConfig> {
         let state = self.state.lock();
         let expiry_ms = state.replica.log().map_or(i64::MAX, |log| log.config().producer_id_expiration_ms);
         Arc::new(log_config(state.replica.config(), expiry_ms))
     }
 
     /// Creates the empty future log. From then on, the move resumes after a restart.
-    pub(crate) fn make_copy(&self, relocation: &Relocation, dir: &Dir) -> Result<(), Error> {
-        dir.make_copy(&relocation.name, self.topic_id, self.config_of_copy())
+    pub(crate) fn create_future_log(&self, relocation: &Relocation, dir: &Dir) -> Result<(), Error> {
+        dir.create_future_log(&relocation.name, self.topic_id, self.future_log_config())
     }
 
     /// Opens the future log, which may date from before a restart. Returns `None` if it has a different topic
     /// id.
-    pub(crate) fn open_copy(&self, relocation: &Relocation, dir: &Dir) -> Result<Option<Log>, Error> {
-        let (name, config) = (&relocation.name, self.config_of_copy());
-        let mut copy = dir.open_copy(name, config.clone())?;
+    pub(crate) fn open_future_log(&self, relocation: &Relocation, dir: &Dir) -> Result<Option<Log>, Error> {
+        let (name, config) = (&relocation.name, self.future_log_config());
+        let mut copy = dir.open_future_log(name, config.clone())?;
         if copy.topic_id().is_some_and(|id| id != self.topic_id) {
             return Ok(None);
         }
@@ -145,11 +145,11 @@ impl Partition {
         // cannot be told from data lost in a power failure.
         if copy.topic_id().is_none() || (config.compact && copy.size() > 0) {
             drop(copy);
-            dir.discard_copy(name);
-            self.make_copy(relocation, dir)?;
-            copy = dir.open_copy(name, config)?;
+            dir.discard_future_log(name);
+            self.create_future_log(relocation, dir)?;
+            copy = dir.open_future_log(name, config)?;
         }
-        relocation.note(&copy);
+        relocation.record_progress(&copy);
         Ok(Some(copy))
     }
 
@@ -178,7 +178,7 @@ impl Partition {
                 return Ok(Copied::Bytes(0));
             }
             if copy.log_end() == source.log_end() {
-                relocation.note(copy);
+                relocation.record_progress(copy);
                 return Ok(Copied::CaughtUp);
             }
             let read = source.read(copy.log_end(), max_bytes, true, ReadUpTo::LogEnd)?;
@@ -196,26 +196,27 @@ impl Partition {
         let appended = copy.append_as_follower(wall_ms(), i32::MAX, &bytes)?;
         copy.set_high_watermark(copy.log_end());
         copy.follow_log_start(start);
-        relocation.note(copy);
+        relocation.record_progress(copy);
         Ok(Copied::Bytes(appended.bytes))
     }
 
     /// Replaces the log with the future log if that has caught up, and otherwise returns the future log.
     /// Appends block while its remaining data is flushed.
-    pub(crate) fn move_in(
+    pub(crate) fn replace_with_future_log(
         self: &Arc<Self>,
         relocation: &Arc<Relocation>,
         mut copy: Log,
         to: &Arc<Dir>,
     ) -> Result<Option<Log>, Error> {
         let mut state = self.state.lock();
-        let is_whole = |log: &&Log| log.log_end() == copy.log_end() && divergence(log, &copy).is_none();
-        let Some(source) = state.replica.log().filter(is_whole).filter(|_| !relocation.is_cancelled()) else {
+        let is_caught_up = |log: &&Log| log.log_end() == copy.log_end() && divergence(log, &copy).is_none();
+        let Some(source) = state.replica.log().filter(is_caught_up).filter(|_| !relocation.is_cancelled())
+        else {
             return Ok(Some(copy));
         };
         copy.follow_log_start(source.log_start());
-        to.adopt_copy(&relocation.name, &mut copy)?;
-        let former = state.replica.replace_log(copy);
+        to.adopt_future_log(&relocation.name, &mut copy)?;
+        let previous = state.replica.replace_log(copy);
         let from = std::mem::replace(&mut state.dir, to.clone());
         self.dir.store(relocation.to, Ordering::Release);
         state.relocation = None;
@@ -223,7 +224,8 @@ impl Partition {
         self.dispatch_effects(state);
         // Reads in progress keep the files open.
         let due_ms = wall_ms() + delay_ms;
-        let deleted = former.map_or(Ok(()), |former| from.delete(former, &self.topic, self.index, due_ms));
+        let deleted =
+            previous.map_or(Ok(()), |previous| from.delete(previous, &self.topic, self.index, due_ms));
         if let Err(error) = deleted {
             // The cluster metadata determines which of the two logs is current.
             error!(

@@ -31,7 +31,7 @@ impl Brokers for ReplicaHost<'_> {
 
 impl Host for ReplicaHost<'_> {
     fn id(&self) -> BrokerId {
-        self.partition.brokers.own()
+        self.partition.brokers.node_id()
     }
 
     fn now_ms(&self) -> i64 {
@@ -63,7 +63,7 @@ impl Host for ReplicaHost<'_> {
     }
 
     fn may_send(&self) -> bool {
-        !self.is_throttled || !self.partition.brokers.sending.is_exceeded(self.now_ms())
+        !self.is_throttled || !self.partition.brokers.leader_quota.is_exceeded(self.now_ms())
     }
 
     fn lower_checkpoints(&self, recovery_point: i64, first_dirty: i64) -> Result<(), Error> {
@@ -74,15 +74,15 @@ impl Host for ReplicaHost<'_> {
 impl Partition {
     /// Returns whether the leader replication quota applies to this partition
     /// (`leader.replication.throttled.replicas`).
-    pub(super) fn is_sending_throttled(&self, state: &State) -> bool {
+    pub(super) fn is_leader_throttled(&self, state: &State) -> bool {
         let list = &state.replica.config().leader_throttled;
-        self.brokers.sending.is_on() && replication::names(list, self.index, self.brokers.own())
+        self.brokers.leader_quota.is_on() && replication::names(list, self.index, self.brokers.node_id())
     }
 
     /// Returns whether the follower replication quota applies to this partition
     /// (`follower.replication.throttled.replicas`).
-    pub(super) fn is_fetch_throttled(&self, state: &State) -> bool {
+    pub(super) fn is_follower_throttled(&self, state: &State) -> bool {
         let list = &state.replica.config().follower_throttled;
-        self.brokers.fetching.is_on() && replication::names(list, self.index, self.brokers.own())
+        self.brokers.follower_quota.is_on() && replication::names(list, self.index, self.brokers.node_id())
     }
 }

@@ -30,7 +30,7 @@ const MAX_PREFERRED_DIRS: usize = 100_000;
 pub(crate) struct ReplicaManager {
     config: Arc<DynamicConfig>,
     metadata: Arc<MetadataCache>,
-    life: Arc<Lifecycle>,
+    lifecycle: Arc<Lifecycle>,
     partitions: PartitionTable,
     brokers: Arc<BrokerRegistry>,
     dirs: Vec<Arc<Dir>>,
@@ -49,7 +49,7 @@ impl ReplicaManager {
     pub(crate) fn new(
         config: Arc<DynamicConfig>,
         metadata: Arc<MetadataCache>,
-        life: Arc<Lifecycle>,
+        lifecycle: Arc<Lifecycle>,
         dirs: &Dirs,
         disk: DiskPool,
     ) -> ReplicaManager {
@@ -57,7 +57,7 @@ impl ReplicaManager {
             brokers: BrokerRegistry::of(config.file()),
             config,
             metadata,
-            life,
+            lifecycle,
             partitions: PartitionTable::default(),
             dirs: dirs.all.clone(),
             failed_dirs: dirs.failed.clone(),
@@ -102,17 +102,17 @@ impl ReplicaManager {
     }
 
     /// Returns the node's lifecycle state.
-    pub(crate) fn life(&self) -> &Arc<Lifecycle> {
-        &self.life
+    pub(crate) fn lifecycle(&self) -> &Arc<Lifecycle> {
+        &self.lifecycle
     }
 
     /// Reports a fatal error. See [`Lifecycle::fail`].
     pub(crate) fn fail(&self, why: &str) {
-        self.life.fail(why);
+        self.lifecycle.fail(why);
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
-        self.life.is_stopping()
+        self.lifecycle.is_stopping()
     }
 
     pub(crate) fn partitions(&self) -> &PartitionTable {
@@ -168,7 +168,7 @@ impl ReplicaManager {
     pub(crate) fn stop_following_offline(&self) {
         for partition in self.partitions.all() {
             if !self.dirs[partition.dir()].is_online() {
-                self.brokers.followers_changed(&partition);
+                self.brokers.notify_fetcher(&partition);
             }
         }
     }
@@ -199,15 +199,18 @@ impl ReplicaManager {
     /// Returns a topic's configuration: its overrides on top of the broker defaults.
     pub(crate) fn topic_config(&self, image: &Image, topic: &str) -> Arc<TopicRules> {
         let config = self.config();
-        let of_node = || Arc::new(TopicRules::of_node(config.settings(), config.topic_defaults.clone()));
-        let Some(overrides) = image.configs.of(&ConfigResource::topic(topic)) else { return of_node() };
+        let broker_defaults =
+            || Arc::new(TopicRules::of_node(config.settings(), config.topic_defaults.clone()));
+        let Some(overrides) = image.configs.of(&ConfigResource::topic(topic)) else {
+            return broker_defaults();
+        };
         let overrides = overrides.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
         match TopicRules::of_topic(config.settings(), &overrides) {
             Ok(config) => Arc::new(config),
             Err(error) => {
                 // A controller with different validation rules wrote this. Fall back to the defaults.
                 warn!("ignoring the configuration overrides of topic {topic}: {error}");
-                of_node()
+                broker_defaults()
             }
         }
     }
@@ -218,7 +221,7 @@ impl ReplicaManager {
     }
 
     /// Counts an ISR shrink or expansion, given the ISR sizes.
-    pub(crate) fn note_isr(&self, before: usize, after: usize) {
+    pub(crate) fn record_isr_change(&self, before: usize, after: usize) {
         match before.cmp(&after) {
             Ordering::Less => self.isr_expands.add(1),
             Ordering::Greater => self.isr_shrinks.add(1),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_config::TopicRules;
 use ottla_protocol::ErrorCode;
 use ottla_replication::BrokerId;
-use ottla_replication::leader::{AlterPartitionAnswer, Assignment, Proposal};
+use ottla_replication::leader::{AlterPartitionResult, Assignment, Proposal};
 
 use super::Partition;
 
@@ -29,9 +29,9 @@ impl Partition {
     pub(crate) fn on_alter_partition_response(
         self: &Arc<Self>,
         proposal: &Proposal,
-        answer: AlterPartitionAnswer,
+        result: AlterPartitionResult,
     ) {
-        self.with_replica(|replica, host| replica.handle_alter_partition_response(proposal, answer, host));
+        self.with_replica(|replica, host| replica.handle_alter_partition_response(proposal, result, host));
     }
 
     /// Runs the leader's timed work, such as shrinking the ISR. Returns the milliseconds until the next call,
@@ -42,7 +42,7 @@ impl Partition {
 
     /// Records that `replica` removed this partition from its fetch session at `since_ms`.
     pub(crate) fn follower_left(self: &Arc<Self>, replica: BrokerId, since_ms: i64) {
-        self.with_replica(|led, host| led.follower_left(replica, since_ms, host));
+        self.with_replica(|leader, host| leader.follower_left(replica, since_ms, host));
     }
 
     /// Returns the leader and leader epoch, if this node is a follower.

@@ -56,7 +56,7 @@ fn brokers(id: i32) -> Arc<BrokerRegistry> {
         (id, Arc::new(Broker::from_record(&record)))
     };
     let brokers: BTreeMap<i32, Arc<Broker>> = [1, 2, 3].map(broker).into();
-    registry.take(&Image { brokers: Arc::new(brokers), ..Image::default() });
+    registry.update(&Image { brokers: Arc::new(brokers), ..Image::default() });
     registry
 }
 
@@ -153,9 +153,11 @@ impl Replica {
 
     /// Fetches once from `leader` and applies the response. Returns the leader's error, if any.
     fn fetch(&self, leader: &Replica) -> Result<(), ErrorCode> {
-        let Question::Fetch(asked) = self.partition.question() else { panic!("{} does not fetch", self.id) };
+        let FollowerRequest::Fetch(request) = self.partition.next_fetcher_request() else {
+            panic!("{} does not fetch", self.id)
+        };
         let reader = Reader::Replica { id: self.id, broker_epoch: epoch_of(self.id), counts: true };
-        let read = leader.partition.fetch(&asked, 1 << 20, true, reader)?;
+        let read = leader.partition.fetch(&request, 1 << 20, true, reader)?;
         let records = read.slice.as_ref().map_or_else(Vec::new, |slice| slice.to_vec().expect("readable"));
         let fetched = Fetched {
             diverging: read.diverging,
@@ -163,7 +165,7 @@ impl Replica {
             high_watermark: read.high_watermark,
             log_start: read.log_start_offset,
         };
-        self.partition.fetched(&asked, Ok(fetched));
+        self.partition.fetched(&request, Ok(fetched));
         Ok(())
     }
 
@@ -191,10 +193,14 @@ fn an_append_is_acked_once_every_replica_in_sync_has_it() {
     two.fetch(&one).unwrap();
     two.fetch(&one).unwrap();
     three.fetch(&one).unwrap();
-    assert_eq!((acked(), one.partition.high_watermark()), (None, 0), "3 has it, and has not said so yet");
+    assert_eq!(
+        (acked(), one.partition.high_watermark()),
+        (None, 0),
+        "3 has the record but has not reported it yet"
+    );
     three.fetch(&one).unwrap();
     assert_eq!((acked(), one.partition.high_watermark()), (Some(Ok(())), end));
-    assert_eq!(three.partition.high_watermark(), end, "that very answer told it");
+    assert_eq!(three.partition.high_watermark(), end, "the same response carried the high watermark");
     assert_eq!(two.partition.high_watermark(), 0);
     two.fetch(&one).unwrap();
     assert_eq!(two.partition.high_watermark(), end);
@@ -215,7 +221,7 @@ fn a_former_leader_truncates_unreplicated_records_and_lowers_its_recovery_point(
     }
     one.append(1, "alone");
     let point = CheckpointEntry { topic: "t".into(), partition: 0, offset: one.end() };
-    assert!(one.dir.write_checkpoint(CheckpointKind::RecoveryPoint, vec![point], one.dir.cuts()));
+    assert!(one.dir.write_checkpoint(CheckpointKind::RecoveryPoint, vec![point], one.dir.truncations()));
     two.lead(2, &[2, 3]);
     two.append(2, "new");
     two.append(2, "newer");
@@ -232,10 +238,10 @@ fn a_former_leader_truncates_unreplicated_records_and_lowers_its_recovery_point(
 }
 
 #[derive(Debug, Default)]
-struct Moves(AtomicUsize);
+struct CountingListener(AtomicUsize);
 
-impl PartitionListener for Moves {
-    fn moved(&self) {
+impl PartitionListener for CountingListener {
+    fn on_change(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
     fn is_closed(&self) -> bool {
@@ -252,7 +258,7 @@ fn follower_sessions_are_notified_of_a_new_log_start_offset() {
     for _ in 0..2 {
         two.fetch(&one).unwrap();
     }
-    let moves: Arc<Moves> = Arc::default();
+    let moves: Arc<CountingListener> = Arc::default();
     one.partition.waiters().listen(moves.clone());
     assert_eq!(one.partition.delete_records(-1).unwrap(), one.end());
     assert_eq!(moves.0.load(Ordering::Relaxed), 1, "or nobody would look at it before the next record");
@@ -263,7 +269,7 @@ fn a_deleted_partition_leaves_no_recovery_point_to_one_of_the_same_name() {
     let (_path, partitions) = partitions(2);
     let dir = partitions[0].state.lock().dir.clone();
     let point = |partition| CheckpointEntry { topic: "t".into(), partition, offset: 5 };
-    assert!(dir.write_checkpoint(CheckpointKind::RecoveryPoint, vec![point(0), point(1)], dir.cuts()));
+    assert!(dir.write_checkpoint(CheckpointKind::RecoveryPoint, vec![point(0), point(1)], dir.truncations()));
     partitions[0].delete(0).unwrap();
     assert!(partitions[0].load_range().is_err(), "to a coordinator a log that is gone is not an empty one");
     let points = dir.log().read_checkpoint(CheckpointKind::RecoveryPoint).unwrap();
@@ -283,37 +289,40 @@ fn replication_quota_throttles_only_out_of_sync_replicas() {
         Arc::new(rules)
     };
     let end = one.append(1, "a");
-    let sending = &one.partition.brokers.sending;
+    let sending = &one.partition.brokers.leader_quota;
     sending.set(1);
     sending.record(1 << 30, one.partition.brokers.now_ms());
     one.partition.configure(lists("0:1", "0:9"));
     two.fetch(&one).unwrap();
     three.fetch(&one).unwrap();
-    assert_eq!((two.end(), three.end()), (end, 0), "only who is in sync is served");
+    assert_eq!((two.end(), three.end()), (end, 0), "only in-sync replicas are served");
     one.partition.configure(lists("0:2", "*"));
     three.fetch(&one).unwrap();
     assert_eq!(three.end(), end, "another replica is meant");
     // The follower's side.
     one.append(1, "b");
-    let fetching = &three.partition.brokers.fetching;
+    let fetching = &three.partition.brokers.follower_quota;
     fetching.set(1);
     fetching.record(1 << 30, three.partition.brokers.now_ms());
     three.partition.configure(lists("*", "0:3"));
-    assert!(matches!(three.partition.question(), Question::Fetch(_)), "as far as it knows it has everything");
+    assert!(
+        matches!(three.partition.next_fetcher_request(), FollowerRequest::Fetch(_)),
+        "as far as it knows it has everything"
+    );
     let path = tempfile::tempdir().expect("a directory");
     let fresh = open(path.path(), 3, TOPIC);
     fresh.follow(&one, 1);
-    fresh.partition.brokers.fetching.set(1);
+    fresh.partition.brokers.follower_quota.set(1);
     fresh.partition.configure(lists("*", "0:3"));
-    assert!(matches!(fresh.partition.question(), Question::Fetch(_)));
-    fresh.partition.brokers.fetching.record(1 << 30, fresh.partition.brokers.now_ms());
-    assert!(matches!(fresh.partition.question(), Question::Wait { .. }));
-    fresh.partition.brokers.fetching.set(i64::MAX);
-    assert!(matches!(fresh.partition.question(), Question::Fetch(_)));
+    assert!(matches!(fresh.partition.next_fetcher_request(), FollowerRequest::Fetch(_)));
+    fresh.partition.brokers.follower_quota.record(1 << 30, fresh.partition.brokers.now_ms());
+    assert!(matches!(fresh.partition.next_fetcher_request(), FollowerRequest::Wait { .. }));
+    fresh.partition.brokers.follower_quota.set(i64::MAX);
+    assert!(matches!(fresh.partition.next_fetcher_request(), FollowerRequest::Fetch(_)));
 }
 
 #[test]
-fn an_older_topic_of_the_same_name_is_put_aside() {
+fn log_of_an_older_topic_with_the_same_name_becomes_a_stray() {
     let path = tempfile::tempdir().expect("a directory");
     let old = open(path.path(), 1, TOPIC);
     old.lead(1, &[1]);
@@ -341,12 +350,12 @@ fn a_full_disk_pauses_producers_and_followers_without_failing() {
         one.partition.append_produced(&records, 1, 1, &mut CompressionBuffers::default(), None, |_| Ok(()))
     };
     one.dir.log().set_level(Level::Refuse);
-    assert!(matches!(produce(), Err(AppendRefusal::Full(why)) if why.contains("no room on the disk of")));
+    assert!(matches!(produce(), Err(AppendRejection::Full(why)) if why.contains("no room on the disk of")));
     assert_eq!(one.append(1, "of a coordinator"), 1, "offsets and ends of transactions go on");
     two.dir.log().set_level(Level::Hold);
     two.fetch(&one).unwrap();
     assert_eq!(two.end(), 0, "it learns that there are records, and takes none");
-    assert!(matches!(two.partition.question(), Question::Wait { .. }));
+    assert!(matches!(two.partition.next_fetcher_request(), FollowerRequest::Wait { .. }));
     two.dir.log().set_level(Level::Refuse);
     two.fetch(&one).unwrap();
     one.dir.log().set_level(Level::Plenty);

@@ -41,7 +41,7 @@ impl Parked {
 /// A persistent subscription to a partition's changes, which avoids parking again after each one.
 pub(crate) trait PartitionListener: Debug + Send + Sync {
     /// Called when the partition's offsets or leadership have changed.
-    fn moved(&self);
+    fn on_change(&self);
     /// Returns whether the listener can be removed.
     fn is_closed(&self) -> bool;
 }
@@ -50,7 +50,7 @@ pub(crate) trait PartitionListener: Debug + Send + Sync {
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     parked: Mutex<Vec<Arc<Parked>>>,
-    any: AtomicBool,
+    has_parked: AtomicBool,
     listeners: Mutex<Vec<Arc<dyn PartitionListener>>>,
     has_listeners: AtomicBool,
 }
@@ -62,7 +62,7 @@ impl Waiters {
         // Purge completed requests here, so that they do not accumulate on an idle partition.
         waiting.retain(|other| !other.woken.load(Ordering::Relaxed) && Arc::strong_count(other) > 1);
         waiting.push(parked.clone());
-        self.any.store(true, Ordering::SeqCst);
+        self.has_parked.store(true, Ordering::SeqCst);
     }
 
     /// Registers `listener`. The caller must check the partition afterwards, or it may miss a change.
@@ -78,15 +78,15 @@ impl Waiters {
         if self.has_listeners.load(Ordering::SeqCst) {
             let mut listeners = self.listeners.lock();
             listeners.retain(|listener| !listener.is_closed());
-            listeners.iter().for_each(|listener| listener.moved());
+            listeners.iter().for_each(|listener| listener.on_change());
             self.has_listeners.store(!listeners.is_empty(), Ordering::SeqCst);
         }
-        if !self.any.load(Ordering::SeqCst) {
+        if !self.has_parked.load(Ordering::SeqCst) {
             return;
         }
         let woken = {
             let mut waiting = self.parked.lock();
-            self.any.store(false, Ordering::SeqCst);
+            self.has_parked.store(false, Ordering::SeqCst);
             std::mem::take(&mut *waiting)
         };
         for parked in woken {
@@ -120,13 +120,13 @@ mod tests {
     }
 
     #[derive(Debug, Default)]
-    struct Heard {
+    struct CountingListener {
         times: std::sync::atomic::AtomicUsize,
         closed: AtomicBool,
     }
 
-    impl PartitionListener for Heard {
-        fn moved(&self) {
+    impl PartitionListener for CountingListener {
+        fn on_change(&self) {
             self.times.fetch_add(1, Ordering::Relaxed);
         }
         fn is_closed(&self) -> bool {
@@ -135,9 +135,9 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_hears_of_every_move_until_it_is_closed() {
+    fn listener_is_notified_of_every_change_until_closed() {
         let waiters = Waiters::default();
-        let heard: [Arc<Heard>; 2] = Default::default();
+        let heard: [Arc<CountingListener>; 2] = Default::default();
         heard.iter().for_each(|heard| waiters.listen(heard.clone()));
         waiters.wake_all();
         waiters.wake_all();
@@ -147,8 +147,11 @@ mod tests {
         assert_eq!(waiters.listeners.lock().len(), 1, "it left with the move that it did not hear of");
         heard[1].closed.store(true, Ordering::Relaxed);
         waiters.wake_all();
-        assert!(!waiters.has_listeners.load(Ordering::Relaxed), "what nobody follows costs no lock");
-        waiters.listen(Arc::new(Heard::default()));
+        assert!(
+            !waiters.has_listeners.load(Ordering::Relaxed),
+            "a partition without listeners takes no lock"
+        );
+        waiters.listen(Arc::new(CountingListener::default()));
         assert!(waiters.has_listeners.load(Ordering::Relaxed));
     }
 }

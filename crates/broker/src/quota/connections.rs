@@ -425,7 +425,10 @@ mod tests {
         drop(held.drain(..2));
         assert!(!held.iter().any(Permit::must_close), "three are left, which is the limit");
         let _second = admission.admit(&broker, address(9)).unwrap();
-        assert!(held[0].must_close() && !held[1].must_close(), "a client makes room for a broker");
+        assert!(
+            held[0].must_close() && !held[1].must_close(),
+            "a client connection is closed in favor of a broker"
+        );
     }
 
     #[tokio::test(flavor = "current_thread")]

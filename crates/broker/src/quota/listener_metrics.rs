@@ -64,7 +64,7 @@ impl ListenerMetrics {
     }
 
     /// Reports the metrics, grouped by family.
-    pub(super) fn report(&self, now_ms: i64, tell: &mut MetricSink<'_>) {
+    pub(super) fn report(&self, now_ms: i64, sink: &mut MetricSink<'_>) {
         type Read = fn(&mut ListenerStats, Windows, i64) -> f64;
         const FAMILIES: [(Family, Read); 5] = [
             (
@@ -106,7 +106,7 @@ impl ListenerMetrics {
         let mut of = self.of.lock();
         for (family, read) in &FAMILIES {
             for (listener, stats) in of.iter_mut() {
-                tell(family, &[("listener", listener)], read(stats, self.windows, now_ms));
+                sink(family, &[("listener", listener)], read(stats, self.windows, now_ms));
             }
         }
     }

@@ -6,8 +6,8 @@ use crate::metrics::{Family, MetricSink, gauge};
 
 impl ClientQuotas {
     /// Reports the listeners' connection metrics and the usage of every client that has a quota.
-    pub(crate) fn report(&self, tell: &mut MetricSink<'_>) {
-        self.listener_metrics.report(self.now_ms(), tell);
+    pub(crate) fn report(&self, sink: &mut MetricSink<'_>) {
+        self.listener_metrics.report(self.now_ms(), sink);
         use QuotaType::{ControllerMutation, Fetch, Produce, Request};
         const FAMILIES: [(Family, &[QuotaType], usize); 5] = [
             (
@@ -50,7 +50,7 @@ impl ClientQuotas {
                     let (user, client) =
                         (user.as_deref().unwrap_or_default(), client.as_deref().unwrap_or_default());
                     let labels = [("resource", resource.as_str()), ("user", user), ("clientId", client)];
-                    tell(family, &labels, values[*at]);
+                    sink(family, &labels, values[*at]);
                 }
             }
         }

@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use ottla_metadata::Image;
 use ottla_protocol::ApiKey;
-use ottla_security::sasl::authenticator::{Authenticator, Reaction, SaslServerContext};
+use ottla_security::sasl::authenticator::{Authenticator, SaslServerContext, SaslStep};
 use ottla_security::sasl::oauthbearer::TokenError;
 use ottla_security::sasl::scram::{Credential, Hash, Keys};
 use ottla_security::sasl::{Identity, Mechanism, Token, Users};
@@ -112,21 +112,21 @@ impl Session {
         let (Some(login), Some(sasl)) = (&mut *again, &rules.sasl) else { return Err(UNEXPECTED) };
         let reply = |bytes| Reply { bytes, inserts: Vec::new(), last: false };
         match sasl_step(login, call.frame(), (call.services(), now_ms), sasl, call.context) {
-            Reaction::Answer(answer) => Ok(Outcome::Reply(reply(answer))),
-            Reaction::Welcome { answer, mechanism, lifetime_ms, .. } => {
+            SaslStep::Answer(response) => Ok(Outcome::Reply(reply(response))),
+            SaslStep::Welcome { answer: response, mechanism, lifetime_ms, .. } => {
                 *again = None;
                 self.login.set(Login { mechanism, lifetime_ms });
                 self.began_ms.set(now_ms);
-                Ok(Outcome::Reply(reply(answer)))
+                Ok(Outcome::Reply(reply(response)))
             }
-            Reaction::Refused { answer, is_late: true, .. } if !answer.is_empty() => {
+            SaslStep::Refused { answer: response, is_late: true, .. } if !response.is_empty() => {
                 let delay = sasl.failure_delay;
                 Ok(Outcome::Exclusive(Box::pin(async move {
                     tokio::time::sleep(delay).await;
-                    Ok(Reply { last: true, ..reply(answer) })
+                    Ok(Reply { last: true, ..reply(response) })
                 })))
             }
-            Reaction::Refused { .. } | Reaction::Versions => Err(UNEXPECTED),
+            SaslStep::Refused { .. } | SaslStep::Versions => Err(UNEXPECTED),
         }
     }
 }
@@ -189,7 +189,7 @@ pub(crate) fn sasl_step(
     (services, now_ms): (&Services, i64),
     sasl: &Sasl,
     peer: &RequestContext,
-) -> Reaction {
+) -> SaslStep {
     static DECOY: LazyLock<[u8; 16]> = LazyLock::new(|| Uuid::new_v4().into_bytes());
     let (image, tokens) = (services.metadata.image(), services.tokens.as_deref());
     let users = Credentials { sasl, image, tokens, now_ms };
@@ -203,7 +203,7 @@ pub(crate) fn sasl_step(
     let is_logged = login.pending_failure().is_some();
     let reaction = login.receive(frame, at);
     let why = match &reaction {
-        Reaction::Refused { why, .. } => Some(why.as_str()),
+        SaslStep::Refused { why, .. } => Some(why.as_str()),
         _ => login.pending_failure(),
     };
     if let Some(why) = why.filter(|_| !is_logged) {

@@ -47,7 +47,7 @@ pub(crate) struct NetThread {
     pub(crate) services: Arc<Services>,
     pub(crate) limits: Limits,
     pub(crate) scratch: RefCell<Box<[u8]>>,
-    pub(crate) tools: RefCell<CompressionBuffers>,
+    pub(crate) compression_buffers: RefCell<CompressionBuffers>,
     /// An empty buffer for a long frame.
     spare: RefCell<Vec<u8>>,
     pub(crate) watermark_delay: Rc<WatermarkDelay>,
@@ -60,7 +60,7 @@ impl NetThread {
             services,
             limits,
             scratch: RefCell::new(vec![0; SCRATCH_BYTES].into_boxed_slice()),
-            tools: RefCell::default(),
+            compression_buffers: RefCell::default(),
             spare: RefCell::default(),
             watermark_delay: Rc::default(),
             started: Instant::now(),

@@ -4,7 +4,7 @@
 use std::io;
 use std::time::Duration;
 
-use ottla_client::Site;
+use ottla_client::HttpEndpoint;
 use ottla_security::jaas::Entry;
 use ottla_security::sasl::Identity;
 use ottla_security::sasl::oauthbearer::{JwtValidator, TokenError, UnsecuredJwtValidator, key_id};
@@ -69,7 +69,9 @@ impl ListenerConfig<'_> {
             Source::File(url.clone())
         } else {
             let option = |key: &str| entry.and_then(|entry| entry.option(key)).map(str::to_owned);
-            Source::Site(Site::of(&url, &option).map_err(|why| self.invalid(URL, why))?)
+            Source::Http(
+                HttpEndpoint::new(&url, &option).map_err(|error| self.invalid(URL, error.to_string()))?,
+            )
         };
         let cache = KeyCache::new(url, source, schedule).map_err(|why| self.invalid(URL, why))?;
         Ok(Bearer::Signed(Box::new(Issuer { rules, cache })))

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use ottla_client::Site;
+use ottla_client::HttpEndpoint;
 use ottla_security::sasl::oauthbearer::{KeySet, KeySetError, read_file};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
@@ -29,7 +29,7 @@ const MIN_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub(super) enum Source {
     File(String),
-    Site(Site),
+    Http(HttpEndpoint),
 }
 
 /// The intervals of `sasl.oauthbearer.jwks.endpoint.*`.
@@ -71,7 +71,7 @@ impl KeyCache {
     pub(super) fn new(url: String, source: Source, schedule: Schedule) -> Result<KeyCache, String> {
         let keys = match &source {
             Source::File(place) => from_file(place)?,
-            Source::Site(_) => KeySet::default(),
+            Source::Http(_) => KeySet::default(),
         };
         let shared = Shared {
             source,
@@ -183,12 +183,14 @@ impl Shared {
         let keep = |why: String| format!("{why}; retrying, and cached keys stay valid");
         let keys = match &self.source {
             Source::File(place) => from_file(place).map_err(revoke)?,
-            Source::Site(site) => match KeySet::parse(&site.get().await.map_err(keep)?) {
-                Ok(keys) => keys,
-                // The issuer has withdrawn its last key.
-                Err(error @ KeySetError::Empty) => return Err(revoke(format!("{site:?}: {error}"))),
-                Err(error) => return Err(keep(format!("{site:?}: {error}"))),
-            },
+            Source::Http(endpoint) => {
+                match KeySet::parse(&endpoint.fetch().await.map_err(|error| keep(error.to_string()))?) {
+                    Ok(keys) => keys,
+                    // The issuer has withdrawn its last key.
+                    Err(error @ KeySetError::Empty) => return Err(revoke(format!("{endpoint:?}: {error}"))),
+                    Err(error) => return Err(keep(format!("{endpoint:?}: {error}"))),
+                }
+            }
         };
         self.keys.store(Arc::new(keys));
         Ok(())
@@ -218,7 +220,8 @@ mod tests {
     }
 
     fn started(url: &str, refresh: Duration, previous: Option<&KeyCache>) -> KeyCache {
-        let source = Site::of(url, &|_| None).map_or_else(|_| Source::File(url.to_owned()), Source::Site);
+        let source =
+            HttpEndpoint::new(url, &|_| None).map_or_else(|_| Source::File(url.to_owned()), Source::Http);
         let schedule = Schedule { refresh, backoff: MIN_PAUSE, max_backoff: MIN_PAUSE };
         let mut cache = KeyCache::new(url.to_owned(), source, schedule).unwrap();
         cache.start(previous).unwrap();

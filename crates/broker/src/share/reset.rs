@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::group_config::Reset;
 use crate::lifecycle::clock::wall_ms;
-use crate::partition::{Asker, Moment, Partition};
+use crate::partition::{OffsetSpec, Partition, Requester};
 
 /// The number of attempts and the pause between them. Right after a leader election the high watermark is not
 /// known yet.
@@ -16,16 +16,16 @@ const TRIES: (u32, Duration) = (500, Duration::from_millis(10));
 
 /// Returns the offset that `reset` currently refers to.
 pub(super) async fn offset(partition: &Arc<Partition>, reset: Reset) -> Result<i64, ErrorCode> {
-    let asker = Asker::Consumer { read_committed: false };
+    let requester = Requester::Consumer { read_committed: false };
     let look_up =
-        |moment| partition.offset_of(moment, asker, -1).map(|found| found.map(|found| found.offset));
+        |spec| partition.offset_of(spec, requester, -1).map(|found| found.map(|found| found.offset));
     for _ in 0..TRIES.0 {
         let found = match reset {
-            Reset::Earliest => look_up(Moment::Earliest),
-            Reset::Latest => look_up(Moment::Latest),
-            Reset::ByDuration(ms) => match look_up(Moment::At(wall_ms().saturating_sub(ms))) {
+            Reset::Earliest => look_up(OffsetSpec::Earliest),
+            Reset::Latest => look_up(OffsetSpec::Latest),
+            Reset::ByDuration(ms) => match look_up(OffsetSpec::At(wall_ms().saturating_sub(ms))) {
                 // No record is that recent.
-                Ok(None) => look_up(Moment::Latest),
+                Ok(None) => look_up(OffsetSpec::Latest),
                 found => found,
             },
         };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_config::NodeConfig;
-use ottla_share::{Config, Errand, Request, Response, Shard, SharePartitionKey};
+use ottla_share::{BackgroundTask, Config, Request, Response, Shard, SharePartitionKey};
 use tracing::{debug, warn};
 
 use crate::coordinator::{CoordinatorRuntime, ResponseFuture};
@@ -33,14 +33,14 @@ impl ShareCoordinator {
         key: &SharePartitionKey,
         request: Request,
     ) -> ResponseFuture<Response> {
-        self.put(partition, |shard, now, token| shard.handle(now, token, key, request))
+        self.schedule_operation(partition, |shard, now, token| shard.handle(now, token, key, request))
     }
 }
 
 /// Prunes redundant records from `__share_group_state` until the node stops.
 pub(crate) async fn prune_state_topic(coordinator: Arc<ShareCoordinator>, replicas: Arc<ReplicaManager>) {
-    let Some(mut errands) = coordinator.errands() else { return };
-    while let Some((index, Errand::Prune(offset))) = errands.recv().await {
+    let Some(mut background_tasks) = coordinator.background_tasks() else { return };
+    while let Some((index, BackgroundTask::Prune(offset))) = background_tasks.recv().await {
         let Ok(partition) = replicas.by_name(topic_names::SHARE, index) else { continue };
         match partition.delete_records(offset) {
             Ok(start) => debug!("pruned {partition:?} to log start offset {start}"),

@@ -10,7 +10,7 @@ use ottla_protocol::ErrorCode;
 use ottla_records::{BatchHeader, HEADER_SIZE};
 use ottla_replication::follower::Fetch;
 use ottla_share::{
-    Acknowledged, AcquireLimits, Acquired, DeadLetters, InFlight, LeaderSharePartition, LedEffect,
+    Acknowledged, AcquireLimits, Acquired, DeadLetters, InFlight, LeaderEffect, LeaderSharePartition,
     LogBatches, LogRead, Request, Settings, SharePartitionKey, StoredState,
 };
 use parking_lot::Mutex;
@@ -128,7 +128,7 @@ impl LedSharePartition {
     }
 
     /// Returns whether the share partition is retired and all its state is persisted.
-    pub(super) fn may_go(&self) -> bool {
+    pub(super) fn can_be_removed(&self) -> bool {
         self.led.lock().can_be_dropped()
     }
 
@@ -140,13 +140,13 @@ impl LedSharePartition {
         let mut store = None;
         while let Some(effect) = led.next_effect() {
             match effect {
-                LedEffect::Store(request) => store = Some(request),
+                LeaderEffect::Store(request) => store = Some(request),
                 // The member may have disconnected.
-                LedEffect::Reply { to, outcome } => {
+                LeaderEffect::Reply { to, outcome } => {
                     let _ = to.send(outcome);
                 }
-                LedEffect::Available => self.waiters.wake_all(),
-                LedEffect::DeadLetter(letters) => {
+                LeaderEffect::Available => self.waiters.wake_all(),
+                LeaderEffect::DeadLetter(letters) => {
                     // Sending fails only during shutdown. The next leader then writes them.
                     let _ = self.dead_letters.send((self.key.clone(), letters));
                 }

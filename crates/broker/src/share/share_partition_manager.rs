@@ -331,7 +331,7 @@ impl SharePartitionManager {
             Err(error) => info!("failed to persist the state of share partition {}: {error}", share.key),
             Ok(()) => {}
         }
-        if has_ended || next.is_none() && share.may_go() {
+        if has_ended || next.is_none() && share.can_be_removed() {
             self.forget(share);
         }
         next

@@ -26,15 +26,15 @@ impl Remedies {
         let typed = |line: String| format!("           {line}");
         let text = |line: &str| format!("       {line}");
         let mut lines = vec![
-            "    three ways out:".to_owned(),
+            "    there are three ways to fix this:".to_owned(),
             format!(
-                "    1. keep the cluster, and add controllers while it runs: write the old list back into {FILE}, start this node"
+                "    1. keep the cluster and add controllers online: write the old list back into {FILE}, then start this node"
             ),
             typed(format!("controller.quorum.voters={old}")),
             typed(format!("bin/kafka-server-start.sh -daemon {FILE}")),
             typed(format!("bin/kafka-features.sh {broker} upgrade --feature kraft.version=1")),
             text(
-                "in the new controller's file, NEW, name CONTROLLER in advertised.listeners, and in place of the voters write",
+                "in the new controller's configuration file, NEW, add CONTROLLER to advertised.listeners and replace the voters with",
             ),
             typed(format!("controller.quorum.bootstrap.servers={controllers}")),
             typed(format!("bin/kafka-storage.sh format -t {cluster} --no-initial-controllers -c NEW")),
@@ -45,23 +45,23 @@ impl Remedies {
         ];
         if *safe {
             lines.extend([
-                "    2. this node was the only voter, and may get one more beside it: leave the new list, and start this node once"
+                "    2. add a second voter to this single-voter quorum: keep the new list, and start this node once with"
                     .to_owned(),
                 typed(format!("bin/kafka-server-start.sh -daemon {FILE} --override {VOTER_CHANGE}=true")),
-                text("then start the new controller, with the same list, as always; from then on both are needed"),
+                text("then start the new controller normally, with the same list; from then on the quorum needs both"),
             ]);
         } else {
             lines.extend([
-                format!("    2. --override {VOTER_CHANGE}=true does not help here: it lets an only voter get one more beside it;"),
-                text("after any other change a majority could be made that lacks what was committed"),
+                format!("    2. --override {VOTER_CHANGE}=true does not help here: it only adds a second voter to a single-voter quorum;"),
+                text("any other change could create a majority that lacks committed records"),
             ]);
         }
         lines.extend([
-            "    3. throw away everything that this cluster has: stop its nodes, then".to_owned(),
+            "    3. delete all data of this cluster and start over: stop its nodes, then run".to_owned(),
             typed(format!("rm -r {directories}")),
             typed("KAFKA_CLUSTER_ID=$(bin/kafka-storage.sh random-uuid)".to_owned()),
             typed(format!("bin/kafka-storage.sh format -t $KAFKA_CLUSTER_ID -c {FILE}")),
-            text("and the same for every other node, with that id"),
+            text("and do the same on every other node, with the same cluster id"),
         ]);
         lines.join("\n")
     }

@@ -89,7 +89,7 @@ impl Dir {
     }
 
     /// Returns the error message for producers when the disk is full.
-    pub(crate) fn no_room(&self) -> String {
+    pub(crate) fn disk_full_message(&self) -> String {
         format!(
             "no room on the disk of {}: writes resume automatically once topics are deleted, retention is \
              lowered or the disk is enlarged",
@@ -145,7 +145,7 @@ impl Dir {
     }
 
     /// Removes the deleted partitions and segments whose delay has expired.
-    pub(crate) fn remove_doomed(&self, now_ms: i64) {
+    pub(crate) fn remove_scheduled(&self, now_ms: i64) {
         let due: Vec<PartitionDir> = {
             let mut doomed = self.doomed.lock();
             let (due, later) = doomed.drain(..).partition(|(_, due_ms)| *due_ms <= now_ms);
@@ -163,22 +163,22 @@ impl Dir {
     }
 
     /// Returns the number of log truncations so far, for [`Dir::write_checkpoint`].
-    pub(crate) fn cuts(&self) -> u64 {
+    pub(crate) fn truncations(&self) -> u64 {
         self.checkpoints.lock().truncations()
     }
 
     /// Writes a checkpoint file, keeping the entries of unopened partitions.
     ///
-    /// Returns false on error, or if a log was truncated since `cuts` was read, which makes `entries` stale.
+    /// Returns false on error, or if a log was truncated since `truncations` was read, which makes `entries` stale.
     pub(crate) fn write_checkpoint(
         &self,
         kind: CheckpointKind,
         mut entries: Vec<CheckpointEntry>,
-        cuts: u64,
+        truncations: u64,
     ) -> bool {
         entries.extend(self.unopened.lock().entries(kind));
         let is_online = self.is_online();
-        let written = self.checkpoints.lock().write(kind, entries, cuts);
+        let written = self.checkpoints.lock().write(kind, entries, truncations);
         if let Err(error) = &written
             && is_online
         {
@@ -215,7 +215,7 @@ impl Dir {
         // A recreated partition with the same name must not inherit these checkpoints.
         match self.lower_checkpoints(topic, index, 0, 0) {
             Err(Error::DiskFull { .. }) => {
-                self.remove_doomed(i64::MAX);
+                self.remove_scheduled(i64::MAX);
                 self.lower_checkpoints(topic, index, 0, 0)
             }
             lowered => lowered,
@@ -223,7 +223,7 @@ impl Dir {
     }
 
     /// Renames a partition's directory to `-stray` and forgets it. Returns the new name.
-    pub(crate) fn put_aside(&self, partition: &PartitionDir) -> Result<PartitionDir, Error> {
+    pub(crate) fn rename_as_stray(&self, partition: &PartitionDir) -> Result<PartitionDir, Error> {
         let aside = partition.with_kind(DirKind::Stray(Uuid::new_v4()));
         self.log.rename_partition(partition, &aside)?;
         self.unopened.lock().mark_renamed(&partition.topic.as_str().into(), partition.partition);
@@ -479,7 +479,7 @@ mod tests {
         after_crash.take_checkpointed(&"orders".into(), 0);
         assert!(after_crash.may_be_marked_clean(), "all that lay here was opened");
         drop(after_crash);
-        assert!(dir(temp.path(), true, 1).may_be_marked_clean(), "what was clean is clean");
+        assert!(dir(temp.path(), true, 1).may_be_marked_clean(), "a clean directory stays clean");
     }
 
     #[test]
@@ -490,14 +490,14 @@ mod tests {
         let dir = Arc::new(dir_of(LogDir::open(Path::new("/data"), options).unwrap(), true, 1));
         let known = CheckpointEntry { topic: "orders".into(), partition: 0, offset: 70 };
         dir.take_checkpointed(&"orders".into(), 0);
-        assert!(dir.write_checkpoint(CheckpointKind::RecoveryPoint, vec![known], dir.cuts()));
+        assert!(dir.write_checkpoint(CheckpointKind::RecoveryPoint, vec![known], dir.truncations()));
         let partition = crate::partition::tests::led_in(&dir, "orders");
         for _ in 0..100 {
             crate::partition::tests::append(&partition, 1, &"a record of some size".repeat(100));
         }
         disk.set_free_space(Some(0));
         partition.delete(1).unwrap();
-        dir.remove_doomed(i64::MAX);
+        dir.remove_scheduled(i64::MAX);
         assert_eq!(dir.log().partitions().unwrap(), []);
         let left = dir.log().read_checkpoint(CheckpointKind::RecoveryPoint).unwrap();
         assert_eq!(
@@ -545,12 +545,12 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let dir = dir(temp.path(), true, 1);
         let other = CheckpointEntry { topic: "payments".into(), partition: 3, offset: 9 };
-        assert!(dir.write_checkpoint(CheckpointKind::HighWatermark, vec![other.clone()], dir.cuts()));
+        assert!(dir.write_checkpoint(CheckpointKind::HighWatermark, vec![other.clone()], dir.truncations()));
         let kept = CheckpointEntry { topic: "orders".into(), partition: 0, offset: 75 };
         let read = || dir.log().read_checkpoint(CheckpointKind::HighWatermark).unwrap();
         assert_eq!(read(), [kept, other.clone()]);
         dir.take_checkpointed(&"orders".into(), 0);
-        assert!(dir.write_checkpoint(CheckpointKind::HighWatermark, vec![other.clone()], dir.cuts()));
+        assert!(dir.write_checkpoint(CheckpointKind::HighWatermark, vec![other.clone()], dir.truncations()));
         assert_eq!(read(), [other]);
     }
 }

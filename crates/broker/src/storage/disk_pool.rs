@@ -19,11 +19,11 @@ pub(crate) struct DiskPool {
 }
 
 impl DiskPool {
-    pub(crate) fn start(threads: usize, life: &Arc<Lifecycle>) -> io::Result<DiskPool> {
+    pub(crate) fn start(threads: usize, lifecycle: &Arc<Lifecycle>) -> io::Result<DiskPool> {
         let (jobs, queue) = mpsc::channel::<Job>();
         let queue = Arc::new(Mutex::new(queue));
         let start = |index| {
-            let (queue, supervised) = (queue.clone(), Supervised::new(life, "disk thread"));
+            let (queue, supervised) = (queue.clone(), Supervised::new(lifecycle, "disk thread"));
             std::thread::Builder::new().name(format!("disk-{index}")).spawn(move || {
                 let _supervised = supervised;
                 loop {
@@ -45,10 +45,10 @@ impl DiskPool {
     }
 
     /// Blocks the pool's threads for as long as the node is paused.
-    pub(crate) fn stand_still(&self, pause: &Arc<Pause>) {
+    pub(crate) fn block_while_paused(&self, pause: &Arc<Pause>) {
         let threads = self.threads.lock().len();
         for thread in (0..threads).map(|_| pause.thread()) {
-            self.run(move || thread.stand_still());
+            self.run(move || thread.block_while_paused());
         }
     }
 
@@ -114,11 +114,11 @@ mod tests {
 
     #[test]
     fn a_job_that_panics_fails_the_node() {
-        let life = Arc::<Lifecycle>::default();
-        let pool = DiskPool::start(1, &life).unwrap();
+        let lifecycle = Arc::<Lifecycle>::default();
+        let pool = DiskPool::start(1, &lifecycle).unwrap();
         pool.run(|| panic!("as expected"));
         pool.stop();
-        assert_eq!(life.failure(), Some("the disk thread panicked"));
+        assert_eq!(lifecycle.failure(), Some("the disk thread panicked"));
     }
 
     #[test]

@@ -118,10 +118,10 @@ impl ClientMetricsManager {
     pub(super) fn get(
         &mut self,
         now_ms: i64,
-        who: (Uuid, u64),
+        client_key: (Uuid, u64),
         client: impl FnOnce() -> ClientMetadata,
     ) -> Result<Subscribed, ErrorCode> {
-        let instance = self.instance(now_ms, who, client);
+        let instance = self.instance(now_ms, client_key, client);
         let last_ms = instance.got_ms.max(instance.pushed_ms);
         if now_ms - last_ms >= i64::from(instance.subscribed.interval_ms) {
             instance.got_ms = now_ms;
@@ -212,8 +212,8 @@ impl ClientMetricsManager {
                 }
             }
         };
-        let life_ms = MIN_TTL_MS.max(3 * i64::from(instance.subscribed.interval_ms));
-        (instance.expires_ms, instance.turn, instance.connection) = (now_ms + life_ms, turn, connection);
+        let ttl_ms = MIN_TTL_MS.max(3 * i64::from(instance.subscribed.interval_ms));
+        (instance.expires_ms, instance.turn, instance.connection) = (now_ms + ttl_ms, turn, connection);
         if self.instances.len() >= MAX_CLIENTS
             && let Some((_, silent)) = self.turns.pop_first()
         {

@@ -25,11 +25,11 @@ pub(super) struct Budget(AtomicUsize);
 
 impl Budget {
     fn take(&self, bytes: usize) -> bool {
-        let has_room = self.0.fetch_add(bytes, Ordering::Relaxed) + bytes <= MAX_BYTES;
-        if !has_room {
+        let fits = self.0.fetch_add(bytes, Ordering::Relaxed) + bytes <= MAX_BYTES;
+        if !fits {
             self.give_back(bytes);
         }
-        has_room
+        fits
     }
 
     fn give_back(&self, bytes: usize) {
@@ -92,8 +92,8 @@ impl LastValues {
         };
         let series = Series { metric: point.metric.to_owned(), labels: named(labels) };
         let bytes = series.bytes();
-        let figures = if point.kind == Kind::Gauge { &mut self.gauges } else { &mut self.totals };
-        match figures.entry(series) {
+        let series_values = if point.kind == Kind::Gauge { &mut self.gauges } else { &mut self.totals };
+        match series_values.entry(series) {
             // NaN, such as an average of no samples, removes the series.
             Entry::Occupied(known) if point.value.is_nan() => {
                 known.remove();
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_take_no_more_than_their_room() {
+    fn clients_stay_within_their_memory_limit() {
         let budget: Arc<Budget> = Arc::default();
         let mut clients = Vec::new();
         for _ in 0..20 {

@@ -15,8 +15,8 @@ fn shortened(value: &str) -> &str {
 
 impl ClientTelemetry {
     /// Reports the push counters, the clients and their latest values.
-    pub(crate) fn tell(&self, now_ms: i64, sink: &mut MetricSink<'_>) {
-        self.counts.tell(sink);
+    pub(crate) fn report(&self, now_ms: i64, sink: &mut MetricSink<'_>) {
+        self.counts.report(sink);
         let clients = self.manager.lock().seen();
         if clients.is_empty() {
             return;
@@ -77,7 +77,7 @@ fn report_series(
 }
 
 impl Counts {
-    fn tell(&self, sink: &mut MetricSink<'_>) {
+    fn report(&self, sink: &mut MetricSink<'_>) {
         const PUSHES: Family = counter("ottla_client_pushes_total", "Client metric pushes, by outcome.");
         const FORWARDED: Family = counter(
             "ottla_client_pushes_forwarded_total",

@@ -124,11 +124,11 @@ impl ClientTelemetry {
         client: impl FnOnce() -> ClientMetadata,
     ) -> Result<Subscribed, ErrorCode> {
         let connection = connection.attach(self, id);
-        let asked = self.manager.lock().get(now_ms, (id, connection), client);
-        if asked.is_err() {
+        let result = self.manager.lock().get(now_ms, (id, connection), client);
+        if result.is_err() {
             self.counts.throttled.add(1);
         }
-        asked
+        result
     }
 
     /// Handles PushTelemetry.

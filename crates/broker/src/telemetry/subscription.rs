@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_config::client_metrics::{match_pattern, matchers};
 use ottla_config::keys::client_metrics_key;
 use ottla_config::value::Value;
-use ottla_config::{Overrides, Refusal};
+use ottla_config::{ConfigError, Overrides};
 use ottla_pattern::JavaPattern;
 use ottla_records::crc::crc32c;
 use ottla_records::uuid_text;
@@ -56,15 +56,15 @@ impl Subscription {
     ///
     /// # Errors
     /// A `match` pattern is invalid.
-    pub(super) fn read(own: &Overrides) -> Result<Subscription, Refusal> {
+    pub(super) fn read(own: &Overrides) -> Result<Subscription, ConfigError> {
         let value = |name: &str| {
             let key = client_metrics_key(name)?;
             key.parse(own.get(name).map(String::as_str).or(key.default_text())?).ok()
         };
         let mut read = BTreeMap::new();
-        for (what, pattern) in matchers(own.get("match").map(String::as_str).unwrap_or_default())? {
-            let pattern = match_pattern(&pattern).map_err(|error| Refusal::Config(error.to_string()))?;
-            read.insert(what, pattern);
+        for (selector, pattern) in matchers(own.get("match").map(String::as_str).unwrap_or_default())? {
+            let pattern = match_pattern(&pattern).map_err(|error| ConfigError::Config(error.to_string()))?;
+            read.insert(selector, pattern);
         }
         Ok(Subscription {
             metrics: match value("metrics") {
@@ -80,8 +80,8 @@ impl Subscription {
     }
 
     fn is_for(&self, client: &[(&str, &str)]) -> bool {
-        self.matchers.iter().all(|(what, pattern)| {
-            client.iter().any(|(name, value)| name == what && pattern.matches(value) == Ok(true))
+        self.matchers.iter().all(|(selector, pattern)| {
+            client.iter().any(|(name, value)| name == selector && pattern.matches(value) == Ok(true))
         })
     }
 }
@@ -115,10 +115,10 @@ impl Subscribed {
 
 /// Computes the same id as Apache Kafka, except that several metrics may be ordered differently.
 fn subscription_id(metrics: &[String], interval_ms: i32, client: Uuid) -> i32 {
-    let asked = crc32c(format!("[{}]{interval_ms}", metrics.join(", ")).as_bytes());
+    let checksum = crc32c(format!("[{}]{interval_ms}", metrics.join(", ")).as_bytes());
     let (high, low) = client.as_u64_pair();
     let both = high ^ low;
-    (asked ^ (both >> 32) as u32 ^ both as u32) as i32
+    (checksum ^ (both >> 32) as u32 ^ both as u32) as i32
 }
 
 #[cfg(test)]
@@ -142,14 +142,14 @@ pub(super) mod tests {
 
     const ID: Uuid = Uuid::from_u128(0x0123_4567_89ab_cdef_0011_2233_4455_6677);
 
-    fn asked(subscriptions: &[&[(&str, &str)]]) -> (Vec<String>, i32) {
+    fn requested(subscriptions: &[&[(&str, &str)]]) -> (Vec<String>, i32) {
         let all: Vec<Subscription> = subscriptions.iter().map(|pairs| subscription(pairs)).collect();
         let subscribed = Subscribed::of(&all, ID, &client());
         (subscribed.metrics, subscribed.interval_ms)
     }
 
     fn matches(pattern: &str) -> bool {
-        !asked(&[&[("metrics", "a"), ("match", pattern)]]).0.is_empty()
+        !requested(&[&[("metrics", "a"), ("match", pattern)]]).0.is_empty()
     }
 
     #[test]
@@ -173,13 +173,13 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn several_subscriptions_ask_for_all_together_as_often_as_one_of_them() {
+    fn subscriptions_merge_their_metrics_and_use_the_shortest_interval() {
         let (one, other) = (&[("metrics", "b,a"), ("interval.ms", "5000")][..], &[("metrics", "c,a")][..]);
-        assert_eq!(asked(&[]), (vec![], 300_000));
-        assert_eq!(asked(&[one, other]), (vec!["a".to_owned(), "b".to_owned(), "c".to_owned()], 5_000));
-        assert_eq!(asked(&[one, &[("metrics", "*")]]), (vec!["*".to_owned()], 5_000));
+        assert_eq!(requested(&[]), (vec![], 300_000));
+        assert_eq!(requested(&[one, other]), (vec!["a".to_owned(), "b".to_owned(), "c".to_owned()], 5_000));
+        assert_eq!(requested(&[one, &[("metrics", "*")]]), (vec!["*".to_owned()], 5_000));
         assert_eq!(
-            asked(&[&[("metrics", "a"), ("interval.ms", "3600000")]]).1,
+            requested(&[&[("metrics", "a"), ("interval.ms", "3600000")]]).1,
             300_000,
             "as in Apache Kafka"
         );

@@ -24,11 +24,11 @@ fn hostile_clients_cannot_amplify_memory_use() {
     server.assert_serves();
     let before = resident_mib();
     let mut most = before;
-    let mut look = |what: &str, allowed: usize| {
+    let mut look = |description: &str, allowed: usize| {
         std::thread::sleep(Duration::from_millis(30));
         let now = resident_mib();
         most = most.max(now);
-        assert!(now <= before + allowed, "{what}: {before} MiB before, {now} MiB now");
+        assert!(now <= before + allowed, "{description}: {before} MiB before, {now} MiB now");
     };
 
     // Frames that announce 100 MB but send almost nothing.
@@ -71,9 +71,9 @@ fn hostile_clients_cannot_amplify_memory_use() {
         let names: Vec<String> = (0..10_000).map(|m| format!("nobody-{n}-{m}")).collect();
         let mut client = server.client();
         client.send(5, &DescribeGroupsRequest { groups: names.clone(), ..Default::default() });
-        assert!(client.receive_bytes().len() > 100_000, "each is told that it is dead");
+        assert!(client.receive_bytes().len() > 100_000, "each is reported as dead");
         client.send(0, &DescribeTransactionsRequest { transactional_ids: names });
-        assert!(client.receive_bytes().len() > 100_000, "each is told that it is not there");
+        assert!(client.receive_bytes().len() > 100_000, "each is reported as not found");
     }
     look("ids that nobody has", 120);
 

@@ -27,7 +27,7 @@ fn server(more: &str) -> Server {
 }
 
 #[test]
-fn nothing_is_answered_before_the_login() {
+fn requests_are_not_served_before_authentication() {
     let server = server("");
     for api in APIS.iter().filter(|api| api.on_broker) {
         if matches!(api.key, ApiKey::ApiVersions | ApiKey::SaslHandshake) {
@@ -40,9 +40,9 @@ fn nothing_is_answered_before_the_login() {
         }
     }
     let mut polite = Client::connect(server.at("LOGIN"));
-    assert_eq!(polite.ask(3, &versions()).error_code, 0);
+    assert_eq!(polite.call(3, &versions()).error_code, 0);
     polite.write(&frame(2, 1, &MetadataRequest::default()));
-    assert!(polite.is_closed(), "who has asked for versions is still a stranger");
+    assert!(polite.is_closed(), "ApiVersions does not authenticate the client");
 }
 
 fn versions() -> ApiVersionsRequest {
@@ -78,7 +78,7 @@ fn a_slow_handshake_hits_the_idle_timeout() {
 fn tagged_header_fields_are_skipped_or_rejected() {
     let server = server("");
     // ApiVersions v3, correlation id 7, no client id, followed by unknown tagged fields.
-    let ask = |count: &[u8], tags: &[u8]| {
+    let send = |count: &[u8], tags: &[u8]| {
         let head = [&[0, 18, 0, 3, 0, 0, 0, 7, 0xff, 0xff][..], count, tags].concat();
         let body = [2, b't', 2, b'1', 0];
         let mut stranger = Client::connect(server.at("LOGIN"));
@@ -87,15 +87,15 @@ fn tagged_header_fields_are_skipped_or_rejected() {
     };
     let tag = |tag: u32| [0x80 | (tag & 0x7f) as u8, 0x80 | (tag >> 7 & 0x7f) as u8, (tag >> 14) as u8, 0];
     let tags: Vec<u8> = (0..65_536).flat_map(tag).collect();
-    let response = ask(&[0x80, 0x80, 0x04], &tags).receive_bytes();
+    let response = send(&[0x80, 0x80, 0x04], &tags).receive_bytes();
     assert_eq!(decode::<ApiVersionsRequest>(&response, 3).0, 7);
-    assert!(ask(&[0x80, 0xda, 0xc4, 0x09], &[]).is_closed(), "20 million of which there are two");
+    assert!(send(&[0x80, 0xda, 0xc4, 0x09], &[]).is_closed(), "20 million of which there are two");
     server.assert_serves();
 }
 
 /// Sends SaslHandshake and returns the SaslAuthenticate request for Ann with `password`.
 fn as_ann(client: &mut Client, password: &str) -> SaslAuthenticateRequest {
-    assert_eq!(client.ask(1, &SaslHandshakeRequest { mechanism: "PLAIN".to_owned() }).error_code, 0);
+    assert_eq!(client.call(1, &SaslHandshakeRequest { mechanism: "PLAIN".to_owned() }).error_code, 0);
     SaslAuthenticateRequest { auth_bytes: format!("\0ann\0{password}").into() }
 }
 
@@ -103,7 +103,7 @@ fn as_ann(client: &mut Client, password: &str) -> SaslAuthenticateRequest {
 fn logged_in(server: &Server) -> (Client, i64) {
     let mut ann = Client::connect(server.at("LOGIN"));
     let login = as_ann(&mut ann, "a");
-    let response = ann.ask(2, &login);
+    let response = ann.call(2, &login);
     assert_eq!(response.error_code, 0);
     (ann, response.session_lifetime_ms)
 }
@@ -114,7 +114,7 @@ fn failures(server: &Server) -> f64 {
 }
 
 #[test]
-fn a_wrong_password_is_counted_though_nobody_waits_for_the_answer() {
+fn wrong_password_is_counted_even_if_the_client_disconnects() {
     let server = server("connection.failed.authentication.delay.ms=600000");
     let mut hasty = Client::connect(server.at("LOGIN"));
     let login = as_ann(&mut hasty, "wrong");
@@ -128,12 +128,12 @@ fn a_wrong_password_is_counted_though_nobody_waits_for_the_answer() {
 }
 
 #[test]
-fn a_wrong_password_is_counted_once_in_a_first_login_and_in_a_later_one() {
+fn wrong_password_is_counted_once_in_authentication_and_reauthentication() {
     let server = server("connections.max.reauth.ms=600000");
     let (ann, _) = logged_in(&server);
     for (mut client, count) in [(Client::connect(server.at("LOGIN")), 1.0), (ann, 2.0)] {
         let login = as_ann(&mut client, "wrong");
-        assert_eq!(client.ask(2, &login).error_code, code(ErrorCode::SaslAuthenticationFailed));
+        assert_eq!(client.call(2, &login).error_code, code(ErrorCode::SaslAuthenticationFailed));
         assert!(client.is_closed());
         assert_eq!(failures(&server), count);
     }
@@ -181,7 +181,7 @@ fn the_console_requires_authentication_on_any_secured_listener() {
 }
 
 #[test]
-fn what_comes_in_one_piece_with_a_login_is_answered() {
+fn requests_pipelined_with_authentication_are_served() {
     let server = server("");
     let mut hasty = Client::connect(server.at("LOGIN"));
     let hello = frame(1, 1, &SaslHandshakeRequest { mechanism: "PLAIN".to_owned() });
@@ -204,13 +204,16 @@ const UNSIGNED: &str = "listener.name.login.sasl.enabled.mechanisms=OAUTHBEARER\
 #[test]
 fn a_wrong_token_is_counted_once_whether_its_client_stays_for_the_end_or_not() {
     let server = server(UNSIGNED);
-    let said = |text: &'static str| SaslAuthenticateRequest { auth_bytes: text.into() };
+    let authenticate_with = |text: &'static str| SaslAuthenticateRequest { auth_bytes: text.into() };
     let mut client = Client::connect(server.at("LOGIN"));
-    assert_eq!(client.ask(1, &SaslHandshakeRequest { mechanism: "OAUTHBEARER".to_owned() }).error_code, 0);
-    let challenge = client.ask(2, &said("n,,\x01auth=Bearer wrong\x01\x01"));
+    assert_eq!(client.call(1, &SaslHandshakeRequest { mechanism: "OAUTHBEARER".to_owned() }).error_code, 0);
+    let challenge = client.call(2, &authenticate_with("n,,\x01auth=Bearer wrong\x01\x01"));
     assert!(challenge.error_code == 0 && challenge.auth_bytes.starts_with(b"{"), "{challenge:?}");
     assert_eq!(failures(&server), 1.0, "it may leave now");
-    assert_eq!(client.ask(2, &said("\x01")).error_code, code(ErrorCode::SaslAuthenticationFailed));
+    assert_eq!(
+        client.call(2, &authenticate_with("\x01")).error_code,
+        code(ErrorCode::SaslAuthenticationFailed)
+    );
     assert_eq!(failures(&server), 1.0);
 }
 
@@ -240,7 +243,7 @@ fn resources_without_acls_are_open_only_if_configured() {
             operation: 3,
             permission_type: 3,
         }];
-        assert_eq!(server.client().ask(2, &CreateAclsRequest { creations }).results[0].error_code, 0);
+        assert_eq!(server.client().call(2, &CreateAclsRequest { creations }).results[0].error_code, 0);
         let (mut ann, began) = (logged_in(&server).0, Instant::now());
         while ann.produce("bobs", 0, batch(&["a"])).error_code != denied {
             assert!(began.elapsed() < TEST_TIMEOUT, "{setting}: an entry for somebody else shuts her out");
@@ -285,7 +288,7 @@ fn a_controller_without_a_quorum_authorizes_only_super_users() {
             ..Default::default()
         };
         let codes =
-            [client.ask(0, &BeginQuorumEpochRequest::default()).error_code, client.ask(2, &all).error_code];
+            [client.call(0, &BeginQuorumEpochRequest::default()).error_code, client.call(2, &all).error_code];
         interrupt.store(true, Ordering::SeqCst);
         assert!(!starting.join().unwrap());
         assert_eq!(codes.map(|found| found == code(ErrorCode::ClusterAuthorizationFailed)), [is_denied; 2]);

@@ -21,7 +21,7 @@ fn with_header(bytes: &[u8], change: impl FnOnce(&mut BatchHeader)) -> Vec<u8> {
 }
 
 fn end(client: &mut Client, topic: &str) -> i64 {
-    let response = client.ask::<ListOffsetsRequest>(7, &moment(topic, 0, -1));
+    let response = client.call::<ListOffsetsRequest>(7, &moment(topic, 0, -1));
     response.topics[0].partitions[0].offset
 }
 
@@ -61,9 +61,9 @@ fn each_fault_of_a_batch_has_its_error() {
         ("the future", batch_of(now_ms() + 7_200_000), ErrorCode::InvalidTimestamp),
         ("too large", large(1_100_000, Compression::None), ErrorCode::MessageTooLarge),
     ];
-    for (what, bytes, expected) in faults {
+    for (description, bytes, expected) in faults {
         let response = client.produce("t", 0, bytes);
-        assert_eq!((response.error_code, response.base_offset), (code(expected), -1), "{what}");
+        assert_eq!((response.error_code, response.base_offset), (code(expected), -1), "{description}");
     }
     assert_eq!(end(&mut client, "t"), 0, "nothing of it was taken");
     assert_eq!(client.append("t", 0, good), 0);
@@ -79,39 +79,54 @@ fn invalid_produce_requests_have_their_errors() {
     let server = Server::start();
     let id = server.topic("t", 1, &[]);
     let mut client = server.client();
-    let mut told = |version, request: &ottla_protocol::messages::ProduceRequest| {
-        client.ask(version, request).responses[0].partition_responses[0].error_code
+    let mut error_code_of = |version, request: &ottla_protocol::messages::ProduceRequest| {
+        client.call(version, request).responses[0].partition_responses[0].error_code
     };
     for acks in [2, -2, i16::MAX] {
-        assert_eq!(told(9, &produce("t", 0, acks, batch(&["x"]))), code(ErrorCode::InvalidRequiredAcks));
+        assert_eq!(
+            error_code_of(9, &produce("t", 0, acks, batch(&["x"]))),
+            code(ErrorCode::InvalidRequiredAcks)
+        );
     }
-    assert_eq!(told(9, &produce("none", 0, 1, batch(&["x"]))), code(ErrorCode::UnknownTopicOrPartition));
-    assert_eq!(told(9, &produce("t", 1, 1, batch(&["x"]))), code(ErrorCode::UnknownTopicOrPartition));
-    assert_eq!(told(9, &produce("t", -1, 1, batch(&["x"]))), code(ErrorCode::UnknownTopicOrPartition));
+    assert_eq!(
+        error_code_of(9, &produce("none", 0, 1, batch(&["x"]))),
+        code(ErrorCode::UnknownTopicOrPartition)
+    );
+    assert_eq!(
+        error_code_of(9, &produce("t", 1, 1, batch(&["x"]))),
+        code(ErrorCode::UnknownTopicOrPartition)
+    );
+    assert_eq!(
+        error_code_of(9, &produce("t", -1, 1, batch(&["x"]))),
+        code(ErrorCode::UnknownTopicOrPartition)
+    );
     let zstd = large(10, Compression::Zstd);
-    assert_eq!(told(6, &produce("t", 0, 1, zstd.clone())), code(ErrorCode::UnsupportedCompressionType));
-    assert_eq!(told(7, &produce("t", 0, 1, zstd)), 0);
+    assert_eq!(
+        error_code_of(6, &produce("t", 0, 1, zstd.clone())),
+        code(ErrorCode::UnsupportedCompressionType)
+    );
+    assert_eq!(error_code_of(7, &produce("t", 0, 1, zstd)), 0);
     let mut transactional = BatchBuilder::new(0).producer(1, 0, 0).transactional(true);
     transactional.append(&NewRecord::new(now_ms(), None, Some(b"v")));
     let mut request = produce("t", 0, 1, transactional.build());
-    assert_eq!(told(9, &request), code(ErrorCode::TransactionalIdAuthorizationFailed));
+    assert_eq!(error_code_of(9, &request), code(ErrorCode::TransactionalIdAuthorizationFailed));
     request.transactional_id = Some("someone".into());
     // No coordinator can confirm or deny the transaction yet, so the error is retriable.
-    assert_eq!(told(9, &request), code(ErrorCode::NotEnoughReplicas));
+    assert_eq!(error_code_of(9, &request), code(ErrorCode::NotEnoughReplicas));
     let mut null = produce("t", 0, 1, vec![]);
     null.topic_data[0].partition_data[0].records = None;
-    assert_eq!(told(9, &null), code(ErrorCode::InvalidRecord));
+    assert_eq!(error_code_of(9, &null), code(ErrorCode::InvalidRecord));
     // From version 13 on topics are named by their ids.
     let by_id = |id: Uuid, index: i32| {
         let mut request = produce("", index, 1, batch(&["x"]));
         request.topic_data[0] = TopicProduceData { topic_id: id, ..request.topic_data[0].clone() };
         request
     };
-    assert_eq!(told(13, &by_id(Uuid::from_u128(7), 0)), code(ErrorCode::UnknownTopicId));
-    assert_eq!(told(13, &by_id(id, 9)), code(ErrorCode::UnknownTopicOrPartition));
-    assert_eq!(told(13, &by_id(id, 0)), 0);
+    assert_eq!(error_code_of(13, &by_id(Uuid::from_u128(7), 0)), code(ErrorCode::UnknownTopicId));
+    assert_eq!(error_code_of(13, &by_id(id, 9)), code(ErrorCode::UnknownTopicOrPartition));
+    assert_eq!(error_code_of(13, &by_id(id, 0)), 0);
     for version in 3..=12 {
-        assert_eq!(told(version, &produce("t", 0, 1, batch(&["x"]))), 0, "version {version}");
+        assert_eq!(error_code_of(version, &produce("t", 0, 1, batch(&["x"]))), 0, "version {version}");
     }
 }
 
@@ -132,7 +147,7 @@ fn a_failed_request_with_acks_0_closes_the_connection() {
     client.write(&frame(1, 9, &produce("t", 0, 0, batch(&["kept"]))));
     client.write(&frame(2, 9, &produce("t", 0, 0, b"rubbish".to_vec())));
     assert!(client.is_closed());
-    let read = server.client().ask(12, &fetch(&[part("t", 0, 0)]));
+    let read = server.client().call(12, &fetch(&[part("t", 0, 0)]));
     assert_eq!(read.responses[0].partitions[0].high_watermark, 1);
 }
 
@@ -163,7 +178,7 @@ fn size_limits_apply_to_the_batch_as_sent() {
         }
     }
     assert_eq!(client.append("plain", 0, large(100_000, Compression::Zstd)), 0);
-    let read = client.ask(12, &fetch(&[part("plain", 0, 0)]));
+    let read = client.call(12, &fetch(&[part("plain", 0, 0)]));
     let bytes: Bytes = read.responses[0].partitions[0].records.clone().unwrap().as_bytes().unwrap().clone();
     let stored = Batch::parse(&bytes).unwrap();
     assert_eq!((stored.compression(), bytes.len() > 100_000), (Some(Compression::None), true));

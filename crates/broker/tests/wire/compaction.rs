@@ -25,7 +25,7 @@ fn put(server: &Server, topic: &str, rows: &[(&str, &str)]) {
 fn values(server: &Server, topic: &'static str, end: i64) -> Vec<String> {
     let (mut client, mut found) = (server.client(), Vec::new());
     for from in 0..end {
-        let data = client.ask(12, &fetch(&[part(topic, 0, from)])).responses[0].partitions[0].clone();
+        let data = client.call(12, &fetch(&[part(topic, 0, from)])).responses[0].partitions[0].clone();
         for value in read(&data) {
             if !found.contains(&value) {
                 found.push(value);
@@ -35,10 +35,10 @@ fn values(server: &Server, topic: &'static str, end: i64) -> Vec<String> {
     found
 }
 
-pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+pub(crate) fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
     let started = Instant::now();
     while !condition() {
-        assert!(started.elapsed() < TEST_TIMEOUT, "{what}");
+        assert!(started.elapsed() < TEST_TIMEOUT, "{description}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -52,12 +52,12 @@ pub(crate) fn set(server: &Server, topic: Option<&str>, key: &str, value: &str) 
         configs: vec![config],
     };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let response = server.client().ask(1, &request);
+    let response = server.client().call(1, &request);
     assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
 
 #[test]
-fn a_topic_that_nobody_writes_to_any_more_is_compacted_in_its_time() {
+fn idle_topic_is_compacted_on_time() {
     let server = Server::with(EAGER);
     server.topic("t", 1, &[("cleanup.policy", "compact"), ("max.compaction.lag.ms", "300")]);
     put(&server, "t", &[("a", "a1"), ("b", "b1")]);

@@ -24,7 +24,7 @@ fn each_listener_advertises_its_own_address() {
     server.topic("t", 1, &[]);
     for listener in ["PLAINTEXT", "OUTSIDE"] {
         let address = server.at(listener);
-        let response = Client::connect(address).ask(9, &all());
+        let response = Client::connect(address).call(9, &all());
         assert_eq!(response.brokers.len(), 1);
         assert_eq!(response.brokers[0].port, i32::from(address.port()), "{listener}");
         assert_eq!((response.topics[0].error_code, response.topics[0].partitions[0].leader_id), (0, 1));
@@ -91,7 +91,7 @@ fn closed_connections_release_their_slots() {
     }
     let mut last: Vec<Client> = (0..25).map(|_| server.client()).collect();
     for client in &mut last {
-        client.ask(1, &all());
+        client.call(1, &all());
     }
 }
 
@@ -100,10 +100,10 @@ fn a_lower_limit_closes_those_that_were_silent_for_longest() {
     let server = Server::with("num.network.threads=1");
     let mut clients: Vec<Client> = (0..4).map(|_| server.client()).collect();
     for index in [2, 0, 3, 1] {
-        clients[index].ask(1, &all());
+        clients[index].call(1, &all());
         std::thread::sleep(Duration::from_millis(20));
     }
-    let response = clients[1].ask(
+    let response = clients[1].call(
         1,
         &IncrementalAlterConfigsRequest {
             resources: vec![alter::AlterConfigsResource {
@@ -124,7 +124,7 @@ fn a_lower_limit_closes_those_that_were_silent_for_longest() {
 }
 
 #[test]
-fn the_controller_refuses_a_fetch_that_knows_the_topic_by_its_name() {
+fn controller_rejects_a_fetch_by_topic_name() {
     let server = Server::start();
     let mut client = Client::connect(server.at("CONTROLLER"));
     let request = FetchRequest {
@@ -136,7 +136,7 @@ fn the_controller_refuses_a_fetch_that_knows_the_topic_by_its_name() {
         ..Default::default()
     };
     for version in 4..=12 {
-        let response = client.ask(version, &request);
+        let response = client.call(version, &request);
         // The top-level error code exists from version 7. Earlier versions get an empty response.
         let expected = if version >= 7 { 42 } else { 0 };
         assert_eq!((response.error_code, response.responses.len()), (expected, 0), "version {version}");
@@ -151,5 +151,5 @@ fn a_controller_counts_its_connections_by_itself() {
     assert!(clients[0].is_served() && server.client().is_closed());
     let versions = ottla_protocol::messages::ApiVersionsRequest::default();
     let mut controller = Client::connect(server.at("CONTROLLER"));
-    assert_eq!(controller.ask(0, &versions).error_code, 0);
+    assert_eq!(controller.call(0, &versions).error_code, 0);
 }

@@ -41,7 +41,7 @@ impl Member {
         };
         let since = Instant::now();
         loop {
-            let response = client.ask(1, &request);
+            let response = client.call(1, &request);
             if response.assignment.as_ref().is_some_and(|it| !it.topic_partitions.is_empty()) {
                 return Member { client, id, topic_id, epoch: 0 };
             }
@@ -54,7 +54,7 @@ impl Member {
     pub(crate) fn get(&mut self) -> Vec<(i64, i64, i16)> {
         let since = Instant::now();
         loop {
-            let got = self.ask_for(i32::MAX);
+            let got = self.fetch_up_to(i32::MAX);
             if !got.is_empty() {
                 return got;
             }
@@ -63,7 +63,7 @@ impl Member {
     }
 
     /// Returns the ranges that one fetch of `max_bytes` acquires.
-    pub(crate) fn ask_for(&mut self, max_bytes: i32) -> Vec<(i64, i64, i16)> {
+    pub(crate) fn fetch_up_to(&mut self, max_bytes: i32) -> Vec<(i64, i64, i16)> {
         let partition = fetching::FetchPartition { partition_index: 0, ..Default::default() };
         let topic = fetching::FetchTopic { topic_id: self.topic_id, partitions: vec![partition] };
         let request = ShareFetchRequest {
@@ -78,7 +78,7 @@ impl Member {
             topics: vec![topic],
             ..Default::default()
         };
-        let response = self.client.ask(1, &request);
+        let response = self.client.call(1, &request);
         assert_eq!(response.error_code, 0, "{response:?}");
         self.epoch += 1;
         let partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
@@ -86,14 +86,16 @@ impl Member {
         got.map(|it| (it.first_offset, it.last_offset, it.delivery_count)).collect()
     }
 
-    fn say(&mut self, offset: i64, what: i8) {
-        let said = acknowledge::AcknowledgementBatch {
+    fn acknowledge_as(&mut self, offset: i64, ack_type: i8) {
+        let ack_batch = acknowledge::AcknowledgementBatch {
             first_offset: offset,
             last_offset: offset,
-            acknowledge_types: vec![what],
+            acknowledge_types: vec![ack_type],
         };
-        let partition =
-            acknowledge::AcknowledgePartition { partition_index: 0, acknowledgement_batches: vec![said] };
+        let partition = acknowledge::AcknowledgePartition {
+            partition_index: 0,
+            acknowledgement_batches: vec![ack_batch],
+        };
         let topic = acknowledge::AcknowledgeTopic { topic_id: self.topic_id, partitions: vec![partition] };
         let request = ShareAcknowledgeRequest {
             group_id: Some("g".into()),
@@ -102,7 +104,7 @@ impl Member {
             topics: vec![topic],
             ..Default::default()
         };
-        let response = self.client.ask(1, &request);
+        let response = self.client.call(1, &request);
         assert_eq!(response.responses[0].partitions[0].error_code, 0, "{response:?}");
         self.epoch += 1;
     }
@@ -120,7 +122,7 @@ pub(crate) fn set(server: &Server, group: &[(&str, &str)]) {
         configs: group.iter().map(config).collect(),
     };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let response = server.client().ask(1, &request);
+    let response = server.client().call(1, &request);
     assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
 
@@ -133,16 +135,16 @@ fn letters(
 ) -> Vec<(Option<String>, String, String, String)> {
     let (mut client, since) = (server.client(), Instant::now());
     loop {
-        let response = client.ask(12, &fetch(&[part(queue, 0, 0)])).responses[0].partitions[0].clone();
+        let response = client.call(12, &fetch(&[part(queue, 0, 0)])).responses[0].partitions[0].clone();
         let bytes = response.records.as_ref().and_then(|records| records.as_bytes());
         let mut found = Vec::new();
         for batch in BatchIter::verified(bytes.map_or(&[][..], |bytes| &bytes[..])) {
             for record in batch.unwrap().plain_records().unwrap() {
                 let record = record.unwrap();
                 let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-                let told: Vec<(String, String)> =
+                let actual: Vec<(String, String)> =
                     record.headers.iter().map(|it| (text(it.key), text(it.value.unwrap()))).collect();
-                let header = |name: &str| told.iter().find(|(key, _)| key == name).unwrap().1.clone();
+                let header = |name: &str| actual.iter().find(|(key, _)| key == name).unwrap().1.clone();
                 assert_eq!(header("__dlq.errors.topic"), "t");
                 assert_eq!(header("__dlq.errors.group"), "g");
                 assert_eq!(header("__dlq.errors.partition"), "0");
@@ -179,17 +181,17 @@ fn rejected_records_reach_the_dead_letter_queue() {
     server.client().append("t", 0, batch(&["rejected", "never done"]));
     let mut member = Member::join(&server, "t", topic_id);
     assert_eq!(member.get(), [(0, 1, 1)]);
-    let told = |server: &Server| {
+    let actual = |server: &Server| {
         let all = metrics(server);
         ["kafka_server_sharepartitionmetrics_inflightmessagecount", "ottla_share_group_most_deliveries"]
             .map(|name| all[&format!("{name}{{group=\"g\",topic=\"t\",partition=\"0\"}}")])
     };
-    assert_eq!(told(&server), [2.0, 1.0]);
-    member.say(0, REJECT);
-    member.say(1, RELEASE);
+    assert_eq!(actual(&server), [2.0, 1.0]);
+    member.acknowledge_as(0, REJECT);
+    member.acknowledge_as(1, RELEASE);
     assert_eq!(member.get(), [(1, 1, 2)]);
-    assert_eq!(told(&server), [1.0, 2.0]);
-    member.say(1, RELEASE);
+    assert_eq!(actual(&server), [1.0, 2.0]);
+    member.acknowledge_as(1, RELEASE);
     let letter = |value: &str, offset: &str, count: &str, why: &str| {
         (Some(value.to_owned()), offset.to_owned(), count.to_owned(), why.to_owned())
     };
@@ -213,10 +215,10 @@ fn a_topic_that_takes_no_dead_letters_gets_none() {
     server.client().append("t", 0, batch(&["a", "b"]));
     let mut member = Member::join(&server, "t", topic_id);
     assert_eq!(member.get(), [(0, 1, 1)]);
-    member.say(0, REJECT);
-    member.say(1, REJECT);
+    member.acknowledge_as(0, REJECT);
+    member.acknowledge_as(1, REJECT);
     server.client().append("t", 0, batch(&["c"]));
     assert_eq!(member.get(), [(2, 2, 1)], "the group goes on all the same");
-    member.say(2, REJECT);
+    member.acknowledge_as(2, REJECT);
     assert!(letters(&server, "dlq.t", 0).is_empty());
 }

@@ -15,13 +15,13 @@ use crate::support::{Client, Server, TEST_TIMEOUT, batch, batch_at, code, large}
 fn delete(client: &mut Client, topic: &str, partition_index: i32, offset: i64) -> (i16, i64) {
     let partitions = vec![DeleteRecordsPartition { partition_index, offset }];
     let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions }];
-    let response = client.ask(2, &DeleteRecordsRequest { topics, timeout_ms: 60_000 });
-    let told = &response.topics[0].partitions[0];
-    (told.error_code, told.low_watermark)
+    let response = client.call(2, &DeleteRecordsRequest { topics, timeout_ms: 60_000 });
+    let actual = &response.topics[0].partitions[0];
+    (actual.error_code, actual.low_watermark)
 }
 
 fn earliest(client: &mut Client, topic: &str) -> i64 {
-    client.ask(5, &moment(topic, 0, -2)).topics[0].partitions[0].offset
+    client.call(5, &moment(topic, 0, -2)).topics[0].partitions[0].offset
 }
 
 #[test]
@@ -36,9 +36,9 @@ fn records_are_deleted_up_to_an_offset() {
     assert_eq!(delete(&mut client, "t", 0, 3), (0, 3));
     assert_eq!(earliest(&mut client, "t"), 3);
     assert_eq!(delete(&mut client, "t", 0, 1), (0, 3), "deleted already");
-    let below = client.ask(12, &fetch(&[part("t", 0, 2)])).responses[0].partitions[0].clone();
+    let below = client.call(12, &fetch(&[part("t", 0, 2)])).responses[0].partitions[0].clone();
     assert_eq!(below.error_code, code(ErrorCode::OffsetOutOfRange));
-    let rest = client.ask(12, &fetch(&[part("t", 0, 3)])).responses[0].partitions[0].clone();
+    let rest = client.call(12, &fetch(&[part("t", 0, 3)])).responses[0].partitions[0].clone();
     assert_eq!(
         (rest.log_start_offset, read(&rest).len()),
         (3, 8),

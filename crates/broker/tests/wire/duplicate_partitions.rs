@@ -31,8 +31,11 @@ fn produce(acks: i16, parts: Vec<(&str, i32, Vec<u8>)>) -> ProduceRequest {
     ProduceRequest { acks, timeout_ms: 60_000, topic_data: topics, ..Default::default() }
 }
 
-fn answers(client: &mut Client, request: &ProduceRequest) -> Vec<(String, PartitionProduceResponse)> {
-    let topics = client.ask(11, request).responses.into_iter();
+fn partition_responses(
+    client: &mut Client,
+    request: &ProduceRequest,
+) -> Vec<(String, PartitionProduceResponse)> {
+    let topics = client.call(11, request).responses.into_iter();
     topics.flat_map(|t| t.partition_responses.into_iter().map(move |p| (t.name.clone(), p))).collect()
 }
 
@@ -43,11 +46,11 @@ fn of_transaction(producer_id: i64) -> Vec<u8> {
 }
 
 fn end(client: &mut Client, topic: &str, index: i32) -> i64 {
-    client.ask(7, &moment(topic, index, -1)).topics[0].partitions[0].offset
+    client.call(7, &moment(topic, index, -1)).topics[0].partitions[0].offset
 }
 
 #[test]
-fn offsets_that_are_asked_for_twice_are_refused_once() {
+fn duplicate_list_offsets_partition_gets_one_error() {
     let server = Server::start();
     server.topic("t", 2, &[]);
     let mut client = server.client();
@@ -57,8 +60,8 @@ fn offsets_that_are_asked_for_twice_are_refused_once() {
     twice.topics[0].partitions.extend([of(1, -1), of(0, -2)]);
     twice.topics.extend(moment("u", 0, -1).topics);
     twice.topics.extend(moment("t", 0, 5).topics);
-    let response = client.ask(2, &twice);
-    let told: Vec<_> = response
+    let response = client.call(2, &twice);
+    let actual: Vec<_> = response
         .topics
         .iter()
         .flat_map(|t| {
@@ -66,7 +69,7 @@ fn offsets_that_are_asked_for_twice_are_refused_once() {
         })
         .collect();
     let (invalid, unknown) = (code(ErrorCode::InvalidRequest), code(ErrorCode::UnknownTopicOrPartition));
-    assert_eq!(told, [("t", 0, invalid, -1), ("t", 1, 0, 1), ("u", 0, unknown, -1)]);
+    assert_eq!(actual, [("t", 0, invalid, -1), ("t", 1, 0, 1), ("u", 0, unknown, -1)]);
 }
 
 #[test]
@@ -77,12 +80,13 @@ fn of_records_for_one_partition_the_last_are_taken() {
     let mut client = server.client();
     let parts = [("t", 0, "a"), ("t", 1, "b"), ("t", 0, "c"), ("u", 0, "d"), ("t", 1, "e")];
     let parts = parts.map(|(topic, index, value)| (topic, index, batch(&[value])));
-    let told = answers(&mut client, &produce(1, parts.into()));
-    let told: Vec<_> = told.iter().map(|(t, p)| (t.as_str(), p.index, p.error_code, p.base_offset)).collect();
-    assert_eq!(told, [("t", 0, 0, 0), ("t", 1, 0, 0), ("u", 0, 0, 0)]);
+    let actual = partition_responses(&mut client, &produce(1, parts.into()));
+    let actual: Vec<_> =
+        actual.iter().map(|(t, p)| (t.as_str(), p.index, p.error_code, p.base_offset)).collect();
+    assert_eq!(actual, [("t", 0, 0, 0), ("t", 1, 0, 0), ("u", 0, 0, 0)]);
     // The same holds for sessionless fetches.
     let wanted = [part("t", 0, 9), part("t", 1, 0), part("u", 0, 0), part("t", 0, 0)];
-    let response = client.ask(12, &fetch(&wanted));
+    let response = client.call(12, &fetch(&wanted));
     let read = response.responses.iter().flat_map(|t| t.partitions.iter().map(read));
     assert_eq!(read.collect::<Vec<_>>(), [["c"], ["e"], ["d"]]);
 }
@@ -102,15 +106,15 @@ fn records_are_deleted_up_to_the_offset_that_is_named_last() {
             .collect(),
     };
     let topics = vec![topic(&[(0, 3), (1, 0)]), topic(&[(0, 2)])];
-    let response = client.ask(2, &DeleteRecordsRequest { topics, timeout_ms: 60_000 });
+    let response = client.call(2, &DeleteRecordsRequest { topics, timeout_ms: 60_000 });
     assert_eq!(response.topics.len(), 1);
-    let told =
+    let actual =
         response.topics[0].partitions.iter().map(|p| (p.partition_index, p.error_code, p.low_watermark));
-    assert_eq!(told.collect::<Vec<_>>(), [(0, 0, 2), (1, 0, 0)]);
+    assert_eq!(actual.collect::<Vec<_>>(), [(0, 0, 2), (1, 0, 0)]);
 }
 
 #[test]
-fn a_replica_that_is_moved_twice_is_answered_once() {
+fn duplicate_replica_move_gets_one_result() {
     let server = Server::start();
     server.topic("t", 2, &[]);
     let dir = |path: &str, partitions: &[i32]| AlterReplicaLogDir {
@@ -118,11 +122,11 @@ fn a_replica_that_is_moved_twice_is_answered_once() {
         topics: vec![AlterReplicaLogDirTopic { name: "t".into(), partitions: partitions.into() }],
     };
     let dirs = vec![dir("/nowhere", &[0, 1, 0]), dir("/elsewhere", &[0])];
-    let response = server.client().ask(2, &AlterReplicaLogDirsRequest { dirs });
+    let response = server.client().call(2, &AlterReplicaLogDirsRequest { dirs });
     assert_eq!(response.results.len(), 1);
-    let told = response.results[0].partitions.iter().map(|p| (p.partition_index, p.error_code));
+    let actual = response.results[0].partitions.iter().map(|p| (p.partition_index, p.error_code));
     let error = code(ErrorCode::LogDirNotFound);
-    assert_eq!(told.collect::<Vec<_>>(), [(0, error), (1, error)]);
+    assert_eq!(actual.collect::<Vec<_>>(), [(0, error), (1, error)]);
 }
 
 #[test]
@@ -132,23 +136,23 @@ fn a_part_that_may_not_be_written_keeps_the_whole_request_out() {
     let mut client = server.client();
     let without_id =
         || vec![("t", 0, batch(&["x"])), ("t", 1, of_transaction(5)), ("none", 0, batch(&["x"]))];
-    let told = answers(&mut client, &produce(-1, without_id()));
+    let actual = partition_responses(&mut client, &produce(-1, without_id()));
     let error = code(ErrorCode::TransactionalIdAuthorizationFailed);
     let plain: Vec<_> =
-        told.iter().map(|(t, p)| (t.as_str(), p.index, p.error_code, p.base_offset)).collect();
+        actual.iter().map(|(t, p)| (t.as_str(), p.index, p.error_code, p.base_offset)).collect();
     assert_eq!(plain, [("t", 0, error, -1), ("t", 1, error, -1), ("none", 0, error, -1)]);
-    assert!(told.iter().all(|(_, p)| p.error_message.is_none()));
+    assert!(actual.iter().all(|(_, p)| p.error_message.is_none()));
 
     let mut two =
         produce(-1, vec![("t", 0, batch(&["x"])), ("t", 1, of_transaction(5)), ("t", 2, of_transaction(6))]);
     two.transactional_id = Some("tx".into());
-    let told = answers(&mut client, &two);
+    let actual = partition_responses(&mut client, &two);
     assert!(
-        told.len() == 3
-            && told.iter().all(|(_, p)| p.error_code == code(ErrorCode::InvalidProducerIdMapping))
+        actual.len() == 3
+            && actual.iter().all(|(_, p)| p.error_code == code(ErrorCode::InvalidProducerIdMapping))
     );
     let text = "Transactional records contained more than one producer ID";
-    assert!(told.iter().all(|(_, p)| p.error_message.as_deref() == Some(text)));
+    assert!(actual.iter().all(|(_, p)| p.error_message.as_deref() == Some(text)));
 
     client.send(11, &produce(0, without_id()));
     assert!(client.is_closed());
@@ -156,7 +160,7 @@ fn a_part_that_may_not_be_written_keeps_the_whole_request_out() {
 }
 
 #[test]
-fn a_refusal_says_where_the_log_begins_and_which_partition_is_meant() {
+fn produce_error_has_the_log_start_offset_and_names_the_partition() {
     let server = Server::start();
     server.topic("t", 1, &[("cleanup.policy", "compact,delete")]);
     let mut client = server.client();
@@ -165,7 +169,7 @@ fn a_refusal_says_where_the_log_begins_and_which_partition_is_meant() {
         name: "t".into(),
         partitions: vec![DeleteRecordsPartition { partition_index: 0, offset: 2 }],
     }];
-    client.ask(2, &DeleteRecordsRequest { topics, timeout_ms: 60_000 });
+    client.call(2, &DeleteRecordsRequest { topics, timeout_ms: 60_000 });
     let mut keyless = BatchBuilder::new(0).compression(Compression::Zstd, None);
     keyless.append(&NewRecord::new(now_ms(), None, Some(b"v")));
     let refused = client.produce("t", 0, keyless.build());

@@ -46,7 +46,7 @@ pub(crate) fn read(data: &PartitionData) -> Vec<String> {
 }
 
 fn one(client: &mut Client, request: &FetchRequest) -> PartitionData {
-    client.ask(12, request).responses[0].partitions[0].clone()
+    client.call(12, request).responses[0].partitions[0].clone()
 }
 
 #[test]
@@ -60,8 +60,8 @@ fn a_waiting_fetch_wakes_when_something_is_produced() {
             .send(12, &FetchRequest { max_wait_ms: LONG_WAIT_MS, min_bytes: 1, ..fetch(&wanted[1..]) });
         std::thread::sleep(Duration::from_millis(20));
         producer.append("t", 1, batch(&[&format!("v{n}")]));
-        let (answered, response) = consumer.receive::<FetchRequest>(12);
-        assert_eq!(answered, id);
+        let (correlation_id, response) = consumer.receive::<FetchRequest>(12);
+        assert_eq!(correlation_id, id);
         assert_eq!(read(&response.responses[0].partitions[0]), [format!("v{n}")]);
     }
 }
@@ -101,23 +101,23 @@ fn an_unknown_topic_does_not_end_a_fetch_early() {
     let mut client = server.client();
     let begun = Instant::now();
     let wanted = [part("gone", 0, 0), part("t", 0, 0)];
-    let response = client.ask(12, &FetchRequest { max_wait_ms: 300, min_bytes: 1, ..fetch(&wanted) });
+    let response = client.call(12, &FetchRequest { max_wait_ms: 300, min_bytes: 1, ..fetch(&wanted) });
     assert!(begun.elapsed() >= Duration::from_millis(290), "a client would ask again at once, for ever");
     let gone = &response.responses.iter().find(|t| t.topic == "gone").unwrap().partitions[0];
     assert_eq!(gone.error_code, code(ErrorCode::UnknownTopicOrPartition));
     // A fetch of only unknown partitions does not wait.
-    client.ask(12, &FetchRequest { max_wait_ms: LONG_WAIT_MS, min_bytes: 1, ..fetch(&wanted[..1]) });
+    client.call(12, &FetchRequest { max_wait_ms: LONG_WAIT_MS, min_bytes: 1, ..fetch(&wanted[..1]) });
     // Deleting the topic completes the waiting fetch immediately.
     let id =
         client.send(12, &FetchRequest { max_wait_ms: LONG_WAIT_MS, min_bytes: 1, ..fetch(&wanted[1..]) });
     crate::topics::delete(&mut server.client(), "t");
-    let (answered, response) = client.receive::<FetchRequest>(12);
-    assert_eq!(answered, id);
+    let (correlation_id, response) = client.receive::<FetchRequest>(12);
+    assert_eq!(correlation_id, id);
     assert!(response.responses[0].partitions[0].error_code != 0);
 }
 
 #[test]
-fn a_fetch_at_the_end_of_a_segment_does_not_wait_for_what_one_read_cannot_give() {
+fn fetch_at_the_end_of_a_segment_does_not_wait_for_min_bytes() {
     let server = Server::start();
     server.topic("t", 1, &[("segment.bytes", "1048576")]);
     let mut client = server.client();
@@ -142,7 +142,7 @@ fn a_partition_gets_nothing_rather_than_a_part_of_its_first_batch() {
     }
     let wanted = [part("t", 0, 0), part("t", 1, 0)];
     let sizes = |client: &mut Client, request: &FetchRequest| -> Vec<usize> {
-        let response = client.ask(12, request);
+        let response = client.call(12, request);
         let parts = response.responses.iter().flat_map(|t| t.partitions.clone());
         parts.map(|p| read(&p).len()).collect()
     };
@@ -182,7 +182,7 @@ fn invalid_offsets_and_epochs_have_their_errors() {
     let (topic, wanted) = part("t", 0, 0);
     let stale = fetch(&[(topic, FetchPartition { current_leader_epoch: 0, ..wanted })]);
     for version in 9..=12 {
-        let response = client.ask(version, &stale);
+        let response = client.call(version, &stale);
         assert_eq!(response.responses[0].partitions[0].error_code, code(ErrorCode::FencedLeaderEpoch));
     }
 }
@@ -194,13 +194,13 @@ fn every_version_reads_the_same() {
     let mut client = server.client();
     client.append("t", 0, batch(&["a", "b"]));
     for version in 4..=12 {
-        let response = client.ask(version, &fetch(&[part("t", 0, 1)]));
+        let response = client.call(version, &fetch(&[part("t", 0, 1)]));
         assert_eq!(read(&response.responses[0].partitions[0]), ["a", "b"], "version {version}");
     }
     for version in 13..=17 {
-        let response = client.ask(version, &by_id(id, part("t", 0, 0)));
+        let response = client.call(version, &by_id(id, part("t", 0, 0)));
         assert_eq!(read(&response.responses[0].partitions[0]), ["a", "b"], "version {version}");
-        let response = client.ask(version, &by_id(Uuid::from_u128(9), part("t", 0, 0)));
+        let response = client.call(version, &by_id(Uuid::from_u128(9), part("t", 0, 0)));
         let refused = &response.responses[0].partitions[0];
         assert_eq!(refused.error_code, code(ErrorCode::UnknownTopicId));
         // Empty, whereas a successful `read_uncommitted` fetch has null.

@@ -22,7 +22,7 @@ fn three_segments(server: &Server, topic: &str, minutes: i64) -> usize {
 }
 
 fn log_start(server: &Server, topic: &str) -> i64 {
-    server.client().ask(7, &moment(topic, 0, -2)).topics[0].partitions[0].offset
+    server.client().call(7, &moment(topic, 0, -2)).topics[0].partitions[0].offset
 }
 
 fn assert_refuses(server: &Server, topic: &str) {
@@ -40,7 +40,7 @@ fn a_disk_that_runs_low_takes_topics_and_records() {
 }
 
 #[test]
-fn a_lower_retention_frees_a_full_disk_at_once() {
+fn lowering_retention_frees_a_full_disk_immediately() {
     // Neither the retention check nor the deletion delay expires during the test.
     let server = Server::with("log.retention.check.interval.ms=3600000\nlog.segment.delete.delay.ms=3600000");
     server.topic("t", 1, &[SHORT_SEGMENTS]);
@@ -75,7 +75,7 @@ fn offsets_and_the_ends_of_transactions_go_on_on_a_full_disk() {
         let mut stable = moment("t", 0, -1);
         stable.isolation_level = 1;
         wait_until("its marker is written", || {
-            client.ask(7, &stable).topics[0].partitions[0].offset == log_end
+            client.call(7, &stable).topics[0].partitions[0].offset == log_end
         });
         assert_eq!(committed(&mut client, 0), ["kept"]);
         server.node.simulate_full_disks(false);

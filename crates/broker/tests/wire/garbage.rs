@@ -28,11 +28,11 @@ impl Rng {
 }
 
 /// Returns the response to request 1, or `None` if there is none.
-fn outcome(client: &mut Client, waits: bool, what: &str) -> Option<Vec<u8>> {
+fn outcome(client: &mut Client, waits: bool, description: &str) -> Option<Vec<u8>> {
     let mut length = [0; 4];
     if let Err(error) = client.stream.read_exact(&mut length) {
         let late = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut);
-        assert!(waits || !late, "neither answered nor closed: {what}");
+        assert!(waits || !late, "no response, and the connection is still open: {description}");
         return None;
     }
     client.stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
@@ -46,7 +46,7 @@ fn outcome(client: &mut Client, waits: bool, what: &str) -> Option<Vec<u8>> {
 fn random_bodies_in_every_api_and_version_are_harmless() {
     let server = Server::with("auto.create.topics.enable=false\ndelete.topic.enable=false");
     let mut rng = Rng(20_260_101);
-    let (mut answered, mut closed) = (0, 0);
+    let (mut responded, mut closed) = (0, 0);
     for api in APIS.iter().filter(|api| api.on_broker) {
         // These may legitimately wait, or not respond (acks=0).
         let waits =
@@ -63,13 +63,13 @@ fn random_bodies_in_every_api_and_version_are_harmless() {
                     client.stream.set_read_timeout(Some(timeout)).unwrap();
                     client.write(&framed(api.key, version, 1, &body));
                     match outcome(&mut client, waits, &format!("{:?} {version} {body:?}", api.key)) {
-                        Some(_) => answered += 1,
+                        Some(_) => responded += 1,
                         None => closed += 1,
                     }
                 }
             }
         }
     }
-    assert!(answered > 100 && closed > 1000, "{answered} answered, {closed} closed");
+    assert!(responded > 100 && closed > 1000, "{responded} responses, {closed} closed");
     server.assert_serves();
 }

@@ -48,7 +48,7 @@ impl Member {
     }
 
     /// Sends a JoinGroup without waiting for the response.
-    fn ask_to_join(&mut self) {
+    fn send_join(&mut self) {
         let request = JoinGroupRequest {
             group_id: "g".into(),
             session_timeout_ms: self.session_timeout_ms,
@@ -62,7 +62,7 @@ impl Member {
         self.client.send(self.join_version(), &request);
     }
 
-    /// Receives the response to [`Member::ask_to_join`].
+    /// Receives the response to [`Member::send_join`].
     fn joined(&mut self) -> JoinGroupResponse {
         let (_, response) = self.client.receive::<JoinGroupRequest>(self.join_version());
         if response.error_code == 0 {
@@ -72,14 +72,14 @@ impl Member {
     }
 
     fn join(&mut self) -> JoinGroupResponse {
-        self.ask_to_join();
+        self.send_join();
         let response = self.joined();
         assert_eq!(response.error_code, 0, "{response:?}");
         response
     }
 
     /// Sends a SyncGroup, with assignments if this member leads.
-    fn ask_for_assignment(&mut self, assignments: &[(&str, &str)]) {
+    fn send_sync(&mut self, assignments: &[(&str, &str)]) {
         let assignments = assignments.iter().map(|(member_id, assignment)| SyncGroupRequestAssignment {
             member_id: (*member_id).to_owned(),
             assignment: Bytes::copy_from_slice(assignment.as_bytes()),
@@ -99,12 +99,12 @@ impl Member {
         (response.error_code, String::from_utf8_lossy(&response.assignment).into_owned())
     }
 
-    /// Joins alone, and assigns `what` to itself.
-    fn join_alone(&mut self, what: &str) {
+    /// Joins alone, and assigns `assignment` to itself.
+    fn join_alone(&mut self, assignment: &str) {
         assert_eq!(self.join().leader, self.id);
         let id = self.id.clone();
-        self.ask_for_assignment(&[(&id, what)]);
-        assert_eq!(self.assigned(), (0, what.to_owned()));
+        self.send_sync(&[(&id, assignment)]);
+        assert_eq!(self.assigned(), (0, assignment.to_owned()));
     }
 
     fn heartbeat(&mut self) -> i16 {
@@ -114,7 +114,7 @@ impl Member {
             member_id: self.id.clone(),
             group_instance_id: self.instance.clone(),
         };
-        self.client.ask(3, &request).error_code
+        self.client.call(3, &request).error_code
     }
 
     fn commit(&mut self, generation: i32, offset: i64) -> i16 {
@@ -129,30 +129,30 @@ impl Member {
             topics: vec![topic],
             ..Default::default()
         };
-        self.client.ask(2, &request).topics[0].partitions[0].error_code
+        self.client.call(2, &request).topics[0].partitions[0].error_code
     }
 }
 
 /// The state of group g and its member ids.
 fn described(client: &mut Client) -> (String, Vec<String>) {
     let mut response =
-        client.ask(0, &DescribeGroupsRequest { groups: vec!["g".into()], ..Default::default() });
+        client.call(0, &DescribeGroupsRequest { groups: vec!["g".into()], ..Default::default() });
     let group = response.groups.remove(0);
     assert_eq!(group.error_code, 0);
     (group.group_state, group.members.into_iter().map(|member| member.member_id).collect())
 }
 
 #[test]
-fn a_second_member_comes_and_leaves() {
+fn second_member_joins_and_leaves() {
     let server = Server::start();
     let (mut a, mut b) = (Member::of(&server), Member::of(&server));
     a.join_alone("everything");
     assert_eq!(a.heartbeat(), 0);
 
-    b.ask_to_join();
+    b.send_join();
     let begun = Instant::now();
     while a.heartbeat() != code(ErrorCode::RebalanceInProgress) {
-        assert!(begun.elapsed() < TEST_TIMEOUT, "the first member is told of the second");
+        assert!(begun.elapsed() < TEST_TIMEOUT, "the first member learns of the rebalance");
     }
     let first = a.join();
     let second = b.joined();
@@ -160,9 +160,9 @@ fn a_second_member_comes_and_leaves() {
     assert_eq!((&first.leader, &second.leader), (&a.id, &a.id));
     assert_eq!((first.members.len(), second.members.len()), (2, 0), "only the leader knows the members");
 
-    b.ask_for_assignment(&[]);
+    b.send_sync(&[]);
     let (of_a, of_b) = (a.id.clone(), b.id.clone());
-    a.ask_for_assignment(&[(&of_a, "one half"), (&of_b, "the other")]);
+    a.send_sync(&[(&of_a, "one half"), (&of_b, "the other")]);
     assert_eq!(a.assigned(), (0, "one half".into()));
     assert_eq!(b.assigned(), (0, "the other".into()));
     let (state, mut members) = described(&mut server.client());
@@ -172,7 +172,7 @@ fn a_second_member_comes_and_leaves() {
     assert_eq!((state.as_str(), members), ("Stable", expected));
 
     let leave = LeaveGroupRequest { group_id: "g".into(), member_id: b.id.clone(), ..Default::default() };
-    assert_eq!(b.client.ask(1, &leave).error_code, 0);
+    assert_eq!(b.client.call(1, &leave).error_code, 0);
     assert_eq!(a.heartbeat(), code(ErrorCode::RebalanceInProgress));
     assert_eq!(b.heartbeat(), code(ErrorCode::UnknownMemberId));
     a.join_alone("everything");
@@ -193,13 +193,13 @@ fn a_static_member_returns_without_a_rebalance() {
     assert_ne!(again.id, a.id);
     assert_eq!(a.heartbeat(), code(ErrorCode::FencedInstanceId), "the older one is out");
     assert_eq!(again.heartbeat(), 0);
-    again.ask_for_assignment(&[]);
+    again.send_sync(&[]);
     assert_eq!(again.assigned(), (0, "everything".into()));
 
     // An administrator removes it by its instance id.
     let member = MemberIdentity { group_instance_id: Some("one".into()), ..Default::default() };
     let leave = LeaveGroupRequest { group_id: "g".into(), members: vec![member], ..Default::default() };
-    let left = again.client.ask(3, &leave);
+    let left = again.client.call(3, &leave);
     assert_eq!((left.error_code, left.members[0].error_code), (0, 0));
     assert_eq!(again.heartbeat(), code(ErrorCode::UnknownMemberId));
     assert_eq!(described(&mut server.client()), ("Empty".into(), vec![]));
@@ -273,19 +273,19 @@ fn only_the_members_of_the_generation_commit() {
 }
 
 #[test]
-fn a_parked_join_is_answered_when_its_coordinator_goes() {
+fn pending_join_completes_when_its_coordinator_resigns() {
     let server = Server::start();
     let (mut a, mut b) = (Member::of(&server), Member::of(&server));
     a.join_alone("everything");
     // This join waits for the rebalance timeout, because the first member does not rejoin.
-    b.ask_to_join();
+    b.send_join();
     let begun = Instant::now();
     while described(&mut server.client()).1.len() != 2 {
         assert!(begun.elapsed() < TEST_TIMEOUT, "the join has arrived");
     }
     let topic = DeleteTopicState { name: Some("__consumer_offsets".into()), ..Default::default() };
     let delete = DeleteTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..Default::default() };
-    assert_eq!(server.client().ask(6, &delete).responses[0].error_code, 0);
+    assert_eq!(server.client().call(6, &delete).responses[0].error_code, 0);
     // The rebalance timeout is far away, so only the resignation can complete the join.
     assert_eq!(b.joined().error_code, code(ErrorCode::NotCoordinator));
     assert_eq!(a.heartbeat(), code(ErrorCode::NotCoordinator));
@@ -293,7 +293,7 @@ fn a_parked_join_is_answered_when_its_coordinator_goes() {
     // Like any client, find the coordinator again and rejoin.
     for version in 0..=2 {
         let request = FindCoordinatorRequest { key: "g".into(), ..Default::default() };
-        let found = b.client.ask(version, &request);
+        let found = b.client.call(version, &request);
         assert_eq!((found.error_code, found.node_id), (0, 1), "version {version}");
     }
     find_group(&mut b.client, "g");
@@ -307,7 +307,7 @@ fn groups_wait_for_the_brokers_that_the_offsets_topic_needs() {
     let mut client = server.client();
     for version in 0..=3 {
         let request = FindCoordinatorRequest { key: "g".into(), ..Default::default() };
-        let found = client.ask(version, &request);
+        let found = client.call(version, &request);
         assert_eq!(found.error_code, code(ErrorCode::CoordinatorNotAvailable), "version {version}");
         assert_eq!((found.node_id, found.port), (-1, -1));
     }

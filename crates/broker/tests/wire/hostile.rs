@@ -7,10 +7,10 @@ use ottla_protocol::{ApiKey, ErrorCode};
 use crate::support::{Server, code, decode, frame, framed};
 
 /// Sends bytes on a new connection and expects it to be closed without a response.
-fn refused(server: &Server, what: &str, bytes: &[u8]) {
+fn refused(server: &Server, description: &str, bytes: &[u8]) {
     let mut client = server.client();
     client.write(bytes);
-    assert!(client.is_closed(), "{what}");
+    assert!(client.is_closed(), "{description}");
     server.assert_serves();
 }
 
@@ -55,16 +55,16 @@ fn unknown_keys_and_versions_close_the_connection() {
 }
 
 #[test]
-fn unknown_versions_of_api_versions_are_answered_in_version_0() {
+fn unknown_api_versions_version_gets_a_version_0_response() {
     let server = Server::start();
     for version in [6, 99, i16::MAX, -1] {
         let mut client = server.client();
         client.write(&framed(ApiKey::ApiVersions, version, 77, &[1, 2, 3]));
         let (id, response) = decode::<ApiVersionsRequest>(&client.receive_bytes(), 0);
         assert_eq!((id, response.error_code), (77, code(ErrorCode::UnsupportedVersion)));
-        let told: Vec<_> =
+        let actual: Vec<_> =
             response.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
-        assert_eq!(told, [(18, 0, 5)]);
+        assert_eq!(actual, [(18, 0, 5)]);
         // The client can retry with a supported version.
         client.write(&frame(78, 0, &ApiVersionsRequest::default()));
         assert_eq!(decode::<ApiVersionsRequest>(&client.receive_bytes(), 0).1.error_code, 0);
@@ -72,7 +72,7 @@ fn unknown_versions_of_api_versions_are_answered_in_version_0() {
     for (name, expected) in [("", 42), ("-x", 42), ("a b", 42), ("x", 0)] {
         let request =
             ApiVersionsRequest { client_software_name: name.into(), client_software_version: "1".into() };
-        assert_eq!(server.client().ask(4, &request).error_code, expected, "{name:?}");
+        assert_eq!(server.client().call(4, &request).error_code, expected, "{name:?}");
     }
 }
 
@@ -97,7 +97,7 @@ fn counts_that_the_bytes_cannot_hold_close_the_connection() {
 }
 
 #[test]
-fn floods_of_tags_are_passed_over_or_refused() {
+fn floods_of_tagged_fields_are_skipped_or_rejected() {
     let server = Server::start();
     let mut tags = vec![0x80, 0x80, 0x04];
     for tag in 0..65536u32 {
@@ -144,6 +144,6 @@ fn one_request_cannot_make_a_thousand_times_as_much() {
     for (api, version, body) in about_many(5_000) {
         let mut client = server.client();
         client.write(&framed(api, version, 1, &body));
-        assert!(client.receive_bytes().len() > 10_000, "{api:?}: what is no nonsense is answered");
+        assert!(client.receive_bytes().len() > 10_000, "{api:?}: a valid request gets a response");
     }
 }

@@ -42,14 +42,14 @@ impl Broker {
             log_dirs: vec![Uuid::new_v4()],
             ..Default::default()
         };
-        let broker_epoch = heartbeats.ask(4, &registration).broker_epoch;
+        let broker_epoch = heartbeats.call(4, &registration).broker_epoch;
         let heartbeat = BrokerHeartbeatRequest {
             broker_id: 2,
             broker_epoch,
             current_metadata_offset: broker_epoch,
             ..Default::default()
         };
-        assert!(!heartbeats.ask(1, &heartbeat).is_fenced);
+        assert!(!heartbeats.call(1, &heartbeat).is_fenced);
         // The node itself responds to the controller's ApiVersions request. On a stalled machine the controller
         // gives up waiting for it, and connects again.
         let watched = loop {
@@ -70,7 +70,7 @@ impl Broker {
             ..Default::default()
         };
         let create = CreateTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..Default::default() };
-        assert_eq!(server.client().ask(7, &create).topics[0].error_code, 0);
+        assert_eq!(server.client().call(7, &create).topics[0].error_code, 0);
         Broker { heartbeats, listener, watched }
     }
 }
@@ -87,7 +87,7 @@ fn relay_frame(from: &mut TcpStream, to: &mut TcpStream) {
 fn is_deposed(server: &Server, within: Duration) -> bool {
     let (mut client, start) = (server.client(), Instant::now());
     let all = MetadataRequest { topics: None, ..Default::default() };
-    while client.ask(12, &all).topics[0].partitions[0].leader_id == 2 {
+    while client.call(12, &all).topics[0].partitions[0].leader_id == 2 {
         if start.elapsed() > within {
             return false;
         }
@@ -97,7 +97,7 @@ fn is_deposed(server: &Server, within: Duration) -> bool {
 }
 
 #[test]
-fn a_broker_whose_listener_refuses_leads_on_while_its_heartbeat_connection_is_open() {
+fn unreachable_broker_stays_leader_while_its_heartbeat_connection_is_open() {
     let server = Server::with("broker.session.timeout.ms=600000");
     let Broker { heartbeats, listener, watched } = Broker::join(&server);
     drop((listener, watched));

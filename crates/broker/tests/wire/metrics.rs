@@ -15,7 +15,7 @@ pub(crate) fn metrics(server: &Server) -> BTreeMap<String, f64> {
     let mut families: Vec<&str> = Vec::new();
     server.node.measure(&mut |family, labels, value| {
         if families.last() != Some(&family.name) {
-            assert!(!families.contains(&family.name), "{} is told in one go", family.name);
+            assert!(!families.contains(&family.name), "the samples of {} are reported together", family.name);
             families.push(family.name);
         }
         let mut name = family.name.to_owned();
@@ -23,7 +23,7 @@ pub(crate) fn metrics(server: &Server) -> BTreeMap<String, f64> {
         if !labels.is_empty() {
             name += &format!("{{{}}}", labels.join(","));
         }
-        assert!(all.insert(name.clone(), value).is_none(), "{name} is told twice");
+        assert!(all.insert(name.clone(), value).is_none(), "{name} is reported twice");
     });
     all
 }
@@ -48,7 +48,7 @@ fn traffic_is_counted_by_topic() {
     let mut damaged = second.clone();
     *damaged.last_mut().unwrap() ^= 1;
     assert_eq!(client.produce("t", 0, damaged).error_code, code(ErrorCode::CorruptMessage));
-    let response = client.ask(12, &FetchRequest { ..fetch(&[part("t", 0, 0)]) });
+    let response = client.call(12, &FetchRequest { ..fetch(&[part("t", 0, 0)]) });
     let read = response.responses[0].partitions[0].records.as_ref().unwrap().as_bytes().unwrap().len();
     assert!(read > 0 && read < written);
 
@@ -138,8 +138,8 @@ fn a_log_directory_that_failed_is_offline_from_the_start() {
     let free = all[&spaces[0].replace("_size_", "_free_")];
     assert!(free > 0.0 && free < all[spaces[0]]);
     let seen = server.node.observe();
-    let said = format!("the log directory {} is offline", path.display());
-    assert!(seen.notices.contains(&said) && seen.obstacles.is_empty(), "{seen:?}");
+    let message = format!("the log directory {} is offline", path.display());
+    assert!(seen.notices.contains(&message) && seen.obstacles.is_empty(), "{seen:?}");
     assert_eq!((seen.leader, &seen.voters[..], seen.phase as u8), (Some(1), &[1][..], 3));
     let whole = Server::start();
     assert_eq!(metrics(&whole)["kafka_log_logmanager_offlinelogdirectorycount"], 0.0);

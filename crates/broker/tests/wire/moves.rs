@@ -70,7 +70,7 @@ impl Disks {
     fn send(&self, server: &Server, index: i32, to: usize) {
         let topics = vec![AlterReplicaLogDirTopic { name: "t".into(), partitions: vec![index] }];
         let dirs = vec![AlterReplicaLogDir { path: self.dirs[to].display().to_string(), topics }];
-        let response = server.client().ask(2, &AlterReplicaLogDirsRequest { dirs });
+        let response = server.client().call(2, &AlterReplicaLogDirsRequest { dirs });
         assert_eq!(response.results[0].partitions[0].error_code, 0);
     }
 
@@ -107,23 +107,23 @@ fn copy_dir(from: &Path, to: &Path) {
     }
 }
 
-fn until(what: &str, condition: impl Fn() -> bool) {
+fn until(description: &str, condition: impl Fn() -> bool) {
     let started = Instant::now();
     while !condition() {
-        assert!(started.elapsed() < 3 * TEST_TIMEOUT, "{what}");
+        assert!(started.elapsed() < 3 * TEST_TIMEOUT, "{description}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
 
 fn values(server: &Server, index: i32) -> Vec<String> {
-    let ask = || server.client().ask(12, &fetch(&[part("t", index, 0)])).responses[0].partitions[0].clone();
-    until("it is led", || ask().error_code == 0);
-    read(&ask())
+    let send = || server.client().call(12, &fetch(&[part("t", index, 0)])).responses[0].partitions[0].clone();
+    until("it is led", || send().error_code == 0);
+    read(&send())
 }
 
 /// Returns the size of each future log in DescribeLogDirs.
 fn copies(server: &Server) -> Vec<i64> {
-    let response = server.client().ask(4, &DescribeLogDirsRequest { topics: None });
+    let response = server.client().call(4, &DescribeLogDirsRequest { topics: None });
     let all = response.results.iter().flat_map(|dir| &dir.topics).flat_map(|topic| &topic.partitions);
     all.filter(|partition| partition.is_future_key).map(|partition| partition.partition_size).collect()
 }
@@ -135,7 +135,7 @@ fn until_copied(server: &Server) {
 fn delete_topic(server: &Server) {
     let request =
         DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 60_000, ..Default::default() };
-    assert_eq!(server.client().ask(5, &request).responses[0].error_code, 0);
+    assert_eq!(server.client().call(5, &request).responses[0].error_code, 0);
 }
 
 #[test]
@@ -233,7 +233,7 @@ fn an_accepted_copy_is_the_partition_where_its_log_is_gone() {
 }
 
 #[test]
-fn after_a_crash_between_the_two_renames_the_metadata_say_which_log_counts() {
+fn metadata_selects_the_current_log_after_a_crash_between_renames() {
     let disks = Disks::new();
     let shorter = disks.moved();
     copy_dir(&shorter, &disks.log(0, 0));
@@ -245,7 +245,7 @@ fn after_a_crash_between_the_two_renames_the_metadata_say_which_log_counts() {
 }
 
 #[test]
-fn a_directory_that_was_replaced_gets_what_is_missing() {
+fn replaced_directory_gets_the_missing_replicas() {
     let disks = Disks::new();
     let (server, homes) = disks.with_topic("", 2);
     assert_eq!(homes, [0, 1]);

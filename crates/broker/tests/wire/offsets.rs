@@ -30,9 +30,9 @@ pub(crate) fn find_group(client: &mut Client, group: &str) {
     let begun = std::time::Instant::now();
     loop {
         let request = FindCoordinatorRequest { key: group.into(), ..Default::default() };
-        let found = client.ask(3, &request);
+        let found = client.call(3, &request);
         let offsets = OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() };
-        if found.error_code == 0 && client.ask(7, &offsets).error_code == 0 {
+        if found.error_code == 0 && client.call(7, &offsets).error_code == 0 {
             return;
         }
         assert!(begun.elapsed() < TEST_TIMEOUT, "{found:?}");
@@ -51,7 +51,7 @@ pub(crate) fn commit(client: &mut Client, group: &str, topic: &str, index: i32, 
     let topic =
         OffsetCommitRequestTopic { name: topic.into(), partitions: vec![partition], ..Default::default() };
     let request = OffsetCommitRequest { group_id: group.into(), topics: vec![topic], ..simple() };
-    client.ask(7, &request).topics[0].partitions[0].error_code
+    client.call(7, &request).topics[0].partitions[0].error_code
 }
 
 /// A commit from outside of any generation.
@@ -63,7 +63,7 @@ pub(crate) fn committed(client: &mut Client, group: &str, topic: &str, index: i3
     let topic = OffsetFetchRequestTopic { name: topic.into(), partition_indexes: vec![index] };
     let request =
         OffsetFetchRequest { group_id: group.into(), topics: Some(vec![topic]), ..Default::default() };
-    let response = client.ask(7, &request);
+    let response = client.call(7, &request);
     assert_eq!(response.error_code, 0);
     response.topics[0].partitions[0].committed_offset
 }
@@ -91,24 +91,24 @@ fn special_timestamps_depend_on_the_version() {
     ];
     for (timestamp, from, offset, at) in moments {
         for version in 1..=11 {
-            let response = client.ask(version, &moment("t", 0, timestamp)).topics[0].partitions[0].clone();
+            let response = client.call(version, &moment("t", 0, timestamp)).topics[0].partitions[0].clone();
             let expected = match version >= from {
                 true => (0, offset, at),
                 false => (code(ErrorCode::UnsupportedVersion), -1, -1),
             };
-            let told = (response.error_code, response.offset, response.timestamp);
-            assert_eq!(told, expected, "{timestamp} in version {version}");
+            let actual = (response.error_code, response.offset, response.timestamp);
+            assert_eq!(actual, expected, "{timestamp} in version {version}");
         }
     }
     for (timestamp, version) in [(-7, 11), (i64::MIN, 11), (-12, 1)] {
-        let response = client.ask(version, &moment("t", 0, timestamp));
+        let response = client.call(version, &moment("t", 0, timestamp));
         assert_eq!(response.topics[0].partitions[0].error_code, code(ErrorCode::UnsupportedVersion));
     }
-    let missing = client.ask(5, &moment("none", 0, -1)).topics[0].partitions[0].clone();
+    let missing = client.call(5, &moment("none", 0, -1)).topics[0].partitions[0].clone();
     assert_eq!(missing.error_code, code(ErrorCode::UnknownTopicOrPartition));
     let mut epoch = moment("t", 0, -1);
     epoch.topics[0].partitions[0].current_leader_epoch = 9;
-    let response = client.ask(5, &epoch).topics[0].partitions[0].clone();
+    let response = client.call(5, &epoch).topics[0].partitions[0].clone();
     assert_eq!(response.error_code, code(ErrorCode::UnknownLeaderEpoch));
 }
 
@@ -120,20 +120,20 @@ fn epochs_end_where_the_next_begins() {
     let server = server.restart();
     let mut client = server.client();
     client.append("t", 0, batch_at(now_ms(), &["c"]));
-    let mut ask = |leader_epoch, current_leader_epoch, partition| {
+    let mut send = |leader_epoch, current_leader_epoch, partition| {
         let partition = OffsetForLeaderPartition { partition, leader_epoch, current_leader_epoch };
         let topic = OffsetForLeaderTopic { topic: "t".into(), partitions: vec![partition] };
         let request = OffsetForLeaderEpochRequest { replica_id: -1, topics: vec![topic] };
-        let response = client.ask(4, &request).topics[0].partitions[0].clone();
+        let response = client.call(4, &request).topics[0].partitions[0].clone();
         (response.error_code, response.leader_epoch, response.end_offset)
     };
-    let (_, latest, end) = ask(0, -1, 0);
+    let (_, latest, end) = send(0, -1, 0);
     assert_eq!((latest, end), (0, 2));
-    let (error, latest, _) = ask(1_000, -1, 0);
+    let (error, latest, _) = send(1_000, -1, 0);
     assert_eq!((error, latest), (0, -1), "no such epoch yet");
-    assert_eq!(ask(0, 0, 0), (code(ErrorCode::FencedLeaderEpoch), -1, -1));
-    assert_eq!(ask(0, 1_000, 0), (code(ErrorCode::UnknownLeaderEpoch), -1, -1));
-    assert_eq!(ask(0, -1, 3), (code(ErrorCode::UnknownTopicOrPartition), -1, -1));
+    assert_eq!(send(0, 0, 0), (code(ErrorCode::FencedLeaderEpoch), -1, -1));
+    assert_eq!(send(0, 1_000, 0), (code(ErrorCode::UnknownLeaderEpoch), -1, -1));
+    assert_eq!(send(0, -1, 3), (code(ErrorCode::UnknownTopicOrPartition), -1, -1));
 }
 
 #[test]
@@ -155,14 +155,14 @@ fn commits_have_their_errors_partition_by_partition() {
     let topics = vec![topic("t", &[0, 5, 1]), topic("none", &[0])];
     for version in 2..=9 {
         let request = OffsetCommitRequest { group_id: "g".into(), topics: topics.clone(), ..simple() };
-        let response = client.ask(version, &request);
-        let mut told: Vec<_> = response
+        let response = client.call(version, &request);
+        let mut actual: Vec<_> = response
             .topics
             .iter()
             .flat_map(|t| t.partitions.iter().map(|p| (t.name.as_str(), p.partition_index, p.error_code)))
             .collect();
-        told.sort_unstable();
-        assert_eq!(told, [("none", 0, 3), ("t", 0, 0), ("t", 1, 0), ("t", 5, 3)], "version {version}");
+        actual.sort_unstable();
+        assert_eq!(actual, [("none", 0, 3), ("t", 0, 0), ("t", 1, 0), ("t", 5, 3)], "version {version}");
     }
     let by_id = |topic_id: Uuid| OffsetCommitRequestTopic {
         topic_id,
@@ -170,11 +170,11 @@ fn commits_have_their_errors_partition_by_partition() {
         ..Default::default()
     };
     let topics = vec![by_id(id), by_id(Uuid::from_u128(3))];
-    let response = client.ask(10, &OffsetCommitRequest { group_id: "g".into(), topics, ..simple() });
-    let told: Vec<_> = response.topics.iter().map(|t| (t.topic_id, t.partitions[0].error_code)).collect();
-    assert_eq!(told, [(id, 0), (Uuid::from_u128(3), code(ErrorCode::UnknownTopicId))]);
+    let response = client.call(10, &OffsetCommitRequest { group_id: "g".into(), topics, ..simple() });
+    let actual: Vec<_> = response.topics.iter().map(|t| (t.topic_id, t.partitions[0].error_code)).collect();
+    assert_eq!(actual, [(id, 0), (Uuid::from_u128(3), code(ErrorCode::UnknownTopicId))]);
     let none = OffsetCommitRequest { group_id: "nobody".into(), topics: vec![], ..simple() };
-    assert!(client.ask(9, &none).topics.is_empty());
+    assert!(client.call(9, &none).topics.is_empty());
     // Fetched back: a partition without an offset is no error.
     assert_eq!(committed(&mut client, "g", "t", 0), 7);
     assert_eq!(committed(&mut client, "g", "t", 9), -1);
@@ -186,11 +186,11 @@ fn commits_have_their_errors_partition_by_partition() {
         topics: Some(vec![topic(id), topic(Uuid::from_u128(3))]),
         ..Default::default()
     };
-    let response = client.ask(10, &OffsetFetchRequest { groups: vec![group], ..Default::default() });
-    let told: Vec<_> = response.groups[0]
+    let response = client.call(10, &OffsetFetchRequest { groups: vec![group], ..Default::default() });
+    let actual: Vec<_> = response.groups[0]
         .topics
         .iter()
         .map(|t| (t.topic_id, t.partitions[0].committed_offset, t.partitions[0].error_code))
         .collect();
-    assert_eq!(told, [(id, 7, 0), (Uuid::from_u128(3), -1, code(ErrorCode::UnknownTopicId))]);
+    assert_eq!(actual, [(id, 7, 0), (Uuid::from_u128(3), -1, code(ErrorCode::UnknownTopicId))]);
 }

@@ -25,13 +25,13 @@ fn a_delayed_response_holds_back_later_ones() {
     let bytes = [frame(1, 3, &versions()), frame(2, 12, &wait), frame(3, 3, &versions())].concat();
     client.write(&bytes);
     assert_eq!(decode::<ApiVersionsRequest>(&client.receive_bytes(), 3).0, 1, "not held back by the second");
-    server.client().ask(9, &produce("t", 0, 1, batch(&["what it waits for"])));
+    server.client().call(9, &produce("t", 0, 1, batch(&["what it waits for"])));
     assert_eq!(decode::<FetchRequest>(&client.receive_bytes(), 12).0, 2, "held back the third");
     assert_eq!(decode::<ApiVersionsRequest>(&client.receive_bytes(), 3).0, 3);
 }
 
 #[test]
-fn produce_requests_that_wait_for_the_disk_are_answered_in_order_even_to_who_sends_no_more() {
+fn delayed_produce_responses_stay_in_order_after_a_half_close() {
     let server = Server::start();
     server.topic("t", 1, &[("flush.messages", "1")]);
     let mut client = server.client();
@@ -49,8 +49,8 @@ fn produce_requests_that_wait_for_the_disk_are_answered_in_order_even_to_who_sen
     client.stream.shutdown(std::net::Shutdown::Write).unwrap();
     let mut offset = 0;
     for id in 0..COUNT {
-        let (answered, response) = decode::<ProduceRequest>(&client.receive_bytes(), 9);
-        assert_eq!(answered, id);
+        let (correlation_id, response) = decode::<ProduceRequest>(&client.receive_bytes(), 9);
+        assert_eq!(correlation_id, id);
         let partition = &response.responses[0].partition_responses[0];
         if id % 10 == 3 {
             assert_eq!(partition.error_code, code(ErrorCode::UnknownTopicOrPartition));
@@ -107,16 +107,19 @@ fn long_frames_that_come_in_pieces_stay_apart_from_each_other_and_from_other_con
         }
         for client in &mut clients {
             for id in 0..sizes.len() as i32 {
-                let (answered, response) = decode::<ProduceRequest>(&client.receive_bytes(), 9);
+                let (correlation_id, response) = decode::<ProduceRequest>(&client.receive_bytes(), 9);
                 // A byte from another frame would fail the batch's CRC.
-                assert_eq!((answered, response.responses[0].partition_responses[0].error_code), (id, 0));
+                assert_eq!(
+                    (correlation_id, response.responses[0].partition_responses[0].error_code),
+                    (id, 0)
+                );
             }
         }
     }
 }
 
 #[test]
-fn thousands_in_one_write_are_answered_in_order() {
+fn thousands_of_pipelined_requests_get_responses_in_order() {
     let server = Server::start();
     let mut client = server.client();
     const COUNT: i32 = 3000;
@@ -161,12 +164,12 @@ fn a_flood_on_one_connection_does_not_stop_the_others() {
     client.write(&frame(7, 3, &versions()));
     assert_eq!(decode::<ApiVersionsRequest>(&client.receive_bytes(), 3).0, 7);
     let mut reader = server.client();
-    let read = reader.ask(12, &fetch(&[part("flood", 0, 0)]));
+    let read = reader.call(12, &fetch(&[part("flood", 0, 0)]));
     assert_eq!(read.responses[0].partitions[0].high_watermark, sent as i64);
 }
 
 #[test]
-fn answers_made_before_a_broken_request_still_leave() {
+fn responses_before_a_malformed_request_are_still_sent() {
     let server = Server::start();
     let mut client = server.client();
     let mut bytes = frame(1, 3, &versions());

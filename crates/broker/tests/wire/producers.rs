@@ -27,7 +27,7 @@ pub(crate) fn producer_id(client: &mut Client) -> i64 {
         producer_epoch: -1,
         ..Default::default()
     };
-    let response = client.ask(4, &request);
+    let response = client.call(4, &request);
     assert_eq!((response.error_code, response.producer_epoch), (0, 0));
     response.producer_id
 }
@@ -44,7 +44,7 @@ fn duplicates_and_gaps() {
     }
     for n in 0..5 {
         let again = client.append("t", 0, numbered((id, 0), n * 2, 2));
-        assert_eq!(again, i64::from(n) * 2, "one of the last five is answered with its offset");
+        assert_eq!(again, i64::from(n) * 2, "a duplicate of one of the last five batches gets its offset");
     }
     let refused = |client: &mut Client, epoch, sequence, count, error: ErrorCode| {
         let response = client.produce("t", 0, numbered((id, epoch), sequence, count));
@@ -57,17 +57,17 @@ fn duplicates_and_gaps() {
     assert_eq!(client.append("t", 0, numbered((id, 1), 0, 1)), 11, "a new epoch begins at 0");
     refused(&mut client, 0, 11, 1, ErrorCode::InvalidProducerEpoch);
     let topic = |name: &str| TopicRequest { name: name.into(), partition_indexes: vec![0] };
-    let asked = DescribeProducersRequest { topics: ["t", "none", "a/b"].map(topic).to_vec() };
-    let told = client.ask(0, &asked).topics;
-    let known = &told[0].partitions[0].active_producers[0];
+    let requested = DescribeProducersRequest { topics: ["t", "none", "a/b"].map(topic).to_vec() };
+    let actual = client.call(0, &requested).topics;
+    let known = &actual[0].partitions[0].active_producers[0];
     assert_eq!((known.producer_id, known.producer_epoch, known.last_sequence), (id, 1, 0));
     assert_eq!(known.current_txn_start_offset, -1);
-    assert_eq!(told[1].partitions[0].error_code, code(ErrorCode::UnknownTopicOrPartition));
-    assert_eq!(told[2].partitions[0].error_code, code(ErrorCode::InvalidTopicException));
+    assert_eq!(actual[1].partitions[0].error_code, code(ErrorCode::UnknownTopicOrPartition));
+    assert_eq!(actual[2].partitions[0].error_code, code(ErrorCode::InvalidTopicException));
 }
 
 #[test]
-fn what_a_producer_sent_is_known_after_a_restart() {
+fn producer_state_survives_a_restart() {
     let server = Server::start();
     server.topic("t", 1, &[]);
     let mut client = server.client();
@@ -84,7 +84,7 @@ fn what_a_producer_sent_is_known_after_a_restart() {
 }
 
 #[test]
-fn a_flush_before_the_answer_holds_for_duplicates_too() {
+fn duplicates_also_wait_for_the_flush() {
     let server = Server::start();
     server.topic("t", 1, &[("flush.messages", "1")]);
     let mut client = server.client();

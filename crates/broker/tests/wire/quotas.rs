@@ -37,16 +37,16 @@ fn alter(server: &Server, entity: &[(&str, Option<&str>)], key: &str, value: Opt
     let op = OpData { key: key.to_owned(), value: value.unwrap_or(0.0), remove: value.is_none() };
     let entry = EntryData { entity: entity.iter().map(named).collect(), ops: vec![op] };
     let request = AlterClientQuotasRequest { entries: vec![entry], validate_only: false };
-    server.client().ask(1, &request).entries[0].error_code
+    server.client().call(1, &request).entries[0].error_code
 }
 
 const CLIENT: [(&str, Option<&str>); 1] = [("client-id", Some("test"))];
 
 /// Appends a batch of about `bytes` and returns `throttle_time_ms`.
 fn write(client: &mut Client, bytes: usize) -> i32 {
-    let answer = client.ask(11, &produce("t", 0, -1, large(bytes, Compression::None)));
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
-    answer.throttle_time_ms
+    let reply = client.call(11, &produce("t", 0, -1, large(bytes, Compression::None)));
+    assert_eq!(reply.responses[0].partition_responses[0].error_code, 0);
+    reply.throttle_time_ms
 }
 
 #[test]
@@ -96,13 +96,13 @@ fn request_quota_throttles_for_at_most_one_window() {
     };
     let mut client = server.client();
     client.send(11, &produce("t", 0, 0, large(10, Compression::None)));
-    client.ask(1, &WriteTxnMarkersRequest::default());
-    assert_eq!(used(), 0.0, "what wants no answer, and what brokers tell each other, is exempt");
+    client.call(1, &WriteTxnMarkersRequest::default());
+    assert_eq!(used(), 0.0, "acks=0 and inter-broker requests are exempt");
     let began = Instant::now();
-    assert_eq!(client.ask(9, &MetadataRequest::default()).throttle_time_ms, 1_000);
+    assert_eq!(client.call(9, &MetadataRequest::default()).throttle_time_ms, 1_000);
     assert!(used() > 0.0);
     assert_eq!(alter(&server, &CLIENT, "request_percentage", None), 0);
-    assert_eq!(client.ask(9, &MetadataRequest::default()).throttle_time_ms, 0, "the quota is gone");
+    assert_eq!(client.call(9, &MetadataRequest::default()).throttle_time_ms, 0, "the quota is gone");
     assert!(began.elapsed() >= Duration::from_secs(1), "{:?}", began.elapsed());
 }
 
@@ -117,7 +117,7 @@ fn fetch(client: &mut Client, session: (i32, i32)) -> FetchResponse {
         topics: if session.1 == 0 { vec![topic] } else { Vec::new() },
         ..Default::default()
     };
-    client.ask(11, &request)
+    client.call(11, &request)
 }
 
 #[test]
@@ -127,8 +127,8 @@ fn a_throttled_consumer_gets_an_empty_response_and_the_records_later() {
     write(&mut server.client(), 8_000);
     assert_eq!(alter(&server, &CLIENT, "consumer_byte_rate", Some(10_000.0)), 0);
     let mut client = server.client();
-    let size = |answer: &FetchResponse| {
-        let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    let size = |reply: &FetchResponse| {
+        let partitions = reply.responses.iter().flat_map(|topic| &topic.partitions);
         partitions.filter_map(|data| data.records.as_ref()).map(|records| records.len()).sum::<usize>()
     };
     let first = fetch(&mut client, (0, 0));
@@ -160,13 +160,13 @@ fn a_throttled_consumer_gets_an_empty_response_and_the_records_later() {
 }
 
 #[test]
-fn a_batch_that_is_more_than_may_ever_pass_at_once_is_read() {
+fn batch_larger_than_the_quota_burst_is_still_read() {
     let server = Server::with(WINDOWS);
     server.topic("t", 1, &[]);
     write(&mut server.client(), 50_000);
     assert_eq!(alter(&server, &CLIENT, "consumer_byte_rate", Some(10_000.0)), 0);
-    let answer = fetch(&mut server.client(), (0, 0));
-    assert!(answer.throttle_time_ms == 0 && !answer.responses.is_empty());
+    let reply = fetch(&mut server.client(), (0, 0));
+    assert!(reply.throttle_time_ms == 0 && !reply.responses.is_empty());
 }
 
 #[test]
@@ -182,8 +182,8 @@ fn controller_mutation_quota_rejects_excess_requests() {
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..Default::default() };
-        let answer = server.client().ask(version, &request);
-        (answer.topics[0].error_code, answer.throttle_time_ms)
+        let reply = server.client().call(version, &request);
+        (reply.topics[0].error_code, reply.throttle_time_ms)
     };
     assert_eq!(create(7, "many", 10), (0, 0), "it may overdraw");
     let (error, throttle_ms) = create(7, "one", 1);
@@ -201,7 +201,7 @@ fn invalid_quotas_are_rejected_and_valid_ones_described() {
     assert_eq!(alter(&server, &CLIENT, "no_such_rate", Some(1.0)), invalid);
     assert_eq!(alter(&server, &[("ip", Some("no host"))], "connection_creation_rate", Some(1.0)), invalid);
     assert_eq!(alter(&server, &[("ip", Some("127.0.0.1"))], "connection_creation_rate", Some(1_000.0)), 0);
-    let all = server.client().ask(1, &DescribeClientQuotasRequest::default()).entries.unwrap();
+    let all = server.client().call(1, &DescribeClientQuotasRequest::default()).entries.unwrap();
     assert_eq!(all.len(), 1);
     assert_eq!(
         (all[0].values[0].key.as_str(), all[0].values[0].value),
@@ -227,11 +227,11 @@ fn a_share_fetch_over_quota_returns_records_and_is_then_muted() {
     };
     find_group(&mut client, "g");
     let began = Instant::now();
-    while client.ask(1, &joining).error_code != 0 {
+    while client.call(1, &joining).error_code != 0 {
         assert!(began.elapsed() < TEST_TIMEOUT, "the group has no coordinator");
         std::thread::sleep(Duration::from_millis(20));
     }
-    let mut ask = |epoch: i32| {
+    let mut send = |epoch: i32| {
         let partition = ShareFetchPartition { partition_index: 0, ..Default::default() };
         let topic = ShareFetchTopic { topic_id, partitions: vec![partition] };
         let request = ShareFetchRequest {
@@ -246,23 +246,23 @@ fn a_share_fetch_over_quota_returns_records_and_is_then_muted() {
             topics: if epoch == 0 { vec![topic] } else { Vec::new() },
             ..Default::default()
         };
-        client.ask(1, &request)
+        client.call(1, &request)
     };
-    assert_eq!(ask(0).error_code, 0);
+    assert_eq!(send(0).error_code, 0);
     // The group reads only records produced after it is initialized, which takes a moment.
     let read = (1..600).find_map(|epoch| {
         write(&mut server.client(), 130_000);
         let began = Instant::now();
-        let answer = ask(epoch);
-        let partition = answer.responses.first().and_then(|topic| topic.partitions.first());
+        let reply = send(epoch);
+        let partition = reply.responses.first().and_then(|topic| topic.partitions.first());
         let records = partition.and_then(|partition| partition.records.as_bytes()).map(|it| it.len());
-        records.filter(|bytes| *bytes > 0).map(|bytes| (epoch, bytes, answer.throttle_time_ms, began))
+        records.filter(|bytes| *bytes > 0).map(|bytes| (epoch, bytes, reply.throttle_time_ms, began))
     });
     let (epoch, bytes, throttle_ms, began) = read.expect("records for the group");
     // Less than the time that these bytes take at 40 bytes per millisecond, but more than the windows can absorb.
     let expected = 200..bytes as i32 / 40;
     assert!(bytes >= 130_000 && expected.contains(&throttle_ms), "{bytes} bytes, {throttle_ms} ms");
-    ask(epoch + 1);
+    send(epoch + 1);
     assert!(began.elapsed().as_millis() + 50 >= throttle_ms as u128, "{:?}", began.elapsed());
 }
 

@@ -8,7 +8,7 @@ use ottla_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use crate::support::{Client, Server, code};
 
 #[test]
-fn a_login_may_be_repeated_at_once_and_then_once_a_second() {
+fn reauthentication_is_allowed_immediately_and_then_once_a_second() {
     let server = Server::with(
         "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0,LOGIN://127.0.0.1:0\n\
          listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,LOGIN:SASL_PLAINTEXT\n\
@@ -20,10 +20,10 @@ fn a_login_may_be_repeated_at_once_and_then_once_a_second() {
     let login = SaslAuthenticateRequest { auth_bytes: "\0ann\0a".into() };
     let (mut client, began) = (Client::connect(server.at("LOGIN")), Instant::now());
     for which in ["first", "second"] {
-        assert_eq!(client.ask(1, &hello).error_code, 0, "the {which} login");
-        assert_eq!(client.ask(2, &login).error_code, 0, "the {which} login");
+        assert_eq!(client.call(1, &hello).error_code, 0, "the {which} login");
+        assert_eq!(client.call(2, &login).error_code, 0, "the {which} login");
     }
-    let third = client.ask(1, &hello).error_code;
+    let third = client.call(1, &hello).error_code;
     // On a busy machine a second may be over.
     if began.elapsed() < Duration::from_millis(900) {
         assert_eq!(third, code(ErrorCode::IllegalSaslState));
@@ -46,10 +46,10 @@ fn reauthentication_uses_the_issuers_current_keys() {
     let message = format!("n,,\x01auth=Bearer {}\x01\x01", read("alice.jwt").trim());
     let authenticates = |client: &mut Client| {
         assert_eq!(
-            client.ask(1, &SaslHandshakeRequest { mechanism: "OAUTHBEARER".to_owned() }).error_code,
+            client.call(1, &SaslHandshakeRequest { mechanism: "OAUTHBEARER".to_owned() }).error_code,
             0
         );
-        let response = client.ask(2, &SaslAuthenticateRequest { auth_bytes: message.clone().into() });
+        let response = client.call(2, &SaslAuthenticateRequest { auth_bytes: message.clone().into() });
         response.error_code == 0 && response.auth_bytes.is_empty()
     };
     let [mut early, mut late] = [(); 2].map(|()| Client::connect(server.at("LOGIN")));

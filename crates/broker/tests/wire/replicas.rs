@@ -53,7 +53,7 @@ impl Follower {
             log_dirs: vec![Uuid::new_v4()],
             ..Default::default()
         };
-        let registered = control.ask(4, &registration);
+        let registered = control.call(4, &registration);
         assert_eq!(registered.error_code, 0, "{registered:?}");
         let epoch = registered.broker_epoch;
         let heartbeat = BrokerHeartbeatRequest {
@@ -63,7 +63,7 @@ impl Follower {
             ..Default::default()
         };
         let begun = Instant::now();
-        while control.ask(1, &heartbeat).is_fenced {
+        while control.call(1, &heartbeat).is_fenced {
             assert!(begun.elapsed() < TEST_TIMEOUT, "it stays fenced");
             std::thread::sleep(Duration::from_millis(5));
         }
@@ -77,12 +77,12 @@ impl Follower {
         };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..Default::default() };
         let mut client = server.client();
-        let created = client.ask(7, &request);
+        let created = client.call(7, &request);
         assert_eq!(created.topics[0].error_code, 0, "{:?}", created.topics[0]);
         Follower { client, epoch, topic: created.topics[0].topic_id, _listener: listener }
     }
 
-    fn ask(
+    fn call(
         &mut self,
         offset: i64,
         (session_id, session_epoch): (i32, i32),
@@ -105,14 +105,14 @@ impl Follower {
             topics: vec![topic],
             ..Default::default()
         };
-        let response = self.client.ask(17, &request);
+        let response = self.client.call(17, &request);
         assert_eq!(response.error_code, 0, "{response:?}");
         response
     }
 
     /// Fetches from `offset` without a session, which acknowledges the records before it.
     fn fetch(&mut self, offset: i64) -> PartitionData {
-        let response = self.ask(offset, (0, -1), 0);
+        let response = self.call(offset, (0, -1), 0);
         let part = response.responses[0].partitions[0].clone();
         assert_eq!(part.error_code, 0, "{part:?}");
         part
@@ -137,31 +137,31 @@ fn a_produce_is_appended_while_another_waits_for_its_replicas() {
     follower.await_log(&["a", "b", "c"]);
     // No response is sent before the follower has its records. Then all arrive, in order.
     producer.stream.set_nonblocking(true).unwrap();
-    let early = producer.stream.peek(&mut [0; 1]).expect_err("an answer before its time");
+    let early = producer.stream.peek(&mut [0; 1]).expect_err("a premature response");
     assert_eq!(early.kind(), ErrorKind::WouldBlock);
     producer.stream.set_nonblocking(false).unwrap();
     assert_eq!(follower.fetch(3).high_watermark, 3);
     for (base_offset, sent) in sent.into_iter().enumerate() {
-        let (answered, response) = producer.receive::<ProduceRequest>(11);
+        let (correlation_id, response) = producer.receive::<ProduceRequest>(11);
         let part = &response.responses[0].partition_responses[0];
-        assert_eq!((answered, part.error_code, part.base_offset), (sent, 0, base_offset as i64));
+        assert_eq!((correlation_id, part.error_code, part.base_offset), (sent, 0, base_offset as i64));
     }
 }
 
 #[test]
-fn a_replica_is_told_of_a_watermark_that_no_records_follow() {
+fn follower_gets_a_new_high_watermark_without_records() {
     let server = Server::with(SETTINGS);
     let mut follower = Follower::of(&server, "t");
     let mut producer = server.client();
     producer.send(11, &produce("t", 0, -1, batch(&["a"])));
     // A session's first fetch also returns early, to deliver the high watermark.
     follower.await_log(&["a"]);
-    let first = follower.ask(0, (0, 0), LONG_WAIT_MS);
+    let first = follower.call(0, (0, 0), LONG_WAIT_MS);
     assert_eq!(read(&first.responses[0].partitions[0]), ["a"]);
     assert_eq!(first.responses[0].partitions[0].high_watermark, 0);
     // The follower has the record now. The new high watermark alone must complete the fetch, long before
     // `max_wait_ms`.
-    let second = follower.ask(1, (first.session_id, 1), LONG_WAIT_MS);
+    let second = follower.call(1, (first.session_id, 1), LONG_WAIT_MS);
     assert_eq!(second.responses[0].partitions[0].high_watermark, 1);
     let (_, response) = producer.receive::<ProduceRequest>(11);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);

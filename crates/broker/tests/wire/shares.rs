@@ -21,8 +21,8 @@ fn max_bytes_0_returns_nothing_and_1_returns_a_batch() {
     // From here on the partition is ready for the group.
     assert_eq!(member.get(), [(0, 0, 1)]);
     server.client().append("t", 0, batch(&["second", "third"]));
-    assert_eq!(member.ask_for(0), []);
-    assert_eq!(member.ask_for(1), [(1, 2, 1)]);
+    assert_eq!(member.fetch_up_to(0), []);
+    assert_eq!(member.fetch_up_to(1), [(1, 2, 1)]);
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn without_a_persister_a_share_group_needs_no_state_topic() {
 }
 
 #[test]
-fn a_session_keeps_its_partitions_while_the_right_to_read_them_goes_and_comes() {
+fn session_keeps_its_partitions_while_read_access_is_revoked_and_restored() {
     let server = Server::newest(&format!(
         "{NODE}authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
          allow.everyone.if.no.acl.found=true"
@@ -56,7 +56,7 @@ fn a_session_keeps_its_partitions_while_the_right_to_read_them_goes_and_comes() 
         operation: 3,
         permission_type: 3,
     };
-    assert_eq!(client.ask(2, &CreateAclsRequest { creations: vec![of_bob] }).results[0].error_code, 0);
+    assert_eq!(client.call(2, &CreateAclsRequest { creations: vec![of_bob] }).results[0].error_code, 0);
     let began = Instant::now();
     while client.produce("t", 1, batch(&["nowhere"])).error_code != 29 {
         assert!(began.elapsed() < TEST_TIMEOUT, "the entry never counts");
@@ -79,10 +79,11 @@ fn a_session_keeps_its_partitions_while_the_right_to_read_them_goes_and_comes() 
             topics: named.into_iter().map(topic).collect(),
             ..Default::default()
         };
-        let response = client.ask(1, &request);
+        let response = client.call(1, &request);
         assert_eq!(response.error_code, 0, "{response:?}");
-        let told = response.responses.iter().flat_map(|topic| &topic.partitions);
-        told.map(|it| (it.error_code, it.acknowledge_error_code, it.acquired_records.len()))
+        let actual = response.responses.iter().flat_map(|topic| &topic.partitions);
+        actual
+            .map(|it| (it.error_code, it.acknowledge_error_code, it.acquired_records.len()))
             .collect::<Vec<_>>()
     };
     assert_eq!(fetch(Some((topic_id, vec![]))), [(29, 0, 0)]);
@@ -98,7 +99,7 @@ fn a_session_keeps_its_partitions_while_the_right_to_read_them_goes_and_comes() 
         operation: 1,
         permission_type: 1,
     };
-    server.client().ask(2, &DeleteAclsRequest { filters: vec![all] });
+    server.client().call(2, &DeleteAclsRequest { filters: vec![all] });
     let began = Instant::now();
     while fetch(None) != [(0, 0, 1)] {
         assert!(began.elapsed() < TEST_TIMEOUT, "the session has lost its partition");

@@ -122,14 +122,14 @@ impl Server {
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..Default::default() };
-        let created = self.client().ask(7, &request);
+        let created = self.client().call(7, &request);
         assert_eq!(created.topics[0].error_code, 0, "{:?}", created.topics[0]);
         created.topics[0].topic_id
     }
 
     /// Asserts that the node serves a new client.
     pub(crate) fn assert_serves(&self) {
-        let response = self.client().ask(9, &MetadataRequest { topics: Some(vec![]), ..Default::default() });
+        let response = self.client().call(9, &MetadataRequest { topics: Some(vec![]), ..Default::default() });
         assert_eq!(response.brokers.len(), 1);
     }
 }
@@ -207,7 +207,7 @@ impl Client {
         decode::<R>(&bytes, version)
     }
 
-    pub(crate) fn ask<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
+    pub(crate) fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         let sent = self.send(version, request);
         let (correlation_id, response) = self.receive::<R>(version);
         assert_eq!(correlation_id, sent);
@@ -231,7 +231,7 @@ impl Client {
             Err(error) => {
                 assert!(
                     !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut),
-                    "neither answered nor closed"
+                    "no response, and the connection is still open"
                 );
                 true
             }
@@ -240,7 +240,7 @@ impl Client {
 
     /// Appends a batch to partition `index` of a topic with acks=all.
     pub(crate) fn produce(&mut self, topic: &str, index: i32, batch: Vec<u8>) -> PartitionProduceResponse {
-        let response = self.ask(11, &produce(topic, index, -1, batch));
+        let response = self.call(11, &produce(topic, index, -1, batch));
         response.responses[0].partition_responses[0].clone()
     }
 

@@ -10,8 +10,8 @@ use crate::support::{Client, Server, batch, code};
 
 pub(crate) fn delete(client: &mut Client, topic: &str) {
     let state = DeleteTopicState { name: Some(topic.into()), ..Default::default() };
-    let response =
-        client.ask(6, &DeleteTopicsRequest { topics: vec![state], timeout_ms: 60_000, ..Default::default() });
+    let response = client
+        .call(6, &DeleteTopicsRequest { topics: vec![state], timeout_ms: 60_000, ..Default::default() });
     assert_eq!(response.responses[0].error_code, 0);
 }
 
@@ -29,7 +29,7 @@ fn about_in(version: i16, topics: &[&str]) -> MetadataRequest {
     MetadataRequest { allow_auto_topic_creation: version < 4, ..about(topics) }
 }
 
-fn told(response: &MetadataResponse) -> Vec<(String, i16)> {
+fn listed_in(response: &MetadataResponse) -> Vec<(String, i16)> {
     response.topics.iter().map(|t| (t.name.clone().unwrap_or_default(), t.error_code)).collect()
 }
 
@@ -41,9 +41,9 @@ fn every_version_returns_the_same_metadata() {
     crate::offsets::find_group(&mut client, "g");
     let port = i32::from(server.at("PLAINTEXT").port());
     for version in 0..=13 {
-        let response = client.ask(version, &about_in(version, &["t", "none", "a/b", "t"]));
+        let response = client.call(version, &about_in(version, &["t", "none", "a/b", "t"]));
         assert_eq!((response.brokers[0].node_id, response.brokers[0].port), (1, port), "version {version}");
-        let mut topics = told(&response);
+        let mut topics = listed_in(&response);
         topics.sort();
         let invalid = code(ErrorCode::InvalidTopicException);
         assert_eq!(
@@ -69,13 +69,13 @@ fn every_version_returns_the_same_metadata() {
             topics: if version == 0 { Some(vec![]) } else { None },
             ..about_in(version, &[])
         };
-        let response = client.ask(version, &all);
+        let response = client.call(version, &all);
         assert_eq!(response.topics.len(), 2, "version {version}");
         if version >= 1 {
             let internal =
                 |t: &&ottla_protocol::messages::metadata_response::MetadataResponseTopic| t.is_internal;
             assert_eq!(response.topics.iter().filter(internal).count(), 1);
-            assert!(client.ask(version, &about_in(version, &[])).topics.is_empty());
+            assert!(client.call(version, &about_in(version, &[])).topics.is_empty());
         }
         // Authorized operations are returned for the cluster in versions 8 to 10, and for topics from version
         // 8.
@@ -85,7 +85,7 @@ fn every_version_returns_the_same_metadata() {
                 include_topic_authorized_operations: true,
                 ..about(&["t"])
             };
-            let response = client.ask(version, &request);
+            let response = client.call(version, &request);
             if version <= 10 {
                 assert!(response.cluster_authorized_operations > 0);
             }
@@ -93,8 +93,8 @@ fn every_version_returns_the_same_metadata() {
             assert!(there > 0);
             // Also for a nonexistent topic.
             request.topics = about(&["nothing"]).topics;
-            assert_eq!(client.ask(version, &request).topics[0].topic_authorized_operations, there);
-            assert_eq!(client.ask(version, &about(&["t"])).topics[0].topic_authorized_operations, i32::MIN);
+            assert_eq!(client.call(version, &request).topics[0].topic_authorized_operations, there);
+            assert_eq!(client.call(version, &about(&["t"])).topics[0].topic_authorized_operations, i32::MIN);
         }
     }
 }
@@ -108,13 +108,13 @@ fn topics_may_be_named_by_id_from_version_12_on() {
     let unknown = Uuid::from_u128(5);
     let request = MetadataRequest { topics: Some(vec![by_id(id), by_id(unknown), by_id(id)]), ..about(&[]) };
     for version in 12..=13 {
-        let response = client.ask(version, &request);
+        let response = client.call(version, &request);
         let found: Vec<_> =
             response.topics.iter().map(|t| (t.topic_id, t.name.as_deref(), t.error_code)).collect();
         assert_eq!(found, [(id, Some("t"), 0), (unknown, None, code(ErrorCode::UnknownTopicId))]);
     }
     for version in 10..=11 {
-        let response = client.ask(version, &request);
+        let response = client.call(version, &request);
         assert!(response.topics.iter().all(|t| t.error_code == code(ErrorCode::InvalidRequest)));
     }
 }
@@ -124,30 +124,30 @@ fn topics_are_auto_created() {
     let server = Server::with("num.partitions=3");
     let mut client = server.client();
     assert_eq!(
-        told(&client.ask(9, &about(&["wanted"]))),
+        listed_in(&client.call(9, &about(&["wanted"]))),
         [("wanted".to_owned(), 3)],
         "not unless it is allowed"
     );
     let request = MetadataRequest { allow_auto_topic_creation: true, ..about(&["wanted", "b/d"]) };
-    let response = client.ask(9, &request);
+    let response = client.call(9, &request);
     let made = response.topics.iter().find(|t| t.name.as_deref() == Some("wanted")).unwrap();
     assert_eq!((made.error_code, made.partitions.len()), (0, 3), "at once, with its leaders");
     assert_eq!(client.append("wanted", 2, batch(&["x"])), 0);
     // Concurrent requests create one topic.
     let ids: Vec<Uuid> = std::thread::scope(|scope| {
-        let ask = || {
+        let send = || {
             let request = MetadataRequest { allow_auto_topic_creation: true, ..about(&["together"]) };
-            let response = server.client().ask(12, &request);
+            let response = server.client().call(12, &request);
             assert_eq!(response.topics[0].error_code, 0);
             response.topics[0].topic_id
         };
-        let asked: Vec<_> = (0..8).map(|_| scope.spawn(ask)).collect();
-        asked.into_iter().map(|a| a.join().unwrap()).collect()
+        let requested: Vec<_> = (0..8).map(|_| scope.spawn(send)).collect();
+        requested.into_iter().map(|a| a.join().unwrap()).collect()
     });
     assert!(!ids[0].is_nil() && ids.iter().all(|id| *id == ids[0]));
     // A deleted and recreated topic is a new, empty topic.
     delete(&mut client, "wanted");
-    let response = client.ask(12, &request);
+    let response = client.call(12, &request);
     let again = response.topics.iter().find(|t| t.name.as_deref() == Some("wanted")).unwrap();
     assert_ne!(again.topic_id, made.topic_id);
     assert_eq!(client.append("wanted", 2, batch(&["x"])), 0);

@@ -31,7 +31,7 @@ type Id = (i64, i16);
 fn find(client: &mut Client, id: &str) {
     let begun = Instant::now();
     let request = FindCoordinatorRequest { key: id.into(), key_type: 1, ..Default::default() };
-    while client.ask(3, &request).error_code != 0 {
+    while client.call(3, &request).error_code != 0 {
         assert!(begun.elapsed() < TEST_TIMEOUT);
     }
 }
@@ -47,7 +47,7 @@ fn init_within(client: &mut Client, id: &str, timeout_ms: i32) -> Id {
     };
     let begun = Instant::now();
     loop {
-        let response = client.ask(4, &request);
+        let response = client.call(4, &request);
         if response.error_code == 0 {
             return (response.producer_id, response.producer_epoch);
         }
@@ -78,7 +78,7 @@ pub(crate) fn records(producer: Id, sequence: i32, values: &[&str]) -> Vec<u8> {
 pub(crate) fn write(client: &mut Client, version: i16, index: i32, batch: Vec<u8>) -> i16 {
     let mut request = produce("t", index, -1, batch);
     request.transactional_id = Some("tx".into());
-    client.ask(version, &request).responses[0].partition_responses[0].error_code
+    client.call(version, &request).responses[0].partition_responses[0].error_code
 }
 
 fn add(client: &mut Client, producer: Id, partitions: &[i32]) -> Vec<i16> {
@@ -90,7 +90,7 @@ fn add(client: &mut Client, producer: Id, partitions: &[i32]) -> Vec<i16> {
         v3_and_below_topics: vec![topic],
         ..Default::default()
     };
-    let response = client.ask(3, &request);
+    let response = client.call(3, &request);
     let topics = response.results_by_topic_v3_and_below;
     topics.iter().flat_map(|t| &t.results_by_partition).map(|p| p.partition_error_code).collect()
 }
@@ -104,7 +104,7 @@ pub(crate) fn end(client: &mut Client, version: i16, producer: Id, committed: bo
     };
     let begun = Instant::now();
     loop {
-        let response = client.ask(version, &request);
+        let response = client.call(version, &request);
         if response.error_code != code(ErrorCode::ConcurrentTransactions) {
             return (response.error_code, (response.producer_id, response.producer_epoch));
         }
@@ -115,7 +115,7 @@ pub(crate) fn end(client: &mut Client, version: i16, producer: Id, committed: bo
 /// Returns what a `read_committed` consumer sees, skipping the response's aborted transactions.
 pub(crate) fn committed(client: &mut Client, index: i32) -> Vec<String> {
     let request = FetchRequest { isolation_level: 1, ..fetch(&[part("t", index, 0)]) };
-    let data = client.ask(12, &request).responses[0].partitions[0].clone();
+    let data = client.call(12, &request).responses[0].partitions[0].clone();
     let mut aborted: Vec<(i64, i64)> =
         data.aborted_transactions.unwrap().iter().map(|a| (a.producer_id, a.first_offset)).collect();
     let bytes = data.records.unwrap();
@@ -144,9 +144,9 @@ pub(crate) fn committed(client: &mut Client, index: i32) -> Vec<String> {
     seen
 }
 
-fn eventually(mut what: impl FnMut() -> bool) {
+fn eventually(mut condition: impl FnMut() -> bool) {
     let begun = Instant::now();
-    while !what() {
+    while !condition() {
         assert!(begun.elapsed() < TEST_TIMEOUT);
         std::thread::sleep(Duration::from_millis(5));
     }
@@ -178,7 +178,7 @@ fn clients_from_before_version_2_add_partitions_themselves() {
     assert_eq!(committed(&mut client, 0), [""; 0], "nothing behind an open transaction is shown");
     assert_eq!(end(&mut client, 4, me, true), (0, (-1, -1)));
     eventually(|| committed(&mut client, 0) == ["a", "b", "plain"] && committed(&mut client, 1) == ["c"]);
-    assert_eq!(end(&mut client, 4, me, true).0, 0, "it asks again");
+    assert_eq!(end(&mut client, 4, me, true).0, 0, "a retry");
     assert_eq!(end(&mut client, 4, me, false).0, code(ErrorCode::InvalidTxnState));
     // The producer epoch does not change.
     assert_eq!(add(&mut client, me, &[0]), [0]);
@@ -199,7 +199,7 @@ fn with_version_2_each_end_has_an_epoch_of_its_own() {
     assert_eq!(write(&mut client, 12, 0, records(first, 1, &["b"])), 0);
     assert_eq!(end(&mut client, 5, first, true), (0, (first.0, first.1 + 1)));
     let second = (first.0, first.1 + 1);
-    assert_eq!(end(&mut client, 5, first, true), (0, second), "it asks again");
+    assert_eq!(end(&mut client, 5, first, true), (0, second), "a retry");
     eventually(|| write(&mut client, 12, 0, records(second, 0, &["c"])) == 0);
     assert_eq!(end(&mut client, 5, first, true).0, code(ErrorCode::ProducerFenced), "that one is over");
     assert_eq!(
@@ -245,7 +245,7 @@ fn offsets_count_with_the_transaction() {
             require_stable,
             ..Default::default()
         };
-        let partition = client.ask(7, &request).topics[0].partitions[0].clone();
+        let partition = client.call(7, &request).topics[0].partitions[0].clone();
         (partition.error_code, partition.committed_offset)
     };
     let commit = |client: &mut Client, version, me: Id, offset| {
@@ -263,7 +263,7 @@ fn offsets_count_with_the_transaction() {
             }],
             ..Default::default()
         };
-        client.ask(version, &request).topics[0].partitions[0].error_code
+        client.call(version, &request).topics[0].partitions[0].error_code
     };
     assert_eq!(
         commit(&mut client, 3, me, 5),
@@ -276,7 +276,7 @@ fn offsets_count_with_the_transaction() {
         producer_epoch: me.1,
         group_id: "g".into(),
     };
-    assert_eq!(client.ask(3, &offsets).error_code, 0);
+    assert_eq!(client.call(3, &offsets).error_code, 0);
     assert_eq!(commit(&mut client, 3, me, 5), 0);
     assert_eq!(fetched(&mut client, false), (0, -1));
     assert_eq!(fetched(&mut client, true), (code(ErrorCode::UnstableOffsetCommit), -1));
@@ -292,7 +292,7 @@ fn offsets_count_with_the_transaction() {
     }
     // Version 6 names topics by id, and knows of groups whose members have epochs.
     let named = MetadataRequestTopic { name: Some("t".into()), ..Default::default() };
-    let id = client.ask(12, &MetadataRequest { topics: Some(vec![named]), ..Default::default() });
+    let id = client.call(12, &MetadataRequest { topics: Some(vec![named]), ..Default::default() });
     let id = id.topics[0].topic_id;
     let by_id = |topic_id, group: &str, generation_id| TxnOffsetCommitRequest {
         transactional_id: "tx".into(),
@@ -307,14 +307,14 @@ fn offsets_count_with_the_transaction() {
         }],
         ..Default::default()
     };
-    let mut told = |request: TxnOffsetCommitRequest| {
-        let topic = client.ask(6, &request).topics.remove(0);
+    let mut commit_result = |request: TxnOffsetCommitRequest| {
+        let topic = client.call(6, &request).topics.remove(0);
         (topic.topic_id, topic.partitions[0].error_code)
     };
     let strange = Uuid::from_u128(3);
-    assert_eq!(told(by_id(strange, "g", -1)), (strange, code(ErrorCode::UnknownTopicId)));
-    eventually(|| told(by_id(id, "g", -1)) == (id, 0));
-    eventually(|| told(by_id(id, "nobody", 4)) == (id, code(ErrorCode::GroupIdNotFound)));
+    assert_eq!(commit_result(by_id(strange, "g", -1)), (strange, code(ErrorCode::UnknownTopicId)));
+    eventually(|| commit_result(by_id(id, "g", -1)) == (id, 0));
+    eventually(|| commit_result(by_id(id, "nobody", 4)) == (id, code(ErrorCode::GroupIdNotFound)));
     assert_eq!(end(&mut client, 5, me, true).0, 0);
     eventually(|| fetched(&mut client, true) == (0, 8));
 }
@@ -327,7 +327,7 @@ fn a_transaction_whose_producer_is_gone_is_aborted_in_time() {
     client.append("t", 0, batch(&["behind"]));
     let described = |client: &mut Client| {
         let request = DescribeTransactionsRequest { transactional_ids: vec!["tx".into(), "none".into()] };
-        let states = client.ask(0, &request).transaction_states;
+        let states = client.call(0, &request).transaction_states;
         let of = |id: &str| states.iter().find(|s| s.transactional_id == id).unwrap().clone();
         assert_eq!(of("none").error_code, code(ErrorCode::TransactionalIdNotFound));
         of("tx")
@@ -346,7 +346,7 @@ fn a_transaction_whose_producer_is_gone_is_aborted_in_time() {
     };
     eventually(|| committed(&mut client, 0) == ["behind"]);
     eventually(|| described(&mut client).transaction_state == "CompleteAbort");
-    let listed = client.ask(2, &list);
+    let listed = client.call(2, &list);
     assert_eq!(listed.unknown_state_filters, ["Lost"]);
     assert_eq!(listed.transaction_states[0].transactional_id, "tx");
     assert_eq!(end(&mut client, 4, me, true).0, code(ErrorCode::ProducerFenced));
@@ -356,7 +356,7 @@ fn a_transaction_whose_producer_is_gone_is_aborted_in_time() {
     };
     let request =
         ListOffsetsRequest { replica_id: -1, isolation_level: 1, topics: vec![latest], ..Default::default() };
-    assert_eq!(client.ask(7, &request).topics[0].partitions[0].offset, 3, "records and marker");
+    assert_eq!(client.call(7, &request).topics[0].partitions[0].offset, 3, "records and marker");
 }
 
 #[test]
@@ -385,7 +385,7 @@ fn a_topic_that_is_deleted_keeps_no_transaction_open() {
     crate::topics::delete(&mut client, "t");
     assert_eq!(end(&mut client, 5, me, true).0, 0);
     let request = DescribeTransactionsRequest { transactional_ids: vec!["tx".into()] };
-    eventually(|| client.ask(0, &request).transaction_states[0].transaction_state == "CompleteCommit");
+    eventually(|| client.call(0, &request).transaction_states[0].transaction_state == "CompleteCommit");
 }
 
 #[test]
@@ -394,7 +394,7 @@ fn transactions_wait_for_the_brokers_that_their_topic_needs() {
     let mut client = server.client();
     for version in 1..=3 {
         let request = FindCoordinatorRequest { key: "tx".into(), key_type: 1, ..Default::default() };
-        let found = client.ask(version, &request);
+        let found = client.call(version, &request);
         assert_eq!(found.error_code, code(ErrorCode::CoordinatorNotAvailable), "version {version}");
     }
 }

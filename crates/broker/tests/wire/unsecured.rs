@@ -45,20 +45,20 @@ fn any_acl() -> DescribeAclsRequest {
 }
 
 #[test]
-fn acls_are_refused_one_by_one() {
+fn acl_requests_fail_per_entry() {
     let server = Server::start();
     for listener in ["PLAINTEXT", "CONTROLLER"] {
         let mut client = Client::connect(server.at(listener));
-        let told = client.ask(3, &any_acl());
-        assert_eq!(told.error_code, code(ErrorCode::SecurityDisabled), "{listener}");
-        assert_eq!(told.error_message.as_deref(), Some("No Authorizer is configured on the broker"));
-        let made = client.ask(3, &CreateAclsRequest { creations: vec![creation(2), creation(3)] }).results;
+        let actual = client.call(3, &any_acl());
+        assert_eq!(actual.error_code, code(ErrorCode::SecurityDisabled), "{listener}");
+        assert_eq!(actual.error_message.as_deref(), Some("No Authorizer is configured on the broker"));
+        let made = client.call(3, &CreateAclsRequest { creations: vec![creation(2), creation(3)] }).results;
         assert_eq!(made.len(), 2, "{listener}");
         for result in made {
             assert_eq!(result.error_code, code(ErrorCode::SecurityDisabled));
             assert_eq!(result.error_message.as_deref(), Some(NO_AUTHORIZER));
         }
-        let gone = client.ask(3, &DeleteAclsRequest { filters: vec![filter(); 3] }).filter_results;
+        let gone = client.call(3, &DeleteAclsRequest { filters: vec![filter(); 3] }).filter_results;
         assert_eq!(gone.len(), 3, "{listener}");
         for result in gone {
             assert_eq!(result.error_code, code(ErrorCode::SecurityDisabled));
@@ -86,12 +86,13 @@ fn acls_of_nothing_that_is_known_close_the_connection() {
 }
 
 #[test]
-fn nobody_gets_a_token_over_a_plain_connection() {
+fn delegation_tokens_are_rejected_on_plaintext_connections() {
     let server = Server::start();
     let refused = code(ErrorCode::DelegationTokenRequestNotAllowed);
     for listener in ["PLAINTEXT", "CONTROLLER"] {
         let mut client = Client::connect(server.at(listener));
-        let made = client.ask(3, &CreateDelegationTokenRequest { max_lifetime_ms: -1, ..Default::default() });
+        let made =
+            client.call(3, &CreateDelegationTokenRequest { max_lifetime_ms: -1, ..Default::default() });
         assert_eq!((made.error_code, made.max_timestamp_ms), (refused, -1), "{listener}");
         assert_eq!((made.principal_type.as_str(), made.principal_name.as_str()), ("User", "ANONYMOUS"));
         assert_eq!(made.token_requester_principal_name, "ANONYMOUS");
@@ -100,15 +101,15 @@ fn nobody_gets_a_token_over_a_plain_connection() {
             owner_principal_name: Some("bob".into()),
             ..Default::default()
         };
-        assert_eq!(client.ask(3, &other).principal_name, "bob");
-        let old = client.ask(2, &CreateDelegationTokenRequest { max_lifetime_ms: -1, ..Default::default() });
+        assert_eq!(client.call(3, &other).principal_name, "bob");
+        let old = client.call(2, &CreateDelegationTokenRequest { max_lifetime_ms: -1, ..Default::default() });
         assert_eq!((old.error_code, old.token_requester_principal_name.as_str()), (refused, ""));
-        let told = client.ask(2, &RenewDelegationTokenRequest::default());
-        assert_eq!((told.error_code, told.expiry_timestamp_ms), (refused, -1), "{listener}");
-        let told = client.ask(2, &ExpireDelegationTokenRequest::default());
-        assert_eq!((told.error_code, told.expiry_timestamp_ms), (refused, -1), "{listener}");
-        let told = client.ask(3, &DescribeDelegationTokenRequest::default());
+        let actual = client.call(2, &RenewDelegationTokenRequest::default());
+        assert_eq!((actual.error_code, actual.expiry_timestamp_ms), (refused, -1), "{listener}");
+        let actual = client.call(2, &ExpireDelegationTokenRequest::default());
+        assert_eq!((actual.error_code, actual.expiry_timestamp_ms), (refused, -1), "{listener}");
+        let actual = client.call(3, &DescribeDelegationTokenRequest::default());
         let here = if listener == "PLAINTEXT" { refused } else { code(ErrorCode::UnknownServerError) };
-        assert_eq!((told.error_code, told.tokens.len()), (here, 0), "{listener}");
+        assert_eq!((actual.error_code, actual.tokens.len()), (here, 0), "{listener}");
     }
 }

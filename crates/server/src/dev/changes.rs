@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_goes_and_comes_back() {
+    fn node_stops_and_restarts() {
         let (before, after) =
             (snapshot(&[1, 2, 3], &[1, 2], Some((1, 4))), snapshot(&[2, 3], &[2, 2], Some((3, 5))));
         assert_eq!(

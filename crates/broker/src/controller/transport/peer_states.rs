@@ -39,7 +39,7 @@ impl State {
             State::Broken => "connection lost",
             State::Refused => "connection refused",
             State::Unresolved => "name does not resolve",
-            State::Silent => "no answer",
+            State::Silent => "no response",
             State::Failed => "cannot be reached",
         }
     }

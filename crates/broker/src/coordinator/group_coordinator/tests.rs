@@ -35,8 +35,8 @@ impl Fixture {
         Fixture { host, log }
     }
 
-    fn ask(&self, request: Request) -> GroupFuture {
-        self.host.ask(0, Client { id: "c", host: "/127.0.0.1", api_version: 7 }, request)
+    fn submit_request(&self, request: Request) -> GroupFuture {
+        self.host.submit_request(0, Client { id: "c", host: "/127.0.0.1", api_version: 7 }, request)
     }
 
     fn commit(&self, offset: i64) -> GroupFuture {
@@ -46,7 +46,7 @@ impl Fixture {
             partitions: vec![partition],
             ..Default::default()
         }];
-        self.ask(Request::OffsetCommit(OffsetCommitRequest {
+        self.submit_request(Request::OffsetCommit(OffsetCommitRequest {
             group_id: "g".into(),
             generation_id_or_member_epoch: -1,
             retention_time_ms: -1,
@@ -60,7 +60,7 @@ impl Fixture {
             OffsetFetchRequestTopics { name: "t".into(), partition_indexes: vec![0], ..Default::default() };
         let group =
             OffsetFetchRequestGroup { group_id: "g".into(), topics: Some(vec![topic]), ..Default::default() };
-        self.ask(Request::OffsetFetch { group, require_stable: false })
+        self.submit_request(Request::OffsetFetch { group, require_stable: false })
     }
 
     /// Returns the offset that OffsetFetch reports, or -1.
@@ -69,7 +69,7 @@ impl Fixture {
             GroupFuture::Ready(GroupResponse::Classic(Response::OffsetFetch(group))) => {
                 group.topics[0].partitions[0].committed_offset
             }
-            _ => panic!("a plain fetch is answered at once"),
+            _ => panic!("a plain fetch completes immediately"),
         }
     }
 
@@ -84,7 +84,7 @@ impl Fixture {
             group_instance_id: Some(format!("i{}", Uuid::new_v4())),
             ..Default::default()
         };
-        self.ask(Request::JoinGroup { request, fresh: Uuid::new_v4() })
+        self.submit_request(Request::JoinGroup { request, fresh: Uuid::new_v4() })
     }
 }
 
@@ -93,35 +93,35 @@ fn commit_error(response: Option<GroupResponse>) -> ErrorCode {
         Some(GroupResponse::Classic(Response::OffsetCommit(body))) => {
             ErrorCode::from_i16(body.topics[0].partitions[0].error_code).unwrap()
         }
-        other => panic!("not the answer to a commit: {other:?}"),
+        other => panic!("not an OffsetCommit response: {other:?}"),
     }
 }
 
-fn fetch_error(answer: GroupFuture) -> ErrorCode {
-    match answer {
+fn fetch_error(reply: GroupFuture) -> ErrorCode {
+    match reply {
         GroupFuture::Ready(GroupResponse::Classic(Response::OffsetFetch(group))) => {
             let partition = group.topics.iter().flat_map(|topic| &topic.partitions).next();
             let code = partition.map_or(0, |partition| partition.error_code);
             ErrorCode::from_i16(if group.error_code == 0 { code } else { group.error_code }).unwrap()
         }
-        _ => panic!("a plain fetch is answered at once"),
+        _ => panic!("a plain fetch completes immediately"),
     }
 }
 
-async fn soon<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(60), what).await.expect("it comes soon")
+async fn soon<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(60), future).await.expect("it comes soon")
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn with_one_replica_the_answer_is_there_at_once() {
+async fn response_is_immediate_with_one_replica() {
     let fixture = Fixture::new(true);
-    let GroupFuture::Ready(answer) = fixture.commit(5) else { panic!("nothing to wait for") };
-    assert_eq!(commit_error(Some(answer)), ErrorCode::None);
+    let GroupFuture::Ready(reply) = fixture.commit(5) else { panic!("nothing to wait for") };
+    assert_eq!(commit_error(Some(reply)), ErrorCode::None);
     assert_eq!(fixture.committed(), 5);
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn an_answer_leaves_when_the_high_watermark_passes_its_records() {
+async fn response_waits_for_the_high_watermark() {
     let fixture = Fixture::new(false);
     let first = fixture.commit(5);
     let first_end = fixture.log.end();
@@ -146,9 +146,9 @@ async fn an_answer_leaves_when_the_high_watermark_passes_its_records() {
 #[tokio::test(flavor = "current_thread")]
 async fn a_write_timeout_is_a_retriable_error() {
     let fixture = Fixture::new(false);
-    let answer = fixture.commit(5);
+    let reply = fixture.commit(5);
     fixture.host.advance_time(600_000);
-    assert_eq!(commit_error(soon(answer.wait()).await), ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(commit_error(soon(reply.wait()).await), ErrorCode::CoordinatorNotAvailable);
     // It still takes effect once it is committed.
     fixture.log.commit_up_to(fixture.log.end());
     while fixture.committed() != 5 {
@@ -171,35 +171,35 @@ async fn pending_requests_fail_on_resignation() {
     let GroupFuture::Ready(after) = fixture.commit(6) else { panic!("there is nothing to wait for") };
     assert_eq!(commit_error(Some(after)), ErrorCode::NotCoordinator);
     let heartbeat = HeartbeatRequest { group_id: "h".into(), ..Default::default() };
-    match fixture.ask(Request::Heartbeat(heartbeat)) {
+    match fixture.submit_request(Request::Heartbeat(heartbeat)) {
         GroupFuture::Ready(GroupResponse::Classic(Response::Heartbeat(body))) => {
             assert_eq!(body.error_code, ErrorCode::NotCoordinator.code());
         }
-        _ => panic!("a heartbeat is answered at once"),
+        _ => panic!("a heartbeat completes immediately"),
     }
 }
 
 #[tokio::test(flavor = "current_thread")]
 async fn the_high_watermark_of_another_epoch_commits_nothing() {
     let fixture = Fixture::new(false);
-    let answer = fixture.commit(5);
+    let reply = fixture.commit(5);
     // Another leader has overwritten this commit.
     fixture.log.state.lock().epoch = 2;
     fixture.log.commit_up_to(100);
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert_eq!(fixture.committed(), -1);
     fixture.host.resign(0);
-    assert_eq!(commit_error(soon(answer.wait()).await), ErrorCode::NotCoordinator);
+    assert_eq!(commit_error(soon(reply.wait()).await), ErrorCode::NotCoordinator);
 }
 
 #[tokio::test(flavor = "current_thread")]
 async fn a_new_epoch_alone_changes_nothing_for_the_groups() {
     let fixture = Fixture::new(false);
-    let answer = fixture.commit(5);
+    let reply = fixture.commit(5);
     fixture.log.state.lock().epoch = 2;
     assert!(fixture.host.lead(0, fixture.log.clone(), 2).is_none(), "it is led here already");
     fixture.log.commit_up_to(fixture.log.end());
-    assert_eq!(commit_error(soon(answer.wait()).await), ErrorCode::None);
+    assert_eq!(commit_error(soon(reply.wait()).await), ErrorCode::None);
     let next = fixture.commit(6);
     fixture.log.commit_up_to(fixture.log.end());
     assert_eq!(commit_error(soon(next.wait()).await), ErrorCode::None, "appends are made in the new epoch");
@@ -208,7 +208,7 @@ async fn a_new_epoch_alone_changes_nothing_for_the_groups() {
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn a_new_leader_serves_when_what_it_found_is_committed() {
+async fn new_leader_serves_once_the_loaded_records_are_committed() {
     let before = Fixture::new(false);
     drop(before.commit(5));
     let end_of_first = before.log.end();
@@ -219,7 +219,7 @@ async fn a_new_leader_serves_when_what_it_found_is_committed() {
     let after = Fixture::on(before.log.copy(2), 2);
     let early = after.fetch();
     assert_eq!(fetch_error(early), ErrorCode::CoordinatorLoadInProgress);
-    let GroupFuture::Ready(early) = after.commit(7) else { panic!("it is answered at once") };
+    let GroupFuture::Ready(early) = after.commit(7) else { panic!("the request completes immediately") };
     assert_eq!(commit_error(Some(early)), ErrorCode::CoordinatorLoadInProgress);
     after.log.commit_up_to(before.log.end());
     soon(async {
@@ -230,7 +230,7 @@ async fn a_new_leader_serves_when_what_it_found_is_committed() {
     .await;
     assert_eq!(after.committed(), 6);
     let next = after.commit(7);
-    assert_eq!(after.committed(), 6, "what this leader appends itself is not waited for");
+    assert_eq!(after.committed(), 6, "reads do not wait for this leader's own appends");
     after.log.commit_up_to(after.log.end());
     assert_eq!(commit_error(soon(next.wait()).await), ErrorCode::None);
     assert_eq!(after.committed(), 7);
@@ -251,26 +251,26 @@ async fn a_watermark_that_moves_while_the_log_is_read_brings_no_older_offset_bac
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn until_the_log_is_read_clients_are_told_to_wait() {
+async fn requests_get_load_in_progress_until_the_log_is_loaded() {
     let fixture = Fixture::new(true);
     drop(fixture.commit(5));
     let log = fixture.log.copy(2);
     let host = GroupCoordinator::new(Config::default().into());
     let loading = host.lead(0, log.clone(), 2).unwrap();
     let fixture = Fixture { host: Arc::new(host), log };
-    let GroupFuture::Ready(answer) = fixture.commit(6) else { panic!("it is answered at once") };
-    assert_eq!(commit_error(Some(answer)), ErrorCode::CoordinatorLoadInProgress);
+    let GroupFuture::Ready(reply) = fixture.commit(6) else { panic!("the request completes immediately") };
+    assert_eq!(commit_error(Some(reply)), ErrorCode::CoordinatorLoadInProgress);
     let sync = SyncGroupRequest {
         group_id: "g".into(),
         protocol_type: Some("consumer".into()),
         protocol_name: Some("range".into()),
         ..Default::default()
     };
-    match fixture.ask(Request::SyncGroup(sync)) {
+    match fixture.submit_request(Request::SyncGroup(sync)) {
         GroupFuture::Ready(GroupResponse::Classic(Response::SyncGroup(body))) => {
             assert_eq!(body.error_code, ErrorCode::CoordinatorLoadInProgress.code());
         }
-        _ => panic!("it is answered at once"),
+        _ => panic!("the request completes immediately"),
     }
     fixture.host.load(&loading);
     assert_eq!(fixture.committed(), 5);
@@ -296,6 +296,6 @@ async fn a_log_that_is_given_up_while_it_is_read_is_not_served() {
     host.resign(0);
     host.load(&loading);
     let fixture = Fixture { host: Arc::new(host), log: fixture.log.clone() };
-    let GroupFuture::Ready(answer) = fixture.commit(6) else { panic!("it is answered at once") };
-    assert_eq!(commit_error(Some(answer)), ErrorCode::NotCoordinator);
+    let GroupFuture::Ready(reply) = fixture.commit(6) else { panic!("the request completes immediately") };
+    assert_eq!(commit_error(Some(reply)), ErrorCode::NotCoordinator);
 }

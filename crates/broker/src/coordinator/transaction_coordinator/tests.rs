@@ -19,14 +19,14 @@ use crate::metadata::topic_names;
 /// A coordinator and the receiver of its background tasks.
 struct Fixture {
     host: Arc<TransactionCoordinator>,
-    errands: BackgroundTasks<Shard>,
+    background_tasks: BackgroundTasks<Shard>,
 }
 
 impl Fixture {
     fn new(config: Config) -> Fixture {
         let host = Arc::new(TransactionCoordinator::new(config));
-        let errands = host.errands().expect("nobody has them yet");
-        Fixture { host, errands }
+        let background_tasks = host.background_tasks().expect("nobody has them yet");
+        Fixture { host, background_tasks }
     }
 
     /// Becomes leader of partition `index` without loading it.
@@ -43,7 +43,7 @@ impl Fixture {
     }
 
     fn init(&self, index: i32, producer_id: i64, timeout_ms: i32) -> TransactionFuture {
-        self.host.tell(index, |shard, _| shard.add_producer_id(producer_id));
+        self.host.send_event(index, |shard, _| shard.add_producer_id(producer_id));
         let request = InitProducerIdRequest {
             transactional_id: Some("tx".into()),
             transaction_timeout_ms: timeout_ms,
@@ -51,7 +51,7 @@ impl Fixture {
             producer_epoch: -1,
             ..Default::default()
         };
-        self.host.ask(index, Request::InitProducerId(request))
+        self.host.submit_request(index, Request::InitProducerId(request))
     }
 
     fn begin(&self, index: i32, producer: (i64, i16)) {
@@ -61,46 +61,46 @@ impl Fixture {
             client_version: 2,
         };
         let TransactionFuture::Ready(Response::AddPartitions(ErrorCode::None)) =
-            self.host.ask(index, request)
+            self.host.submit_request(index, request)
         else {
             panic!("there is nothing to wait for")
         };
     }
 
     fn state(&self, index: i32) -> String {
-        match self.host.ask(index, Request::Describe(vec!["tx".into()])) {
+        match self.host.submit_request(index, Request::Describe(vec!["tx".into()])) {
             TransactionFuture::Ready(Response::Describe(mut described)) => {
                 described.remove(0).transaction_state
             }
-            _ => panic!("it is answered at once"),
+            _ => panic!("the request completes immediately"),
         }
     }
 
-    async fn errand(&mut self) -> (i32, Markers) {
-        soon(self.errands.recv()).await.expect("the host is there")
+    async fn task(&mut self) -> (i32, Markers) {
+        soon(self.background_tasks.recv()).await.expect("the host is there")
     }
 }
 
 fn error_of(response: Option<Response>) -> ErrorCode {
     match response {
         Some(Response::InitProducerId(body)) => ErrorCode::from_i16(body.error_code).unwrap(),
-        other => panic!("not the answer to InitProducerId: {other:?}"),
+        other => panic!("not an InitProducerId response: {other:?}"),
     }
 }
 
-fn now(answer: TransactionFuture) -> ErrorCode {
-    match answer {
+fn now(reply: TransactionFuture) -> ErrorCode {
+    match reply {
         TransactionFuture::Ready(response) => error_of(Some(response)),
-        TransactionFuture::Pending(_) => panic!("it is answered at once"),
+        TransactionFuture::Pending(_) => panic!("the request completes immediately"),
     }
 }
 
-async fn soon<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(60), what).await.expect("it comes soon")
+async fn soon<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(60), future).await.expect("it comes soon")
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn markers_are_an_errand_of_their_shard() {
+async fn markers_are_a_background_task_of_their_shard() {
     let mut fixture = Fixture::new(Config::default());
     for index in [0, 2] {
         fixture.serve(index);
@@ -110,15 +110,15 @@ async fn markers_are_an_errand_of_their_shard() {
     let request =
         EndTxnRequest { transactional_id: "tx".into(), producer_id: 72, producer_epoch: 0, committed: true };
     let TransactionFuture::Ready(Response::EndTxn(_)) =
-        fixture.host.ask(2, Request::EndTxn { request, client_version: 2 })
+        fixture.host.submit_request(2, Request::EndTxn { request, client_version: 2 })
     else {
         panic!("the client does not wait for the markers")
     };
-    let (index, markers) = fixture.errand().await;
+    let (index, markers) = fixture.task().await;
     assert_eq!((index, markers.producer_id, markers.coordinator_epoch), (2, 72, 4));
     assert_eq!((fixture.state(2), fixture.state(0)), ("PrepareCommit".into(), "Empty".into()));
     let written = markers.partitions.iter().map(|at| (at.clone(), ErrorCode::None)).collect::<Vec<_>>();
-    fixture.host.tell(index, |shard, now| shard.marked(now, "tx", markers.id, written));
+    fixture.host.send_event(index, |shard, now| shard.marked(now, "tx", markers.id, written));
     assert_eq!(fixture.state(2), "CompleteCommit");
 }
 
@@ -130,7 +130,7 @@ async fn a_timeout_is_found_by_the_clock_alone() {
     assert_eq!(now(fixture.init(0, 70, 20)), ErrorCode::None);
     fixture.begin(0, (70, 0));
     // The first checks run before the timeout.
-    let (_, markers) = fixture.errand().await;
+    let (_, markers) = fixture.task().await;
     assert_eq!((markers.commit, markers.epoch), (false, 1));
 }
 
@@ -140,7 +140,7 @@ async fn loaded_transactions_time_out() {
     let log = before.serve(0);
     assert_eq!(now(before.init(0, 70, 1)), ErrorCode::None);
     before.begin(0, (70, 0));
-    assert!(before.errands.try_recv().is_err());
+    assert!(before.background_tasks.try_recv().is_err());
 
     // The coordinator detects the timeout without any request.
     for is_committed_at_once in [true, false] {
@@ -154,8 +154,8 @@ async fn loaded_transactions_time_out() {
             // The test controls when records are committed.
             loop {
                 copy.commit_up_to(copy.end());
-                match after.errands.try_recv() {
-                    Ok(errand) => return errand,
+                match after.background_tasks.try_recv() {
+                    Ok(task) => return task,
                     Err(_) => tokio::task::yield_now().await,
                 }
             }
@@ -166,7 +166,7 @@ async fn loaded_transactions_time_out() {
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn another_transaction_version_reaches_all_shards_and_those_to_come() {
+async fn transaction_version_change_reaches_current_and_future_shards() {
     let fixture = Fixture::new(Config::default());
     let mut logs = vec![fixture.serve(0), fixture.serve(1)];
     let text = "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:9093\n\
@@ -176,10 +176,10 @@ async fn another_transaction_version_reaches_all_shards_and_those_to_come() {
                 transaction.remove.expired.transaction.cleanup.interval.ms=14\n\
                 transaction.two.phase.commit.enable=true\n";
     let node = NodeConfig::load("test", text.as_bytes(), &[]).unwrap().config;
-    let told = settings(&node, 0);
-    assert_eq!((told.max_timeout_ms, told.id_expiration_ms), (11, 12));
-    assert_eq!((told.abort_check_interval_ms, told.expiration_check_interval_ms), (13, 14));
-    assert_eq!((told.two_phase_commit, told.transaction_version), (true, 0));
+    let config = settings(&node, 0);
+    assert_eq!((config.max_timeout_ms, config.id_expiration_ms), (11, 12));
+    assert_eq!((config.abort_check_interval_ms, config.expiration_check_interval_ms), (13, 14));
+    assert_eq!((config.two_phase_commit, config.transaction_version), (true, 0));
 
     fixture.host.set_transaction_version(&node, 0);
     logs.push(fixture.serve(2));
@@ -194,7 +194,7 @@ async fn another_transaction_version_reaches_all_shards_and_those_to_come() {
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn a_log_that_cannot_be_read_is_not_served_until_it_is_led_anew() {
+async fn unreadable_log_is_not_served_until_the_next_election() {
     let fixture = Fixture::new(Config::default());
     let log = fixture.serve(0);
     assert_eq!(now(fixture.init(0, 70, 60_000)), ErrorCode::None);
@@ -213,12 +213,12 @@ async fn a_log_that_cannot_be_read_is_not_served_until_it_is_led_anew() {
     let loading = after.lead(0, &damaged);
     after.host.load(&loading);
     damaged.commit_up_to(damaged.end());
-    after.host.tell(0, |_, _| {});
+    after.host.send_event(0, |_, _| {});
     assert_eq!(after.state(0), "Empty");
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn a_partition_that_was_made_anew_is_another_one() {
+async fn recreated_partition_is_a_different_partition() {
     let fixture = Fixture::new(Config::default());
     let old = Memory::led(4, false);
     fixture.host.load(&fixture.lead(0, &old));
@@ -230,7 +230,7 @@ async fn a_partition_that_was_made_anew_is_another_one() {
     assert_eq!(now(fixture.init(0, 71, 60_000)), ErrorCode::None);
     // The old partition's records no longer matter.
     old.commit_up_to(old.end());
-    assert_eq!(fixture.host.look(0, Shard::size), 1);
+    assert_eq!(fixture.host.read_shard(0, Shard::size), 1);
 }
 
 #[tokio::test(flavor = "current_thread")]

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::*;
 use crate::partition::tests as testing;
 
-fn want(partition: i32, offset: i64) -> FetchPartition {
+fn fetch_partition(partition: i32, offset: i64) -> FetchPartition {
     FetchPartition {
         topic: TopicRef::Id(Uuid::from_u128(7)),
         partition,
@@ -53,7 +53,7 @@ impl Fixture {
     fn new(count: i32) -> Fixture {
         let (_dir, partitions) = testing::partitions(count);
         let mut session = FetchSession::new(3, true);
-        session.update((0..count).map(|at| want(at, 5)).collect(), &[]);
+        session.update((0..count).map(|at| fetch_partition(at, 5)).collect(), &[]);
         Fixture { session, partitions, _dir }
     }
 
@@ -62,10 +62,10 @@ impl Fixture {
         let partitions_read = RefCell::new(Vec::new());
         let read_due = self.session.read(
             1000,
-            |want| Ok(self.partitions[want.partition as usize].clone()),
-            |want, partition, _, _| {
-                partitions_read.borrow_mut().push(want.partition);
-                let (read, preferred_read_replica) = result_for(want)?;
+            |fetch_partition| Ok(self.partitions[fetch_partition.partition as usize].clone()),
+            |fetch_partition, partition, _, _| {
+                partitions_read.borrow_mut().push(fetch_partition.partition);
+                let (read, preferred_read_replica) = result_for(fetch_partition)?;
                 Ok(PartitionRead { read, preferred_read_replica, partition })
             },
         );
@@ -73,7 +73,7 @@ impl Fixture {
     }
 
     /// Runs one request and returns the partitions that were read and those in the response.
-    fn turn(
+    fn run_request(
         &mut self,
         named: Vec<FetchPartition>,
         result_for: impl Fn(&FetchPartition) -> FakeRead,
@@ -92,19 +92,23 @@ fn in_response(parts: Vec<ResponsePartition>) -> Vec<i32> {
 fn only_changed_partitions_are_read() {
     let mut bench = Fixture::new(4);
     let (read_due, partitions_read) = bench.read_due(|_| quiet());
-    assert_eq!((partitions_read, read_due.is_urgent, read_due.bytes), (vec![0, 1, 2, 3], false, 0));
+    assert_eq!((partitions_read, read_due.must_respond, read_due.bytes), (vec![0, 1, 2, 3], false, 0));
     assert_eq!(in_response(bench.session.response_partitions(read_due, true)), [0, 1, 2, 3]);
-    assert_eq!(bench.turn(vec![], |_| quiet()), (vec![], vec![]));
+    assert_eq!(bench.run_request(vec![], |_| quiet()), (vec![], vec![]));
     bench.partitions[2].waiters().wake_all();
     bench.partitions[2].waiters().wake_all();
-    assert_eq!(bench.turn(vec![], |_| quiet()), (vec![2], vec![]), "notified, but nothing changed");
+    assert_eq!(bench.run_request(vec![], |_| quiet()), (vec![2], vec![]), "notified, but nothing changed");
     bench.partitions[1].waiters().wake_all();
     let higher = |_: &FetchPartition| edited(|read| read.high_watermark = 6);
-    assert_eq!(bench.turn(vec![want(3, 6)], higher), (vec![1, 3], vec![1, 3]));
-    assert_eq!(bench.turn(vec![], higher), (vec![], vec![]));
+    assert_eq!(bench.run_request(vec![fetch_partition(3, 6)], higher), (vec![1, 3], vec![1, 3]));
+    assert_eq!(bench.run_request(vec![], higher), (vec![], vec![]));
     bench.partitions[0].waiters().wake_all();
     let begun_later = |_: &FetchPartition| edited(|read| read.log_start_offset = 4);
-    assert_eq!(bench.turn(vec![], begun_later), (vec![0], vec![0]), "a new log start offset is sent too");
+    assert_eq!(
+        bench.run_request(vec![], begun_later),
+        (vec![0], vec![0]),
+        "a new log start offset is sent too"
+    );
 }
 
 #[test]
@@ -115,7 +119,7 @@ fn unsent_changes_stay_due_while_the_fetch_waits() {
     let higher = |_: &FetchPartition| edited(|read| read.high_watermark = 6);
     bench.partitions[1].waiters().wake_all();
     let (read_due, _) = bench.read_due(higher);
-    bench.session.wait_on(&read_due, false);
+    bench.session.prepare_to_wait(&read_due, false);
     let (read_due, partitions_read) = bench.read_due(higher);
     assert_eq!(partitions_read, [1]);
     assert_eq!(in_response(bench.session.response_partitions(read_due, false)), [1]);
@@ -134,7 +138,7 @@ fn session_epoch_wraps_to_1() {
 #[test]
 fn partitions_with_unfinished_work_are_read_again() {
     let mut bench = Fixture::new(5);
-    let result_for = |want: &FetchPartition| match want.partition {
+    let result_for = |fetch_partition: &FetchPartition| match fetch_partition.partition {
         0 => Err(ErrorCode::NotLeaderOrFollower),
         1 => edited(|read| read.behind = true),
         2 => edited(|read| read.joining = true),
@@ -142,14 +146,14 @@ fn partitions_with_unfinished_work_are_read_again() {
         _ => quiet(),
     };
     let (read_due, _) = bench.read_due(result_for);
-    assert!(read_due.is_urgent);
+    assert!(read_due.must_respond);
     bench.session.response_partitions(read_due, true);
-    let again = bench.turn(vec![], result_for);
+    let again = bench.run_request(vec![], result_for);
     assert_eq!(again, (vec![0, 1, 2, 3], vec![0, 3]), "errors and diverging epochs are always sent");
     // Left-over partitions are read before those that the request names.
-    assert_eq!(bench.turn(vec![want(4, 5)], result_for).0, [0, 1, 2, 3, 4]);
-    assert_eq!(bench.turn(vec![], |_| quiet()).0, [0, 1, 2, 3]);
-    assert_eq!(bench.turn(vec![], |_| quiet()).0, [0; 0]);
+    assert_eq!(bench.run_request(vec![fetch_partition(4, 5)], result_for).0, [0, 1, 2, 3, 4]);
+    assert_eq!(bench.run_request(vec![], |_| quiet()).0, [0, 1, 2, 3]);
+    assert_eq!(bench.run_request(vec![], |_| quiet()).0, [0; 0]);
 }
 
 #[test]
@@ -157,19 +161,24 @@ fn idle_partitions_stop_being_due_unless_a_follower_is_joining_the_isr() {
     let mut bench = Fixture::new(3);
     let (read_due, _) = bench.read_due(|_| quiet());
     bench.session.response_partitions(read_due, true);
-    let result_for = |want: &FetchPartition| edited(|read| read.joining = want.partition == 1);
-    bench.session.update(vec![want(0, 5), want(1, 5)], &[]);
+    let result_for =
+        |fetch_partition: &FetchPartition| edited(|read| read.joining = fetch_partition.partition == 1);
+    bench.session.update(vec![fetch_partition(0, 5), fetch_partition(1, 5)], &[]);
     let (read_due, partitions_read) = bench.read_due(result_for);
     assert_eq!(partitions_read, [0, 1]);
-    bench.session.wait_on(&read_due, false);
+    bench.session.prepare_to_wait(&read_due, false);
     assert_eq!(bench.read_due(result_for).1, [0; 0], "nothing happened meanwhile");
     bench.partitions[1].waiters().wake_all();
     let (read_due, partitions_read) = bench.read_due(result_for);
     assert_eq!(partitions_read, [1]);
-    bench.session.wait_on(&read_due, false);
+    bench.session.prepare_to_wait(&read_due, false);
     let (read_due, _) = bench.read_due(result_for);
     assert_eq!(in_response(bench.session.response_partitions(read_due, false)), [0; 0]);
-    assert_eq!(bench.turn(vec![], result_for).0, [1], "the next fetch may add the follower to the ISR");
+    assert_eq!(
+        bench.run_request(vec![], result_for).0,
+        [1],
+        "the next fetch may add the follower to the ISR"
+    );
 }
 
 #[test]
@@ -180,16 +189,20 @@ fn forgotten_partitions_are_unwatched_and_their_slots_reused() {
     bench.session.update(vec![], &[(TopicRef::Id(Uuid::from_u128(7)), 1)]);
     assert_eq!(bench.session.len(), 2);
     bench.partitions[1].waiters().wake_all();
-    assert_eq!(bench.turn(vec![], |_| quiet()), (vec![], vec![]));
-    assert_eq!(bench.turn(vec![want(1, 9)], |_| quiet()), (vec![1], vec![1]), "it is new again");
+    assert_eq!(bench.run_request(vec![], |_| quiet()), (vec![], vec![]));
+    assert_eq!(
+        bench.run_request(vec![fetch_partition(1, 9)], |_| quiet()),
+        (vec![1], vec![1]),
+        "it is new again"
+    );
     assert_eq!(bench.session.partitions.len(), 3);
     // A recreated partition is watched again.
     let (_dir, fresh) = testing::partitions(3);
     bench.partitions[2].waiters().wake_all();
     bench.partitions = fresh;
-    assert_eq!(bench.turn(vec![], |_| quiet()).0, [2]);
+    assert_eq!(bench.run_request(vec![], |_| quiet()).0, [2]);
     bench.partitions[2].waiters().wake_all();
-    assert_eq!(bench.turn(vec![], |_| quiet()).0, [2]);
+    assert_eq!(bench.run_request(vec![], |_| quiet()).0, [2]);
 }
 
 const UNCOMMITTED: Reader = Reader::Client { committed: false, from_followers: true };
@@ -205,8 +218,8 @@ impl Consumer {
     fn new(count: i32) -> Consumer {
         let (_dir, partitions) = testing::led(count);
         let mut session = FetchSession::new(3, true);
-        session.read_as(UNCOMMITTED);
-        session.update((0..count).map(|at| want(at, 0)).collect(), &[]);
+        session.set_reader(UNCOMMITTED);
+        session.update((0..count).map(|at| fetch_partition(at, 0)).collect(), &[]);
         Consumer { session, partitions, _dir }
     }
 
@@ -216,14 +229,15 @@ impl Consumer {
         let partitions_read = RefCell::new(Vec::new());
         let read_due = self.session.read(
             max_bytes,
-            |want| {
-                partitions_read.borrow_mut().push(want.partition);
-                let found = self.partitions[..there].get(want.partition as usize);
+            |fetch_partition| {
+                partitions_read.borrow_mut().push(fetch_partition.partition);
+                let found = self.partitions[..there].get(fetch_partition.partition as usize);
                 found.cloned().ok_or(ErrorCode::UnknownTopicOrPartition)
             },
-            |want, partition, left, at_least_one| {
-                let left = left.min(want.max_bytes as usize);
-                let read = partition.fetch(&want.fetch, left, at_least_one, UNCOMMITTED)?;
+            |fetch_partition, partition, remaining_bytes, at_least_one| {
+                let remaining_bytes = remaining_bytes.min(fetch_partition.max_bytes as usize);
+                let read =
+                    partition.fetch(&fetch_partition.fetch, remaining_bytes, at_least_one, UNCOMMITTED)?;
                 Ok(PartitionRead { read, preferred_read_replica: None, partition })
             },
         );
@@ -231,7 +245,7 @@ impl Consumer {
     }
 
     /// Runs one request and returns the partitions that were read and those that returned records.
-    fn turn(&mut self, named: Vec<FetchPartition>, max_bytes: usize) -> (Vec<i32>, Vec<i32>) {
+    fn run_request(&mut self, named: Vec<FetchPartition>, max_bytes: usize) -> (Vec<i32>, Vec<i32>) {
         self.session.update(named, &[]);
         let (read_due, partitions_read) = self.read_due(max_bytes, self.partitions.len());
         let mut parts = self.session.response_partitions(read_due, false);
@@ -244,16 +258,17 @@ impl Consumer {
 fn consumer_partitions_are_served_round_robin() {
     let mut consumer = Consumer::new(3);
     // Each response has space for one batch.
-    let (first, second) = (consumer.turn(vec![], 100), consumer.turn(vec![want(0, 1)], 100));
+    let (first, second) =
+        (consumer.run_request(vec![], 100), consumer.run_request(vec![fetch_partition(0, 1)], 100));
     assert_eq!(first, (vec![0, 1, 2], vec![0]));
     assert_eq!(second, (vec![1, 2, 0], vec![1]), "unserved partitions are read first");
-    assert_eq!(consumer.turn(vec![want(1, 1)], 100), (vec![2, 1], vec![2]));
+    assert_eq!(consumer.run_request(vec![fetch_partition(1, 1)], 100), (vec![2, 1], vec![2]));
     // The request omits the partition: the consumer has not consumed these records yet.
-    assert_eq!(consumer.turn(vec![], 100), (vec![2], vec![2]));
-    assert_eq!(consumer.turn(vec![want(2, 1)], 100), (vec![2], vec![]));
-    assert_eq!(consumer.turn(vec![], 100), (vec![], vec![]), "everything is read and nothing changed");
+    assert_eq!(consumer.run_request(vec![], 100), (vec![2], vec![2]));
+    assert_eq!(consumer.run_request(vec![fetch_partition(2, 1)], 100), (vec![2], vec![]));
+    assert_eq!(consumer.run_request(vec![], 100), (vec![], vec![]), "everything is read and nothing changed");
     testing::append(&consumer.partitions[1], 1, "news");
-    assert_eq!(consumer.turn(vec![], 100), (vec![1], vec![1]));
+    assert_eq!(consumer.run_request(vec![], 100), (vec![1], vec![1]));
 }
 
 #[test]
@@ -261,11 +276,11 @@ fn missing_and_deleted_partitions_are_due() {
     let mut consumer = Consumer::new(3);
     let (read_due, _) = consumer.read_due(1000, 2);
     assert_eq!(
-        (read_due.missing, read_due.is_urgent),
+        (read_due.missing, read_due.must_respond),
         (1, false),
         "a missing partition does not complete the fetch"
     );
-    consumer.session.wait_on(&read_due, false);
+    consumer.session.prepare_to_wait(&read_due, false);
     let (read_due, partitions_read) = consumer.read_due(1000, 2);
     assert_eq!(
         (read_due.missing, partitions_read),
@@ -273,35 +288,39 @@ fn missing_and_deleted_partitions_are_due() {
         "unread and missing partitions stay due"
     );
     assert_eq!(in_response(consumer.session.response_partitions(read_due, false)), [0, 1, 2]);
-    consumer.turn(vec![want(0, 1), want(1, 1), want(2, 1)], 1000);
-    assert_eq!(consumer.turn(vec![], 1000).0, [0; 0]);
+    consumer.run_request(vec![fetch_partition(0, 1), fetch_partition(1, 1), fetch_partition(2, 1)], 1000);
+    assert_eq!(consumer.run_request(vec![], 1000).0, [0; 0]);
     consumer.partitions[1].delete(0).unwrap();
     let (read_due, partitions_read) = consumer.read_due(1000, 3);
-    assert_eq!((partitions_read, read_due.is_urgent), (vec![1], true), "it is gone");
+    assert_eq!((partitions_read, read_due.must_respond), (vec![1], true), "it is gone");
     assert_eq!(in_response(consumer.session.response_partitions(read_due, false)), [1]);
 }
 
 #[test]
 fn a_different_reader_makes_all_partitions_due() {
     let mut consumer = Consumer::new(2);
-    consumer.turn(vec![want(0, 1), want(1, 1)], 1000);
-    consumer.session.read_as(UNCOMMITTED);
-    assert_eq!(consumer.turn(vec![], 1000).0, [0; 0]);
-    consumer.session.read_as(Reader::Client { committed: true, from_followers: true });
-    assert_eq!(consumer.turn(vec![], 1000).0, [0, 1]);
+    consumer.run_request(vec![fetch_partition(0, 1), fetch_partition(1, 1)], 1000);
+    consumer.session.set_reader(UNCOMMITTED);
+    assert_eq!(consumer.run_request(vec![], 1000).0, [0; 0]);
+    consumer.session.set_reader(Reader::Client { committed: true, from_followers: true });
+    assert_eq!(consumer.run_request(vec![], 1000).0, [0, 1]);
 }
 
 #[test]
 fn preferred_replica_and_diverging_epoch_are_always_sent() {
     let mut bench = Fixture::new(2);
-    let result_for = |want: &FetchPartition| match want.partition {
+    let result_for = |fetch_partition: &FetchPartition| match fetch_partition.partition {
         0 => quiet().map(|(read, _)| (read, Some(2))),
         _ => edited(|read| read.diverging = Some(EpochEnd { epoch: 1, end_offset: 2 })),
     };
     let (read_due, _) = bench.read_due(result_for);
-    assert!(read_due.is_urgent);
+    assert!(read_due.must_respond);
     bench.session.response_partitions(read_due, true);
-    assert_eq!(bench.turn(vec![], result_for).1, [0, 1]);
-    assert_eq!(bench.turn(vec![], |_| quiet()).1, [1], "the high watermark is resent after truncation");
-    assert_eq!(bench.turn(vec![], |_| quiet()).1, [0; 0]);
+    assert_eq!(bench.run_request(vec![], result_for).1, [0, 1]);
+    assert_eq!(
+        bench.run_request(vec![], |_| quiet()).1,
+        [1],
+        "the high watermark is resent after truncation"
+    );
+    assert_eq!(bench.run_request(vec![], |_| quiet()).1, [0; 0]);
 }

@@ -7,7 +7,7 @@ use ottla_replication::follower::Fetch;
 
 use super::*;
 
-fn want(partition: i32, offset: i64) -> FetchPartition {
+fn fetch_partition(partition: i32, offset: i64) -> FetchPartition {
     FetchPartition {
         topic: TopicRef::Name("t".into()),
         partition,
@@ -18,7 +18,7 @@ fn want(partition: i32, offset: i64) -> FetchPartition {
 
 fn request((id, epoch): (i32, i32), requested: &[(i32, i64)], forgotten: &[i32]) -> SessionRequest {
     let forgotten = forgotten.iter().map(|p| (TopicRef::Name("t".into()), *p)).collect();
-    let requested = requested.iter().map(|(p, o)| want(*p, *o)).collect();
+    let requested = requested.iter().map(|(p, o)| fetch_partition(*p, *o)).collect();
     SessionRequest { id, epoch, uses_ids: false, requested, forgotten }
 }
 
@@ -46,8 +46,8 @@ fn partitions_read(context: &FetchContext) -> Vec<(i32, i64)> {
     let mut session = context.session.lock();
     let reads = session.read(
         1000,
-        |want| {
-            seen.borrow_mut().push((want.partition, want.fetch.offset));
+        |fetch_partition| {
+            seen.borrow_mut().push((fetch_partition.partition, fetch_partition.fetch.offset));
             Err(ErrorCode::NotLeaderOrFollower)
         },
         |_, _, _, _| unreachable!("none is found"),
@@ -57,8 +57,8 @@ fn partitions_read(context: &FetchContext) -> Vec<(i32, i64)> {
 }
 
 #[test]
-fn a_session_begins_goes_on_and_ends() {
-    let sessions = FetchSessionCache::of_consumers(2);
+fn session_is_created_continued_and_closed() {
+    let sessions = FetchSessionCache::for_consumers(2);
     let first = context(&sessions, (0, 0), &[(0, 5), (1, 5), (1, 6)], &[], 0).unwrap();
     assert_eq!(partitions_read(&first), [(0, 5), (1, 6)], "the last duplicate wins");
     assert!(first.is_full && first.next_epoch == 1 && first.partitions == 2);
@@ -77,7 +77,7 @@ fn a_session_begins_goes_on_and_ends() {
 
 #[test]
 fn sessionless_request_uses_an_uncached_session() {
-    let sessions = FetchSessionCache::of_consumers(2);
+    let sessions = FetchSessionCache::for_consumers(2);
     let alone = context(&sessions, (0, FINAL_EPOCH), &[(4, 1), (5, 2)], &[], 0).unwrap();
     assert_eq!((partitions_read(&alone), alone.is_full), (vec![(4, 1), (5, 2)], true));
     assert_eq!(id(Ok(alone)), NO_SESSION);
@@ -86,7 +86,7 @@ fn sessionless_request_uses_an_uncached_session() {
 
 #[test]
 fn a_session_without_partitions_ends() {
-    let sessions = FetchSessionCache::of_consumers(2);
+    let sessions = FetchSessionCache::for_consumers(2);
     assert_eq!(id(context(&sessions, (0, 0), &[(0, 0), (1, 0)], &[], 0)), 7);
     let ended = context(&sessions, (7, 1), &[], &[0, 1], 1).unwrap();
     assert_eq!((ended.partitions, id(Ok(ended))), (0, NO_SESSION));
@@ -95,7 +95,7 @@ fn a_session_without_partitions_ends() {
 
 #[test]
 fn full_cache_evicts_idle_or_smaller_sessions() {
-    let sessions = FetchSessionCache::of_consumers(1);
+    let sessions = FetchSessionCache::for_consumers(1);
     assert_eq!(id(context(&sessions, (0, 0), &[(0, 0)], &[], 0)), 7);
     assert_eq!(id(context(&sessions, (0, 0), &[(0, 0), (1, 0)], &[], 10)), NO_SESSION, "too young");
     let late = EVICT_AFTER_MS + 1;
@@ -106,8 +106,8 @@ fn full_cache_evicts_idle_or_smaller_sessions() {
 }
 
 #[test]
-fn a_replicas_newest_session_takes_the_place_of_the_one_before() {
-    let sessions = FetchSessionCache::of_replica();
+fn followers_new_session_replaces_the_previous_one() {
+    let sessions = FetchSessionCache::for_follower();
     assert_eq!(id(context(&sessions, (0, 0), &[(0, 0), (1, 0)], &[], 5)), 7);
     let newest = sessions.context(request((0, 0), &[(0, 0)], &[]), 4, || 0, || 8);
     assert_eq!(id(newest), 8, "however young and large that was, and though the clock was set back");
@@ -117,7 +117,7 @@ fn a_replicas_newest_session_takes_the_place_of_the_one_before() {
 
 #[test]
 fn session_size_is_limited() {
-    let sessions = FetchSessionCache::of_consumers(9);
+    let sessions = FetchSessionCache::for_consumers(9);
     let many: Vec<(i32, i64)> = (0..=UNCHECKED_PARTITIONS as i32).map(|p| (p, 0)).collect();
     let is_full = context(&sessions, (0, 0), &many, &[], 0).unwrap();
     assert_eq!(
@@ -136,7 +136,7 @@ fn session_size_is_limited() {
 
 #[test]
 fn session_ids_are_positive_and_unique() {
-    let sessions = FetchSessionCache::of_consumers(9);
+    let sessions = FetchSessionCache::for_consumers(9);
     let id_from = |drawn: &[i32]| {
         let mut drawn = drawn.iter();
         let random = || *drawn.next().expect("enough numbers");
@@ -148,7 +148,7 @@ fn session_ids_are_positive_and_unique() {
 
 #[test]
 fn full_fetch_closes_the_previous_session() {
-    let sessions = FetchSessionCache::of_consumers(1);
+    let sessions = FetchSessionCache::for_consumers(1);
     assert_eq!(id(context(&sessions, (0, 0), &[(0, 0)], &[], 0)), 7);
     assert_eq!(
         id(context(&sessions, (7, INITIAL_EPOCH), &[(1, 0)], &[], 0)),
@@ -160,7 +160,7 @@ fn full_fetch_closes_the_previous_session() {
 
 #[test]
 fn smallest_old_session_is_evicted() {
-    let sessions = FetchSessionCache::of_consumers(2);
+    let sessions = FetchSessionCache::for_consumers(2);
     assert_eq!(id(context(&sessions, (0, 0), &[(0, 0), (1, 0), (2, 0)], &[], 0)), 7);
     assert_eq!(id(context(&sessions, (0, 0), &[(0, 0)], &[], 0)), 8);
     let late = EVICT_AFTER_MS + 1;

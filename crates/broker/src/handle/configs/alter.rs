@@ -11,7 +11,7 @@ use ottla_config::alter::{Change, Operation, apply, check_changes, check_replace
 use ottla_config::providers::references;
 use ottla_config::{BrokerConfigs, Overrides, Resource};
 use ottla_metadata::image::ConfigResource;
-use ottla_metadata::{Image, Refusal as ApiError};
+use ottla_metadata::{ApiError, Image};
 use ottla_protocol::Listener;
 use ottla_protocol::messages::alter_configs_response::AlterConfigsResourceResponse as Replaced;
 use ottla_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse as Changed;
@@ -82,8 +82,8 @@ pub(crate) fn alter_incremental(call: &Call<'_>) -> Result<Outcome, CloseReason>
     Ok(Outcome::Delayed(Box::pin(async move {
         let mut remote = Ok(ResourceResults::new());
         if !request.resources.is_empty() {
-            let result = decider.decide(request, TIMEOUT, move |request, turn| {
-                turn.controller.view().incremental_alter_configs(request, forwarded)
+            let result = decider.decide(request, TIMEOUT, move |request, cx| {
+                cx.controller.view().incremental_alter_configs(request, forwarded)
             });
             remote = result.await?.map(|response| {
                 let to_result = |r: Changed| {
@@ -125,8 +125,8 @@ pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     Ok(Outcome::Delayed(Box::pin(async move {
         let mut remote = Ok(ResourceResults::new());
         if !request.resources.is_empty() {
-            let result = decider.decide(request, TIMEOUT, move |request, turn| {
-                turn.controller.view().alter_configs(request, forwarded)
+            let result = decider.decide(request, TIMEOUT, move |request, cx| {
+                cx.controller.view().alter_configs(request, forwarded)
             });
             remote = result.await?.map(|response| {
                 let to_result = |r: Replaced| {
@@ -172,7 +172,7 @@ fn assemble<'a>(
         });
         match result {
             Ok(()) => (wanted, 0, None),
-            Err(refusal) => (wanted, refusal.code.code(), refusal.message),
+            Err(error) => (wanted, error.code.code(), error.message),
         }
     })
 }
@@ -208,8 +208,8 @@ fn validate_as_broker(
         if counts[&(one.kind, one.name.as_str())] > 1 {
             return Some(Err(invalid("Each resource must appear at most once.")));
         }
-        if let Err(refusal) = well_formed(&one.values) {
-            return Some(Err(refusal));
+        if let Err(error) = well_formed(&one.values) {
+            return Some(Err(error));
         }
         match (Resource::of_wire(one.kind), &one.values) {
             (Some(Resource::Topic | Resource::ClientMetrics | Resource::Group), _) => None,
@@ -247,7 +247,7 @@ fn well_formed(values: &Values) -> ResourceResult {
             check_changes(&changes)
         }
     };
-    checked.map_err(|error| rules::refusal(&error))
+    checked.map_err(|error| rules::to_api_error(&error))
 }
 
 /// Checks that the resource is this broker or the cluster-wide default.
@@ -265,22 +265,22 @@ fn check_node_id(node_id: i32, name: &str) -> ResourceResult {
 }
 
 fn check_broker(services: &Services, image: &Image, name: &str, wanted: &Values) -> ResourceResult {
-    let refusal = |error: ottla_config::Refusal| rules::refusal(&error);
+    let to_api_error = |error: ottla_config::ConfigError| rules::to_api_error(&error);
     let after: Overrides = match wanted {
-        Values::Replace(values) => check_replacement(values).map_err(refusal)?,
+        Values::Replace(values) => check_replacement(values).map_err(to_api_error)?,
         Values::Change(changes) => {
             let change = |(name, operation, value): &(String, i8, Option<String>)| {
                 let operation = Operation::of_wire(*operation)?;
                 Ok(Change { name: name.clone(), operation, value: value.clone() })
             };
             let changes: Vec<Change> =
-                changes.iter().map(change).collect::<Result<_, _>>().map_err(refusal)?;
+                changes.iter().map(change).collect::<Result<_, _>>().map_err(to_api_error)?;
             let before = values(image, &ConfigResource::new(Resource::Broker.wire(), name));
             let before = BrokerConfigs::applicable(&before, !name.is_empty());
-            apply(Resource::Broker, &before, &changes).map_err(refusal)?
+            apply(Resource::Broker, &before, &changes).map_err(to_api_error)?
         }
     };
-    let next = services.config.levels().validate(&after, !name.is_empty()).map_err(refusal)?;
+    let next = services.config.levels().validate(&after, !name.is_empty()).map_err(to_api_error)?;
     if next.listeners.bound != services.config.current().listeners.bound {
         check_listeners_stay(&services.config.file().listeners.bound, &next.listeners.bound)?;
     }
@@ -339,7 +339,7 @@ mod tests {
             if name.is_empty() { Ok(()) } else { Err(invalid("not this one")) }
         });
         let message =
-            |result: ResourceResult| result.err().and_then(|refusal| refusal.message).unwrap_or_default();
+            |result: ResourceResult| result.err().and_then(|error| error.message).unwrap_or_default();
         judged.into_iter().map(|result| result.map(message)).collect()
     }
 
@@ -402,9 +402,9 @@ mod tests {
         let wanted = [change(2, "a", &[]), change(2, "b", &[]), change(2, "c", &[])];
         let local = || vec![None, Some(Err(invalid("here"))), None];
         let remote = Ok(ResourceResults::from([((2, "a".to_owned()), Ok(()))]));
-        let answers: Vec<_> =
+        let codes: Vec<_> =
             assemble(&wanted, local(), &remote).map(|(w, code, _)| (w.name.as_str(), code)).collect();
-        assert_eq!(answers, [("a", 0), ("b", 42), ("c", -1)]);
+        assert_eq!(codes, [("a", 0), ("b", 42), ("c", -1)]);
         let gone = Err(Unavailable::NotController);
         let codes: Vec<i16> = assemble(&wanted, local(), &gone).map(|(_, code, _)| code).collect();
         let not_controller = ErrorCode::NotController.code();

@@ -1,10 +1,10 @@
 //! DescribeConfigs (key 32) and ListConfigResources (key 74).
 
-use ottla_config::describe::{Described, OPS_LISTENER, describe_client_metrics};
+use ottla_config::describe::{ConfigEntry, OPS_LISTENER, describe_client_metrics};
 use ottla_config::{BrokerConfigs, Resource};
 use ottla_metadata::image::ConfigResource;
 use ottla_metadata::image::config::{CLIENT_METRICS, GROUP};
-use ottla_metadata::{Image, Refusal as ApiError};
+use ottla_metadata::{ApiError, Image};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::{
@@ -58,8 +58,8 @@ struct Describer<'a> {
 impl Describer<'_> {
     fn describe_all(&self, resources: Vec<DescribeConfigsResource>) -> Vec<DescribeConfigsResult> {
         if resources.iter().any(|resource| Resource::of_wire(resource.resource_type).is_none()) {
-            let refusal = invalid(INVALID_REQUEST);
-            return resources.into_iter().map(|resource| result(resource, Err(refusal.clone()))).collect();
+            let rejection = invalid(INVALID_REQUEST);
+            return resources.into_iter().map(|resource| result(resource, Err(rejection.clone()))).collect();
         }
         let one = |resource: DescribeConfigsResource| {
             let configs = self.describe(&resource).map(|configs| self.select(&resource, configs));
@@ -68,7 +68,7 @@ impl Describer<'_> {
         resources.into_iter().map(one).collect()
     }
 
-    fn describe(&self, resource: &DescribeConfigsResource) -> Result<Vec<Described>, ApiError> {
+    fn describe(&self, resource: &DescribeConfigsResource) -> Result<Vec<ConfigEntry>, ApiError> {
         let name = resource.resource_name.as_str();
         let own = || values(self.image, &ConfigResource::new(resource.resource_type, name));
         match Resource::of_wire(resource.resource_type) {
@@ -122,14 +122,14 @@ impl Describer<'_> {
     fn select(
         &self,
         resource: &DescribeConfigsResource,
-        configs: Vec<Described>,
+        configs: Vec<ConfigEntry>,
     ) -> Vec<DescribeConfigsResourceResult> {
         let keys = resource.configuration_keys.as_deref().unwrap_or_default();
-        let wanted = |config: &Described| keys.is_empty() || keys.contains(&config.name);
+        let wanted = |config: &ConfigEntry| keys.is_empty() || keys.contains(&config.name);
         configs.into_iter().filter(wanted).map(|config| self.entry(config)).collect()
     }
 
-    fn entry(&self, config: Described) -> DescribeConfigsResourceResult {
+    fn entry(&self, config: ConfigEntry) -> DescribeConfigsResourceResult {
         let synonyms = if self.synonyms { config.synonyms } else { Vec::new() };
         DescribeConfigsResourceResult {
             name: config.name,
@@ -157,7 +157,7 @@ fn result(
 ) -> DescribeConfigsResult {
     let (error_code, error_message, configs) = match configs {
         Ok(configs) => (0, Some(String::new()), configs),
-        Err(refusal) => (refusal.code.code(), refusal.message, Vec::new()),
+        Err(rejection) => (rejection.code.code(), rejection.message, Vec::new()),
     };
     DescribeConfigsResult {
         error_code,
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_resource_is_answered() {
+    fn every_resource_type_gets_a_result() {
         assert!(describe_one(4, "1", None).configs.len() > 100);
         let cluster = describe_one(4, "", None);
         assert_eq!(cluster.configs.len(), 1);

@@ -2,7 +2,7 @@
 //! the key is requested by name.
 
 use ottla_client::TopicPartition;
-use ottla_client::in_flight::{Held, IN_FLIGHT};
+use ottla_client::in_flight::{IN_FLIGHT, InFlightEntry};
 use ottla_config::describe::Source;
 use ottla_metadata::image::config::GROUP;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -32,7 +32,8 @@ pub(super) fn config_entries(call: &Call<'_>, group: &str) -> Vec<DescribeConfig
         let Some(topic) = topic else { continue };
         let at = TopicPartition::new(topic.name.clone(), key.partition);
         values.extend(stats.held.into_iter().map(|(member, records)| {
-            Held { at: at.clone(), member: member.map(|member| member.to_string()), records }.to_string()
+            InFlightEntry { at: at.clone(), member: member.map(|member| member.to_string()), records }
+                .to_string()
         }));
     }
     let value = |value| DescribeConfigsResourceResult {

@@ -2,7 +2,7 @@
 //! change fails with Kafka's error for an unknown logger.
 
 use ottla_config::alter::Operation;
-use ottla_metadata::Refusal;
+use ottla_metadata::ApiError;
 use ottla_protocol::ErrorCode;
 
 use super::invalid;
@@ -12,7 +12,7 @@ pub(super) fn check(
     node_id: i32,
     name: &str,
     changes: &[(String, i8, Option<String>)],
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let Ok(id) = name.parse::<i32>() else {
         return Err(invalid(format!("Node id must be an integer, but it is: {name}")));
     };
@@ -25,7 +25,7 @@ pub(super) fn check(
     };
     match Operation::of_wire(*operation) {
         Ok(Operation::Set | Operation::Delete) => {
-            Err(Refusal::new(ErrorCode::InvalidConfig, format!("Logger {logger} does not exist!")))
+            Err(ApiError::new(ErrorCode::InvalidConfig, format!("Logger {logger} does not exist!")))
         }
         Ok(Operation::Append) => not_allowed("APPEND operation".to_owned()),
         Ok(Operation::Subtract) => not_allowed("SUBTRACT operation".to_owned()),

@@ -12,7 +12,7 @@ use tracing::{debug, error, info};
 use uuid::Uuid;
 
 use super::IDS_FROM;
-use crate::partition::{AppendRefusal, Partition};
+use crate::partition::{AppendRejection, Partition};
 use crate::request::Call;
 
 /// The first version whose response names the current leader (KIP-951).
@@ -22,29 +22,29 @@ const STORAGE_ERROR_FROM: i16 = 4;
 
 /// The reason why one partition's records were not appended.
 pub(super) struct PartitionError {
-    why: AppendRefusal,
+    reason: AppendRejection,
     log_start_offset: i64,
 }
 
 impl PartitionError {
     /// Creates an error that was detected before the append.
-    pub(super) fn before(error: ErrorCode) -> PartitionError {
-        PartitionError { why: AppendRefusal::Code(error), log_start_offset: -1 }
+    pub(super) fn before_append(error: ErrorCode) -> PartitionError {
+        PartitionError { reason: AppendRejection::Code(error), log_start_offset: -1 }
     }
 
     /// Creates an error for a failed transaction verification.
-    pub(super) fn unverified(error: ErrorCode, why: String) -> PartitionError {
-        PartitionError { why: AppendRefusal::Sequence(error, why), log_start_offset: -1 }
+    pub(super) fn unverified(error: ErrorCode, reason: String) -> PartitionError {
+        PartitionError { reason: AppendRejection::Sequence(error, reason), log_start_offset: -1 }
     }
 
     /// Creates an error for a failed append and updates the partition's metrics.
-    pub(super) fn by(partition: &Partition, why: AppendRefusal) -> PartitionError {
+    pub(super) fn from_append(partition: &Partition, reason: AppendRejection) -> PartitionError {
         let mut log_start_offset = -1;
-        if is_failure(&why) {
+        if is_failure(&reason) {
             partition.traffic().failed_produce_requests.add(1);
-            log_start_offset = partition.metrics().map_or(-1, |figures| figures.log_start);
+            log_start_offset = partition.metrics().map_or(-1, |metrics| metrics.log_start);
         }
-        PartitionError { why, log_start_offset }
+        PartitionError { reason, log_start_offset }
     }
 
     /// Builds the partition's response. If the leader has moved, adds its endpoint to `endpoints`.
@@ -60,14 +60,14 @@ impl PartitionError {
             PartitionProduceResponse { index, base_offset: -1, log_start_offset, ..Default::default() };
         let display_name =
             || display_name(&call.services().metadata.image(), topic.name, topic.topic_id, index);
-        match self.why {
-            AppendRefusal::Code(error) => {
+        match self.reason {
+            AppendRejection::Code(error) => {
                 response.error_code = error.code();
                 if error == ErrorCode::NotLeaderOrFollower && call.version() >= LEADER_FROM {
                     current_leader(call, topic, index, &mut response, endpoints);
                 }
             }
-            AppendRefusal::Rejected(rejected) => {
+            AppendRejection::Rejected(rejected) => {
                 let error = crate::handle::errors::of_rejected(&rejected);
                 let at = display_name();
                 let message = rejected.message_in(&at);
@@ -90,11 +90,11 @@ impl PartitionError {
                 }
                 response.error_message = Some(message);
             }
-            AppendRefusal::Sequence(error, message) => {
+            AppendRejection::Sequence(error, message) => {
                 response.error_code = error.code();
                 response.error_message = Some(message);
             }
-            AppendRefusal::Storage(message) => {
+            AppendRejection::Storage(message) => {
                 // Rate-limited: producers keep retrying, and the log lines must not fill the disk.
                 if let Some(suppressed) = call.services().lines.spend(call.now_ms()) {
                     error!("failed to append to {}: {message}{suppressed}", display_name());
@@ -102,7 +102,7 @@ impl PartitionError {
                 response.error_code = storage_error(call.version()).code();
             }
             // The disk space monitor logs this once.
-            AppendRefusal::Full(message) => {
+            AppendRejection::Full(message) => {
                 response.error_code = storage_error(call.version()).code();
                 response.error_message = Some(message);
             }
@@ -120,17 +120,17 @@ fn storage_error(version: i16) -> ErrorCode {
 /// Returns whether the error counts as a failed produce (Kafka's `failedProduceRequestRate`) and its response
 /// carries the log start offset. Leadership, size, corruption and disk errors do not, nor does data that is
 /// not a batch.
-fn is_failure(refusal: &AppendRefusal) -> bool {
-    match refusal {
-        AppendRefusal::Code(error) => *error == ErrorCode::NotEnoughReplicas,
-        AppendRefusal::Storage(_) | AppendRefusal::Full(_) => false,
-        AppendRefusal::Sequence(code, _) => {
+fn is_failure(rejection: &AppendRejection) -> bool {
+    match rejection {
+        AppendRejection::Code(error) => *error == ErrorCode::NotEnoughReplicas,
+        AppendRejection::Storage(_) | AppendRejection::Full(_) => false,
+        AppendRejection::Sequence(code, _) => {
             !matches!(code, ErrorCode::CorruptMessage | ErrorCode::RecordListTooLarge)
         }
-        AppendRefusal::Rejected(
+        AppendRejection::Rejected(
             Rejected::Empty | Rejected::Trailing { .. } | Rejected::OldMagic { .. } | Rejected::Corrupt(_),
         ) => false,
-        AppendRefusal::Rejected(rejected) => !matches!(
+        AppendRejection::Rejected(rejected) => !matches!(
             crate::handle::errors::of_rejected(rejected),
             ErrorCode::CorruptMessage | ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge
         ),
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_names_the_topic_also_where_the_client_gave_its_id() {
+    fn display_name_resolves_topic_ids() {
         let id = Uuid::from_u128(7);
         let mut delta = ottla_metadata::Delta::default();
         delta.replay(&TopicRecord { name: "t".into(), topic_id: id }.into()).unwrap();

@@ -6,7 +6,7 @@ use crate::metrics::{Family, MetricSink, gauge};
 use crate::partition::ReplicaManager;
 
 impl LogCleaner {
-    pub(crate) fn tell(&self, replicas: &ReplicaManager, sink: &mut MetricSink<'_>) {
+    pub(crate) fn report(&self, replicas: &ReplicaManager, sink: &mut MetricSink<'_>) {
         const USED: Family = gauge(
             "kafka_log_logcleaner_max_buffer_utilization_percent",
             "Utilization of the dedupe buffer in the last compaction.",

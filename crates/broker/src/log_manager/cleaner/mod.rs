@@ -88,7 +88,7 @@ impl LogCleaner {
                 settings: settings.clone(),
                 pace: pace.clone(),
             };
-            let supervised = Supervised::new(replicas.life(), "log cleaner");
+            let supervised = Supervised::new(replicas.lifecycle(), "log cleaner");
             let replicas = Arc::downgrade(replicas);
             let name = format!("cleaner-{index}");
             let started = std::thread::Builder::new().name(name).spawn(move || {
@@ -186,7 +186,7 @@ impl Worker {
     ) -> Result<Option<Compacted>, Error> {
         let limit = || self.settings.max_bytes_per_second;
         let mut pace = |bytes| {
-            replicas.life().pause().wait();
+            replicas.lifecycle().pause().wait();
             self.pace.take(bytes, &limit, &|| self.should_continue()) && partition.is_compacted()
         };
         partition.compact(tools, &mut pace, &|kind| housekeeping::write(replicas, kind))
@@ -242,7 +242,7 @@ enum Priority {
     /// The dirty ratio.
     Dirty(f64),
     /// On a full disk: the negated number of bytes that the run needs, so that the smallest goes first.
-    Room(f64),
+    Space(f64),
 }
 
 /// Returns a log's priority. `full` is the disk's free bytes, if it is full; a run that needs more than half
@@ -250,7 +250,7 @@ enum Priority {
 fn priority(backlog: &Backlog, full: Option<u64>) -> Option<Priority> {
     match full {
         None => Some(Priority::Dirty(backlog.dirtiness.ratio())),
-        Some(free) => (backlog.room <= free / 2).then_some(Priority::Room(-(backlog.room as f64))),
+        Some(free) => (backlog.room <= free / 2).then_some(Priority::Space(-(backlog.room as f64))),
     }
 }
 

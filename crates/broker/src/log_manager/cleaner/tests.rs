@@ -14,7 +14,7 @@ fn on_a_full_disk_the_smallest_log_that_fits_is_first() {
     };
     assert!(priority(&backlog(1, 900), None) > priority(&backlog(1, 800), None));
     assert!(priority(&backlog(20, 200), Some(100)) > priority(&backlog(50, 900), Some(100)));
-    assert!(priority(&backlog(50, 200), Some(100)) > priority(&backlog(1, 900), None), "it makes room");
+    assert!(priority(&backlog(50, 200), Some(100)) > priority(&backlog(1, 900), None), "it frees disk space");
     assert_eq!(priority(&backlog(51, 900), Some(100)), None, "later");
 }
 

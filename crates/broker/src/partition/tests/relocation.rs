@@ -23,8 +23,8 @@ fn begin(partition: &Partition) -> Arc<Relocation> {
 }
 
 fn new_copy(partition: &Partition, relocation: &Relocation, to: &Dir) -> Log {
-    partition.make_copy(relocation, to).expect("made");
-    partition.open_copy(relocation, to).expect("opened").expect("its own")
+    partition.create_future_log(relocation, to).expect("made");
+    partition.open_future_log(relocation, to).expect("opened").expect("its own")
 }
 
 /// Changes the partition's configuration and returns it.
@@ -64,10 +64,11 @@ fn a_partition_moves_while_it_is_written() {
     catch_up(partition, &relocation, &mut copy);
     let end = append(partition, 1, "meanwhile");
     assert_eq!(relocation.progress(end).1, 1);
-    let mut copy = partition.move_in(&relocation, copy, &to).unwrap().expect("it lacks a record");
+    let mut copy =
+        partition.replace_with_future_log(&relocation, copy, &to).unwrap().expect("it lacks a record");
     catch_up(partition, &relocation, &mut copy);
     let before = partition.read_for_load(0, 1 << 20).unwrap();
-    assert!(partition.move_in(&relocation, copy, &to).unwrap().is_none());
+    assert!(partition.replace_with_future_log(&relocation, copy, &to).unwrap().is_none());
     assert_eq!(
         (partition.dir(), partition.load_range().unwrap(), partition.high_watermark()),
         (1, (0, end), end)
@@ -79,7 +80,7 @@ fn a_partition_moves_while_it_is_written() {
 }
 
 #[test]
-fn a_copy_is_cut_with_its_log() {
+fn future_log_is_truncated_with_its_source() {
     let (_paths, [one, two, three]) = three();
     let (_path, to) = elsewhere();
     one.lead(1, &[1, 2, 3]);
@@ -102,13 +103,13 @@ fn a_copy_is_cut_with_its_log() {
     one.fetch(&two).unwrap();
     one.fetch(&two).unwrap();
     catch_up(&one.partition, &relocation, &mut copy);
-    assert!(one.partition.move_in(&relocation, copy, &to).unwrap().is_none());
+    assert!(one.partition.replace_with_future_log(&relocation, copy, &to).unwrap().is_none());
     assert_eq!(one.bytes(), two.bytes());
     one.fetch(&two).unwrap();
 }
 
 #[test]
-fn a_move_onto_a_full_disk_waits_until_it_is_taken_back() {
+fn move_onto_a_full_disk_waits_until_it_is_cancelled() {
     let (_from, partitions) = led(1);
     let (_path, to) = elsewhere();
     let relocation = begin(&partitions[0]);
@@ -116,13 +117,13 @@ fn a_move_onto_a_full_disk_waits_until_it_is_taken_back() {
     to.log().set_level(Level::Refuse);
     assert_eq!(partitions[0].copy(&relocation, &mut copy, 100).unwrap(), Copied::DiskFull);
     assert_eq!(copy.log_end(), 0);
-    assert!(!partitions[0].stay_in(1) && !relocation.is_cancelled());
-    assert!(partitions[0].stay_in(0));
+    assert!(!partitions[0].cancel_move_if_in(1) && !relocation.is_cancelled());
+    assert!(partitions[0].cancel_move_if_in(0));
     assert_eq!(partitions[0].copy(&relocation, &mut copy, 100).unwrap(), Copied::Cancelled);
 }
 
 #[test]
-fn a_move_that_is_taken_back_or_whose_partition_is_deleted_ends() {
+fn move_ends_on_cancellation_or_partition_deletion() {
     let (_from, partitions) = led(1);
     let (_path, to) = elsewhere();
     let first = begin(&partitions[0]);
@@ -137,7 +138,7 @@ fn a_move_that_is_taken_back_or_whose_partition_is_deleted_ends() {
 
 /// Moves a log with one segment per offset, then simulates power loss. The last record arrives after
 /// AssignReplicasToDirs. Returns the recovered log start and end offsets.
-fn moved_before_a_power_cut(offsets: [i64; 4], start: i64, seed: u64) -> (i64, i64) {
+fn moved_before_power_loss(offsets: [i64; 4], start: i64, seed: u64) -> (i64, i64) {
     let (_from, partitions) = partitions(1);
     let partition = &partitions[0];
     let config = configure(partition, |config| config.segment_bytes = 200);
@@ -159,30 +160,30 @@ fn moved_before_a_power_cut(offsets: [i64; 4], start: i64, seed: u64) -> (i64, i
     catch_up(partition, &relocation, &mut copy);
     assert_eq!(copy.segments().len(), 4);
     partition.state.lock().replica.log_mut().unwrap().follow_log_start(start);
-    assert!(partition.move_in(&relocation, copy, &to).unwrap().is_none());
+    assert!(partition.replace_with_future_log(&relocation, copy, &to).unwrap().is_none());
     disk.power_off();
     disk.power_on(seed);
     let dir = dirs::simulated(&disk);
     let opened = Partition::open(&dir, 0, &"t".into(), TOPIC, 0, config, 86_400_000, 0, &brokers(1));
-    let figures = opened.unwrap().metrics().unwrap();
-    (figures.log_start, figures.log_end)
+    let metrics = opened.unwrap().metrics().unwrap();
+    (metrics.log_start, metrics.log_end)
 }
 
 #[test]
 fn a_moved_log_survives_power_loss() {
     for seed in 0..8 {
-        assert_eq!(moved_before_a_power_cut([0, 2, 4, 6], 0, seed), (0, 8), "seed {seed}");
+        assert_eq!(moved_before_power_loss([0, 2, 4, 6], 0, seed), (0, 8), "seed {seed}");
     }
 }
 
 #[test]
-fn gaps_of_a_log_that_was_once_compacted_are_no_lost_records_after_its_move() {
-    assert_eq!(moved_before_a_power_cut([0, 10, 20, 30], 0, 0), (0, 32));
+fn compaction_gaps_are_not_treated_as_data_loss_after_a_move() {
+    assert_eq!(moved_before_power_loss([0, 10, 20, 30], 0, 0), (0, 32));
 }
 
 #[test]
 fn deleted_records_do_not_come_back_with_a_move() {
-    assert_eq!(moved_before_a_power_cut([0, 2, 4, 6], 3, 0), (3, 8));
+    assert_eq!(moved_before_power_loss([0, 2, 4, 6], 3, 0), (3, 8));
 }
 
 #[test]
@@ -202,13 +203,13 @@ fn a_partition_is_not_compacted_while_it_moves() {
     );
     assert!(partition.relocation().is_some());
     assert!(!partition.is_compacted() && partition.backlog(2).unwrap().is_none());
-    assert!(partition.stay_in(0));
+    assert!(partition.cancel_move_if_in(0));
     assert!(partition.is_compacted() && partition.backlog(2).unwrap().is_some());
     assert!(partition.compact(&mut tools, &mut |_| true, &|_| ()).unwrap().is_some());
 }
 
 #[test]
-fn a_copy_from_before_goes_on_unless_its_log_is_compacted() {
+fn existing_future_log_is_resumed_unless_the_topic_is_compacted() {
     let (_from, partitions) = led(1);
     let (_path, to) = elsewhere();
     let (partition, relocation) = (&partitions[0], begin(&partitions[0]));
@@ -217,7 +218,7 @@ fn a_copy_from_before_goes_on_unless_its_log_is_compacted() {
     for (compact, end) in [(false, 1), (true, 0)] {
         to.close_copy(&relocation.name, copy).unwrap();
         configure(partition, |config| config.cleanup.compact = compact);
-        copy = partition.open_copy(&relocation, &to).unwrap().unwrap();
+        copy = partition.open_future_log(&relocation, &to).unwrap().unwrap();
         assert_eq!((copy.log_end(), copy.topic_id()), (end, Some(TOPIC)));
     }
 }
@@ -231,7 +232,7 @@ fn a_directory_with_an_unrecovered_future_log_is_not_clean() {
     assert!(!to.may_be_marked_clean(), "it was not closed");
     let after_crash = dirs::simulated(&disk);
     assert!(!after_crash.may_be_marked_clean(), "it waits for its turn");
-    let copy = partitions[0].open_copy(&relocation, &after_crash).unwrap().unwrap();
+    let copy = partitions[0].open_future_log(&relocation, &after_crash).unwrap().unwrap();
     after_crash.close_copy(&relocation.name, copy).unwrap();
     assert!(after_crash.may_be_marked_clean());
 }

@@ -55,7 +55,7 @@ impl Dir {
     }
 
     /// Makes an empty copy, durably.
-    pub(crate) fn make_copy(
+    pub(crate) fn create_future_log(
         &self,
         name: &PartitionDir,
         topic_id: Uuid,
@@ -66,11 +66,11 @@ impl Dir {
             copy.flush(wall_ms())?;
             copy.close()
         });
-        made.inspect_err(|_| self.discard_copy(name))
+        made.inspect_err(|_| self.discard_future_log(name))
     }
 
     /// Opens a future log, recovering it fully unless it was closed cleanly.
-    pub(crate) fn open_copy(&self, name: &PartitionDir, config: Arc<LogConfig>) -> Result<Log, Error> {
+    pub(crate) fn open_future_log(&self, name: &PartitionDir, config: Arc<LogConfig>) -> Result<Log, Error> {
         let was_closed = self.copies.lock().unclosed.insert(name.clone());
         Ok(Log::open(&self.log, name, &OpenOptions::new(config, wall_ms(), was_closed))?.0)
     }
@@ -84,7 +84,7 @@ impl Dir {
 
     /// Removes a future log that is not open. Unless the directory has failed, the move will not resume after
     /// a restart.
-    pub(crate) fn discard_copy(&self, name: &PartitionDir) {
+    pub(crate) fn discard_future_log(&self, name: &PartitionDir) {
         let path = self.log.partition_path(name);
         let aside = name.with_kind(DirKind::Delete(Uuid::new_v4()));
         // Renaming a missing directory would count as a disk failure.
@@ -107,12 +107,12 @@ impl Dir {
     /// Removes the future logs that no partition has claimed.
     pub(crate) fn discard_copies(&self) {
         let found = std::mem::take(&mut self.copies.lock().found);
-        found.values().for_each(|name| self.discard_copy(name));
+        found.values().for_each(|name| self.discard_future_log(name));
     }
 
     /// Renames a caught-up future log to its partition's name. It is flushed and checkpointed first;
     /// otherwise recovery would mistake compaction gaps for lost records.
-    pub(crate) fn adopt_copy(&self, name: &PartitionDir, copy: &mut Log) -> Result<(), Error> {
+    pub(crate) fn adopt_future_log(&self, name: &PartitionDir, copy: &mut Log) -> Result<(), Error> {
         copy.flush(wall_ms())?;
         let checkpointed = Checkpoints::of(copy);
         let current = name.with_kind(DirKind::Current);
@@ -144,8 +144,8 @@ impl Dir {
                     partition,
                     offset,
                 }));
-                let cuts = files.truncations();
-                files.write(kind, entries, cuts)?;
+                let truncations = files.truncations();
+                files.write(kind, entries, truncations)?;
             }
         }
         Ok(())

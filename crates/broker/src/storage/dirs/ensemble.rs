@@ -69,11 +69,11 @@ impl Ensemble {
     }
 }
 
-fn incomplete(path: &Path, what: &str) -> StartError {
+fn incomplete(path: &Path, missing_key: &str) -> StartError {
     StartError::MetaProperties {
         path: path.to_owned(),
         why: format!(
-            "no {what} was found; the directory was formatted for a ZooKeeper cluster, or the file is damaged"
+            "no {missing_key} was found; the directory was formatted for a ZooKeeper cluster, or the file is damaged"
         ),
     }
 }
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_left_out_if_there_is_another_one() {
+    fn unreadable_directory_is_skipped_if_another_is_usable() {
         let (_temp, paths) = formatted(3);
         std::fs::write(paths[1].join("meta.properties"), "version=9\n").unwrap();
         std::fs::remove_dir_all(&paths[2]).unwrap();
@@ -144,15 +144,15 @@ mod tests {
         // The metadata's own directory must be one that can be read.
         let error = load(&paths, &paths[1]).unwrap_err();
         assert!(matches!(&error, StartError::MetadataDirectory(failed) if failed.path == paths[1]));
-        let said = error.to_string();
-        assert!(said.contains("Encountered I/O error in metadata log directory"), "{said}");
+        let message = error.to_string();
+        assert!(message.contains("Encountered I/O error in metadata log directory"), "{message}");
         let error = load(&paths[1..], &paths[1]).unwrap_err();
         assert!(matches!(&error, StartError::NoDirectory { failed } if failed.len() == 2));
         assert!(error.to_string().contains("No readable meta.properties files found."), "{error}");
     }
 
     #[test]
-    fn what_was_never_formatted_is_no_failure_of_a_disk() {
+    fn unformatted_directory_is_not_a_disk_failure() {
         let (_temp, paths) = formatted(2);
         std::fs::remove_file(paths[1].join("meta.properties")).unwrap();
         let error = load(&paths, &paths[0]).unwrap_err();
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn directories_of_others_are_refused() {
+    fn foreign_directories_are_rejected() {
         let (_temp, paths) = formatted(2);
         let other = |cluster: &str, node: i32, id: u128| {
             MetaProperties::new(cluster, node, Uuid::from_u128(id)).write(&RealDisk, &paths[1]).unwrap();

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_that_may_lie_in_a_failed_directory_is_not_made_anew() {
+    fn replica_that_may_be_in_a_failed_directory_is_not_recreated() {
         let temps = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let [first, second] = [0, 1].map(|n| Arc::new(dir(temps[n].path(), true, (1 + n as u128) * 0x100)));
         let dirs = [first, second];
@@ -69,7 +69,7 @@ mod tests {
         assert_eq!(place(true, fresh, Some(0)), None, "from before directories were recorded");
         assert_eq!(place(true, fresh, Some(2)), None, "lost");
         dirs[1].log().set_level(Level::Low);
-        assert_eq!(place(false, fresh, Some(1)), Some(0), "where there is room");
+        assert_eq!(place(false, fresh, Some(1)), Some(0), "the directory with free space");
         dirs[0].log().set_level(Level::Hold);
         assert_eq!(place(false, fresh, Some(1)), Some(1), "where there is more of it");
         dirs[1].cordon(&[temps[1].path().display().to_string()]);

@@ -47,9 +47,9 @@ pub(crate) trait DiskEvents: Send + Sync + 'static {
     /// A log directory has failed.
     fn directory_failed(&self);
     /// Frees space on a low disk: removes deleted files and, if `expires`, applies retention.
-    fn make_room(&self, expires: bool);
+    fn reclaim_space(&self, expires: bool);
     /// Moves leadership away from a full disk.
-    fn hand_over(&self);
+    fn move_leadership(&self);
 }
 
 /// The node's file systems and the thread that monitors them.
@@ -103,28 +103,28 @@ impl DiskMonitor {
     ) -> (Level, u64) {
         let (mut worst, mut again_ms) = (Level::Plenty, 1_000);
         for volume in &mut *self.all.lock() {
-            volume.dirs.iter().for_each(|dir| check_is_there(dir, volume.device));
+            volume.dirs.iter().for_each(|dir| check_still_mounted(dir, volume.device));
             let Some(mut measured) = volume.dirs.iter().find_map(&measure) else { continue };
             if self.are_full.load(Ordering::Relaxed) {
                 measured.free = 0;
             }
             let bounds = bounds(config, measured.total);
             let before = volume.gauge.level();
-            let verdict = volume.gauge.update(now_ms(), measured, bounds);
+            let disk_status = volume.gauge.update(now_ms(), measured, bounds);
             for dir in &volume.dirs {
-                dir.set_level(verdict.level);
-                let reserve = if verdict.reserve { bounds.reserve / volume.dirs.len() as u64 } else { 0 };
+                dir.set_level(disk_status.level);
+                let reserve = if disk_status.reserve { bounds.reserve / volume.dirs.len() as u64 } else { 0 };
                 // Best effort: not every file system can preallocate. A reserve that was released on a full
                 // disk is recreated only once there is free space again.
-                if verdict.reserve || verdict.level == Level::Plenty {
+                if disk_status.reserve || disk_status.level == Level::Plenty {
                     let _ = dir.keep_reserve(reserve);
                 }
             }
-            if verdict.level != before {
+            if disk_status.level != before {
                 log_level_change(volume, before, measured, bounds);
             }
-            worst = worst.max(verdict.level);
-            again_ms = again_ms.min(verdict.again_ms);
+            worst = worst.max(disk_status.level);
+            again_ms = again_ms.min(disk_status.again_ms);
         }
         (worst, again_ms)
     }
@@ -140,15 +140,15 @@ impl DiskMonitor {
     /// Starts the monitor thread, which reports to `events` until [`DiskMonitor::stop`].
     pub(crate) fn watch<E: DiskEvents>(
         self: &Arc<Self>,
-        (config, life, disk): (&Arc<DynamicConfig>, &Arc<Lifecycle>, &Arc<DiskPool>),
+        (config, lifecycle, disk): (&Arc<DynamicConfig>, &Arc<Lifecycle>, &Arc<DiskPool>),
         events: &Arc<E>,
     ) -> std::io::Result<()> {
         let (volumes, events) = (self.clone(), events.clone());
-        let (config, life, disk) = (config.clone(), life.clone(), disk.clone());
+        let (config, lifecycle, disk) = (config.clone(), lifecycle.clone(), disk.clone());
         let thread = std::thread::Builder::new().name("disk-watch".into()).spawn(move || {
             let (mut swept_ms, mut handed_over_ms, mut failed) = (0, 0, 0);
             loop {
-                life.pause().wait();
+                lifecycle.pause().wait();
                 let (worst, again_ms) = volumes.measure_all(&config.current());
                 let offline = volumes.offline();
                 if offline > std::mem::replace(&mut failed, offline) {
@@ -156,7 +156,7 @@ impl DiskMonitor {
                 }
                 if worst >= Level::Refuse && wall_ms() - handed_over_ms >= HAND_OVER_MS {
                     handed_over_ms = wall_ms();
-                    events.hand_over();
+                    events.move_leadership();
                 }
                 if worst >= Level::Low {
                     let expires = worst >= Level::Refuse || wall_ms() - swept_ms >= SWEEP_MS;
@@ -169,7 +169,7 @@ impl DiskMonitor {
                 if !*is_over {
                     volumes.over.wait_for(&mut is_over, Duration::from_millis(again_ms));
                 }
-                if *is_over || life.is_interrupted() {
+                if *is_over || lifecycle.is_interrupted() {
                     return volumes.stop_waiting();
                 }
             }
@@ -185,7 +185,7 @@ impl DiskMonitor {
         }
         let (events, is_sweeping) = (events.clone(), self.is_sweeping.clone());
         disk.run(move || {
-            events.make_room(expires);
+            events.reclaim_space(expires);
             is_sweeping.store(false, Ordering::Release);
         });
     }
@@ -251,7 +251,7 @@ fn device(dir: &LogDir) -> Option<u64> {
 
 /// Takes a directory offline if it was removed or its disk unmounted. New files would otherwise land in the
 /// mount point.
-fn check_is_there(dir: &LogDir, device_before: u64) {
+fn check_still_mounted(dir: &LogDir, device_before: u64) {
     if dir.offline().is_none() && device(dir) != Some(device_before) {
         let why = "it is not there any more: removed, or its disk unmounted";
         error!(

@@ -31,7 +31,7 @@ fn push(manager: &mut ClientMetricsManager, now_ms: i64, push: Push<'_>) -> Resu
 #[test]
 fn the_first_push_may_come_at_any_time_and_the_next_after_an_interval() {
     let mut manager = manager();
-    let subscription = get(&mut manager, 1_000).expect("the first question");
+    let subscription = get(&mut manager, 1_000).expect("the first request");
     assert_eq!(get(&mut manager, 1_001), Err(ErrorCode::ThrottlingQuotaExceeded));
     assert_eq!(push(&mut manager, 2_000, a_push(subscription)), Ok(()));
     assert_eq!(push(&mut manager, 6_999, a_push(subscription)), Err(ErrorCode::ThrottlingQuotaExceeded));
@@ -43,7 +43,7 @@ fn the_first_push_may_come_at_any_time_and_the_next_after_an_interval() {
 #[test]
 fn the_last_push_may_come_too_soon_and_nothing_after_it() {
     let mut manager = manager();
-    let subscription = get(&mut manager, 0).expect("the first question");
+    let subscription = get(&mut manager, 0).expect("the first request");
     assert_eq!(push(&mut manager, 1, a_push(subscription)), Ok(()));
     let last = Push { is_terminating: true, ..a_push(subscription) };
     assert_eq!(push(&mut manager, 2, last), Ok(()));
@@ -52,9 +52,9 @@ fn the_last_push_may_come_too_soon_and_nothing_after_it() {
 }
 
 #[test]
-fn new_subscriptions_are_told_at_once() {
+fn changed_subscriptions_take_effect_immediately() {
     let mut manager = manager();
-    let old = get(&mut manager, 0).expect("the first question");
+    let old = get(&mut manager, 0).expect("the first request");
     manager.subscribe(vec![subscription(&[("metrics", "b"), ("interval.ms", "5000")])]);
     assert_eq!(push(&mut manager, 10, a_push(old)), Err(ErrorCode::UnknownSubscriptionId));
     let new = get(&mut manager, 11).expect("it need not wait");
@@ -71,7 +71,7 @@ fn invalid_pushes_are_rejected() {
         (Push { metrics: &[0; 101], ..a_push(0) }, ErrorCode::TelemetryTooLarge),
     ] {
         let mut manager = manager();
-        let subscription_id = get(&mut manager, 0).expect("the first question");
+        let subscription_id = get(&mut manager, 0).expect("the first request");
         assert_eq!(push(&mut manager, 1, Push { subscription_id, ..change }), Err(error));
     }
     for reserved in [0, 1] {
@@ -85,15 +85,15 @@ fn invalid_pushes_are_rejected() {
 }
 
 #[test]
-fn a_client_of_another_broker_goes_on_here() {
-    let subscription = get(&mut manager(), 0).expect("the first question");
+fn client_from_another_broker_can_continue() {
+    let subscription = get(&mut manager(), 0).expect("the first request");
     assert_eq!(push(&mut manager(), 0, a_push(subscription)), Ok(()), "without asking anew");
 }
 
 #[test]
 fn clients_are_forgotten_with_their_connection_or_when_they_are_silent() {
     let mut manager = manager();
-    let subscription = get(&mut manager, 0).expect("the first question");
+    let subscription = get(&mut manager, 0).expect("the first request");
     assert!(manager.seen().is_empty(), "it has pushed nothing");
     assert_eq!(push(&mut manager, 1, a_push(subscription)), Ok(()));
     assert_eq!(manager.seen().len(), 1);

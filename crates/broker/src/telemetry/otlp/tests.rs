@@ -96,21 +96,21 @@ fn pushed() -> MetricsData {
 }
 
 #[test]
-fn numbers_are_told_with_their_labels() {
-    let mut told = Vec::new();
+fn data_points_are_visited_with_their_labels() {
+    let mut visited = Vec::new();
     let labels = [("topic".to_owned(), "orders".to_owned()), ("partition".to_owned(), "-3".to_owned())];
     points(&pushed().encode_to_vec(), |point| {
         assert_eq!(point.labels.as_deref(), Some(&labels[..]));
-        told.push((point.metric.to_owned(), point.kind, point.value));
+        visited.push((point.metric.to_owned(), point.kind, point.value));
     })
     .expect("metrics");
     let expected =
         [("a", Kind::Gauge, 1.5), ("b", Kind::Delta, -2.0), ("c", Kind::Total, 4.0), ("d", Kind::Gauge, 5.0)];
-    assert_eq!(told, expected.map(|(name, kind, value)| (name.to_owned(), kind, value)));
+    assert_eq!(visited, expected.map(|(name, kind, value)| (name.to_owned(), kind, value)));
 }
 
 #[test]
-fn resources_say_which_client_it_is_and_keep_all_else() {
+fn resources_identify_the_client_and_keep_other_fields() {
     let given = of_client(&pushed().encode_to_vec(), &[("client_id", "orders-1")]).expect("metrics");
     let mut given = MetricsData::decode(&given[..]).expect("metrics");
     let resource = given.resource_metrics[0].resource.as_mut().expect("a resource");
@@ -129,7 +129,7 @@ fn resources_say_which_client_it_is_and_keep_all_else() {
 }
 
 #[test]
-fn what_is_cut_off_or_something_else_is_refused() {
+fn truncated_or_foreign_payloads_are_rejected() {
     let whole = pushed().encode_to_vec();
     let read = |bytes: &[u8]| points(bytes, |_| {});
     for length in 1..whole.len() {

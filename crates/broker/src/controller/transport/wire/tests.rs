@@ -20,8 +20,8 @@ fn cluster() -> Option<String> {
     Some("cluster".to_owned())
 }
 
-fn leader_at(told: bool) -> Leader {
-    Leader { id: Some(2), epoch: 5, at: told.then(|| HostPort::new("two", 9093)) }
+fn leader_at(has_endpoint: bool) -> Leader {
+    Leader { id: Some(2), epoch: 5, at: has_endpoint.then(|| HostPort::new("two", 9093)) }
 }
 
 /// Encodes and decodes a message in `version`.
@@ -45,13 +45,13 @@ fn votes_go_round() {
         };
         let request = through(&vote(&sent, version).unwrap(), version);
         assert_eq!(handlers::vote(request).unwrap(), sent, "version {version}");
-        let answer = Response::Vote(message::VoteResponse {
+        let response = Response::Vote(message::VoteResponse {
             error: Fault::None,
             leader: leader_at(version >= 1),
             granted: true,
         });
-        let told = through(&handlers::to_vote_response(Some(answer.clone()), version), version);
-        assert_eq!(voted(told), Some(answer), "version {version}");
+        let decoded = through(&handlers::to_vote_response(Some(response.clone()), version), version);
+        assert_eq!(voted(decoded), Some(response), "version {version}");
     }
     let pre_vote = message::VoteRequest {
         cluster_id: None,
@@ -67,7 +67,7 @@ fn votes_go_round() {
 
 #[test]
 fn epochs_begin_and_end_on_both_sides() {
-    let endpoints = |told: bool| match told {
+    let endpoints = |has_endpoint: bool| match has_endpoint {
         true => Endpoints::single("CONTROLLER", HostPort::new("two", 9093)),
         false => Endpoints::empty(),
     };
@@ -132,14 +132,14 @@ fn fetches_go_round() {
         };
         let diverging = Some(EpochEnd { epoch: 4, end_offset: 8 });
         let snapshot = Some(SnapshotId { end_offset: 3, epoch: 1 });
-        for answer in [
+        for response in [
             message::FetchResponse { diverging, records: Bytes::new(), ..plain.clone() },
             message::FetchResponse { snapshot, records: Bytes::new(), ..plain.clone() },
             plain,
         ] {
-            let answer = Response::Fetch(answer);
-            let told = through(&handlers::to_fetch_response(Some(answer.clone()), version), version);
-            assert_eq!(fetched(told), Some(answer), "version {version}");
+            let response = Response::Fetch(response);
+            let decoded = through(&handlers::to_fetch_response(Some(response.clone()), version), version);
+            assert_eq!(fetched(decoded), Some(response), "version {version}");
         }
     }
 }
@@ -157,7 +157,7 @@ fn snapshots_go_round() {
         };
         let request = through(&fetch_snapshot(&sent, version), version);
         assert_eq!(handlers::fetch_snapshot(request).unwrap(), sent);
-        let answer = Response::FetchSnapshot(message::FetchSnapshotResponse {
+        let response = Response::FetchSnapshot(message::FetchSnapshotResponse {
             error: Fault::None,
             leader: leader_at(version >= 1),
             snapshot: Some(SnapshotId { end_offset: 3, epoch: 1 }),
@@ -165,13 +165,14 @@ fn snapshots_go_round() {
             position: 1000,
             bytes: Bytes::from(vec![9; 700]),
         });
-        let told = through(&handlers::to_fetch_snapshot_response(Some(answer.clone()), version), version);
-        assert_eq!(fetched_snapshot(told), Some(answer));
+        let decoded =
+            through(&handlers::to_fetch_snapshot_response(Some(response.clone()), version), version);
+        assert_eq!(fetched_snapshot(decoded), Some(response));
     }
 }
 
 #[test]
-fn top_level_errors_are_refusals_and_empty_answers_none() {
+fn top_level_errors_are_rejections_and_empty_responses_are_none() {
     let refused = VoteResponse { error_code: Fault::InconsistentClusterId.code(), ..Default::default() };
     assert_eq!(voted(refused), Some(Response::Refused(Fault::InconsistentClusterId)));
     assert_eq!(voted(VoteResponse::default()), None);

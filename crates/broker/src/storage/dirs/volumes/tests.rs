@@ -20,7 +20,7 @@ fn a_notice_names_the_disk_how_full_it_is_and_the_time_left() {
 }
 
 #[test]
-fn a_node_whose_disk_fills_tells_the_time_that_is_left() {
+fn filling_disk_reports_the_time_until_full() {
     const GB: u64 = 1_000_000_000;
     let dir = tempfile::tempdir().unwrap();
     let node = alone(dir.path());
@@ -47,6 +47,7 @@ fn a_node_whose_disk_fills_tells_the_time_that_is_left() {
     let (seconds, notices) = (figure(), node.observe().notices);
     node.stop();
     assert!(seconds.is_some_and(|seconds| (19_700.0..21_600.0).contains(&seconds)), "{seconds:?}");
-    let said = format!("the disk of {path}: 1980000 GB of 10000000 GB free, at the present rate full in 5 h");
-    assert!(notices.contains(&said), "{notices:?}");
+    let message =
+        format!("the disk of {path}: 1980000 GB of 10000000 GB free, at the present rate full in 5 h");
+    assert!(notices.contains(&message), "{notices:?}");
 }

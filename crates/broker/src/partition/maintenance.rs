@@ -17,7 +17,7 @@ impl Partition {
 
     /// Returns the inactive segments that may be deleted to free space, oldest first. Compacted topics and
     /// topics with unlimited retention have none.
-    pub(crate) fn expendable(&self) -> Vec<(i64, u32)> {
+    pub(crate) fn deletable_segments(&self) -> Vec<(i64, u32)> {
         let mut state = self.state.lock();
         let config = state.replica.config();
         let is_kept = config.retention_ms < 0 && config.retention_bytes < 0;
