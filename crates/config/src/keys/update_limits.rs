@@ -1,0 +1,52 @@
+//! Keys that Kafka updates at run time and Ottla does not, or not fully.
+
+/// Supported keys whose dynamic updates a running broker does not apply, or applies only in part: the name, the update
+/// mode to document, and the explanation. [`Key::update`](crate::Key::update) holds Kafka's mode, which AlterConfigs and DescribeConfigs follow.
+pub const UPDATE_LIMITS: &[(&str, &str, &str)] = &[
+    (
+        "config.providers",
+        "restart",
+        "a dynamic update is accepted but ignored, because providers are declared only in the \
+         properties file",
+    ),
+    (
+        "listener.security.protocol.map",
+        "restart",
+        "a dynamic update that changes the protocol of an existing listener is rejected, and any \
+         other is accepted but ignored",
+    ),
+    (
+        "listeners",
+        "restart",
+        "a dynamic update that removes or moves a listener is rejected, and an added listener is \
+         accepted but never opened, so edit the properties file",
+    ),
+    (
+        "num.network.threads",
+        "restart",
+        "a dynamic update is accepted but does not resize the pool, so edit the properties file",
+    ),
+    (
+        "num.recovery.threads.per.data.dir",
+        "cluster-wide, partly",
+        "a dynamic update applies to logs that are opened or closed later, but recovery at startup \
+         may use the value in the properties file",
+    ),
+    (
+        "producer.id.expiration.ms",
+        "cluster-wide, partly",
+        "a dynamic update applies only to logs that are opened later, so also edit the properties \
+         file and restart",
+    ),
+    (
+        "sasl.jaas.config",
+        "per-broker, partly",
+        "a dynamic update applies to new incoming connections, but the node's own credentials for \
+         connecting to other nodes come from the properties file",
+    ),
+    (
+        "sasl.mechanism.inter.broker.protocol",
+        "restart",
+        "a dynamic update is accepted but ignored, so edit the properties file",
+    ),
+];
