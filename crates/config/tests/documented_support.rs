@@ -110,7 +110,7 @@ fn every_dynamic_key_is_reloaded_or_has_a_documented_limit() {
 
 #[test]
 fn limits_name_supported_keys() {
-    for (name, ..) in ottla_config::keys::UPDATE_LIMITS {
+    for &(name, ..) in ottla_config::keys::UPDATE_LIMITS {
         assert!(supported_keys().any(|key| key.name == name && key.is_dynamic()), "{name}");
     }
     for (name, _) in keys_doc::SUPPORT_LIMITS {

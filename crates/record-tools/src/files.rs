@@ -1,7 +1,7 @@
 //! Reads user-supplied files (JSON plans, CSV offsets, payloads) as spreadsheets, editors and shells save
 //! them. Each reader is as lenient as Apache Kafka's.
 
-use ottla_config::text::{self, NotText};
+use ottla_config::text::{self, DecodeError};
 use serde_json::{Deserializer, Value};
 
 use crate::runtime::ToolException;
@@ -95,7 +95,7 @@ fn bytes(path: &str) -> Result<Vec<u8>, ToolException> {
     })
 }
 
-fn no_text(path: &str, error: &NotText) -> ToolException {
+fn no_text(path: &str, error: &DecodeError) -> ToolException {
     unread(path).caused(&format!("    cause: line {}: {}", error.line, error.advice(path)))
 }
 
