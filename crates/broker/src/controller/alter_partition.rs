@@ -79,7 +79,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<Controlle
 }
 
 /// Checks every `replica.lag.time.max.ms` / 2 for lagging followers and shrinks the ISR, until the node
-/// stops.
+/// stops. Each partition's `ottla_replication::Leader::poll` decides on the ISR shrink.
 pub(crate) async fn watch(replicas: Arc<ReplicaManager>) {
     let every = Duration::from_millis((replicas.brokers().lag_time_max_ms() / 2).max(1) as u64)
         .max(MIN_CHECK_INTERVAL);

@@ -1,5 +1,5 @@
 //! Authorization: the ACL check that every request passes before its handler runs. Does nothing without an
-//! authorizer.
+//! authorizer. The ACLs that each API requires are defined in `ottla_security::guard`.
 
 use std::sync::Arc;
 

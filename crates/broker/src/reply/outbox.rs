@@ -3,7 +3,7 @@
 //!
 //! Record data is copied once, by the kernel, from the page cache to the socket: the log maps the file and
 //! `writev` reads the mapping. Files are mapped just before they are sent, so a long response needs no more
-//! mappings than one call can write.
+//! mappings than one call can write. This takes the place of Kafka's zero-copy `sendfile`.
 
 use std::collections::VecDeque;
 use std::io;

@@ -247,7 +247,7 @@ impl ShardContext {
 
     /// Handles a static member that rejoins without a member id. It replaces `holder` under the new `id`, and
     /// the old id is fenced. Unless the group's protocol changes, it keeps its assignment without a
-    /// rebalance.
+    /// rebalance (static membership, `group.instance.id`, KIP-345).
     fn replace_static_member(
         &mut self,
         group: &mut Classic,

@@ -84,7 +84,11 @@ pub(crate) enum Checked {
 }
 
 impl Producers {
-    /// Checks batches that are to be appended in this order.
+    /// Validates the producer epochs and sequence numbers of batches, in append order.
+    ///
+    /// Duplicate detection for idempotent producers comes first: a client's retry of one of its last five
+    /// batches returns [`Checked::Duplicate`], and is acknowledged with the original offsets. An older
+    /// duplicate, or a gap in the sequence, fails with [`AppendError::OutOfOrderSequence`].
     pub(crate) fn check(
         &self,
         origin: Origin,

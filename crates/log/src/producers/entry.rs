@@ -77,7 +77,8 @@ impl ProducerEntry {
         self.batches().last().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
     }
 
-    /// The remembered batch that has exactly these sequences, in this epoch.
+    /// Returns the cached batch with exactly this epoch and sequence range, which makes a new batch a
+    /// duplicate (Kafka's `findDuplicateBatch`).
     pub(super) fn duplicate_of(
         &self,
         epoch: ProducerEpoch,

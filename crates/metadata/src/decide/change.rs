@@ -172,6 +172,10 @@ impl<'a> ChangeBuilder<'a> {
         }
     }
 
+    /// Elects the partition leader (Kafka's `PartitionChangeBuilder.electLeader`), trying a clean election
+    /// first. The first fallback is the last known leader (KIP-966), whatever the election type. The second,
+    /// only with [`Election::Unclean`], is an unclean leader election of any acceptable replica. Both are
+    /// reported as unclean, because they may lose committed records.
     fn elect(&self) -> Elected {
         let clean = |leader| Elected { leader, unclean: false };
         let current = self.partition.leader;

@@ -40,8 +40,8 @@ pub(super) fn is_transactional(request: &ProduceRequestView<'_>) -> bool {
     })
 }
 
-/// Requires WRITE on each topic and, for transactional batches, on the transactional ID. The request is
-/// checked in place, and fully decoded only if something is denied.
+/// Authorizes a Produce request: requires WRITE on each topic and, for transactional batches, on the
+/// transactional ID. The request is checked in place, and fully decoded only if something is denied.
 pub(super) fn produce(
     context: RequestContext<'_>,
     access: &Access,

@@ -14,7 +14,8 @@ use crate::state::State;
 const APPEND_BYTES: usize = 16 * 1024;
 
 impl Shard {
-    /// Aborts the transactions that have exceeded their timeout, and fences their producers.
+    /// Aborts the transactions that have exceeded their transaction timeout (the producer's
+    /// `transaction.timeout.ms`), and fences their producers.
     pub(super) fn abort_timed_out(&mut self) {
         self.context.abort_check_done();
         let now_ms = self.context.wall_ms();

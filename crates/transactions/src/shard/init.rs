@@ -1,4 +1,5 @@
-//! InitProducerId: assigns a producer id and epoch to a transactional id, and fences the previous producer.
+//! InitProducerId: assigns a producer id and epoch to a transactional id, and fences the previous producer
+//! (zombie fencing).
 
 use std::sync::Arc;
 

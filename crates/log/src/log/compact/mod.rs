@@ -61,7 +61,7 @@ pub struct CompactionRules {
     pub max_lag_ms: i64,
     /// `min.cleanable.dirty.ratio`: the dirty ratio above which the log is compacted.
     pub min_dirty_ratio: f64,
-    /// `delete.retention.ms`: how long tombstones stay readable.
+    /// `delete.retention.ms`: the tombstone retention, or how long tombstones stay readable.
     pub delete_retention_ms: i64,
     /// If set, an active segment of at least this size is rolled early once the dirty ratio (including it)
     /// exceeds `min_dirty_ratio`. Keeps internal logs small when only their coordinator reads old records.
