@@ -1,5 +1,5 @@
 // The console's views. Each renders one element from API data. Only the group page can change the cluster.
-import { ask, count, el, go, history, link, table } from '/console.js';
+import { callApi, count, el, navigate, history, link, table } from '/console.js';
 import { messages } from '/records.js';
 
 const PAGE = 50;
@@ -17,9 +17,9 @@ function rates(name) {
   const out = [];
   for (let at = 1; at < history.length; at += 1) {
     const seconds = (history[at].at - history[at - 1].at) / 1000;
-    const grown = history[at].traffic[name] - history[at - 1].traffic[name];
+    const increase = history[at].traffic[name] - history[at - 1].traffic[name];
     // Counters restart from zero when the node restarts.
-    if (seconds > 0.2) out.push(Math.max(0, grown) / seconds);
+    if (seconds > 0.2) out.push(Math.max(0, increase) / seconds);
   }
   return out;
 }
@@ -31,23 +31,23 @@ function plot(values) {
   svg.setAttribute('aria-hidden', 'true');
   const line = document.createElementNS(svg.namespaceURI, 'polyline');
   const shown = values.slice(-60);
-  const most = Math.max(1e-9, ...shown);
-  line.setAttribute('points', shown.map((value, at) => `${(at * 100) / Math.max(1, shown.length - 1)},${29 - (27 * value) / most}`).join(' '));
+  const max = Math.max(1e-9, ...shown);
+  line.setAttribute('points', shown.map((value, at) => `${(at * 100) / Math.max(1, shown.length - 1)},${29 - (27 * value) / max}`).join(' '));
   svg.append(line);
   return svg;
 }
 
-function tile(value, what, kind, extra) {
-  return el('div', { class: 'tile' }, el('b', { class: kind }, value), el('span', {}, what), extra);
+function tile(value, label, kind, extra) {
+  return el('div', { class: 'tile' }, el('b', { class: kind }, value), el('span', {}, label), extra);
 }
 
-function rate(name, what, shown) {
+function rate(name, label, format) {
   const values = rates(name);
-  return tile(values.length ? shown(values.at(-1)) + '/s' : '-', what, null, plot(values));
+  return tile(values.length ? format(values.at(-1)) + '/s' : '-', label, null, plot(values));
 }
 
 const overview = {
-  async draw(_, { cluster, traffic }) {
+  async render(_, { cluster, traffic }) {
     const out = el('section', {}, el('h1', {}, 'Overview'));
     if (cluster) {
       const up = cluster.brokers.filter((broker) => !broker.is_fenced).length;
@@ -59,14 +59,14 @@ const overview = {
           ? `quorum of ${voters}, leader ${cluster.quorum.leader}, `
             + (survives === null ? 'without a majority' : `survives ${survives} controller failure${survives === 1 ? '' : 's'}`)
           : 'quorum status unavailable'));
-      const some = (value) => (value > 0 ? 'bad' : 'good');
+      const severity = (value) => (value > 0 ? 'bad' : 'good');
       out.append(el('div', { class: 'tiles' },
         tile(count(up), 'brokers up', up < cluster.brokers.length ? 'warn' : null),
         tile(count(cluster.topics), 'topics'),
         tile(count(cluster.partitions), 'partitions'),
-        tile(count(cluster.under_replicated), 'under-replicated', some(cluster.under_replicated)),
-        tile(count(cluster.under_min_isr), 'under min.insync.replicas', some(cluster.under_min_isr)),
-        tile(count(cluster.offline), 'offline', some(cluster.offline))));
+        tile(count(cluster.under_replicated), 'under-replicated', severity(cluster.under_replicated)),
+        tile(count(cluster.under_min_isr), 'under min.insync.replicas', severity(cluster.under_min_isr)),
+        tile(count(cluster.offline), 'offline', severity(cluster.offline))));
     }
     out.append(el('h2', {}, 'This node'), el('div', { class: 'tiles' },
       rate('messages_in', 'records written', (value) => count(Math.round(value))),
@@ -92,8 +92,8 @@ function ago(ms) {
 }
 
 const nodes = {
-  async draw({ parts }, { cluster }) {
-    if (parts[1]) return configs(`Node ${parts[1]}`, await ask(['nodes', parts[1], 'configs']));
+  async render({ parts }, { cluster }) {
+    if (parts[1]) return configs(`Node ${parts[1]}`, await callApi(['nodes', parts[1], 'configs']));
     if (!cluster) return el('p', { class: 'empty' }, 'The cluster is unreachable.');
     const out = el('section', {}, el('h1', {}, 'Nodes'), el('h2', {}, 'Brokers'), table([
       ['id', (row) => link(['nodes', row.id], row.id), 'number'],
@@ -118,9 +118,9 @@ const nodes = {
 };
 
 /** Renders the pagination buttons. */
-function pages(parts, pairs, all) {
-  const offset = Number(pairs.offset ?? 0);
-  const to = (value, text) => el('button', { type: 'button', onclick: () => go(parts, { ...pairs, offset: value || '' }) }, text);
+function pages(parts, params, all) {
+  const offset = Number(params.offset ?? 0);
+  const to = (value, text) => el('button', { type: 'button', onclick: () => navigate(parts, { ...params, offset: value || '' }) }, text);
   if (all <= PAGE) return null;
   return el('p', {},
     offset > 0 ? to(Math.max(0, offset - PAGE), 'previous') : null, ' ',
@@ -133,7 +133,7 @@ export function filter(parts, ...fields) {
   const form = el('form', {}, fields, el('button', {}, 'show'));
   form.addEventListener('submit', (event) => {
     event.preventDefault();
-    go(parts, Object.fromEntries(new FormData(form)));
+    navigate(parts, Object.fromEntries(new FormData(form)));
   });
   return form;
 }
@@ -143,39 +143,39 @@ export const field = (name, label, value, more = {}) => el('label', {}, label, e
 const topics = {
   // Records are reloaded only on request, not by the refresh timer.
   refreshes: ({ parts }) => !(parts[1] && (parts[2] ?? 'messages') === 'messages'),
-  async draw({ parts, pairs }) {
-    if (parts[1]) return topic(parts, pairs);
-    const told = await ask(['topics'], { ...pairs, limit: PAGE });
-    const internal = el('label', {}, 'internal topics', el('input', { type: 'checkbox', name: 'internal', value: 'yes', checked: pairs.internal }));
+  async render({ parts, params }) {
+    if (parts[1]) return topic(parts, params);
+    const response = await callApi(['topics'], { ...params, limit: PAGE });
+    const internal = el('label', {}, 'internal topics', el('input', { type: 'checkbox', name: 'internal', value: 'yes', checked: params.internal }));
     const sort = el('label', {}, 'sort by', el('select', { name: 'sort' }, ['name', 'partitions', 'trouble'].map((by) =>
-      el('option', { value: by, selected: pairs.sort === by }, by === 'trouble' ? 'status' : by))));
+      el('option', { value: by, selected: params.sort === by }, by === 'trouble' ? 'status' : by))));
     return el('section', {}, el('h1', {}, 'Topics'),
-      filter(['topics'], field('search', 'name contains', pairs.search, { type: 'search' }), sort, internal), table([
+      filter(['topics'], field('search', 'name contains', params.search, { type: 'search' }), sort, internal), table([
         ['topic', (row) => link(['topics', row.name], row.name)],
         ['partitions', (row) => count(row.partitions), 'number'],
         ['replicas', (row) => count(row.replication_factor), 'number'],
         ['records (approx.)', (row) => count(row.records), 'number'],
         ['status', (row) => row.offline ? el('span', { class: 'bad' }, `${row.offline} offline`)
           : row.under_replicated ? el('span', { class: 'warn' }, `${row.under_replicated} under-replicated`) : '-'],
-      ], told.topics, pairs.search ? 'No matching topics.' : 'No topics yet: ottla topic create orders'),
-      pages(['topics'], pairs, told.all));
+      ], response.topics, params.search ? 'No matching topics.' : 'No topics yet: ottla topic create orders'),
+      pages(['topics'], params, response.all));
   },
 };
 
-async function topic(parts, pairs) {
+async function topic(parts, params) {
   const [, name, tab = 'messages'] = parts;
-  const tabs = el('div', { class: 'tabs' }, ['messages', 'partitions', 'configs'].map((known) => {
-    const to = link(['topics', name, known], known);
-    if (known === tab) to.setAttribute('aria-current', 'page');
+  const tabs = el('div', { class: 'tabs' }, ['messages', 'partitions', 'configs'].map((item) => {
+    const to = link(['topics', name, item], item);
+    if (item === tab) to.setAttribute('aria-current', 'page');
     return to;
   }));
-  const body = tab === 'partitions' ? partitions(await ask(['topics', name], { limit: 1000 }))
-    : tab === 'configs' ? configs(null, await ask(['topics', name, 'configs']))
-    : await messages(name, pairs);
+  const body = tab === 'partitions' ? partitions(await callApi(['topics', name], { limit: 1000 }))
+    : tab === 'configs' ? configs(null, await callApi(['topics', name, 'configs']))
+    : await messages(name, params);
   return el('section', {}, el('h1', {}, name), tabs, body);
 }
 
-function partitions(told) {
+function partitions(response) {
   const chip = (row, id) => el('span', {
     class: 'chip ' + (id === row.leader ? 'leader' : row.in_sync.includes(id) ? '' : 'behind'),
     title: id === row.leader ? 'leader' : row.in_sync.includes(id) ? 'in sync' : 'not in sync',
@@ -188,7 +188,7 @@ function partitions(told) {
     ['start offset', (row) => count(row.first_offset), 'number'],
     ['end offset', (row) => count(row.next_offset), 'number'],
     ['leader epoch', (row) => row.leader_epoch, 'number'],
-  ], told.partitions, 'No partitions.');
+  ], response.partitions, 'No partitions.');
 }
 
 /** Allows a line break after each dot of a name. */
@@ -205,12 +205,12 @@ function configs(title, rows) {
 }
 
 const groups = {
-  async draw({ parts, pairs }) {
-    if (parts[1]) return group(await ask(['groups', parts[1]]));
-    const told = await ask(['groups'], { ...pairs, limit: PAGE });
+  async render({ parts, params }) {
+    if (parts[1]) return group(await callApi(['groups', parts[1]]));
+    const response = await callApi(['groups'], { ...params, limit: PAGE });
     return el('section', {}, el('h1', {}, 'Groups'),
-      filter(['groups'], field('search', 'name contains', pairs.search, { type: 'search' })),
-      told.notices.map((line) => el('p', { class: 'warn' }, line)), table([
+      filter(['groups'], field('search', 'name contains', params.search, { type: 'search' })),
+      response.notices.map((line) => el('p', { class: 'warn' }, line)), table([
         ['group', (row) => link(['groups', row.name], row.name)],
         ['state', (row) => row.state],
         ['type', (row) => row.type],
@@ -218,13 +218,13 @@ const groups = {
         ['topics', (row) => row.topics.join(', ')],
         ['lag', (row) => count(row.lag), 'number'],
         ['max partition lag', (row) => count(row.most_lag), 'number'],
-      ], told.groups, 'No groups yet: a consumer with a group.id creates one.'),
-      pages(['groups'], pairs, told.all));
+      ], response.groups, 'No groups yet: a consumer with a group.id creates one.'),
+      pages(['groups'], params, response.all));
   },
 };
 
 /** Share group columns: in-flight records, the age of the oldest, and the highest delivery count. */
-const held = [
+const shareColumns = [
   ['in flight', (row) => count(row.in_flight), 'number'],
   ['held for', (row) => (row.in_flight ? `${Math.round(row.held_ms / 1000)} s` : '-'), 'number'],
   ['deliveries', (row) => (row.in_flight ? row.deliveries : '-'), 'number'],
@@ -232,33 +232,33 @@ const held = [
 
 /** Creates the form that resets the offsets of an empty group, after the user confirms a dry run. */
 function reset(name) {
-  const said = el('span', { role: 'status' });
+  const statusLine = el('span', { role: 'status' });
   const form = el('form', {},
     field('to', 'reset to', 'earliest', { required: true, title: 'earliest, latest, an offset, or @ and milliseconds since 1970' }),
-    el('button', {}, 'reset offsets'), said);
+    el('button', {}, 'reset offsets'), statusLine);
   form.addEventListener('submit', async (event) => {
     event.preventDefault();
-    const pairs = Object.fromEntries(new FormData(form));
-    const move = (more) => ask(['groups', name, 'offsets'], { ...pairs, ...more }, 'POST');
+    const params = Object.fromEntries(new FormData(form));
+    const move = (more) => callApi(['groups', name, 'offsets'], { ...params, ...more }, 'POST');
     try {
-      const { partitions, left_out: without } = await move({ dry_run: 'yes' });
-      if (without.length > 0) throw new Error(`no leader for ${without.join(', ')}`);
+      const { partitions, left_out: leaderless } = await move({ dry_run: 'yes' });
+      if (leaderless.length > 0) throw new Error(`no leader for ${leaderless.join(', ')}`);
       const lines = partitions.slice(0, 20).map((row) => `${row.topic}-${row.partition}: ${row.from} to ${row.to}`);
       const rest = partitions.length > lines.length ? [`and ${partitions.length - lines.length} more`] : [];
       if (!confirm([`Reset the offsets of ${name}?`, ...lines, ...rest].join('\n'))) return;
-      said.textContent = `offsets reset in ${(await move({})).partitions.length} partitions`;
+      statusLine.textContent = `offsets reset in ${(await move({})).partitions.length} partitions`;
     } catch (error) {
-      said.textContent = error.message;
+      statusLine.textContent = error.message;
     }
   });
   return form;
 }
 
-function group(told) {
-  const epoch = told.epoch === null ? '' : `, epoch ${told.epoch} (assignment epoch ${told.assignment_epoch})`;
-  const shared = told.protocol === 'share' ? held : [];
-  return el('section', {}, el('h1', {}, told.name), el('p', {}, `${told.state}, ${told.assignor || 'no assignor'}${epoch}`),
-    told.notices.map((line) => el('p', { class: 'warn' }, line)),
+function group(response) {
+  const epoch = response.epoch === null ? '' : `, epoch ${response.epoch} (assignment epoch ${response.assignment_epoch})`;
+  const shared = response.protocol === 'share' ? shareColumns : [];
+  return el('section', {}, el('h1', {}, response.name), el('p', {}, `${response.state}, ${response.assignor || 'no assignor'}${epoch}`),
+    response.notices.map((line) => el('p', { class: 'warn' }, line)),
     el('h2', {}, 'Partitions'), table([
       ['topic', (row) => link(['topics', row.topic], row.topic)],
       ['partition', (row) => row.partition, 'number'],
@@ -267,8 +267,8 @@ function group(told) {
       ['lag', (row) => count(row.lag), 'number'],
       ...shared,
       ['member', (row) => row.member ?? '-', 'mono'],
-    ], told.partitions, 'No committed offsets.'),
-    told.state === 'Empty' && told.partitions.length > 0 ? reset(told.name) : null,
+    ], response.partitions, 'No committed offsets.'),
+    response.state === 'Empty' && response.partitions.length > 0 ? reset(response.name) : null,
     el('h2', {}, 'Members'), table([
       ['member', (row) => row.id, 'mono'],
       ['client', (row) => row.client],
@@ -276,38 +276,38 @@ function group(told) {
       ['epoch', (row) => row.epoch ?? '-', 'number'],
       ...shared,
       ['partitions', (row) => row.partitions.join(', '), 'mono'],
-    ], told.members, 'No members.'));
+    ], response.members, 'No members.'));
 }
 
 const clients = {
-  async draw({ parts, pairs }) {
-    if (parts[1]) return client(await ask(['clients', parts[1]]));
-    const told = await ask(['clients'], { ...pairs, limit: PAGE });
+  async render({ parts, params }) {
+    if (parts[1]) return client(await callApi(['clients', parts[1]]));
+    const response = await callApi(['clients'], { ...params, limit: PAGE });
     return el('section', {}, el('h1', {}, 'Clients'),
       el('p', {}, 'Clients that push their metrics to this node (KIP-714). Each client pushes to one broker.'),
-      filter(['clients'], field('search', 'name contains', pairs.search, { type: 'search' })), table([
+      filter(['clients'], field('search', 'name contains', params.search, { type: 'search' })), table([
         ['client', (row) => link(['clients', row.id], row.name || row.id)],
         ['software', (row) => row.software],
         ['address', (row) => row.address, 'mono'],
         ['last push', (row) => `${Math.round(row.age_seconds)} s ago`],
         ['metrics', (row) => count(row.metrics), 'number'],
-      ], told.clients, 'No clients. To subscribe to their metrics, run: bin/kafka-client-metrics.sh --alter --generate-name --metrics org.apache.kafka.producer.'),
-      pages(['clients'], pairs, told.all));
+      ], response.clients, 'No clients. To subscribe to their metrics, run: bin/kafka-client-metrics.sh --alter --generate-name --metrics org.apache.kafka.producer.'),
+      pages(['clients'], params, response.all));
   },
 };
 
 function client({ client, metrics }) {
   const labels = (row) => Object.entries(row.labels).map(([key, value]) => `${key}=${value}`).join(', ');
-  const shown = (row) => (Number.isInteger(row.value) && row.value >= 0 ? count(row.value) : row.value?.toPrecision(4) ?? '-');
+  const formatValue = (row) => (Number.isInteger(row.value) && row.value >= 0 ? count(row.value) : row.value?.toPrecision(4) ?? '-');
   return el('section', {}, el('h1', {}, client.name || client.id),
     el('p', {}, `${client.software} at ${client.address}, instance ${client.id}`), table([
       ['metric', (row) => dotted(row.name), 'mono name'],
       ['labels', labels, 'mono'],
-      ['value', shown, 'number'],
+      ['value', formatValue, 'number'],
       ['', (row) => (row.is_total ? 'total' : '')],
     ], metrics, 'No metrics received yet.'));
 }
 
-const missing = { async draw() { return el('p', { class: 'empty' }, 'No such view.'); } };
+const missing = { async render() { return el('p', { class: 'empty' }, 'No such view.'); } };
 
 export const views = { overview, topics, groups, nodes, clients, missing };
