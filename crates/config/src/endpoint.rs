@@ -117,24 +117,41 @@ fn is_host_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '-' | '%' | '.' | '_' | ':')
 }
 
-/// Parses `host:port` like Kafka's `Utils.getHost`. IPv6 brackets are optional and a `scheme://` prefix is
-/// ignored.
-///
-/// # Errors
-/// The malformed part: `name` or `port`.
-pub fn parse_host_port(text: &str) -> Result<HostPort, &'static str> {
-    let address = match text.split_once("://") {
-        Some((scheme, rest)) if scheme.chars().all(|c| is_host_char(c) && c != ':') => rest,
-        Some(_) => return Err("name"),
-        None => text,
-    };
-    let (host, port) = address.rsplit_once(':').ok_or("name")?;
-    let host = unbracket(host);
-    if !host.chars().all(is_host_char) || port.is_empty() || !port.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err("name");
+/// The malformed part of a `host:port` address. Displays as `name` or `port`, the word in Kafka's message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum HostPortError {
+    /// The text is not a host name, a colon and digits.
+    #[error("name")]
+    Name,
+    /// The port is above 65535.
+    #[error("port")]
+    Port,
+}
+
+impl HostPort {
+    /// Parses `host:port` like Kafka's `Utils.getHost`. IPv6 brackets are optional and a `scheme://` prefix is
+    /// ignored.
+    ///
+    /// # Errors
+    /// The address is malformed or its port is out of range.
+    pub fn parse(text: &str) -> Result<HostPort, HostPortError> {
+        let address = match text.split_once("://") {
+            Some((scheme, rest)) if scheme.chars().all(|c| is_host_char(c) && c != ':') => rest,
+            Some(_) => return Err(HostPortError::Name),
+            None => text,
+        };
+        let (host, port) = address.rsplit_once(':').ok_or(HostPortError::Name)?;
+        let host = unbracket(host);
+        if !host.chars().all(is_host_char)
+            || port.is_empty()
+            || !port.bytes().all(|byte| byte.is_ascii_digit())
+        {
+            return Err(HostPortError::Name);
+        }
+        let port = port.parse().map_err(|_| HostPortError::Port)?;
+        Ok(HostPort { host: host.to_owned(), port })
     }
-    let port = port.parse().map_err(|_| "port")?;
-    Ok(HostPort { host: host.to_owned(), port })
 }
 
 fn unbracket(host: &str) -> &str {
@@ -142,22 +159,46 @@ fn unbracket(host: &str) -> &str {
     host.strip_suffix(']').unwrap_or(host)
 }
 
-/// Reads `id@host:port`.
-///
-/// # Errors
-/// Kafka's message.
-pub fn parse_voter(entry: &str) -> Result<Voter, String> {
-    const KEY: &str = "controller.quorum.voters";
-    const FORM: &str = "Each entry should be in the form `{id}@{host}:{port}`.";
-    let mut parts = entry.split('@');
-    let (Some(id), Some(address), None) = (parts.next(), parts.next(), parts.next()) else {
-        return Err(format!("Invalid configuration value for {KEY}. {FORM}"));
-    };
-    let id = id.parse().map_err(|_| format!("Failed to parse voter ID as an integer from {id}"))?;
-    let address = parse_host_port(address).map_err(|part| {
-        format!("Failed to parse host {part} from entry {entry} for the configuration {KEY}. {FORM}")
-    })?;
-    Ok(Voter { id, address })
+const VOTER_FORM: &str = "Each entry should be in the form `{id}@{host}:{port}`.";
+
+/// A malformed entry of `controller.quorum.voters`. The messages are Kafka's.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum VoterError {
+    /// The entry does not have exactly one `@`.
+    #[error("Invalid configuration value for controller.quorum.voters. {}", VOTER_FORM)]
+    Form,
+    /// The text before the `@` is not an integer.
+    #[error("Failed to parse voter ID as an integer from {0}")]
+    Id(String),
+    /// The text after the `@` is not `host:port`.
+    #[error(
+        "Failed to parse host {part} from entry {entry} for the configuration controller.quorum.voters. {}",
+        VOTER_FORM
+    )]
+    Address {
+        /// The whole entry.
+        entry: String,
+        /// The malformed part of the address.
+        part: HostPortError,
+    },
+}
+
+impl Voter {
+    /// Parses `id@host:port`.
+    ///
+    /// # Errors
+    /// The entry, its id or its address is malformed.
+    pub fn parse(entry: &str) -> Result<Voter, VoterError> {
+        let mut parts = entry.split('@');
+        let (Some(id), Some(address), None) = (parts.next(), parts.next(), parts.next()) else {
+            return Err(VoterError::Form);
+        };
+        let id = id.parse().map_err(|_| VoterError::Id(id.to_owned()))?;
+        let address =
+            HostPort::parse(address).map_err(|part| VoterError::Address { entry: entry.to_owned(), part })?;
+        Ok(Voter { id, address })
+    }
 }
 
 /// A listener entry split into its parts, before its name is looked up in the map of protocols.
@@ -186,17 +227,47 @@ pub(crate) fn parse_listener(entry: &str) -> Result<RawListener, String> {
     Ok(RawListener { name: name.to_uppercase(), host, port })
 }
 
+/// An entry without a colon in a list of `key:value` pairs. Displays as the entry.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[error("{entry}")]
+pub struct CsvMapError {
+    /// The entry.
+    pub entry: String,
+}
+
 /// Parses comma-separated `key:value` pairs, splitting each at its last colon (Kafka's `Csv.parseCsvMap`).
 ///
 /// # Errors
-/// The entry that has no colon.
-pub fn parse_map(text: &str) -> Result<Vec<(String, String)>, String> {
+/// An entry has no colon.
+pub fn parse_csv_map(text: &str) -> Result<Vec<(String, String)>, CsvMapError> {
     let mut out = Vec::new();
     for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
-        let (key, value) = entry.rsplit_once(':').ok_or_else(|| entry.to_owned())?;
+        let (key, value) = entry.rsplit_once(':').ok_or_else(|| CsvMapError { entry: entry.to_owned() })?;
         out.push((key.trim().to_owned(), value.trim().to_owned()));
     }
     Ok(out)
+}
+
+/// Like [`HostPort::parse`], with the error as text.
+#[deprecated(note = "use `HostPort::parse`, which returns a typed error")]
+pub fn parse_host_port(text: &str) -> Result<HostPort, &'static str> {
+    HostPort::parse(text).map_err(|error| match error {
+        HostPortError::Name => "name",
+        HostPortError::Port => "port",
+    })
+}
+
+/// Like [`Voter::parse`], with the error as text.
+#[deprecated(note = "use `Voter::parse`, which returns a typed error")]
+pub fn parse_voter(entry: &str) -> Result<Voter, String> {
+    Voter::parse(entry).map_err(|error| error.to_string())
+}
+
+/// Like [`parse_csv_map`], with the error as text.
+#[deprecated(note = "use `parse_csv_map`, which returns a typed error")]
+pub fn parse_map(text: &str) -> Result<Vec<(String, String)>, String> {
+    parse_csv_map(text).map_err(|error| error.entry)
 }
 
 #[cfg(test)]
@@ -226,24 +297,31 @@ mod tests {
 
     #[test]
     fn voters() {
-        let voter = parse_voter("1@kafka1.mydomain.com:9093").unwrap();
+        let voter = Voter::parse("1@kafka1.mydomain.com:9093").unwrap();
         assert_eq!((voter.id, voter.to_string().as_str()), (1, "1@kafka1.mydomain.com:9093"));
-        assert_eq!(parse_voter("3000@[2001:db8::1]:9093").unwrap().to_string(), "3000@[2001:db8::1]:9093");
-        assert!(parse_voter("x@h:1").unwrap_err().contains("Failed to parse voter ID as an integer from x"));
-        assert!(parse_voter("h:1").unwrap_err().contains("in the form `{id}@{host}:{port}`"));
-        assert!(parse_voter("1@h").unwrap_err().contains("Failed to parse host name from entry 1@h"));
-        assert!(parse_voter("1@h:99999").unwrap_err().contains("Failed to parse host port"));
+        assert_eq!(Voter::parse("3000@[2001:db8::1]:9093").unwrap().to_string(), "3000@[2001:db8::1]:9093");
+        assert!(
+            Voter::parse("x@h:1")
+                .unwrap_err()
+                .to_string()
+                .contains("Failed to parse voter ID as an integer from x")
+        );
+        assert!(Voter::parse("h:1").unwrap_err().to_string().contains("in the form `{id}@{host}:{port}`"));
+        assert!(
+            Voter::parse("1@h").unwrap_err().to_string().contains("Failed to parse host name from entry 1@h")
+        );
+        assert!(Voter::parse("1@h:99999").unwrap_err().to_string().contains("Failed to parse host port"));
         // A host outside of ASCII, as in a tutorial that leaves a placeholder.
-        assert!(parse_voter("0@외부IP:9093").unwrap_err().contains("Failed to parse host name"));
+        assert!(Voter::parse("0@외부IP:9093").unwrap_err().to_string().contains("Failed to parse host name"));
     }
 
     #[test]
     fn maps_are_cut_at_the_last_colon() {
         assert_eq!(
-            parse_map(" a:1 , ::1:200 ").unwrap(),
+            parse_csv_map(" a:1 , ::1:200 ").unwrap(),
             [("a".to_owned(), "1".to_owned()), ("::1".to_owned(), "200".to_owned())]
         );
-        assert_eq!(parse_map("x"), Err("x".to_owned()));
-        assert_eq!(parse_map(""), Ok(Vec::new()));
+        assert_eq!(parse_csv_map("x").unwrap_err().to_string(), "x");
+        assert_eq!(parse_csv_map(""), Ok(Vec::new()));
     }
 }

@@ -2,7 +2,7 @@
 //! users search for them.
 
 use crate::duration::is_iso_duration;
-use crate::endpoint::{parse_host_port, parse_voter};
+use crate::endpoint::{HostPort, Voter};
 use crate::key::{Check, Kind};
 
 /// A typed value.
@@ -201,13 +201,13 @@ impl Check {
             }
             (Self::Voters, Value::List(entries)) => {
                 for entry in &entries {
-                    parse_voter(entry).map_err(ValueError::Plain)?;
+                    Voter::parse(entry).map_err(|error| ValueError::Plain(error.to_string()))?;
                 }
                 Ok(Value::List(entries))
             }
             (Self::BootstrapServers, Value::List(entries)) => {
                 for entry in &entries {
-                    parse_host_port(entry).map_err(|part| {
+                    HostPort::parse(entry).map_err(|part| {
                         ValueError::Plain(format!(
                             "Failed to parse host {part} from {entry} for the configuration {name}. \
                              Each entry should be in the form \"{{host}}:{{port}}\""

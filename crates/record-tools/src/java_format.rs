@@ -64,9 +64,24 @@ const MONTHS: [&str; 12] = [
     "December",
 ];
 
+/// An invalid `SimpleDateFormat` pattern. The messages are Java's.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DatePatternError {
+    /// A `'` is not closed.
+    #[error("Unterminated quote")]
+    UnterminatedQuote,
+    /// An unquoted letter is not a supported field.
+    #[error("Illegal pattern character '{0}'")]
+    IllegalCharacter(char),
+}
+
 impl DateFormat {
-    /// Parses a pattern. Errors use Java's messages.
-    pub fn new(pattern: &str) -> Result<DateFormat, String> {
+    /// Parses a pattern.
+    ///
+    /// # Errors
+    /// The pattern has an unclosed quote or an unsupported letter.
+    pub fn parse(pattern: &str) -> Result<DateFormat, DatePatternError> {
         let offset = UtcOffset::current_local_offset().unwrap_or(UtcOffset::UTC);
         let mut pieces: Vec<Piece> = Vec::new();
         let mut chars = pattern.chars().peekable();
@@ -79,7 +94,7 @@ impl DateFormat {
                 '\'' if chars.next_if_eq(&'\'').is_some() => text(&mut pieces, '\''),
                 '\'' => loop {
                     match chars.next() {
-                        None => return Err("Unterminated quote".to_owned()),
+                        None => return Err(DatePatternError::UnterminatedQuote),
                         Some('\'') if chars.next_if_eq(&'\'').is_some() => text(&mut pieces, '\''),
                         Some('\'') => break,
                         Some(c) => text(&mut pieces, c),
@@ -93,11 +108,17 @@ impl DateFormat {
                     }
                     pieces.push(Piece::Field(c, count));
                 }
-                c if c.is_ascii_alphabetic() => return Err(format!("Illegal pattern character '{c}'")),
+                c if c.is_ascii_alphabetic() => return Err(DatePatternError::IllegalCharacter(c)),
                 c => text(&mut pieces, c),
             }
         }
         Ok(DateFormat { pieces, offset })
+    }
+
+    /// Like [`DateFormat::parse`], with the error as text.
+    #[deprecated(note = "use `DateFormat::parse`, which returns a typed error")]
+    pub fn new(pattern: &str) -> Result<DateFormat, String> {
+        DateFormat::parse(pattern).map_err(|error| error.to_string())
     }
 
     /// Formats a time in milliseconds since the Unix epoch.
@@ -174,13 +195,13 @@ mod tests {
 
     #[test]
     fn dates_follow_the_pattern() {
-        let mut format = DateFormat::new("yyyy-MM-dd HH:mm:ss:SSS").unwrap();
+        let mut format = DateFormat::parse("yyyy-MM-dd HH:mm:ss:SSS").unwrap();
         format.offset = UtcOffset::UTC;
         assert_eq!(format.format(1_763_715_045_120), "2025-11-21 08:50:45:120");
-        let mut format = DateFormat::new("EEE d MMM yy, h:mm a 'o''clock' XXX").unwrap();
+        let mut format = DateFormat::parse("EEE d MMM yy, h:mm a 'o''clock' XXX").unwrap();
         format.offset = UtcOffset::from_hms(-3, -30, 0).unwrap();
         assert_eq!(format.format(0), "Wed 31 Dec 69, 8:30 PM o'clock -03:30");
-        assert_eq!(DateFormat::new("b").unwrap_err(), "Illegal pattern character 'b'");
-        assert_eq!(DateFormat::new("'x").unwrap_err(), "Unterminated quote");
+        assert_eq!(DateFormat::parse("b").unwrap_err().to_string(), "Illegal pattern character 'b'");
+        assert_eq!(DateFormat::parse("'x").unwrap_err().to_string(), "Unterminated quote");
     }
 }

@@ -98,7 +98,9 @@ fn check(p: &Parser, opts: &ParsedOptions, out: &mut Out) -> Result<(), Stop> {
         if opts.has("name") == opts.has("generate-name") {
             return Err(Stop::error("One of --name or --generate-name must be specified with --alter."));
         }
-        if opts.value("interval").is_some_and(|interval| !interval.is_empty() && java::int(interval).is_err())
+        if opts
+            .value("interval")
+            .is_some_and(|interval| !interval.is_empty() && java::parse_int(interval).is_err())
         {
             return Err(Stop::error("Invalid interval value. Enter an integer, or leave empty to reset."));
         }

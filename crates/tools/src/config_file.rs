@@ -84,7 +84,9 @@ fn try_read(path: &Path, overrides: &[(String, String)]) -> Result<Result<Loaded
     let bytes = std::fs::read(path).map_err(|error| LoadError::Read { path: path.to_owned(), error })?;
     let jaas_error = Cell::new(None);
     let jaas = |settings: &Settings| {
-        elsewhere::jaas_settings(settings).map_err(|error| jaas_error.set(Some(error))).unwrap_or_default()
+        elsewhere::listener_jaas_configs(settings)
+            .map_err(|error| jaas_error.set(Some(error.to_string())))
+            .unwrap_or_default()
     };
     let loaded = NodeConfig::load_from(&shown, &bytes, &[], overrides, &ProcessEnvironment, &jaas);
     Ok(loaded.map(resolve_latin1_directories).map(|mut loaded| {

@@ -80,8 +80,8 @@ fn log_dirs(args: &[String], out: &mut Out) -> Result<(), Stop> {
         list.split(',').filter(|part| !part.is_empty()).map(str::to_owned).collect()
     };
     let topics: BTreeSet<String> = parts("topic-list").into_iter().collect();
-    let brokers: Result<BTreeSet<i32>, String> =
-        parts("broker-list").iter().map(|id| java::int(id)).collect();
+    let brokers: Result<BTreeSet<i32>, _> =
+        parts("broker-list").iter().map(|id| java::parse_int(id)).collect();
     let brokers = brokers.map_err(Stop::error)?;
     let properties = runtime::properties(found.value("command-config"))?;
     let server = found.value("bootstrap-server").unwrap_or_default();

@@ -5,7 +5,7 @@ use super::{
     Requests, Roles, Sockets, Topics, Transactions, listeners, rules,
 };
 use crate::describe::OPS_LISTENER;
-use crate::endpoint::{HostPort, parse_host_port, parse_map, parse_voter};
+use crate::endpoint::{CsvMapError, HostPort, Voter, parse_csv_map};
 use crate::keys::{node_key, node_keys};
 use crate::problem::Problem;
 use crate::settings::{Origin, Settings};
@@ -168,9 +168,9 @@ fn dirs(settings: &Settings) -> Dirs {
 
 fn quorum(settings: &Settings) -> Quorum {
     let checked = "CONFIG-9: the entries were checked before they are read";
-    let mut voters: Vec<crate::endpoint::Voter> = Vec::new();
+    let mut voters: Vec<Voter> = Vec::new();
     for entry in settings.list("controller.quorum.voters") {
-        let voter = parse_voter(&entry).expect(checked);
+        let voter = Voter::parse(&entry).expect(checked);
         // As in Kafka, the last entry for an id wins. A warning reports the duplicate.
         voters.retain(|other| other.id != voter.id);
         voters.push(voter);
@@ -178,7 +178,7 @@ fn quorum(settings: &Settings) -> Quorum {
     let servers = settings.list("controller.quorum.bootstrap.servers");
     Quorum {
         voters,
-        bootstrap_servers: servers.iter().map(|entry| parse_host_port(entry).expect(checked)).collect(),
+        bootstrap_servers: servers.iter().map(|entry| HostPort::parse(entry).expect(checked)).collect(),
         election_timeout_ms: settings.int("controller.quorum.election.timeout.ms"),
         fetch_timeout_ms: settings.int("controller.quorum.fetch.timeout.ms"),
         election_backoff_max_ms: settings.int("controller.quorum.election.backoff.max.ms"),
@@ -226,7 +226,7 @@ fn sockets(settings: &Settings, errors: &mut Vec<Problem>) -> Sockets {
     const OVERRIDES: &str = "max.connections.per.ip.overrides";
     let mut overrides = Vec::new();
     let text = settings.text(OVERRIDES).unwrap_or_default();
-    match parse_map(&text) {
+    match parse_csv_map(&text) {
         Ok(pairs) => {
             for (host, limit) in pairs {
                 match limit.parse() {
@@ -242,7 +242,7 @@ fn sockets(settings: &Settings, errors: &mut Vec<Problem>) -> Sockets {
                 }
             }
         }
-        Err(entry) => errors.push(
+        Err(CsvMapError { entry }) => errors.push(
             settings
                 .problem(OVERRIDES, format!("{OVERRIDES}: '{entry}' is not a host:number pair"))
                 .kafka(format!("Error parsing configuration property '{OVERRIDES}'"))
@@ -275,7 +275,7 @@ fn ops_listener(settings: &Settings, node_id: i32, errors: &mut Vec<Problem>) ->
     if text.eq_ignore_ascii_case("off") {
         return OpsListener::Off;
     }
-    match parse_host_port(&text) {
+    match HostPort::parse(&text) {
         Ok(at) if !at.host.is_empty() => OpsListener::At(at),
         _ => {
             let problem = settings
@@ -291,7 +291,7 @@ fn ops_listener(settings: &Settings, node_id: i32, errors: &mut Vec<Problem>) ->
 fn telemetry_collector(settings: &Settings, errors: &mut Vec<Problem>) -> Option<HostPort> {
     const KEY: &str = "ottla.telemetry.collector";
     let text = settings.text(KEY)?;
-    match parse_host_port(&text) {
+    match HostPort::parse(&text) {
         Ok(at) if !at.host.is_empty() && at.port != 0 => Some(at),
         _ => {
             let problem = settings.problem(KEY, format!("{KEY}: '{text}' is not in the form host:port"));

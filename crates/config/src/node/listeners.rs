@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use super::Roles;
-use crate::endpoint::{Listener, SecurityProtocol, Voter, parse_listener, parse_map};
+use crate::endpoint::{CsvMapError, Listener, SecurityProtocol, Voter, parse_csv_map, parse_listener};
 use crate::problem::Problem;
 use crate::settings::Settings;
 
@@ -145,7 +145,7 @@ fn protocols(
 ) -> Vec<(String, SecurityProtocol)> {
     let mut out: Vec<(String, SecurityProtocol)> = Vec::new();
     let text = settings.text(MAP).unwrap_or_default();
-    let pairs = parse_map(&text).unwrap_or_else(|entry| {
+    let pairs = parse_csv_map(&text).unwrap_or_else(|CsvMapError { entry }| {
         errors.push(
             settings
                 .problem(MAP, format!("{MAP}: '{entry}' is not a NAME:PROTOCOL pair"))

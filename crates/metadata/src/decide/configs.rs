@@ -15,7 +15,7 @@ use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_protocol::metadata_records::clear_elr_record::ClearElrRecord;
 use ottla_protocol::metadata_records::config_record::ConfigRecord;
 
-use super::names::validate_topic_name;
+use super::names::check_topic_name;
 use super::{ApiError, Decision, MAX_RECORDS_PER_REQUEST, Record, View, outcome};
 use crate::image::config::{
     BROKER, CLIENT_METRICS, CORDONED_LOG_DIRS, ConfigMap, ConfigResource, GROUP, MIN_INSYNC_REPLICAS, TOPIC,
@@ -335,8 +335,8 @@ fn check_resource(resource: &ConfigResource) -> Result<(), ApiError> {
     let name = &*resource.name;
     match resource.kind {
         TOPIC if name.is_empty() => invalid("Default topic resources are not allowed."),
-        TOPIC => validate_topic_name(name)
-            .map_err(|message| ApiError::new(ErrorCode::InvalidTopicException, message)),
+        TOPIC => check_topic_name(name)
+            .map_err(|error| ApiError::new(ErrorCode::InvalidTopicException, error.to_string())),
         BROKER if name.is_empty() => Ok(()),
         BROKER => match name.parse::<i32>() {
             Err(_) => invalid("Unable to parse broker name as a base 10 number."),

@@ -12,7 +12,7 @@ use ottla_protocol::metadata_records::topic_record::TopicRecord;
 use uuid::Uuid;
 
 use super::configs::Operation;
-use super::names::validate_topic_name;
+use super::names::check_topic_name;
 use super::{
     Access, ApiError, Decision, MAX_RECORDS_PER_REQUEST, MutationQuota, Record, TopicAction, View,
     charge_quota, new_topic_id, place,
@@ -114,8 +114,8 @@ impl View<'_> {
                 format!("Topic '{name}' already exists."),
             ));
         }
-        validate_topic_name(name)
-            .map_err(|message| ApiError::new(ErrorCode::InvalidTopicException, message))?;
+        check_topic_name(name)
+            .map_err(|error| ApiError::new(ErrorCode::InvalidTopicException, error.to_string()))?;
         let colliding = self.image.topics.colliding_with(name).map(|other| other.to_string());
         if let Some(other) = colliding.or_else(|| created.colliding_with(name)) {
             return Err(ApiError::new(

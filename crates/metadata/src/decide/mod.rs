@@ -34,7 +34,9 @@ pub use change::{ChangeBuilder, Election};
 pub use create_topics::CreateContext;
 pub use elect::MOVE_LEADER_ELECTION;
 pub use features::{FeatureContext, FeatureReply};
+#[allow(deprecated)]
 pub use names::validate_topic_name;
+pub use names::{TopicNameError, check_topic_name};
 pub use place::{UsableBroker, place};
 pub use producer_ids::PRODUCER_ID_BLOCK;
 pub use quotas::describe_client_quotas;

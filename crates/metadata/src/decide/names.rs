@@ -3,30 +3,65 @@
 /// Longest allowed name, in UTF-16 units as Java counts.
 const MAX_LENGTH: usize = 249;
 
-/// Validates a topic name. The error is Kafka's message.
-pub fn validate_topic_name(name: &str) -> Result<(), String> {
+/// The rule that a topic name breaks. The messages are those of Kafka's `Topic.validate`.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum TopicNameError {
+    /// The name is empty.
+    #[error("Topic name is invalid: the empty string is not allowed")]
+    Empty,
+    /// The name is `.` or `..`.
+    #[error("Topic name is invalid: '{0}' is not allowed")]
+    Reserved(String),
+    /// The name is longer than 249 characters.
+    #[error(
+        "Topic name is invalid: the length of '{name}' is longer than the max allowed length {}",
+        MAX_LENGTH
+    )]
+    TooLong {
+        /// The name.
+        name: String,
+    },
+    /// The name has a character other than ASCII letters, digits, `.`, `_` and `-`.
+    #[error(
+        "Topic name is invalid: '{0}' contains one or more characters other than ASCII alphanumerics, \
+         '.', '_' and '-'"
+    )]
+    IllegalCharacter(String),
+}
+
+/// Validates a topic name.
+///
+/// # Errors
+/// The first rule that the name breaks.
+pub fn check_topic_name(name: &str) -> Result<(), TopicNameError> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-    let reason = if name.is_empty() {
-        "the empty string is not allowed".to_owned()
+    if name.is_empty() {
+        Err(TopicNameError::Empty)
     } else if name == "." || name == ".." {
-        format!("'{name}' is not allowed")
+        Err(TopicNameError::Reserved(name.to_owned()))
     } else if name.encode_utf16().count() > MAX_LENGTH {
-        format!("the length of '{name}' is longer than the max allowed length {MAX_LENGTH}")
+        Err(TopicNameError::TooLong { name: name.to_owned() })
     } else if !name.chars().all(allowed) {
-        format!("'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'")
+        Err(TopicNameError::IllegalCharacter(name.to_owned()))
     } else {
-        return Ok(());
-    };
-    Err(format!("Topic name is invalid: {reason}"))
+        Ok(())
+    }
+}
+
+/// Like [`check_topic_name`], with the error as text.
+#[deprecated(note = "use `check_topic_name`, which returns a typed error")]
+pub fn validate_topic_name(name: &str) -> Result<(), String> {
+    check_topic_name(name).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::validate_topic_name;
+    use super::check_topic_name;
 
     #[test]
     fn names_are_refused_in_kafkas_words() {
-        let message = |name: &str| validate_topic_name(name).unwrap_err();
+        let message = |name: &str| check_topic_name(name).unwrap_err().to_string();
         assert_eq!(message(""), "Topic name is invalid: the empty string is not allowed");
         assert_eq!(message(".."), "Topic name is invalid: '..' is not allowed");
         assert_eq!(
@@ -35,7 +70,7 @@ mod tests {
              '.', '_' and '-'"
         );
         assert!(message(&"x".repeat(250)).contains("longer than the max allowed length 249"));
-        assert_eq!(validate_topic_name(&"x".repeat(249)), Ok(()));
-        assert_eq!(validate_topic_name("a.B_c-9"), Ok(()));
+        assert_eq!(check_topic_name(&"x".repeat(249)), Ok(()));
+        assert_eq!(check_topic_name("a.B_c-9"), Ok(()));
     }
 }

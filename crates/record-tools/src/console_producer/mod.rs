@@ -20,7 +20,9 @@ use crate::files::Beginning;
 use crate::runtime::{self, Out, Stop};
 use options::Options;
 
+#[allow(deprecated)]
 pub use options::valid_bootstrap;
+pub use options::{BootstrapError, check_bootstrap};
 use reader::{Lines, Reader};
 
 /// Runs the tool.

@@ -148,7 +148,7 @@ impl Options {
             );
         }
         let bootstrap = found.value("bootstrap-server").unwrap_or_default().to_owned();
-        if let Err(why) = valid_bootstrap(&bootstrap) {
+        if let Err(why) = check_bootstrap(&bootstrap) {
             return Err(p.usage(format!("{why}\n")));
         }
         let class = found.value("line-reader").unwrap_or(LINE_READER);
@@ -168,15 +168,38 @@ impl Options {
     }
 }
 
+/// An invalid list of bootstrap servers. The messages are Kafka's.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[error("{}", self.message())]
+pub enum BootstrapError {
+    /// The list is blank.
+    Blank,
+    /// The list has only commas, or an address has no numeric port.
+    Malformed,
+}
+
+impl BootstrapError {
+    fn message(self) -> &'static str {
+        match self {
+            Self::Blank => "Error while validating the bootstrap address",
+            Self::Malformed => "Please provide valid host:port like host1:9091,host2:9092",
+        }
+    }
+}
+
 /// Checks, as Kafka does, that every bootstrap address has a port.
-pub fn valid_bootstrap(list: &str) -> Result<(), &'static str> {
+///
+/// # Errors
+/// The list has no address, or an address has no port.
+pub fn check_bootstrap(list: &str) -> Result<(), BootstrapError> {
     if list.trim().is_empty() {
-        return Err("Error while validating the bootstrap address");
+        return Err(BootstrapError::Blank);
     }
     let port = |part: &str| part.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u32>().is_ok());
     let mut parts = list.split(',').filter(|part| !part.is_empty()).peekable();
     if parts.peek().is_none() || !parts.all(port) {
-        return Err("Please provide valid host:port like host1:9091,host2:9092");
+        return Err(BootstrapError::Malformed);
     }
     Ok(())
 }
@@ -221,6 +244,12 @@ fn producer_properties(found: &ParsedOptions) -> Result<Properties, Stop> {
         }
     }
     Ok(properties)
+}
+
+/// Like [`check_bootstrap`], with the error as text.
+#[deprecated(note = "use `check_bootstrap`, which returns a typed error")]
+pub fn valid_bootstrap(list: &str) -> Result<(), &'static str> {
+    check_bootstrap(list).map_err(BootstrapError::message)
 }
 
 #[cfg(test)]

@@ -309,7 +309,8 @@ fn control_record(record: &Record<'_>, out: &mut Out) -> Result<(), Stop> {
     }
     let id = i16::from_be_bytes([key[2], key[3]]);
     let value = record.value.unwrap_or_default();
-    let json = |name: &str| record_json::control(name, value).map_err(invalid);
+    let json =
+        |name: &str| record_json::decode_control(name, value).map_err(|error| invalid(error.to_string()));
     match ControlType::from_id(id) {
         kind @ (ControlType::Abort | ControlType::Commit) => {
             // A version of two bytes, then the epoch of the coordinator that ended the transaction.

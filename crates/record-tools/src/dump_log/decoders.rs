@@ -104,7 +104,7 @@ impl Decoders {
                 record.value.map(|value| plain.value.show(value)).transpose()?,
             ),
             Decoders::Metadata => {
-                let shown = record_json::metadata(record.value.unwrap_or_default()).map_or_else(
+                let shown = record_json::decode_metadata(record.value.unwrap_or_default()).map_or_else(
                     |why| format!("Error at {}, skipping. {why}", record.offset),
                     |j| j.to_string(),
                 );

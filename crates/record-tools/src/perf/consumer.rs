@@ -94,7 +94,7 @@ fn options(args: &[String], out: &mut Out) -> Result<Options, Stop> {
         detailed: found.has("show-detailed-stats"),
         header: !found.has("hide-header"),
         metrics: found.has("print-metrics"),
-        dates: DateFormat::new(found.value("date-format").unwrap_or("yyyy-MM-dd HH:mm:ss:SSS"))
+        dates: DateFormat::parse(found.value("date-format").unwrap_or("yyyy-MM-dd HH:mm:ss:SSS"))
             .map_err(Stop::error)?,
     })
 }
@@ -321,7 +321,7 @@ mod tests {
 
     #[test]
     fn lines_are_kafkas() {
-        let dates = DateFormat::new("S").unwrap();
+        let dates = DateFormat::parse("S").unwrap();
         let read = Read { records: 1000, bytes: 3 << 20 };
         assert_eq!(
             summary(&dates, read, 500, 1000, 3000),

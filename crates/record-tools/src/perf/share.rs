@@ -65,7 +65,7 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
     if interval_ms <= 0 {
         return Err(Stop::error("Reporting interval must be greater than 0."));
     }
-    let dates = DateFormat::new(found.value("date-format").unwrap_or("yyyy-MM-dd HH:mm:ss:SSS"));
+    let dates = DateFormat::parse(found.value("date-format").unwrap_or("yyyy-MM-dd HH:mm:ss:SSS"));
     let run = Run {
         bootstrap: found.value("bootstrap-server").unwrap_or_default().to_owned(),
         topic: found.value("topic").unwrap_or_default().to_owned(),

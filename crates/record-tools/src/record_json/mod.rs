@@ -95,51 +95,102 @@ pub fn open_group_metadata(value: &mut Json) {
     }
 }
 
-/// Decodes a control record's value by message name, such as `LeaderChangeMessage`. Its first field is the
-/// version.
-pub fn control(name: &str, value: &[u8]) -> Result<Json, String> {
-    let message = Family::Control.named(name).ok_or_else(|| format!("no control record is called {name}"))?;
-    let (version, _) = prefix(value, "value")?;
-    if !message.versions.has(version) {
-        return Err(format!("version {version} of {name} is not supported"));
-    }
-    walk::read(message, value, version).map(|(json, _)| json)
+/// The failure to decode a control record.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ControlRecordError {
+    /// No control record has this message name.
+    #[error("no control record is called {0}")]
+    UnknownName(String),
+    /// The record's version is not supported.
+    #[error("version {version} of {name} is not supported")]
+    UnsupportedVersion {
+        /// The message name.
+        name: String,
+        /// The record's version.
+        version: i16,
+    },
+    /// The value does not match the message's schema.
+    #[error("{0}")]
+    Malformed(String),
 }
 
-/// Decodes a metadata record to `{"type":...,"version":...,"data":{...}}`. Errors use Kafka's messages.
-pub fn metadata(value: &[u8]) -> Result<Json, String> {
+/// Decodes a control record's value by message name, such as `LeaderChangeMessage`. Its first field is the
+/// version.
+///
+/// # Errors
+/// The name or the version is unknown, or the value is malformed.
+pub fn decode_control(name: &str, value: &[u8]) -> Result<Json, ControlRecordError> {
+    let message =
+        Family::Control.named(name).ok_or_else(|| ControlRecordError::UnknownName(name.to_owned()))?;
+    let (version, _) = prefix(value, "value").map_err(ControlRecordError::Malformed)?;
+    if !message.versions.has(version) {
+        return Err(ControlRecordError::UnsupportedVersion { name: name.to_owned(), version });
+    }
+    walk::read(message, value, version).map(|(json, _)| json).map_err(ControlRecordError::Malformed)
+}
+
+/// The failure to decode a metadata record. The messages are those of Kafka's `MetadataRecordSerde`.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum MetadataRecordError {
+    /// The named header field is truncated or is not a varint.
+    #[error("Error while reading {0}")]
+    UnreadableHeader(&'static str),
+    /// The named header field does not fit 16 bits.
+    #[error("Value for {0} was too large.")]
+    HeaderTooLarge(&'static str),
+    /// The frame version is 0, which only Kafka 2.8 wrote.
+    #[error(
+        "Could not deserialize metadata record with frame version 0. Note that upgrades from the \
+         preview release of KRaft in 2.8 to newer versions are not supported."
+    )]
+    PreviewFrameVersion,
+    /// The frame version is above 1.
+    #[error(
+        "Could not deserialize metadata record due to unknown frame version {0}(only frame version 1 \
+         is supported)"
+    )]
+    UnknownFrameVersion(i16),
+    /// The record type is unknown.
+    #[error("org.apache.kafka.common.errors.UnsupportedVersionException: Unknown metadata id {0}")]
+    UnknownType(i16),
+    /// A record of this type has an unsupported version or does not match its schema.
+    #[error("Failed to deserialize record with type {0}")]
+    Malformed(i16),
+    /// Bytes follow the end of the record.
+    #[error("Found {count} byte(s) of garbage after {record_type}")]
+    TrailingBytes {
+        /// The record's type.
+        record_type: i16,
+        /// The number of extra bytes.
+        count: usize,
+    },
+}
+
+/// Decodes a metadata record to `{"type":...,"version":...,"data":{...}}`.
+///
+/// # Errors
+/// The frame version, type or version is unknown, or the record is malformed.
+pub fn decode_metadata(value: &[u8]) -> Result<Json, MetadataRecordError> {
     let mut rest = value;
-    let mut next = |entity: &str| -> Result<i16, String> {
-        let number = uvarint(&mut rest).ok_or_else(|| format!("Error while reading {entity}"))?;
-        i16::try_from(number).map_err(|_| format!("Value for {entity} was too large."))
+    let mut next = |field: &'static str| -> Result<i16, MetadataRecordError> {
+        let number = uvarint(&mut rest).ok_or(MetadataRecordError::UnreadableHeader(field))?;
+        i16::try_from(number).map_err(|_| MetadataRecordError::HeaderTooLarge(field))
     };
     match next("frame version")? {
-        0 => {
-            return Err(
-                "Could not deserialize metadata record with frame version 0. Note that upgrades from the \
-                        preview release of KRaft in 2.8 to newer versions are not supported."
-                    .to_owned(),
-            );
-        }
+        0 => return Err(MetadataRecordError::PreviewFrameVersion),
         1 => {}
-        other => {
-            return Err(format!(
-                "Could not deserialize metadata record due to unknown frame version {other}(only frame version 1 \
-                 is supported)"
-            ));
-        }
+        other => return Err(MetadataRecordError::UnknownFrameVersion(other)),
     }
     let (key, version) = (next("type")?, next("version")?);
-    let message = Family::Metadata.keyed("metadata", key).ok_or_else(|| {
-        format!("org.apache.kafka.common.errors.UnsupportedVersionException: Unknown metadata id {key}")
-    })?;
-    let failed = || format!("Failed to deserialize record with type {key}");
+    let message = Family::Metadata.keyed("metadata", key).ok_or(MetadataRecordError::UnknownType(key))?;
     if !message.versions.has(version) {
-        return Err(failed());
+        return Err(MetadataRecordError::Malformed(key));
     }
-    let (data, left) = walk::read(message, rest, version).map_err(|_| failed())?;
+    let (data, left) = walk::read(message, rest, version).map_err(|_| MetadataRecordError::Malformed(key))?;
     if left > 0 {
-        return Err(format!("Found {left} byte(s) of garbage after {key}"));
+        return Err(MetadataRecordError::TrailingBytes { record_type: key, count: left });
     }
     Ok(Json::object([
         ("type", Json::Text(constant_name(message.name))),
@@ -171,6 +222,18 @@ fn constant_name(name: &str) -> String {
         out.push(c.to_ascii_uppercase());
     }
     out
+}
+
+/// Like [`decode_control`], with the error as text.
+#[deprecated(note = "use `decode_control`, which returns a typed error")]
+pub fn control(name: &str, value: &[u8]) -> Result<Json, String> {
+    decode_control(name, value).map_err(|error| error.to_string())
+}
+
+/// Like [`decode_metadata`], with the error as text.
+#[deprecated(note = "use `decode_metadata`, which returns a typed error")]
+pub fn metadata(value: &[u8]) -> Result<Json, String> {
+    decode_metadata(value).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

@@ -125,7 +125,7 @@ fn metadata_records_have_kafkas_names() {
     };
     let bytes = MetadataRecord::PartitionRecord(record).encode_framed(2).unwrap();
     assert_eq!(
-        metadata(&bytes).unwrap().to_string(),
+        decode_metadata(&bytes).unwrap().to_string(),
         "{\"type\":\"PARTITION_RECORD\",\"version\":2,\"data\":{\"partitionId\":1,\
          \"topicId\":\"AAAAAAAAAAAAAAAAAAAAAg\",\"replicas\":[1,2],\"isr\":[2],\"removingReplicas\":[],\
          \"addingReplicas\":[],\"leader\":2,\"leaderEpoch\":3,\"partitionEpoch\":4,\"directories\":[],\
@@ -133,11 +133,14 @@ fn metadata_records_have_kafkas_names() {
     );
     let mut longer = bytes.clone();
     longer.push(0);
-    assert_eq!(metadata(&longer).unwrap_err(), "Found 1 byte(s) of garbage after 3");
-    assert_eq!(metadata(&bytes[..9]).unwrap_err(), "Failed to deserialize record with type 3");
-    assert_eq!(metadata(&[]).unwrap_err(), "Error while reading frame version");
-    assert!(metadata(&[0]).unwrap_err().contains("frame version 0"));
-    assert!(metadata(&[1, 99, 0]).unwrap_err().ends_with("Unknown metadata id 99"));
+    assert_eq!(decode_metadata(&longer).unwrap_err().to_string(), "Found 1 byte(s) of garbage after 3");
+    assert_eq!(
+        decode_metadata(&bytes[..9]).unwrap_err().to_string(),
+        "Failed to deserialize record with type 3"
+    );
+    assert_eq!(decode_metadata(&[]).unwrap_err().to_string(), "Error while reading frame version");
+    assert!(decode_metadata(&[0]).unwrap_err().to_string().contains("frame version 0"));
+    assert!(decode_metadata(&[1, 99, 0]).unwrap_err().to_string().ends_with("Unknown metadata id 99"));
     assert_eq!(constant_name("NoOpRecord"), "NO_OP_RECORD");
 }
 

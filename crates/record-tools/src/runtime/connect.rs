@@ -24,7 +24,7 @@ pub fn properties(file: Option<&str>) -> Result<Properties, Stop> {
     })?;
     let properties = Properties::parse(file, &bytes).map_err(Stop::error)?;
     let mut properties = properties.provided(&ProcessEnvironment).map_err(Stop::error)?;
-    if let Some((key, line)) = elsewhere::login_of_client(&properties).map_err(Stop::error)? {
+    if let Some((key, line)) = elsewhere::client_jaas_config(&properties).map_err(Stop::error)? {
         properties.set(key, &line);
     }
     properties.odd_texts().for_each(|(key, cause)| warn(format!("{file}: {key}: {cause}")));

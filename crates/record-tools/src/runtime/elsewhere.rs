@@ -82,14 +82,36 @@ pub fn jaas_file() -> Option<String> {
     Some(expanded.unwrap_or_else(|_| path.to_owned())).filter(|path| !path.is_empty())
 }
 
-fn sections() -> Result<jaas::File, String> {
+/// The failure to load the JAAS file that `-Djava.security.auth.login.config` names. The messages quote no secret.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum JaasFileError {
+    /// The file cannot be read.
+    #[error("{path}: {source}\n    next: check the path of -D{} in KAFKA_OPTS", LOGINS)]
+    Io {
+        /// The file.
+        path: String,
+        /// The cause.
+        source: io::Error,
+    },
+    /// The file is not valid JAAS.
+    #[error("{path}: {source}")]
+    Syntax {
+        /// The file.
+        path: String,
+        /// The cause.
+        source: jaas::JaasError,
+    },
+}
+
+fn sections() -> Result<jaas::File, JaasFileError> {
     let Some(path) = jaas_file() else { return Ok(jaas::File::default()) };
-    let bytes = std::fs::read(&path)
-        .map_err(|error| format!("{path}: {error}\n    next: check the path of -D{LOGINS} in KAFKA_OPTS"))?;
+    let bytes = std::fs::read(&path).map_err(|source| JaasFileError::Io { path: path.clone(), source })?;
     // Java replaces bytes that are not UTF-8, so a comment in another encoding does no harm.
     let text = text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes));
     let properties = system_properties();
-    jaas::File::parse(&text, &|name| property(&properties, name)).map_err(|error| format!("{path}: {error}"))
+    jaas::File::parse(&text, &|name| property(&properties, name))
+        .map_err(|source| JaasFileError::Syntax { path, source })
 }
 
 /// The login module of a mechanism.
@@ -107,7 +129,7 @@ fn module(mechanism: &str) -> Option<&'static str> {
 ///
 /// # Errors
 /// The file cannot be read. The message quotes no secret.
-pub fn login_of_client(properties: &Properties) -> Result<Option<(&'static str, String)>, String> {
+pub fn client_jaas_config(properties: &Properties) -> Result<Option<(&'static str, String)>, JaasFileError> {
     let logs_in =
         properties.get("security.protocol").is_some_and(|name| name.to_uppercase().starts_with("SASL"));
     if !logs_in || properties.get(CONFIG).is_some() {
@@ -119,22 +141,12 @@ pub fn login_of_client(properties: &Properties) -> Result<Option<(&'static str, 
     Ok(entry.map(|entry| (CONFIG, entry.line())))
 }
 
-/// Reads the JAAS file and returns a function that derives a node's per-listener `sasl.jaas.config` settings
-/// from it.
-///
-/// # Errors
-/// The file cannot be read. The message quotes no secret.
-pub fn logins_of_node() -> Result<impl Fn(&Settings) -> Vec<(String, String)>, String> {
-    let file = sections()?;
-    Ok(move |settings: &Settings| of_listeners(settings, &file))
-}
-
 /// The `sasl.jaas.config` settings that a node takes from the JAAS file. As in Kafka, the file is opened only if a SASL
 /// listener has a mechanism without a setting of its own.
 ///
 /// # Errors
 /// The file is needed and cannot be read. The message quotes no secret.
-pub fn jaas_settings(settings: &Settings) -> Result<Vec<(String, String)>, String> {
+pub fn listener_jaas_configs(settings: &Settings) -> Result<Vec<(String, String)>, JaasFileError> {
     if unconfigured(settings).is_empty() {
         return Ok(Vec::new());
     }
@@ -187,6 +199,19 @@ fn of_listeners(settings: &Settings, file: &jaas::File) -> Vec<(String, String)>
 /// Deprecated name of [`ProcessEnvironment`].
 #[deprecated(note = "renamed to `ProcessEnvironment`")]
 pub use self::ProcessEnvironment as Elsewhere;
+
+/// Like [`client_jaas_config`], with the error as text.
+#[deprecated(note = "use `client_jaas_config`, which returns a typed error")]
+pub fn login_of_client(properties: &Properties) -> Result<Option<(&'static str, String)>, String> {
+    client_jaas_config(properties).map_err(|error| error.to_string())
+}
+
+/// Reads the JAAS file at once and returns a function like [`listener_jaas_configs`] that cannot fail.
+#[deprecated(note = "use `listener_jaas_configs`, which returns a typed error")]
+pub fn logins_of_node() -> Result<impl Fn(&Settings) -> Vec<(String, String)>, String> {
+    let file = sections().map_err(|error| error.to_string())?;
+    Ok(move |settings: &Settings| of_listeners(settings, &file))
+}
 
 #[cfg(test)]
 mod tests {

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition, exception};
 
 use crate::args::jopt::{ParsedOptions, Parser};
-use crate::console_producer::valid_bootstrap;
+use crate::console_producer::check_bootstrap;
 use crate::runtime::{self, Out, Stop, ToolException};
 
 use filter::PartitionFilter;
@@ -57,7 +57,7 @@ fn get_offsets(args: &[String], out: &mut Out) -> Result<(), Stop> {
         p.parse(args).map_err(|parse_error| occurred(parse_error.message()).and_err(parse_error.more()))?;
     p.help_or_version(&opts, "An interactive shell for getting topic-partition offsets.", out)?;
     p.check_required(&opts, &["bootstrap-server"])?;
-    valid_bootstrap(opts.value("bootstrap-server").unwrap_or_default())
+    check_bootstrap(opts.value("bootstrap-server").unwrap_or_default())
         .map_err(|message| p.usage(message))?;
     if opts.has("topic-partitions") && (opts.has("topic") || opts.has("partitions")) {
         return Err(occurred("--topic-partitions cannot be used with --topic or --partitions"));

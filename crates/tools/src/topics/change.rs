@@ -123,10 +123,10 @@ pub(super) fn assignment(opts: &ParsedOptions) -> Result<Vec<Vec<i32>>, ToolExce
         return Ok(partitions);
     };
     for (i, list) in text.trim_end_matches(',').split(',').enumerate() {
-        let brokers: Result<Vec<i32>, String> =
-            list.trim_end_matches(':').split(':').map(|id| java::int(id.trim())).collect();
-        let brokers =
-            brokers.map_err(|message| ToolException::new("java.lang.NumberFormatException", message))?;
+        let brokers: Result<Vec<i32>, java::NumberFormatError> =
+            list.trim_end_matches(':').split(':').map(|id| java::parse_int(id.trim())).collect();
+        let brokers = brokers
+            .map_err(|error| ToolException::new("java.lang.NumberFormatException", error.to_string()))?;
         let mut twice: Vec<String> = Vec::new();
         for (at, broker) in brokers.iter().enumerate() {
             let again = brokers[..at].contains(broker);
