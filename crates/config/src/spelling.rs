@@ -56,7 +56,7 @@ pub fn look_alike(text: &str) -> Option<String> {
     let number = u32::from(letter);
     Some(match plain(letter) {
         Some(' ') if letter == '\u{a0}' => "a no-break space (U+00A0)".to_owned(),
-        Some(' ') => format!("a blank that is none (U+{number:04X})"),
+        Some(' ') => format!("a look-alike space (U+{number:04X})"),
         Some(intended) => format!("a '{letter}' (U+{number:04X}) instead of '{intended}'"),
         None => format!("a letter that cannot be seen (U+{number:04X})"),
     })

@@ -100,7 +100,7 @@ pub enum ApiKey {
     UnregisterController = 94,
 }
 
-/// One row an API, ascending by key.
+/// One row for each API, in order of their keys.
 pub static APIS: [ApiInfo; 91] = [
     row(ApiKey::Produce, "Produce", 3, 13).flexible(9).broker(),
     row(ApiKey::Fetch, "Fetch", 4, 18).flexible(12).broker().controller(),

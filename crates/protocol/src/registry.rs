@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use crate::wire::{DecodeError, Message, View};
 
-/// What the registry knows of a message.
+/// A message type with its versions and codecs.
 #[derive(Debug, Clone, Copy)]
 pub struct Entry {
     /// Name in the schema.

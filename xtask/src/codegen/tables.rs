@@ -28,7 +28,7 @@ pub fn apis(messages: &[&Message]) -> Result<String> {
     }
     writeln!(
         out,
-        "}}\n\n/// One row an API, ascending by key.\npub static APIS: [ApiInfo; {}] = [",
+        "}}\n\n/// One row for each API, in order of their keys.\npub static APIS: [ApiInfo; {}] = [",
         requests.len()
     )?;
     for m in &requests {
@@ -124,7 +124,7 @@ pub fn registry(families: &[(&str, Vec<&Message>)]) -> Result<String> {
     );
     writeln!(
         out,
-        "/// What the registry knows of a message.\n#[derive(Debug, Clone, Copy)]\npub struct Entry {{\n    /// Name in the schema.\n    pub name: &'static str,\n    /// API key, record id or type; -1 for none.\n    pub key: i16,\n    /// Lowest version.\n    pub min_version: i16,\n    /// Highest version.\n    pub max_version: i16,\n    /// Decodes the bytes as the version's message and drops it.\n    pub decode: fn(&[u8], i16) -> Result<(), DecodeError>,\n    /// Decodes the bytes as the version's message and encodes it again. Panics when what was decoded cannot be encoded.\n    pub recode: fn(&[u8], i16) -> Result<Vec<u8>, DecodeError>,\n    /// Reads the bytes as a borrowed request and walks it whole into the writer; `None` for what has no borrowed form.\n    pub view: Option<Walk>,\n}}\n"
+        "/// A message type with its versions and codecs.\n#[derive(Debug, Clone, Copy)]\npub struct Entry {{\n    /// Name in the schema.\n    pub name: &'static str,\n    /// API key, record id or type; -1 for none.\n    pub key: i16,\n    /// Lowest version.\n    pub min_version: i16,\n    /// Highest version.\n    pub max_version: i16,\n    /// Decodes the bytes as the version's message and drops it.\n    pub decode: fn(&[u8], i16) -> Result<(), DecodeError>,\n    /// Decodes the bytes as the version's message and encodes it again. Panics when what was decoded cannot be encoded.\n    pub recode: fn(&[u8], i16) -> Result<Vec<u8>, DecodeError>,\n    /// Reads the bytes as a borrowed request and walks it whole into the writer; `None` for what has no borrowed form.\n    pub view: Option<Walk>,\n}}\n"
     )?;
     writeln!(
         out,
@@ -136,7 +136,7 @@ pub fn registry(families: &[(&str, Vec<&Message>)]) -> Result<String> {
     )?;
     writeln!(
         out,
-        "fn recode<M: Message>(bytes: &[u8], version: i16) -> Result<Vec<u8>, DecodeError> {{ let message = M::decode(bytes, version)?; Ok(message.to_vec(version).expect(\"what was decoded in a version can be encoded in it\")) }}\n"
+        "fn recode<M: Message>(bytes: &[u8], version: i16) -> Result<Vec<u8>, DecodeError> {{ let message = M::decode(bytes, version)?; Ok(message.to_vec(version).expect(\"a decoded message encodes in the same version\")) }}\n"
     )?;
     let count: usize = families.iter().map(|(_, m)| m.len()).sum();
     writeln!(out, "/// Every message of the schema.\npub static MESSAGES: [Entry; {count}] = [")?;

@@ -45,7 +45,7 @@ pub fn unit() -> Result<()> {
 /// Tests the log without its compression codecs, which an embedding program may omit.
 pub fn features() -> Result<()> {
     let packages = ["--package", "ottla-records", "--package", "ottla-log"];
-    cargo_test("features", &[&packages[..], &["--no-default-features", "--lib", "left_out"]].concat())
+    cargo_test("features", &[&packages[..], &["--no-default-features", "--lib", "disabled_codec"]].concat())
 }
 
 /// Runs members of `ottla-raft-grpc` on simulated time. This rebuilds tokio and everything that depends on it.

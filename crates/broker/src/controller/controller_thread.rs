@@ -82,7 +82,7 @@ impl ControllerThread {
                 Some(error) => self.controller.append_failed(epoch, &error),
                 None => self.controller.append_failed(epoch, &"the quorum has stopped"),
             },
-            Event::Stop => unreachable!("the loop ends on it"),
+            Event::Stop => unreachable!("the loop exits on Stop"),
         }
         self.execute_effects();
     }

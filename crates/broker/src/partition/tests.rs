@@ -350,7 +350,9 @@ fn a_full_disk_pauses_producers_and_followers_without_failing() {
         one.partition.append_produced(&records, 1, 1, &mut CompressionBuffers::default(), None, |_| Ok(()))
     };
     one.dir.log().set_level(Level::Refuse);
-    assert!(matches!(produce(), Err(AppendRejection::Full(why)) if why.contains("no room on the disk of")));
+    assert!(
+        matches!(produce(), Err(AppendRejection::Full(why)) if why.contains("no free space on the disk of"))
+    );
     assert_eq!(one.append(1, "of a coordinator"), 1, "offsets and ends of transactions go on");
     two.dir.log().set_level(Level::Hold);
     two.fetch(&one).unwrap();

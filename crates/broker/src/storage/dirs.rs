@@ -91,7 +91,7 @@ impl Dir {
     /// Returns the error message for producers when the disk is full.
     pub(crate) fn disk_full_message(&self) -> String {
         format!(
-            "no room on the disk of {}: writes resume automatically once topics are deleted, retention is \
+            "no free space on the disk of {}: writes resume automatically once topics are deleted, retention is \
              lowered or the disk is enlarged",
             self.path().display()
         )

@@ -115,7 +115,7 @@ fn failures(server: &Server) -> f64 {
 
 #[test]
 fn wrong_password_is_counted_even_if_the_client_disconnects() {
-    let server = server("connection.failed.authentication.delay.ms=600000");
+    let server = server("connection.failed.authentication.delay.ms=500000");
     let mut hasty = Client::connect(server.at("LOGIN"));
     let login = as_ann(&mut hasty, "wrong");
     hasty.send(2, &login);

@@ -284,7 +284,7 @@ mod tests {
                 Origin::read("from", Some(wrong))
                     .expect_err(wrong)
                     .why
-                    .starts_with(&format!("from={wrong}: "))
+                    .starts_with(&format!("invalid from={wrong}: "))
             );
         }
     }

@@ -283,7 +283,7 @@ fn log_level_change(volume: &Volume, before: Level, measured: DiskUsage, bounds:
     let dirs: Vec<PathBuf> = volume.dirs.iter().map(|dir| dir.path().to_owned()).collect();
     let (dirs, left) = (names(&dirs), format!("{} of {} free", bytes(measured.free), bytes(measured.total)));
     match volume.gauge.level() {
-        Level::Plenty => info!("the disk of {dirs} has room again: {left}"),
+        Level::Plenty => info!("the disk of {dirs} has free space again: {left}"),
         Level::Low if before > Level::Low => {
             info!("the disk of {dirs} accepts produce requests again: {left}")
         }

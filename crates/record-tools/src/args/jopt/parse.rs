@@ -137,7 +137,7 @@ impl Parser {
             let (old, Some(new)) = (opt.names[0], opt.stands_for) else { continue };
             let Some(values) = found.given.remove(old) else { continue };
             runtime::deprecated(&format!(
-                "Option --{old} is no longer an option of Apache Kafka and is taken as --{new}. Use --{new} instead."
+                "Option --{old} was removed from Apache Kafka and is treated as --{new}. Use --{new} instead."
             ));
             found.given.entry(new).or_default().extend(values);
         }

@@ -206,7 +206,9 @@ fn met(site: &Site, expected: &[&str], named: &str) -> Result<()> {
     let mut doctor = System::Ottla.program("doctor")?;
     let output = process::capture(doctor.arg("--before-move").arg(site.properties()), LIMIT)?;
     let all = output.stdout.clone();
-    let found = output.status.code() == Some(1) && all.contains("STOPS") && all.contains(named);
+    let found = output.status.code() == Some(1)
+        && all.lines().any(|line| line.starts_with("error "))
+        && all.contains(named);
     ensure!(found, "doctor ended with {}{}", output.status, output.tail());
     let after = contents(&site.data());
     for (path, bytes) in &before {

@@ -31,7 +31,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 const STORAGE_ERROR: i16 = 56;
 /// The log messages for a disk that is full, and for one that has free space again.
 const FULL: &str = " is full: ";
-const ROOM: &str = " has room again: ";
+const ROOM: &str = " has free space again: ";
 
 pub fn run(tally: &mut Tally, system: System) {
     tally.check("one full disk of three: the other nodes take over leadership", || some(system, &[2]));

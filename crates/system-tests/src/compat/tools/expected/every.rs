@@ -57,7 +57,7 @@ pub const ENTRIES: &[Expected] = &[
         "*",
         "*--broker-list *",
         What::Lines(&[
-            "+err| Option --broker-list is no longer an option of Apache Kafka and is taken as --bootstrap-server.*",
+            "+err| Option --broker-list was removed from Apache Kafka and is treated as --bootstrap-server.*",
         ]),
         "Ottla still accepts the removed option, so that old scripts work",
     ),
