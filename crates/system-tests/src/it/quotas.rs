@@ -311,7 +311,11 @@ impl Lender {
         let mut late = self.tool(System::Ottla, "kafka-topics", &holder)?;
         let late = process::capture(late.arg("--list"), LIMIT)?;
         let all = format!("{}{}", late.stdout, late.stderr);
-        ensure!(all.contains("the expired token is still accepted:{}"), "it still counts:{}", late.tail());
+        ensure!(
+            all.contains("invalid credentials with SASL mechanism"),
+            "the expired token is still accepted:{}",
+            late.tail()
+        );
         Ok(())
     }
 }
