@@ -12,7 +12,7 @@ use super::batch::{self, Batch, record};
 use super::batches::of_zeros;
 use super::cluster::nodes::{Nodes, Shape, Voters};
 use super::{LIMIT, grpc};
-use crate::server::{Server, Site, System, resident_mib};
+use crate::server::{Server, Site, System, private_mib};
 use crate::tally::Tally;
 use crate::{frame, machine, process};
 
@@ -277,8 +277,10 @@ fn bomb(server: &Server, port: u16) -> Result<()> {
     ensure!(code == 0, "the broker takes what it would take too much to look into, error {code}");
     let seen = get(port, "/api/topics/bombs/messages?from=earliest")?.json()?;
     ensure!(seen["troubles"].as_array().is_some_and(|all| !all.is_empty()), "{seen}");
-    let used = resident_mib(server.pid())?;
-    ensure!(used < 100.0, "{used:.0} MiB after a look at it");
+    // Decompressed, the batch takes 114 MiB. The pages of the binary do not count: they depend on the build profile.
+    let used = private_mib(server.pid())?;
+    println!("      {used:.0} MiB of private memory");
+    ensure!(used < 85.0, "the node holds {used:.0} MiB of private memory after browsing the topic");
     Ok(())
 }
 
