@@ -246,7 +246,7 @@ fn resources_without_acls_are_open_only_if_configured() {
         assert_eq!(server.client().call(2, &CreateAclsRequest { creations }).results[0].error_code, 0);
         let (mut ann, began) = (logged_in(&server).0, Instant::now());
         while ann.produce("bobs", 0, batch(&["a"])).error_code != denied {
-            assert!(began.elapsed() < TEST_TIMEOUT, "{setting}: an entry for somebody else shuts her out");
+            assert!(began.elapsed() < TEST_TIMEOUT, "{setting}: another principal's ACL must deny ann");
         }
         assert_eq!(ann.produce("free", 0, batch(&["a"])).error_code, unnamed, "{setting}");
     }

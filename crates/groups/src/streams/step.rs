@@ -230,7 +230,7 @@ impl StreamsGroup {
         })
     }
 
-    /// Returns a member as input to the assignor. `nothing` stands in for a missing current assignment.
+    /// Returns a member as input to the assignor. `nothing` is used if it has no current assignment.
     fn worker<'a>(
         &'a self,
         id: &str,

@@ -138,7 +138,7 @@ fn a_new_leader_withholds_the_latest_offset_until_it_is_known() {
     };
     let consumer = Requester::Consumer { read_committed: false };
     assert_eq!(requests(&mut two, consumer), Err(ErrorCode::OffsetNotAvailable));
-    assert_eq!(requests(&mut two, Requester::Broker), Ok(Some(end)), "a replica is told");
+    assert_eq!(requests(&mut two, Requester::Broker), Ok(Some(end)), "a broker gets the offset");
     // A follower responds only to debugging tools.
     three.follow(2, 2);
     assert_eq!(requests(&mut three, Requester::Broker), Err(ErrorCode::NotLeaderOrFollower));

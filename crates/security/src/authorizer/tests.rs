@@ -94,7 +94,7 @@ fn allow_everyone_if_no_acl_found() {
     assert!(!logs(&access, "other") && !logs(&access, "t"));
     Arc::get_mut(&mut access.authorizer).unwrap().allows_without_entries = true;
     assert!(logs(&access, "other"));
-    assert!(!logs(&access, "t"), "somebody has an entry there");
+    assert!(!logs(&access, "t"), "the topic has an ACL");
 }
 
 #[test]

@@ -130,7 +130,7 @@ fn consumer_fetch_is_sessionless_and_requires_read() {
     });
     let denied = &response.unwrap().responses[0];
     assert_eq!((denied.topic.as_str(), denied.partitions[0].error_code), ("u", 29));
-    let response = authorize_request(12, &fetch(3, &[]), &entries, |_| panic!("somebody's session"));
+    let response = authorize_request(12, &fetch(3, &[]), &entries, |_| panic!("the handler must not run"));
     assert_eq!(response.unwrap().error_code, ErrorCode::FetchSessionIdNotFound.code());
     let replica = FetchRequest { replica_id: 2, ..fetch(0, &["t"]) };
     let response = authorize_request(12, &replica, &entries, |_| panic!("no broker"));

@@ -34,7 +34,7 @@ fn a_failing_log_is_reported_and_backs_off_exponentially() {
     let [one, other] = [&logs[0], &logs[1]];
     let mut state = CleanerState::default();
     state.begin(one);
-    assert!(!state.may_begin(one, 0) && state.may_begin(other, 0), "somebody is at the first one");
+    assert!(!state.may_begin(one, 0) && state.may_begin(other, 0), "the first log is being cleaned");
     state.end(one, Outcome::Failed("no reason".to_owned()), 0);
     assert!(!state.may_begin(one, 59_999) && state.may_begin(one, 60_000));
     assert_eq!(state.warnings(), ["t-0 is not compacted and only grows: no reason; it is tried again"]);

@@ -230,6 +230,6 @@ fn diverge(nodes: &mut Nodes, id: i32) -> Result<(i32, usize)> {
     let now = agree::batches(nodes.node(id), agree::METADATA)?;
     let lost = alone.range(first_offset(&now)..).filter(|(base, batch)| now.get(base) != Some(batch));
     let lost = lost.count();
-    // `next` was the leader at the truncation, whoever leads now.
+    // `next` was the leader at the truncation, even if the leader has changed since.
     Ok((next, lost))
 }
