@@ -97,6 +97,11 @@ fn describe(tree: &Path, crates: &[String], to: &Path) -> Result<()> {
     }
     // Rustdoc JSON is unstable; `cargo semver-checks` gets it from the stable compiler in the same way.
     cargo.env("CARGO_TARGET_DIR", &built).env("RUSTC_BOOTSTRAP", "1").env("RUSTDOCFLAGS", DESCRIBE);
+    if tree != process::root() {
+        // Cargo gives a crate the same file names in every tree, and would later take a release's files for
+        // those of this checkout. A wrapper, even one that does nothing, gives the workspace's crates other names.
+        cargo.env("RUSTC_WORKSPACE_WRAPPER", "env");
+    }
     process::stream(&mut cargo)?;
     for name in crates {
         fs::rename(description(name, &built.join("doc")), description(name, to))?;
