@@ -48,7 +48,8 @@ pub trait Kind: Debug + Clone + PartialEq + Default + Send + Sync + 'static {
     /// The heartbeat response.
     type Response: Debug + Clone + PartialEq + Default + Send + 'static;
     /// Follow-up work that a step requires outside the group.
-    type BackgroundTask: Debug + Clone + PartialEq + Default + Send + 'static;
+    #[doc(alias = "BackgroundTask")]
+    type Errand: Debug + Clone + PartialEq + Default + Send + 'static;
 
     /// Converts a record to a target assignment.
     fn target_of(value: Self::TargetValue) -> Partitions<Self::AssignmentKey>;

@@ -38,7 +38,8 @@ pub struct Step<K: Kind> {
     /// The update to the rebalance timer of the member that sent the heartbeat.
     pub rebalance_timer: RebalanceTimer,
     /// Follow-up work outside the group.
-    pub background_task: K::BackgroundTask,
+    #[doc(alias = "background_task")]
+    pub errand: K::Errand,
 }
 
 /// Returns whether less than `interval_ms` has passed since `since_ms`, where 0 means never. A future
@@ -73,7 +74,7 @@ impl<'a, K: Kind> StepBuilder<'a, K> {
             undo: self.undo,
             response: K::Response::default(),
             rebalance_timer: RebalanceTimer::Unchanged,
-            background_task: K::BackgroundTask::default(),
+            errand: K::Errand::default(),
         }
     }
 

@@ -112,7 +112,7 @@ impl fmt::Debug for Rollback {
 }
 
 /// The append that a heartbeat response waits for, the response, and the follow-up work.
-type HeartbeatResult<K> = (Option<AppendId>, <K as Kind>::Response, <K as Kind>::BackgroundTask);
+type HeartbeatResult<K> = (Option<AppendId>, <K as Kind>::Response, <K as Kind>::Errand);
 
 impl Shard {
     /// Returns the group id as an `Arc`, shared with the group table if the group exists.
@@ -199,7 +199,7 @@ impl Shard {
             _ => {}
         }
         context.follow_rebalance(id, &member, step.rebalance_timer);
-        let (mut response, background_task) = (step.response.clone(), step.background_task.clone());
+        let (mut response, background_task) = (step.response.clone(), step.errand.clone());
         let default_ms = *K::heartbeat_interval_ms(&mut response);
         let is_early = context.settings.early_heartbeats && epoch >= 0;
         if is_early {

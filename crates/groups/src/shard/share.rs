@@ -48,7 +48,7 @@ impl Shard {
                     self.empty_share_group(&group)?;
                     self.share_step(&group, opened, |group, wall_ms| {
                         let step = group.begin_at(wall_ms, &offsets);
-                        let begin = step.background_task.clone();
+                        let begin = step.errand.clone();
                         (step, begin)
                     })
                 });

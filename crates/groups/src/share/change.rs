@@ -78,7 +78,7 @@ impl Kind for Share {
     type CurrentValue = ShareGroupCurrentMemberAssignmentValue;
     type Own = Option<StatePartitions>;
     type Response = ShareGroupHeartbeatResponse;
-    type BackgroundTask = PartitionsToInitialize;
+    type Errand = PartitionsToInitialize;
 
     fn target_of(value: ShareGroupTargetAssignmentMemberValue) -> Partitions {
         collected(value.topic_partitions.into_iter().map(|topic| (topic.topic_id, topic.partitions)))

@@ -96,7 +96,7 @@ impl ShareGroup {
             assignment,
             ..Default::default()
         };
-        Ok(Step { response, background_task, ..step.done() })
+        Ok(Step { response, errand: background_task, ..step.done() })
     }
 
     /// Checks that the sender is a member or may join.

@@ -71,11 +71,11 @@ fn partitions_are_assigned_once_initialized() {
     assert_eq!(records, [10, 11, 13, 12, 14, 15]);
     assert_eq!((joined.response.member_epoch, given(&joined)), (2, Some(0)));
     assert_eq!(
-        joined.background_task,
+        joined.errand,
         PartitionsToInitialize { state_epoch: 2, partitions: vec![(TOPIC, 0, -1), (TOPIC, 1, -1)] }
     );
     let (idle, records) = world.beat("m", 2);
-    assert_eq!((records, idle.background_task.partitions.len(), given(&idle)), (vec![], 0, None));
+    assert_eq!((records, idle.errand.partitions.len(), given(&idle)), (vec![], 0, None));
     assert_eq!(types(&world.group.initialized_by(&[(TOPIC, 0), (TOPIC, 1)], &[])), [15]);
     world.now_ms += 1_000;
     let (next, records) = world.beat("m", 2);
@@ -108,10 +108,10 @@ fn failed_initialization_is_retried() {
     world.beat("m", 0);
     world.group.initialized_by(&[(TOPIC, 0)], &[(TOPIC, 1)]);
     let (next, _) = world.beat("m", 2);
-    assert_eq!(next.background_task.partitions, [(TOPIC, 1, -1)]);
+    assert_eq!(next.errand.partitions, [(TOPIC, 1, -1)]);
     world.now_ms += 30_000;
     let (late, _) = world.beat("m", next.response.member_epoch);
-    assert_eq!(late.background_task.partitions, [(TOPIC, 1, -1)], "nothing was heard of it");
+    assert_eq!(late.errand.partitions, [(TOPIC, 1, -1)], "nothing was heard of it");
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn share_group_offsets_are_altered_and_deleted() {
     let mut group = ShareGroup::new("g");
     let offsets = BTreeMap::from([((TOPIC, 0), ("t".to_owned(), 42))]);
     let step = group.begin_at(5, &offsets);
-    assert_eq!((types(&step), step.background_task.partitions), (vec![11, 15], vec![(TOPIC, 0, 42)]));
+    assert_eq!((types(&step), step.errand.partitions), (vec![11, 15], vec![(TOPIC, 0, 42)]));
     group.initialized_by(&[(TOPIC, 0)], &[]);
     assert_eq!(group.initialized().len(), 1);
     let (step, gone) = group.begin_delete(None);

@@ -126,7 +126,7 @@ impl StreamsGroup {
             partitions_by_user_endpoint: (!is_known).then(|| group.endpoints(topics)),
             ..Default::default()
         };
-        Ok(Step { response, rebalance_timer, background_task, ..step.done() })
+        Ok(Step { response, rebalance_timer, errand: background_task, ..step.done() })
     }
 
     /// Checks that the sender is a member or may join. Returns the static member that it replaces, if any.

@@ -97,23 +97,6 @@ pub enum Repair {
         /// The log file.
         file: PathBuf,
     },
-    /// A segment does not end where it did when the next one was created: unflushed records were lost. The segments after it
-    /// are removed.
-    LostTail {
-        /// The log file.
-        file: PathBuf,
-        /// The segment's actual end offset.
-        end: Offset,
-        /// Its end offset when it was rolled.
-        expected: Offset,
-    },
-    /// There is a gap before a segment that may be a lost tail; see [`Log::unverified_gap`].
-    UnverifiedGap {
-        /// The log file after the gap.
-        file: PathBuf,
-        /// The first missing offset.
-        from: Offset,
-    },
     /// A corrupt producer snapshot was removed.
     RemovedSnapshot {
         /// The file.
@@ -134,6 +117,23 @@ pub enum Repair {
         log_start: Offset,
         /// The previous log end offset.
         log_end: Offset,
+    },
+    /// A segment does not end where it did when the next one was created: unflushed records were lost. The segments after it
+    /// are removed.
+    LostTail {
+        /// The log file.
+        file: PathBuf,
+        /// The segment's actual end offset.
+        end: Offset,
+        /// Its end offset when it was rolled.
+        expected: Offset,
+    },
+    /// There is a gap before a segment that may be a lost tail; see [`Log::unverified_gap`].
+    UnverifiedGap {
+        /// The log file after the gap.
+        file: PathBuf,
+        /// The first missing offset.
+        from: Offset,
     },
 }
 

@@ -46,6 +46,10 @@ pub struct KeyStore {
     pub(crate) skipped: Vec<String>,
 }
 
+// Released code may rely on these. A key store never changes after it is loaded, so a panic cannot leave it inconsistent.
+impl std::panic::UnwindSafe for KeyStore {}
+impl std::panic::RefUnwindSafe for KeyStore {}
+
 /// A set of trusted certificates.
 #[derive(Debug, Clone)]
 pub struct TrustStore(pub(crate) Vec<Vec<u8>>);

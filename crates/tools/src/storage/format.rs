@@ -33,7 +33,7 @@ pub enum Voters {
     /// (`--initial-controllers` or `--standalone`).
     First(Vec<(i32, String, u16, Uuid)>),
     /// A dynamic quorum whose initial voters are formatted on other nodes (`--no-initial-controllers`).
-    Discovered,
+    Elsewhere,
 }
 
 /// The input of [`format()`].
@@ -122,7 +122,7 @@ pub fn format(plan: &FormatPlan) -> Result<Vec<Formatted>, FormatError> {
                 Some(own) => ("dynamic metadata voter directory", own.3),
                 None => ("dynamic metadata directory", uuid_text::random()),
             },
-            Voters::Discovered => ("metadata directory", uuid_text::random()),
+            Voters::Elsewhere => ("metadata directory", uuid_text::random()),
         };
         let failed = |error: &dyn std::fmt::Display| FormatError(format!("{}: {error}", dir.display()));
         ottla_quorum::format::write_bootstrap(&disk, dir, &records, now_ms).map_err(|e| failed(&e))?;
@@ -329,7 +329,7 @@ fn voters(config: &NodeConfig, options: &arguments::Format) -> Result<Voters, St
         return Ok(Voters::Static);
     }
     if options.no_initial_controllers {
-        return Ok(Voters::Discovered);
+        return Ok(Voters::Elsewhere);
     }
     if let Some(list) = &options.initial_controllers {
         return list
@@ -351,7 +351,7 @@ fn voters(config: &NodeConfig, options: &arguments::Format) -> Result<Voters, St
     if config.roles.controller {
         return Err("Because controller.quorum.voters is not set on this controller, you must specify one of the following: --standalone, --initial-controllers, or --no-initial-controllers.\n    next: for a first or only node: bin/kafka-storage.sh format --standalone -t ID -c FILE".into());
     }
-    Ok(Voters::Discovered)
+    Ok(Voters::Elsewhere)
 }
 
 /// `id@host:port:directory`.
@@ -406,7 +406,7 @@ fn bootstrap(options: &arguments::Format, voters: &Voters, config: &NodeConfig) 
 
 fn check_kraft_version(level: i16, voters: &Voters) -> Result<(), String> {
     match (level, voters) {
-        (0, Voters::Static) | (1, Voters::First(_) | Voters::Discovered) => Ok(()),
+        (0, Voters::Static) | (1, Voters::First(_) | Voters::Elsewhere) => Ok(()),
         (0, _) => Err("Cannot set kraft.version to 0 if controller.quorum.voters is empty and one of the flags --standalone, --initial-controllers, or --no-initial-controllers is used. For dynamic controllers support, try removing the --feature flag for kraft.version.".into()),
         (1, _) => Err("Cannot set kraft.version to 1 unless controller.quorum.voters is empty and one of the flags --standalone, --initial-controllers, or --no-initial-controllers is used. For dynamic controllers support, try using one of --standalone, --initial-controllers, or --no-initial-controllers and removing controller.quorum.voters.".into()),
         (level, _) => Err(format!("No feature:kraft.version with feature level {level}")),
