@@ -233,18 +233,26 @@ async fn non_retriable_error_is_returned_in_the_response() {
 async fn retries_time_out_with_kafkas_message() {
     let (cluster, asked) = creating(&[-999]).await;
     drop(cluster);
-    let properties = quick().with("default.api.timeout.ms", "4000");
     let port = broker(|head, this| match head.api {
         ApiKey::CreateTopics => None,
         _ => Some(vec![frame(head, &this)]),
     })
     .await;
-    let cluster = Cluster::connect(&format!("127.0.0.1:{port}"), &properties).await.unwrap();
-    let error = cluster.controller(&CreateTopicsRequest::default()).await.unwrap_err();
-    let (class, text) = error.exception();
-    assert_eq!(class, "org.apache.kafka.common.errors.TimeoutException");
-    assert!(text.starts_with("Call(callName=createTopics) timed out after"), "{text}");
-    assert_eq!(asked.load(Ordering::SeqCst), 0);
+    let mut text = String::new();
+    // On a busy machine, a short timeout may expire before the call is sent.
+    for timeout in ["500", "5000", "60000"] {
+        let properties = quick().with("default.api.timeout.ms", timeout);
+        let Ok(cluster) = Cluster::connect(&format!("127.0.0.1:{port}"), &properties).await else { continue };
+        let error = cluster.controller(&CreateTopicsRequest::default()).await.unwrap_err();
+        let (class, message) = error.exception();
+        assert_eq!(class, "org.apache.kafka.common.errors.TimeoutException");
+        assert_eq!(asked.load(Ordering::SeqCst), 0);
+        if message.starts_with("Call(callName=createTopics) timed out after") {
+            return;
+        }
+        text = message;
+    }
+    panic!("no attempt timed out in the call; the last error: {text}");
 }
 
 /// Starts a coordinator that fails the first request of each type. Also returns a request counter.

@@ -116,6 +116,9 @@ async fn leader_known_after(wrong_answers: u32, then: &'static [Then]) -> (Clust
     (Cluster::connect(&format!("127.0.0.1:{listening}"), &properties).await.unwrap(), seen)
 }
 
+/// The timeouts with which a test tries in turn. On a busy machine, a short one may expire before the first response.
+const TIMEOUTS_MS: [u32; 3] = [1_000, 5_000, 60_000];
+
 fn quick() -> Properties {
     Properties::new().with("retry.backoff.ms", "5").with("linger.ms", "1")
 }
@@ -172,17 +175,23 @@ async fn out_of_order_sequence_bumps_the_epoch() {
 #[tokio::test]
 async fn batch_expires_after_the_delivery_timeout() {
     const NEVER: Then = Then::Code(ErrorCode::NotEnoughReplicas);
-    let (cluster, seen) = leader(&[NEVER; 1000]).await;
-    let properties = quick().with("delivery.timeout.ms", "5000").with("request.timeout.ms", "4900");
-    let producer = Producer::new(cluster, &properties).await.unwrap();
-    let error = producer.send(&record("a")).await.unwrap().await.unwrap_err();
-    assert!(matches!(error, ProducerError::Expired { records: 1, .. }), "{error}");
-    let text = error.to_string();
-    assert!(
-        text.starts_with("Expiring 1 record(s) for t-0:") && text.ends_with("Last: NOT_ENOUGH_REPLICAS"),
-        "{text}"
-    );
-    assert!(seen.lock().len() > 2, "it was tried several times");
+    let mut last = String::new();
+    for timeout in TIMEOUTS_MS {
+        let (cluster, seen) = leader(&[NEVER; 20_000]).await;
+        let properties = quick()
+            .with("delivery.timeout.ms", &timeout.to_string())
+            .with("request.timeout.ms", &(timeout - 100).to_string());
+        let producer = Producer::new(cluster, &properties).await.unwrap();
+        let error = producer.send(&record("a")).await.unwrap().await.unwrap_err();
+        assert!(matches!(error, ProducerError::Expired { records: 1, .. }), "{error}");
+        let (text, attempts) = (error.to_string(), seen.lock().len());
+        assert!(text.starts_with("Expiring 1 record(s) for t-0:"), "{text}");
+        if attempts > 2 && text.ends_with("Last: NOT_ENOUGH_REPLICAS") {
+            return;
+        }
+        last = format!("after {attempts} attempts: {text}");
+    }
+    panic!("the batch must be retried until it expires; {last}");
 }
 
 #[tokio::test]
@@ -209,13 +218,22 @@ async fn close_flushes_buffered_records() {
 #[tokio::test]
 async fn records_that_cannot_be_sent_are_refused_at_once() {
     let (cluster, _) = leader(&[]).await;
-    let producer = Producer::new(cluster, &quick().with("max.block.ms", "4000")).await.unwrap();
+    let producer = Producer::new(cluster, &quick()).await.unwrap();
     let large = "x".repeat(2 << 20);
     let error = producer.send(&record(&large)).await.unwrap_err();
     assert!(matches!(error, ProducerError::TooLarge { max: 1_048_576, .. }), "{error}");
-    let error = producer.send(&ToSend { partition: Some(9), ..record("a") }).await.unwrap_err();
-    assert_eq!(
-        error.to_string(),
-        "Partition 9 of topic t with partition count 1 is not present in metadata after 4000 ms."
-    );
+    let mut text = String::new();
+    for timeout in TIMEOUTS_MS {
+        let properties = quick().with("max.block.ms", &timeout.to_string());
+        let producer = Producer::new(leader(&[]).await.0, &properties).await.unwrap();
+        text = producer.send(&ToSend { partition: Some(9), ..record("a") }).await.unwrap_err().to_string();
+        if text
+            == format!(
+                "Partition 9 of topic t with partition count 1 is not present in metadata after {timeout} ms."
+            )
+        {
+            return;
+        }
+    }
+    panic!("the error must name the partition and the timeout: {text}");
 }

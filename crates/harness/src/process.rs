@@ -86,16 +86,13 @@ fn run_to_completion(command: &mut Command, input: &str, limit: Duration) -> Res
     // Ignore a broken pipe: the child may have exited without reading everything.
     let _ = child.stdin.take().map(|mut to| to.write_all(input.as_bytes()));
     let status = wait(&mut child, limit)?;
-    // A grandchild may keep the pipes open after the child has exited.
-    let text = |stream: mpsc::Receiver<Vec<u8>>| {
-        let bytes = stream.recv_timeout(Duration::from_secs(5)).unwrap_or_default();
-        String::from_utf8_lossy(&bytes).into_owned()
-    };
-    let (stdout, stderr) = (text(stdout), text(stderr));
+    if status.is_none() {
+        let _ = child.kill();
+    }
+    let (stdout, stderr) = (collect(&stdout), collect(&stderr));
     match status {
         Some(status) => Ok(Output { status, stdout, stderr }),
         None => {
-            let _ = child.kill();
             let status = child.wait()?;
             let output = Output { status, stdout, stderr };
             bail!("{} timed out after {} s{}", shown(command), limit.as_secs(), output.tail())
@@ -154,12 +151,30 @@ pub fn shown(command: &Command) -> String {
     text
 }
 
+/// Reads a pipe to its end on a thread of its own, and passes on each chunk.
 fn drain(mut stream: impl Read + Send + 'static) -> mpsc::Receiver<Vec<u8>> {
     let (sender, receiver) = mpsc::channel();
     thread::spawn(move || {
-        let mut bytes = Vec::new();
-        let _ = stream.read_to_end(&mut bytes);
-        let _ = sender.send(bytes);
+        let mut chunk = vec![0; 64 * 1024];
+        while let Ok(length @ 1..) = stream.read(&mut chunk) {
+            let _ = sender.send(chunk[..length].to_vec());
+        }
     });
     receiver
+}
+
+/// Returns the output of a child that has ended.
+///
+/// A grandchild may keep the pipe open, so the wait for its end is limited. The limit counts short waits and not
+/// the time, so that a stall of the machine does not use it up.
+fn collect(chunks: &mpsc::Receiver<Vec<u8>>) -> String {
+    let mut bytes: Vec<u8> = chunks.try_iter().flatten().collect();
+    for _ in 0..500 {
+        match chunks.recv_timeout(Duration::from_millis(10)) {
+            Ok(chunk) => bytes.extend(chunk),
+            Err(mpsc::RecvTimeoutError::Timeout) => {}
+            Err(mpsc::RecvTimeoutError::Disconnected) => break,
+        }
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
 }

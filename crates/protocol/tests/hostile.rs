@@ -45,7 +45,7 @@ fn read(entry: &Entry, version: i16, bytes: &[u8]) -> bool {
     if owned {
         let again = (entry.recode)(bytes, version).expect("it was decoded a moment ago");
         let third = (entry.recode)(&again, version).expect("an encoded message decodes");
-        assert_eq!(hex(&third), hex(&again), "encoding is stable");
+        assert!(third == again, "{} is encoded again as {}", hex(&again), hex(&third));
     }
     owned
 }

@@ -145,7 +145,15 @@ fn neither_partitions_nor_connections_use_up_a_low_hard_limit() -> Result<()> {
 #[test]
 #[cfg(target_os = "linux")] // Uses a file lease.
 fn recovery_may_take_longer_than_the_registration_timeout() -> Result<()> {
-    let topology = Topology::combined(1).with("initial.broker.registration.timeout.ms", "5000");
+    // On a busy machine, the registration itself may exceed the short timeout. Linux breaks a lease after 45 s.
+    recovers_slowly(5).or_else(|_| recovers_slowly(40))
+}
+
+/// Restarts a node whose recovery takes three seconds longer than its registration timeout.
+#[cfg(target_os = "linux")]
+fn recovers_slowly(timeout_seconds: u32) -> Result<()> {
+    let timeout_ms = (timeout_seconds * 1_000).to_string();
+    let topology = Topology::combined(1).with("initial.broker.registration.timeout.ms", &timeout_ms);
     let mut cluster = Cluster::ephemeral(OTTLA, topology)?;
     cluster.start_all()?;
     cluster.wait_ready(TEST_TIMEOUT)?;
@@ -154,11 +162,16 @@ fn recovery_may_take_longer_than_the_registration_timeout() -> Result<()> {
     cluster.kill(1)?;
     // A write lease makes every other process that opens the file wait, which is a slow disk without any privileges.
     let segment = cluster.node(1).data().join("slow-0/00000000000000000000.log");
-    let script = "$SIG{IO} = 'IGNORE'; $| = 1; open(F, '+<', $ARGV[0]) && fcntl(F, 1024, 1) or die $!; print 'x'; sleep 8";
-    let mut lease = Command::new("perl").args(["-e", script]).arg(segment).stdout(Stdio::piped()).spawn()?;
+    let script = "$SIG{IO} = 'IGNORE'; $| = 1; open(F, '+<', $ARGV[0]) && fcntl(F, 1024, 1) or die $!; print 'x'; sleep 3 + $ARGV[1]";
+    let mut lease = Command::new("perl")
+        .args(["-e", script])
+        .arg(segment)
+        .arg(timeout_seconds.to_string())
+        .stdout(Stdio::piped())
+        .spawn()?;
     std::io::Read::read_exact(lease.stdout.as_mut().context("a pipe")?, &mut [0])?;
     cluster.start_all()?;
-    let ready = cluster.wait_ready(TEST_TIMEOUT);
+    let ready = cluster.wait_ready(2 * TEST_TIMEOUT);
     lease.wait()?;
     ready?;
     produce(port(&cluster, 1), "slow")

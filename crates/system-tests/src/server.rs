@@ -316,7 +316,7 @@ pub fn children_cpu_seconds() -> Result<f64> {
 }
 
 fn ticks_per_second() -> f64 {
-    let output = process::capture(Command::new("getconf").arg("CLK_TCK"), Duration::from_secs(5));
+    let output = process::capture(Command::new("getconf").arg("CLK_TCK"), Duration::from_secs(60));
     output.ok().and_then(|o| o.stdout.trim().parse().ok()).unwrap_or(100.0)
 }
 

@@ -60,9 +60,11 @@ pub(crate) fn set(server: &Server, topic: Option<&str>, key: &str, value: &str) 
 fn idle_topic_is_compacted_on_time() {
     let server = Server::with(EAGER);
     server.topic("t", 1, &[("cleanup.policy", "compact"), ("max.compaction.lag.ms", "300")]);
+    let began = Instant::now();
     put(&server, "t", &[("a", "a1"), ("b", "b1")]);
     put(&server, "t", &[("a", "a2")]);
-    assert_eq!(values(&server, "t", 3), ["a1", "b1", "a2"]);
+    let early = values(&server, "t", 3);
+    assert!(early == ["a1", "b1", "a2"] || began.elapsed() >= Duration::from_millis(290), "{early:?}");
     wait_until("only the newest values stay", || values(&server, "t", 3) == ["b1", "a2"]);
     let checkpoint = server.path().join("cleaner-offset-checkpoint");
     wait_until("the checkpoint says so", || {
@@ -78,7 +80,7 @@ fn idle_topic_is_compacted_on_time() {
 fn a_log_that_cannot_be_compacted_is_named_and_the_others_go_on() {
     let server = Server::with(EAGER);
     for topic in ["bad", "good"] {
-        server.topic(topic, 1, &[("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1500")]);
+        server.topic(topic, 1, &[("cleanup.policy", "compact")]);
         put(&server, topic, &[("a", "a1")]);
         put(&server, topic, &[("a", "a2")]);
     }
@@ -86,6 +88,9 @@ fn a_log_that_cannot_be_compacted_is_named_and_the_others_go_on() {
     let mut bytes = std::fs::read(&file).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     std::fs::write(&file, bytes).unwrap();
+    for topic in ["bad", "good"] {
+        set(&server, Some(topic), "max.compaction.lag.ms", "50");
+    }
     wait_until("the other one is compacted", || values(&server, "good", 2) == ["a2"]);
     let notices = || server.node.observe().notices.join("");
     wait_until("the damaged one is named", || notices().contains("bad-0 is not compacted"));

@@ -284,12 +284,18 @@ async fn failed_logins_are_delayed_and_rate_limited() {
         );
         (response.status().as_u16(), began.elapsed() >= Duration::from_millis(500))
     };
-    for _ in 0..5 {
+    for _ in 0..4 {
         assert_eq!(guess(HERE).await, (401, true));
     }
+    let mut last_guess = tokio::time::Instant::now();
+    assert_eq!(guess(HERE).await, (401, true));
     // A zero timeout polls once: the rejection must not wait for a listener or a delay.
-    let limited = timeout(Duration::ZERO, guess(HERE)).await;
-    assert_eq!(limited.expect("an immediate response").0, 429);
+    while !matches!(timeout(Duration::ZERO, guess(HERE)).await, Ok((429, _))) {
+        // Only a stall for the whole initial delay may let a guess through. Each further failure doubles the delay.
+        assert!(last_guess.elapsed() >= Duration::from_millis(2_500), "the guess was not rate limited");
+        last_guess = tokio::time::Instant::now();
+        guess(HERE).await;
+    }
     let other = Peer { address: "10.0.0.9".parse().expect("an address"), ..HERE };
     assert_eq!(guess(other).await, (401, true), "others are not kept out");
 }

@@ -9,7 +9,9 @@ use ottla_raft_grpc::{Error, Node, Settings, StateMachine};
 use tempfile::TempDir;
 
 /// The guard against hangs, long enough for a busy machine.
-pub const TIMEOUT: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_secs(300);
+/// The leader timeout of tests that need no election timer. No stall of the machine is this long.
+const LONG_LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Records every command and returns their count.
 #[derive(Default)]
@@ -44,6 +46,7 @@ pub struct Cluster {
     pub members: Vec<(i32, String)>,
     listeners: Vec<Option<TcpListener>>,
     pub nodes: Vec<Option<Node<Journal>>>,
+    leader_timeout: Duration,
 }
 
 impl Cluster {
@@ -57,13 +60,21 @@ impl Cluster {
             members: (1..).zip(listeners.iter().map(address)).collect(),
             listeners: listeners.into_iter().map(Some).collect(),
             nodes: (0..count).map(|_| None).collect(),
+            leader_timeout: LONG_LEADER_TIMEOUT,
         }
     }
 
+    pub fn leader_timeout(self, leader_timeout: Duration) -> Cluster {
+        Cluster { leader_timeout, ..self }
+    }
+
     pub fn start(count: i32) -> Cluster {
-        let mut cluster = Cluster::new(count);
-        (1..=count).for_each(|id| cluster.up(id));
-        cluster
+        Cluster::new(count).started()
+    }
+
+    pub fn started(mut self) -> Cluster {
+        (1..=self.nodes.len() as i32).for_each(|id| self.up(id));
+        self
     }
 
     pub fn directory(&self, id: i32) -> PathBuf {
@@ -76,8 +87,7 @@ impl Cluster {
         let mut settings =
             Settings::new("tests", id, address, self.directory(id)).members(self.members.clone());
         settings.listener = self.listeners[id as usize - 1].take();
-        // Failover relies on refused connections, not on this timeout. A new member waits for it before it joins.
-        settings.leader_timeout = Duration::from_secs(3);
+        settings.leader_timeout = self.leader_timeout;
         settings.patience = TIMEOUT;
         settings
     }
@@ -122,6 +132,19 @@ impl Cluster {
     }
 }
 
+/// Runs a test that waits for an election timer, as a restarted quorum and a joining member do, and so needs a short
+/// leader timeout. A stall of the machine can then depose a leader. If a call fails for that reason, the test starts
+/// again with a longer timeout.
+pub async fn with_election_timers(test: impl AsyncFn(Duration) -> Result<(), Error>) {
+    for seconds in [3, 10] {
+        match test(Duration::from_secs(seconds)).await {
+            Err(Error::Unknown | Error::NoLeader) => {}
+            result => return result.expect("every call succeeds"),
+        }
+    }
+    test(LONG_LEADER_TIMEOUT).await.expect("every call succeeds");
+}
+
 /// Retries a call while it finds no leader, for members whose own timeout is short.
 pub async fn with_leader<T, F: Future<Output = Result<T, Error>>>(call: impl Fn() -> F) -> Result<T, Error> {
     let deadline = Instant::now() + TIMEOUT;
@@ -133,7 +156,7 @@ pub async fn with_leader<T, F: Future<Output = Result<T, Error>>>(call: impl Fn(
     }
 }
 
-/// Waits until something holds, for two minutes at most.
+/// Waits until something holds, for [`TIMEOUT`] at most.
 pub fn eventually(description: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     while !holds() {

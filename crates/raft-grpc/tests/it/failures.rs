@@ -30,7 +30,6 @@ async fn overload_is_rejected_without_an_election() {
         let mut settings = cluster.settings(id);
         settings.max_waiting_commands = 500;
         settings.max_command_bytes = 1_000;
-        settings.leader_timeout = Duration::from_secs(20);
         cluster.up_with(id, settings);
     }
     cluster.node(1).propose("first").await.expect("applied");

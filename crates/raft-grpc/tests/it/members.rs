@@ -1,51 +1,61 @@
 //! Adding, removing and replacing members.
 
-use std::time::Duration;
-
 use ottla_raft_grpc::Error;
 
-use crate::cluster::{Cluster, eventually, with_leader};
+use crate::cluster::{Cluster, eventually, with_election_timers, with_leader};
 
 #[tokio::test]
 async fn any_member_accepts_a_proposal_and_every_member_reads_it() {
-    let mut cluster = Cluster::start(3);
-    for (id, line, answer) in [(1, "a", "1"), (2, "b", "2"), (3, "c", "3")] {
-        assert_eq!(cluster.node(id).propose(line).await.expect("applied"), answer);
-        let seen = cluster.node(id % 3 + 1).read(|journal| journal.0.last().cloned()).await;
-        assert_eq!(seen.expect("readable").as_deref(), Some(line), "a read knows what was answered before");
-    }
-    cluster.everybody_has(&["a", "b", "c"]).await;
+    with_election_timers(async |timeout| {
+        let mut cluster = Cluster::new(3).leader_timeout(timeout).started();
+        for (id, line, answer) in [(1, "a", "1"), (2, "b", "2"), (3, "c", "3")] {
+            assert_eq!(cluster.node(id).propose(line).await?, answer);
+            let seen = cluster.node(id % 3 + 1).read(|journal| journal.0.last().cloned()).await;
+            assert_eq!(
+                seen.expect("readable").as_deref(),
+                Some(line),
+                "a read knows what was answered before"
+            );
+        }
+        cluster.everybody_has(&["a", "b", "c"]).await;
 
-    for id in 1..=3 {
-        cluster.node(id).stop().await;
-        assert!(matches!(cluster.node(id).propose("late").await, Err(Error::Stopped(_))));
-        cluster.drop(id);
-    }
-    (1..=3).for_each(|id| cluster.up(id));
-    cluster.everybody_has(&["a", "b", "c"]).await;
+        for id in 1..=3 {
+            cluster.node(id).stop().await;
+            assert!(matches!(cluster.node(id).propose("late").await, Err(Error::Stopped(_))));
+            cluster.drop(id);
+        }
+        (1..=3).for_each(|id| cluster.up(id));
+        cluster.everybody_has(&["a", "b", "c"]).await;
+        Ok(())
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn cluster_survives_its_leader_and_an_empty_member_replaces_it() {
-    let mut cluster = Cluster::start(3);
-    cluster.node(1).propose("a").await.expect("applied");
-    let leader = cluster.leader();
-    cluster.drop(leader);
-    let other = leader % 3 + 1;
-    cluster.node(other).propose("b").await.expect("applied");
-    cluster.everybody_has(&["a", "b"]).await;
+    with_election_timers(async |timeout| {
+        let mut cluster = Cluster::new(3).leader_timeout(timeout).started();
+        cluster.node(1).propose("a").await?;
+        let leader = cluster.leader();
+        cluster.drop(leader);
+        let other = leader % 3 + 1;
+        cluster.node(other).propose("b").await?;
+        cluster.everybody_has(&["a", "b"]).await;
 
-    std::fs::remove_dir_all(cluster.directory(leader)).expect("removed");
-    cluster.up(leader);
-    cluster.everybody_has(&["a", "b"]).await;
-    // It is a voter again, so it forms a majority with one other member.
-    eventually("the lost member is replaced", || {
-        let metrics = cluster.node(leader).metrics();
-        metrics.members.len() == 3 && metrics.votes
-    });
-    cluster.drop(leader % 3 + 1);
-    cluster.node(leader).propose("c").await.expect("applied");
-    cluster.everybody_has(&["a", "b", "c"]).await;
+        std::fs::remove_dir_all(cluster.directory(leader)).expect("removed");
+        cluster.up(leader);
+        cluster.everybody_has(&["a", "b"]).await;
+        // It is a voter again, so it forms a majority with one other member.
+        eventually("the lost member is replaced", || {
+            let metrics = cluster.node(leader).metrics();
+            metrics.members.len() == 3 && metrics.votes
+        });
+        cluster.drop(leader % 3 + 1);
+        cluster.node(leader).propose("c").await?;
+        cluster.everybody_has(&["a", "b", "c"]).await;
+        Ok(())
+    })
+    .await;
 }
 
 /// Covers every combination of calling and removed member.
@@ -83,51 +93,62 @@ async fn member_needed_for_a_majority_is_not_removed() {
 
 #[tokio::test]
 async fn forced_removal_leaves_the_quorum_waiting_for_the_dead_member() {
-    let mut cluster = Cluster::new(3);
-    for id in 1..=3 {
-        let mut settings = cluster.settings(id);
-        settings.patience = Duration::from_secs(2);
-        cluster.up_with(id, settings);
-    }
-    with_leader(|| cluster.node(1).propose("a")).await.expect("applied");
-    let leader = cluster.leader();
-    let (other, dead) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    cluster.drop(dead);
-    assert_eq!(cluster.node(leader).force_remove(other).await, Err(Error::Unknown), "it is in the log");
-    cluster.up(dead);
-    cluster.node(dead).propose("b").await.expect("it is back");
-    cluster.everybody_has(&["a", "b"]).await;
+    with_election_timers(async |timeout| {
+        let mut cluster = Cluster::new(3).leader_timeout(timeout);
+        for id in 1..=3 {
+            let mut settings = cluster.settings(id);
+            settings.patience = timeout * 2 / 3;
+            cluster.up_with(id, settings);
+        }
+        with_leader(|| cluster.node(1).propose("a")).await?;
+        let leader = cluster.leader();
+        let (other, dead) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+        cluster.drop(dead);
+        match cluster.node(leader).force_remove(other).await {
+            Err(Error::NoLeader) => return Err(Error::NoLeader),
+            removal => assert_eq!(removal, Err(Error::Unknown), "it is in the log"),
+        }
+        cluster.up(dead);
+        cluster.node(dead).propose("b").await?;
+        cluster.everybody_has(&["a", "b"]).await;
+        Ok(())
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn a_newcomer_begins_with_a_snapshot_and_a_member_leaves() {
-    let mut cluster = Cluster::new(3);
-    let founders = cluster.members[..1].to_vec();
-    let mut first = cluster.settings(1).members(founders.clone());
-    first.snapshot_after_bytes = 2_000;
-    cluster.up_with(1, first);
-    let line = |i: usize| format!("{i} {}", "x".repeat(100));
-    for i in 0..100 {
-        cluster.node(1).propose(line(i)).await.expect("applied");
-    }
-    eventually("a snapshot", || cluster.node(1).metrics().snapshot > 0);
-    for id in [2, 3] {
-        let settings = cluster.settings(id).members(founders.clone());
-        cluster.up_with(id, settings);
-    }
-    eventually("all of them vote", || (1..=3).all(|id| cluster.node(id).metrics().members.len() == 3));
-    let expected: Vec<String> = (0..100).map(line).collect();
-    let expected: Vec<&str> = expected.iter().map(String::as_str).collect();
-    cluster.everybody_has(&expected).await;
-    assert!(cluster.node(2).metrics().log_start > 0, "it was given a snapshot, not the log");
+    with_election_timers(async |timeout| {
+        let mut cluster = Cluster::new(3).leader_timeout(timeout);
+        let founders = cluster.members[..1].to_vec();
+        let mut first = cluster.settings(1).members(founders.clone());
+        first.snapshot_after_bytes = 2_000;
+        cluster.up_with(1, first);
+        let line = |i: usize| format!("{i} {}", "x".repeat(100));
+        for i in 0..100 {
+            cluster.node(1).propose(line(i)).await?;
+        }
+        eventually("a snapshot", || cluster.node(1).metrics().snapshot > 0);
+        for id in [2, 3] {
+            let settings = cluster.settings(id).members(founders.clone());
+            cluster.up_with(id, settings);
+        }
+        eventually("all of them vote", || (1..=3).all(|id| cluster.node(id).metrics().members.len() == 3));
+        let expected: Vec<String> = (0..100).map(line).collect();
+        let expected: Vec<&str> = expected.iter().map(String::as_str).collect();
+        cluster.everybody_has(&expected).await;
+        assert!(cluster.node(2).metrics().log_start > 0, "it was given a snapshot, not the log");
 
-    assert!(matches!(cluster.node(2).remove(9).await, Err(Error::Members(_))));
-    let leader = cluster.leader();
-    cluster.node(leader).leave().await.expect("left");
-    cluster.drop(leader);
-    let rest = cluster.up_ids();
-    cluster.node(rest[0]).propose("after").await.expect("applied");
-    eventually("two members", || rest.iter().all(|id| cluster.node(*id).metrics().members.len() == 2));
+        assert!(matches!(cluster.node(2).remove(9).await, Err(Error::Members(_))));
+        let leader = cluster.leader();
+        cluster.node(leader).leave().await?;
+        cluster.drop(leader);
+        let rest = cluster.up_ids();
+        cluster.node(rest[0]).propose("after").await?;
+        eventually("two members", || rest.iter().all(|id| cluster.node(*id).metrics().members.len() == 2));
+        Ok(())
+    })
+    .await;
 }
 
 /// Each FetchSnapshot response carries 1 MiB.

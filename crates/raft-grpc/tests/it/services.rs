@@ -1,5 +1,7 @@
 //! The gRPC interface: commands, queries, health, reflection and TLS.
 
+use std::time::{Duration, Instant};
+
 use ottla_raft_grpc::{Client, Error, Node, Tls};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 use tonic::Code;
@@ -12,23 +14,30 @@ use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
-use crate::cluster::{Cluster, Journal, TIMEOUT, eventually};
+use crate::cluster::{Cluster, Journal, TIMEOUT, eventually, with_election_timers};
 
 #[tokio::test]
 async fn remote_clients_propose_and_query() {
-    let mut cluster = Cluster::start(3);
-    let client = Client::new(cluster.members.iter().map(|(_, address)| address))
-        .expect("addresses")
-        .retry_timeout(TIMEOUT);
-    assert_eq!(client.propose("a").await.expect("applied"), "1");
-    assert_eq!(client.query("last").await.expect("a response"), "a");
-    assert_eq!(client.query("what?").await, Err(Error::NoQueries));
-    assert_eq!(client.propose("panic").await, Err(Error::Panicked("as it was told".to_owned())));
-    // The client's current member is gone, so it fails over.
-    cluster.drop(1);
-    let answer = client.propose("b").await;
-    assert!(matches!(&answer, Ok(text) if text == "2") || answer == Err(Error::Unknown), "{answer:?}");
-    assert_eq!(client.propose("c").await.map(|_| ()), Ok(()));
+    with_election_timers(async |timeout| {
+        let mut cluster = Cluster::new(3).leader_timeout(timeout).started();
+        let client = Client::new(cluster.members.iter().map(|(_, address)| address))
+            .expect("addresses")
+            .retry_timeout(TIMEOUT);
+        assert_eq!(client.propose("a").await?, "1");
+        assert_eq!(client.query("last").await?, "a");
+        assert_eq!(client.query("what?").await, Err(Error::NoQueries));
+        match client.propose("panic").await {
+            Err(Error::Unknown) => return Err(Error::Unknown),
+            result => assert_eq!(result, Err(Error::Panicked("as it was told".to_owned()))),
+        }
+        // The client's current member is gone, so it fails over.
+        cluster.drop(1);
+        let answer = client.propose("b").await;
+        assert!(matches!(&answer, Ok(text) if text == "2") || answer == Err(Error::Unknown), "{answer:?}");
+        client.propose("c").await?;
+        Ok(())
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -38,9 +47,25 @@ async fn a_command_of_any_size_above_the_limit_is_too_large() {
     let limit = 1 << 20;
     // The last size exceeds the flow control window.
     for size in [limit + 1, 2 * limit, 10 * limit] {
-        assert_eq!(client.propose(vec![b'x'; size]).await, Err(Error::TooLarge { size, limit }));
+        assert_eq!(
+            propose_despite_stalls(&client, &vec![b'x'; size]).await,
+            Err(Error::TooLarge { size, limit })
+        );
     }
-    assert_eq!(client.propose("a").await.expect("applied"), "1");
+    assert_eq!(cluster.node(1).read(|journal| journal.0.len()).await, Ok(0));
+    assert_eq!(propose_despite_stalls(&client, b"a").await, Ok(()));
+}
+
+/// Proposes again if the call may have failed because the member missed the client's keepalive timeout of one second.
+async fn propose_despite_stalls(client: &Client, command: &[u8]) -> Result<(), Error> {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let began = Instant::now();
+        match client.propose(command.to_vec()).await {
+            Err(Error::Unknown) if began.elapsed() >= Duration::from_secs(1) && began < deadline => {}
+            result => return result.map(drop),
+        }
+    }
 }
 
 #[tokio::test]
@@ -117,7 +142,7 @@ async fn mtls_requires_a_client_certificate() {
     let addresses = || cluster.members.iter().map(|(_, address)| address);
     let known = Client::with_tls(addresses(), &authority.tls()).expect("certificates").retry_timeout(TIMEOUT);
     assert_eq!(known.query("last").await.expect("a response"), "a");
-    let patience = std::time::Duration::from_millis(200);
+    let patience = Duration::from_millis(200);
     let outsider =
         Client::with_tls(addresses(), &Authority::new().tls()).expect("certificates").retry_timeout(patience);
     assert!(outsider.query("last").await.is_err());

@@ -67,6 +67,6 @@ fn client(name: String, checks: Vec<&'static str>, python: PathBuf, script: &'st
 
 fn version(python: &Path, package: &str) -> Result<String> {
     let script = format!("import importlib.metadata as m; print(m.version('{package}'))");
-    let text = process::checked(Command::new(python).args(["-c", &script]), Duration::from_secs(30));
+    let text = process::checked(Command::new(python).args(["-c", &script]), Duration::from_secs(60));
     Ok(text.with_context(|| format!("{package} is not installed"))?.trim().to_owned())
 }

@@ -148,17 +148,17 @@ fn lacking() -> Option<String> {
     }
     let words =
         ["--mount", "--net", "--uts", "--ipc", "--pid", "--fork", "--kill-child", "--mount-proc", "true"];
-    let made = process::checked(Command::new("unshare").args(words), Duration::from_secs(20));
+    let made = process::checked(Command::new("unshare").args(words), Duration::from_secs(60));
     made.is_err().then(|| "the right to make namespaces (run as root)".to_owned())
 }
 
 /// Reruns this command as root of a user namespace. Returns false if this process is already root or cannot
 /// do that.
 fn as_root_of_a_namespace(words: &[&str], lay_out: &dyn Fn() -> Result<()>) -> Result<bool> {
-    let id = process::checked(Command::new("id").arg("-u"), Duration::from_secs(5))?;
+    let id = process::checked(Command::new("id").arg("-u"), Duration::from_secs(60))?;
     let inside = ["--user", "--map-root-user"];
     let may = || {
-        process::checked(Command::new("unshare").args(inside).arg("true"), Duration::from_secs(20)).is_ok()
+        process::checked(Command::new("unshare").args(inside).arg("true"), Duration::from_secs(60)).is_ok()
     };
     if id.trim() == "0" || machine::on_path("unshare").is_none() || !may() {
         return Ok(false);

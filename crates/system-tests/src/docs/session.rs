@@ -113,7 +113,7 @@ impl Session {
             .collect();
         session.send(&format!("set -- {}\n{PRELUDE}", quoted.join(" ")))?;
         let ready = session.dir.join("docs/ready");
-        session.until(Duration::from_secs(20), || ready.exists()).with_context(|| session.log())?;
+        session.until(Duration::from_secs(60), || ready.exists()).with_context(|| session.log())?;
         Ok(session)
     }
 
@@ -204,7 +204,7 @@ impl Lan {
         let own = fs::read_link("/proc/self/ns/net")?;
         let start = Instant::now();
         while fs::read_link(format!("/proc/{}/ns/net", lan.child.id())).is_ok_and(|there| there == own) {
-            ensure!(start.elapsed() < Duration::from_secs(10), "unshare made no namespace");
+            ensure!(start.elapsed() < Duration::from_secs(60), "unshare made no namespace");
             thread::sleep(Duration::from_millis(2));
         }
         let hub = lan.child.id();
@@ -239,5 +239,5 @@ pub fn address(index: usize) -> String {
 fn ip(within: u32, words: &[&str]) -> Result<()> {
     let mut command = Command::new("nsenter");
     command.args(["--target", &within.to_string(), "--net", "ip"]).args(words);
-    process::checked(&mut command, Duration::from_secs(10)).map(drop)
+    process::checked(&mut command, Duration::from_secs(60)).map(drop)
 }

@@ -7,7 +7,8 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 
 use super::{run_ok, scratch};
-use crate::{dist, machine};
+use crate::dist;
+use crate::machine::{self, Need};
 
 /// A command line whose last word is completed, the candidates it must offer, and those it must not.
 const LINES: &[(&[&str], &[&str], &[&str])] = &[
@@ -23,16 +24,20 @@ const LINES: &[(&[&str], &[&str], &[&str])] = &[
     (&["kafka-storage.sh", "ver"], &["version-mapping"], &["format"]),
 ];
 
-/// Tests every installed shell.
+/// Tests each shell, and reports a missing one as a missing prerequisite.
 pub(super) fn offered() -> Result<()> {
     let dir = scratch("completions")?;
-    for (shell, file, ask) in [
-        ("bash", "share/bash-completion/completions/ottla", bash as fn(&Path, &Path, &[&str]) -> Command),
-        ("zsh", "share/zsh/vendor-completions/_ottla", zsh),
-        ("fish", "share/fish/vendor_completions.d/ottla.fish", fish),
+    for (shell, need, file, ask) in [
+        (
+            "bash",
+            Need::Bash,
+            "share/bash-completion/completions/ottla",
+            bash as fn(&Path, &Path, &[&str]) -> Command,
+        ),
+        ("zsh", Need::Zsh, "share/zsh/vendor-completions/_ottla", zsh),
+        ("fish", Need::Fish, "share/fish/vendor_completions.d/ottla.fish", fish),
     ] {
-        if machine::on_path(shell).is_none() {
-            println!("      (lacking: {shell}; its completions are not looked at)");
+        if machine::skip_unless(&format!("completions in {shell}"), &[need]) {
             continue;
         }
         let script = dist::tree().join(file);

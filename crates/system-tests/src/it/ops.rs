@@ -12,28 +12,35 @@ use super::batch::{self, Batch, record};
 use super::batches::of_zeros;
 use super::cluster::nodes::{Nodes, Shape, Voters};
 use super::{LIMIT, grpc};
+use crate::machine::Need;
 use crate::server::{Server, Site, System, private_mib};
 use crate::tally::Tally;
-use crate::{frame, machine, process};
+use crate::{frame, process};
 
 /// A value that the console must display as text and never interpret as HTML.
 const MARKUP: &str = "<script>alert(1)</script>";
 
-pub fn run(tally: &mut Tally) -> Result<()> {
-    let site = Site::fresh("it-ops")?.with("ottla.ops.listener", "127.0.0.1:0");
+/// Starts a node with four records in the topic `letters`, and returns it with its operations port.
+fn node_with_records(name: &str) -> Result<(Server, u16)> {
+    let site = Site::fresh(name)?.with("ottla.ops.listener", "127.0.0.1:0");
     let server = Server::start(System::Ottla, &site)?;
     let port = logged_port(&server.log()).context("the log does not contain the operations port")?;
     let at = server.site.port;
     batch::create_topic(at, "letters", 1)?;
     batch::produce(at, "letters", &Batch::plain(3).bytes())?;
     batch::produce(at, "letters", &Batch::of(record(0, MARKUP.as_bytes()), 1).bytes())?;
+    Ok((server, port))
+}
+
+pub fn run(tally: &mut Tally) -> Result<()> {
+    let (server, port) = node_with_records("it-ops")?;
+    let at = server.site.port;
     tally.check("/livez and /readyz of a running node", || health(port));
     tally.check("/metrics has the standard metric names and correct values", || metrics(port));
     tally.check("the API returns topics, partitions and records; HTML stays text", || api(port));
     tally.check("/api/watch streams the cluster state and then its changes", || watched(at, port));
     tally.check("gRPC: health, reflection, and the cluster as it changes", || grpc::open(at, port));
     tally.check("the console is one page that loads nothing from elsewhere", || page(port));
-    tally.check("the console in a browser shows one line per record, and form errors", || drawn(port));
     tally.check("foreign Host headers, cross-origin requests and writes are rejected", || strangers(port));
     tally.check("endless headers are rejected, and 40 idle connections block no other client", || {
         idlers(port)
@@ -97,7 +104,7 @@ fn health(port: u16) -> Result<()> {
 }
 
 /// Returns the value of a metric. `name` includes the labels exactly as printed.
-fn figure(text: &str, name: &str) -> Result<f64> {
+pub(super) fn metric(text: &str, name: &str) -> Result<f64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     line.with_context(|| format!("no {name} in\n{text}"))?.parse().with_context(|| name.to_owned())
 }
@@ -118,15 +125,15 @@ fn metrics(port: u16) -> Result<()> {
         ("kafka_cluster_partition_insyncreplicascount{topic=\"letters\",partition=\"0\"}", 1.0),
         ("kafka_brokers", 1.0),
     ] {
-        let found = figure(&text, name)?;
+        let found = metric(&text, name)?;
         ensure!(found == value, "{name} is {found}, not {value}");
     }
     // Creating the topic sends one or more empty Produce requests too.
     let produced =
-        figure(&text, "kafka_server_brokertopicmetrics_totalproducerequests_total{topic=\"letters\"}")?;
+        metric(&text, "kafka_server_brokertopicmetrics_totalproducerequests_total{topic=\"letters\"}")?;
     ensure!(produced >= 3.0, "{produced}");
-    ensure!(figure(&text, "kafka_network_requestmetrics_requests_total{request=\"Produce\"}")? >= produced);
-    ensure!(figure(&text, "process_resident_memory_bytes")? > 1e6);
+    ensure!(metric(&text, "kafka_network_requestmetrics_requests_total{request=\"Produce\"}")? >= produced);
+    ensure!(metric(&text, "process_resident_memory_bytes")? > 1e6);
     // Each metric family is declared only once.
     let mut families: Vec<&str> = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")).collect();
     let all = families.len();
@@ -196,13 +203,10 @@ fn page(port: u16) -> Result<()> {
     Ok(())
 }
 
-/// Renders the console in a headless browser.
-fn drawn(port: u16) -> Result<()> {
-    let known = ["chromium", "chromium-browser", "google-chrome"];
-    let Some(browser) = known.iter().find_map(|name| machine::on_path(name)) else {
-        println!("      (lacking: chromium; the console is not drawn)");
-        return Ok(());
-    };
+/// Renders the console in a headless browser. This check belongs to the group `browser`.
+pub(super) fn rendered() -> Result<()> {
+    let browser = Need::Chromium.find().context(Need::Chromium.how())?;
+    let (_server, port) = node_with_records("it-ops-rendered")?;
     let look = |place: &str| {
         let mut command = Command::new(&browser);
         command.args([

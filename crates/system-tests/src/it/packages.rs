@@ -14,6 +14,7 @@ use anyhow::{Context, Result, ensure};
 use super::{
     Background, LIMIT, completions, expect_failure, own_config, run_command, run_ok, scratch, script,
 };
+use crate::machine::Need;
 use crate::server::{CLUSTER, free_ports};
 use crate::tally::Tally;
 use crate::{dist, frame, machine, process};
@@ -22,7 +23,9 @@ pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("dist --deb: every package matches its checksums", sums);
     tally.check("the Debian package has the right fields, files and checksums, and its programs run", debian);
     tally.check("completions in bash, zsh and fish", completions::offered);
-    tally.check("the systemd units pass systemd-analyze verify", units);
+    if !machine::skip_unless("the systemd units", &[Need::SystemdAnalyze]) {
+        tally.check("the systemd units pass systemd-analyze verify", units);
+    }
     tally.check("Type=notify: READY=1 when clients are served, STOPPING=1 at SIGTERM", notifies);
     tally.check("container: environment variables, a restart, and another cluster's directory", variables);
     tally.check("container: arguments override variables, which override a mounted file", mounted);
@@ -89,8 +92,7 @@ fn debian() -> Result<()> {
         ensure!(length > 100, "{file} has {length} bytes");
     }
     run_ok(script("ottla").args(["config", "check"]).arg(root.join("etc/ottla/server.properties")))?;
-    if machine::on_path("dpkg").is_none() {
-        println!("      (without dpkg, lacking: unpacked with ar and tar, not installed)");
+    if machine::skip_unless("the installation of the Debian package", &[Need::Dpkg]) {
         return Ok(());
     }
     let fields = run_ok(Command::new("dpkg-deb").arg("-f").arg(&package))?;
@@ -131,10 +133,6 @@ fn debian() -> Result<()> {
 
 fn units() -> Result<()> {
     let dir = scratch("units")?;
-    if machine::on_path("systemd-analyze").is_none() {
-        println!("      (lacking: systemd-analyze; the units are not looked at)");
-        return Ok(());
-    }
     for name in ["ottla.service", "ottla@.service"] {
         let unit = fs::read_to_string(dist::tree().join("systemd").join(name))?;
         ensure!(

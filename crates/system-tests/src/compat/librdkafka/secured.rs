@@ -145,7 +145,7 @@ openssl x509 -in client.pem -outform der -out client.der
 openssl rsa -in client.key -outform der -out client-key.der 2>/dev/null
 openssl x509 -in ca.pem -outform der -out ca.der";
     let mut shell = Command::new("bash");
-    process::checked(shell.args(["-c", script]).current_dir(dir), Duration::from_secs(30))
+    process::checked(shell.args(["-c", script]).current_dir(dir), Duration::from_secs(120))
         .context("openssl")?;
     let file = |name: &str| dir.join(name).display().to_string();
     let variables = [

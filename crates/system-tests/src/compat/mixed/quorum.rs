@@ -14,6 +14,9 @@ use crate::tally::Tally;
 
 const TOPIC: &str = "ledger";
 const SOME: usize = 150;
+/// How often an experiment is repeated until the election that it needs has the wanted winner. Timers only make that
+/// winner likely, and less so on a busy machine.
+const ATTEMPTS: usize = 20;
 
 /// One voter of the other kind, and the reverse.
 const QUORUMS: [([System; 3], Voters); 4] = [
@@ -60,7 +63,7 @@ fn filled(name: &str, kinds: &[System], voters: Voters) -> Result<()> {
     for (leads, wiped) in [(A, O), (O, A)] {
         let mut leader = nodes.controller()?;
         // Retry if the leader changed while the node was catching up.
-        for _ in 0..4 {
+        for _ in 0..ATTEMPTS {
             elect(&mut nodes, &ledger, leads)?;
             snapshots(&nodes)?;
             leader = nodes.controller()?;
@@ -93,7 +96,7 @@ fn cut_off(name: &str, kinds: &[System], voters: Voters) -> Result<()> {
     let (mut nodes, ledger) = started(name, kinds, voters)?;
     for leads in [A, O] {
         let mut seen = Vec::new();
-        for _ in 0..6 {
+        for _ in 0..ATTEMPTS {
             let id = elect(&mut nodes, &ledger, leads)?;
             let (next, lost) = diverge(&mut nodes, id)?;
             nodes.ready()?;
@@ -137,7 +140,7 @@ fn finish(nodes: &Nodes, ledger: Ledger) -> Result<()> {
 
 /// Restarts leaders of the other implementation until a `wanted` node is the active controller.
 pub fn elect(nodes: &mut Nodes, ledger: &Ledger, wanted: System) -> Result<i32> {
-    for _ in 0..6 {
+    for _ in 0..ATTEMPTS {
         let id = nodes.controller()?;
         if kind(nodes, id) == wanted {
             return Ok(id);
@@ -158,7 +161,7 @@ pub fn elect(nodes: &mut Nodes, ledger: &Ledger, wanted: System) -> Result<i32> 
         nodes.whole(ledger.topic())?;
         ledger.until_more(SOME)?;
     }
-    bail!("no node of {} was elected in six elections", wanted.name())
+    bail!("no node of {} was elected in {ATTEMPTS} elections", wanted.name())
 }
 
 /// Waits until the active controller has a snapshot.

@@ -5,25 +5,29 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use super::{A, O, agree, cluster, programs, shown};
 use crate::cluster::ledger::Ledger;
 use crate::cluster::nodes::{Node, Nodes, Shape, Voters};
+use crate::cluster::wire;
 use crate::machine::Need;
 use crate::process;
 use crate::server::System;
 use crate::tally::Tally;
 
 const TOPIC: &str = "ledger";
+/// The topic of the unreplicated records. One of them may be replicated after all, which the ledger would not accept.
+const UNREPLICATED: &str = "unreplicated";
 const SOME: usize = 150;
+const LIMIT: Duration = Duration::from_secs(90);
 
 pub fn run(tally: &mut Tally) {
     for kinds in [[A, O, O], [O, A, A]] {
         tally.check(&format!("{}: every node leads, is killed, follows", shown(&kinds)), || {
             let (mut nodes, ledger) = started(&kinds, "kills")?;
             for id in 1..=3 {
-                leads(&nodes, id)?;
+                leads(&nodes, id, TOPIC)?;
                 nodes.kill(id)?;
                 ledger.until_more(SOME)?;
                 nodes.start(id)?;
@@ -31,20 +35,22 @@ pub fn run(tally: &mut Tally) {
                 nodes.whole(TOPIC)?;
                 ledger.until_more(SOME)?;
             }
-            finish(&nodes, ledger)
+            finish(&nodes, ledger, &[TOPIC])
         });
         tally.check(
             &format!("{}: a dead leader's unreplicated records are truncated when it follows", shown(&kinds)),
             || {
                 let (mut nodes, ledger) = started(&kinds, "truncation")?;
+                let code = wire::create_topic(nodes.ports()[0], UNREPLICATED, 3, 3)?;
+                ensure!(code == 0, "CreateTopics: error {code}");
+                nodes.whole(UNREPLICATED)?;
                 // Node 1 is the only one of its implementation, so this covers each as follower and as
                 // leader.
                 for id in [1, 2] {
-                    leads(&nodes, id)?;
                     truncated(&mut nodes, id)?;
                     ledger.until_more(SOME)?;
                 }
-                finish(&nodes, ledger)
+                finish(&nodes, ledger, &[TOPIC, UNREPLICATED])
             },
         );
     }
@@ -61,43 +67,54 @@ fn started(kinds: &[System], name: &str) -> Result<(Nodes, Ledger)> {
     Ok((nodes, ledger))
 }
 
-fn finish(nodes: &Nodes, ledger: Ledger) -> Result<()> {
+fn finish(nodes: &Nodes, ledger: Ledger, topics: &[&str]) -> Result<()> {
     let verdict = ledger.close(nodes)?;
     println!(
         "      {} records acknowledged and read back; the longest gap between acknowledgements was {} ms",
         verdict.records,
         verdict.silence.as_millis()
     );
-    agree::everything(nodes, &[TOPIC])
+    agree::everything(nodes, topics)
 }
 
-/// Elects the preferred leaders, so that `id` leads a partition.
-fn leads(nodes: &Nodes, id: i32) -> Result<()> {
+/// Elects the preferred leaders, so that `id` leads a partition of `topic`.
+fn leads(nodes: &Nodes, id: i32, topic: &str) -> Result<()> {
     let bootstrap = nodes.bootstrap();
     let arguments =
         ["--bootstrap-server", &bootstrap, "--election-type", "preferred", "--all-topic-partitions"];
-    programs::until("elected", Duration::from_secs(90), || {
-        programs::tool("kafka-leader-election", &arguments).map(|_| true)
-    })?;
+    programs::until("elected", LIMIT, || programs::tool("kafka-leader-election", &arguments).map(|_| true))?;
     let led = || -> Result<bool> {
         let view = nodes.view()?;
-        let mine: Vec<_> = view.partitions.iter().filter(|((topic, _), _)| topic == TOPIC).collect();
+        let mine: Vec<_> = view.partitions.iter().filter(|((name, _), _)| name == topic).collect();
         Ok(mine.iter().all(|(_, p)| p.leader == p.replicas[0]) && mine.iter().any(|(_, p)| p.leader == id))
     };
-    programs::until("leading", Duration::from_secs(90), led)
+    programs::until("leading", LIMIT, led)
 }
 
 fn node(nodes: &Nodes, id: i32) -> &Node {
     nodes.all.iter().find(|n| n.id == id).expect("a node of this cluster")
 }
 
-/// Makes leader `id` accept an acks=1 record that no follower fetches, kills it, and checks that it truncates
-/// the record as a follower.
+/// Checks that node `id` truncates a record that it alone accepted as the leader.
 fn truncated(nodes: &mut Nodes, id: i32) -> Result<()> {
+    // A slow leader may still return the record in a fetch that a follower sent before its pause.
+    for attempt in 0..10 {
+        leads(nodes, id, TOPIC)?;
+        leads(nodes, id, UNREPLICATED)?;
+        if try_truncation(nodes, id, &format!("record {attempt} that only node {id} has"))? {
+            return Ok(());
+        }
+    }
+    bail!("a follower fetched the record in every attempt, so the check proves nothing")
+}
+
+/// Makes leader `id` accept `value` with acks=1 while its followers are paused, kills it, and checks that it truncates
+/// the record as a follower. Returns false if the record was replicated.
+fn try_truncation(nodes: &mut Nodes, id: i32, value: &str) -> Result<bool> {
     let view = nodes.view()?;
-    let mine = view.partitions.iter().find(|((topic, _), p)| topic == TOPIC && p.leader == id);
+    let mine = view.partitions.iter().find(|((topic, _), p)| topic == UNREPLICATED && p.leader == id);
     let ((_, partition), _) = mine.context("a partition that it leads")?;
-    let name = format!("{TOPIC}-{partition}");
+    let name = format!("{UNREPLICATED}-{partition}");
     let others: Vec<i32> = (1..=3).filter(|other| *other != id).collect();
     for other in &others {
         nodes.pause(*other, true)?;
@@ -107,30 +124,40 @@ fn truncated(nodes: &mut Nodes, id: i32) -> Result<()> {
     let port = node(nodes, id).port.context("a broker")?;
     let kcat = Need::Kcat.find().with_context(|| format!("lacking: {}", Need::Kcat.how()))?;
     let file = node(nodes, id).data().with_file_name("alone");
-    std::fs::write(&file, "a record that only the leader has\n")?;
+    std::fs::write(&file, format!("{value}\n"))?;
     let mut command = Command::new(kcat);
-    command.args(["-P", "-b", &format!("localhost:{port}"), "-t", TOPIC, "-p", &partition.to_string()]);
-    command.args(["-X", "acks=1", "-X", "message.timeout.ms=2500", "-l"]).arg(&file);
-    process::checked(&mut command, Duration::from_secs(10)).context("a record with acks=1")?;
+    command.args([
+        "-P",
+        "-b",
+        &format!("localhost:{port}"),
+        "-t",
+        UNREPLICATED,
+        "-p",
+        &partition.to_string(),
+    ]);
+    command.args(["-X", "acks=1", "-X", "message.timeout.ms=60000", "-l"]).arg(&file);
+    process::checked(&mut command, LIMIT).context("a record with acks=1")?;
     nodes.kill(id)?;
     let alone = agree::batches(node(nodes, id), &name)?;
     for other in &others {
         nodes.pause(*other, false)?;
     }
-    programs::until("led by another", Duration::from_secs(90), || {
-        let leader = nodes.leader(TOPIC, *partition)?;
+    let mut leader = id;
+    programs::until("led by another", LIMIT, || {
+        leader = nodes.leader(UNREPLICATED, *partition)?;
         Ok(leader != id)
     })?;
-    thread::sleep(Duration::from_secs(1));
-    let leader = nodes.leader(TOPIC, *partition)?;
     let kept = agree::batches(node(nodes, leader), &name)?;
-    let only = |batch: &[u8]| batch.windows(33).any(|w| w == b"a record that only the leader has");
+    let only = |batch: &[u8]| batch.windows(value.len()).any(|w| w == value.as_bytes());
     ensure!(alone.values().any(|b| only(b)), "the leader did not append it, so the check proves nothing");
-    ensure!(!kept.values().any(|b| only(b)), "a follower has it, so the check proves nothing");
     nodes.start(id)?;
     nodes.ready()?;
     nodes.whole(TOPIC)?;
+    nodes.whole(UNREPLICATED)?;
+    if kept.values().any(|b| only(b)) {
+        return Ok(false);
+    }
     let now = agree::batches(node(nodes, id), &name)?;
     ensure!(!now.values().any(|b| only(b)), "it still has the record");
-    Ok(())
+    Ok(true)
 }

@@ -22,7 +22,7 @@ use crate::programs;
 use crate::server::{Server, Site, System, binary};
 
 /// How long a step of the preparation may take.
-const SETUP: Duration = Duration::from_secs(30);
+const SETUP: Duration = Duration::from_secs(120);
 
 /// How long a node may take to serve: four start at the same time.
 const START: Duration = Duration::from_secs(180);
@@ -255,13 +255,13 @@ impl World {
             System::Apache => {
                 let (tries, limit) = apache.tries.unwrap_or((1, run.limit));
                 for _ in 1..tries {
-                    let mut command = peers::tool(apache.jars, tool)?;
+                    let mut command = peers::quick_tool(apache.jars, tool)?;
                     let answer = self.process(command.args(&words), &input, limit, interrupt)?;
                     if answer.code.is_some() {
                         return Ok(answer);
                     }
                 }
-                let mut command = peers::tool(apache.jars, tool)?;
+                let mut command = peers::quick_tool(apache.jars, tool)?;
                 self.process(command.args(words), &input, limit, interrupt)
             }
             System::Ottla => {

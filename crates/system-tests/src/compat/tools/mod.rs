@@ -274,15 +274,8 @@ impl Runner<'_> {
         Ok(unused)
     }
 
-    /// Runs and compares one invocation in all combinations. Returns the reference's outcome.
-    fn invocation(
-        &mut self,
-        script: &Script,
-        tool: &str,
-        run: &Run,
-        count: &mut Count,
-        transcript: &mut File,
-    ) -> Result<Outcome> {
+    /// Runs one invocation in all combinations concurrently.
+    fn outcomes(&self, script: &Script, tool: &str, run: &Run) -> Result<Vec<Outcome>> {
         let apache = &Apache { jvm: self.jvm, jars: self.jars, process: script.process, tries: script.tries };
         let answers: Vec<Result<combination::ToolOutput>> = thread::scope(|scope| {
             let running: Vec<_> =
@@ -304,6 +297,37 @@ impl Runner<'_> {
                 out: masks::lines(&answer.out, &own, run.figures),
                 err: masks::lines(&answer.err, &own, run.figures),
             });
+        }
+        Ok(outcomes)
+    }
+
+    /// Runs and compares one invocation in all combinations. Returns the reference's outcome.
+    fn invocation(
+        &mut self,
+        script: &Script,
+        tool: &str,
+        run: &Run,
+        count: &mut Count,
+        transcript: &mut File,
+    ) -> Result<Outcome> {
+        let mut outcomes = self.outcomes(script, tool, run)?;
+        for _ in 0..if run.repeatable { REPETITIONS } else { 0 } {
+            let is_unlisted = |(world, outcome): (&World, &Outcome)| {
+                let verdict = verdict::compare(
+                    tool,
+                    &run.name,
+                    world.combination,
+                    &outcomes[0],
+                    outcome,
+                    &mut Used::new(),
+                );
+                matches!(verdict, Verdict::Unlisted(_))
+            };
+            if !self.worlds.iter().zip(&outcomes).skip(1).any(is_unlisted) {
+                break;
+            }
+            writeln!(transcript, "# the next invocation is repeated because its results differed")?;
+            outcomes = self.outcomes(script, tool, run)?;
         }
         count.invocations += 1;
         let Some((reference, others)) = outcomes.split_first() else { bail!("no ways") };
@@ -340,5 +364,7 @@ impl Runner<'_> {
     }
 }
 
+/// How often a `repeatable` invocation is run again.
+const REPETITIONS: usize = 5;
 /// Lines of a difference that are shown.
 const SHOWN: usize = 24;

@@ -26,6 +26,7 @@
 //!   limit SECONDS           allow it more time than usual
 //!   interrupt SECONDS       send SIGINT after this time
 //!   until TEXT              send SIGINT once standard output has TEXT; needs `as a process`
+//!   repeatable              it has a short timeout and can be run again: do so while the results differ
 //!   figures                 mask all numbers, which are measurements
 //! ```
 //!
@@ -41,7 +42,7 @@ use anyhow::{Context, Result, bail, ensure};
 use super::stage::Stage;
 
 /// How long an invocation may take.
-const LIMIT: Duration = Duration::from_secs(40);
+const LIMIT: Duration = Duration::from_secs(120);
 
 /// A parsed script.
 pub struct Script {
@@ -116,6 +117,8 @@ pub struct Run {
     /// The text on standard output that triggers SIGINT.
     pub until: Option<String>,
     pub figures: bool,
+    /// A difference may come from a timeout on a busy machine, and another attempt is harmless.
+    pub repeatable: bool,
 }
 
 impl Run {
@@ -129,6 +132,7 @@ impl Run {
             interrupt: None,
             until: None,
             figures: false,
+            repeatable: false,
         })
     }
 }
@@ -231,7 +235,7 @@ fn directive(script: &mut Script, line: &str) -> Result<()> {
             let Some(Step::Setup(setup)) = script.steps.last_mut() else { bail!("this belongs to a setup") };
             setup.kill = Some(Duration::from_secs(rest.parse()?));
         }
-        "limit" | "interrupt" | "until" | "figures" => {
+        "limit" | "interrupt" | "until" | "repeatable" | "figures" => {
             let Some(Step::Run(run)) = script.steps.last_mut() else { bail!("this belongs to a run") };
             match word {
                 "limit" => run.limit = Duration::from_secs(rest.parse()?),
@@ -240,6 +244,7 @@ fn directive(script: &mut Script, line: &str) -> Result<()> {
                     ensure!(script.process, "only a process can be waited for");
                     run.until = Some(rest.to_owned());
                 }
+                "repeatable" => run.repeatable = true,
                 _ => run.figures = true,
             }
         }

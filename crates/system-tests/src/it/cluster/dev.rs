@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use super::super::{contents, expect_failure, no_panic, scratch};
+use super::super::{contents, expect_failure, no_panic, ops, scratch};
 use super::wire;
 use crate::machine::Need;
-use crate::process;
 use crate::server::{binary, free_ports};
 use crate::tally::Tally;
+use crate::{process, programs};
 
 const LIMIT: Duration = Duration::from_secs(60);
 const TOPIC: &str = "greetings";
@@ -106,6 +106,27 @@ fn kcat(port: u16, arguments: &[&str], input: Option<&Path>) -> Result<String> {
     process::checked(&mut command, LIMIT)
 }
 
+/// Waits until every node knows the topic, and then until dev, the only client, has polled the metadata again.
+fn until_polled(dir: &Path, port: u16) -> Result<()> {
+    for port in port..port + 3 {
+        programs::until("every node knows the topic", LIMIT, || {
+            Ok(wire::view(port)?.partitions.contains_key(&(TOPIC.to_owned(), 0)))
+        })?;
+    }
+    let requests_of = |id: i32| {
+        let read =
+            |name| fs::read_to_string(dir.join(format!("ottla-data/node-{id}/{name}"))).unwrap_or_default();
+        let port =
+            ops::logged_port(&(read("server.log") + &read("output.log"))).context("no operations port")?;
+        let metrics = ops::get(port, "/metrics?only=node")?.body;
+        ops::metric(&metrics, "kafka_network_requestmetrics_requests_total{request=\"Metadata\"}")
+    };
+    let requests = || (1..=3).map(requests_of).sum::<Result<f64>>();
+    // A poll asks up to three nodes, and the first poll may have begun too early.
+    let enough = requests()? + 7.0;
+    programs::until("dev polls the metadata", LIMIT, || Ok(requests()? >= enough))
+}
+
 fn exercise() -> Result<()> {
     let dir = scratch("cluster-dev")?;
     let port = port()?;
@@ -122,9 +143,8 @@ fn exercise() -> Result<()> {
     let leader =
         wire::view_blocking(port)?.partitions.get(&(TOPIC.to_owned(), 0)).context("the topic")?.leader;
     let (_, pid) = *pids.iter().find(|(id, _)| *id == leader).context("the leader's pid")?;
-    // dev polls the cluster five times a second, and can only report a leader change if it saw the old
-    // leader.
-    thread::sleep(Duration::from_secs(5));
+    // dev can only report a leader change if it saw the old leader.
+    until_polled(&dir, port)?;
     process::signal(pid, "KILL");
     dev.until(&format!("node {leader} (pid {pid}) was killed (SIGKILL). Enter starts it again"))?;
     dev.until(&format!("{TOPIC}-0: the leader is node "))?;

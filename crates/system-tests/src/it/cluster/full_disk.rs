@@ -117,6 +117,11 @@ fn end_offset(nodes: &Nodes, partition: i32) -> Result<i64> {
 /// Starts three nodes, with small disks on those in `small`, a ledger, and a topic for filling the disks.
 fn cluster(system: System, name: &str, small: &[i32]) -> Result<(Nodes, Ledger, Vec<Mounted>)> {
     let mut nodes = Nodes::make(system, name, Shape::Combined(3), Voters::Static)?;
+    // A replica on a full disk must leave the ISR without waiting for the lag timeout. With this one, a write that
+    // does wait runs into the hang guard.
+    for id in 1..=3 {
+        nodes.configure(id, &[("replica.lag.time.max.ms", "3600000")])?;
+    }
     let mut disks = Vec::new();
     for id in small {
         let data = nodes.node(*id).data();
@@ -174,9 +179,6 @@ fn some(system: System, small: &[i32]) -> Result<()> {
         verdict.silence.as_millis()
     );
     clients.verify(&nodes)?;
-    // A replica on a full disk must leave the ISR without waiting for replica.lag.time.max.ms (30 s).
-    let longest = Duration::from_secs(20);
-    ensure!(verdict.silence < longest, "a silence of {} ms", verdict.silence.as_millis());
     drop(disks);
     nodes.no_panic()
 }

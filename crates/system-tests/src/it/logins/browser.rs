@@ -1,4 +1,4 @@
-//! The console's login in a real browser, which is the only way to test its cookies and security headers.
+//! The console in a real browser, which is the only way to test its scripts, cookies and security headers.
 
 use std::fs;
 use std::process::Command;
@@ -6,6 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use super::{LIMIT, console, dev};
+use crate::it::ops;
 use crate::machine::Need;
 use crate::process::{self, scratch};
 use crate::server::{System, free_ports};
@@ -14,6 +15,7 @@ use crate::tally::Tally;
 pub const NEEDS: &[Need] = &[Need::Node, Need::Chromium];
 
 pub fn run(tally: &mut Tally, _: System) {
+    tally.check("the console shows one line per record, and form errors", ops::rendered);
     let ended = visits(tally);
     tally.note("dev --secure: the cluster keeps running", ended);
 }

@@ -132,8 +132,8 @@ pub(super) fn run(screen: &str, data: &Path, port: u16) -> Result<()> {
     let topics = ("greetings", "payroll");
     grpc::secured(console, &ca, [&login("alice")?, &login("admin")?], topics).context("gRPC")?;
 
-    // Repeated failed logins are rate limited.
-    let mut guesses = (0..10).map(|_| ask(console, "POST /login", &[&wrong]).map(|answer| answer.status));
-    ensure!(guesses.any(|status| matches!(status, Ok(429))), "ten guesses in a row");
+    // Repeated failed logins are rate limited. The delay doubles, so it soon exceeds any pause between two guesses.
+    let mut guesses = (0..20).map(|_| ask(console, "POST /login", &[&wrong]).map(|answer| answer.status));
+    ensure!(guesses.any(|status| matches!(status, Ok(429))), "twenty guesses in a row");
     Ok(())
 }

@@ -196,4 +196,4 @@ pub fn gone(sh: &Shell<'_>) -> Result<()> {
     host::until("the servers end", SOON, || Ok(sh.run(left)?.code != 0)).map(drop)
 }
 
-const SOON: Duration = Duration::from_secs(30);
+const SOON: Duration = Duration::from_secs(60);

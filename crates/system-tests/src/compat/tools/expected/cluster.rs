@@ -30,6 +30,12 @@ pub const ENTRIES: &[Expected] = &[
         ]),
         "a logger of the Java virtual machine is listed once its class has been used",
     ),
+    tool(
+        "kafka-configs",
+        "*--describe --entity-type clients",
+        What::DrawnOrder,
+        "Ottla's tool prints quotas in the broker's order, and Apache's in hash map order",
+    ),
     tool("kafka-configs", "*--describe --entity-type topics", What::Order, SORTED),
     tool(
         "kafka-configs",

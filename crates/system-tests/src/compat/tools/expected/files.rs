@@ -38,6 +38,15 @@ pub const ENTRIES: &[Expected] = &[
         ]),
         "Ottla prints one line per error, for every error in a file; Apache's tool throws an uncaught exception",
     ),
+    tool(
+        "kafka-storage",
+        "*-r nonsense",
+        What::Lines(&[
+            "-err| Unknown metadata.version 'nonsense'. Supported metadata.version are: *, 4.3-IV0*",
+            "+err| Unknown metadata.version 'nonsense'. Supported metadata.version are: *, 4.3-IV0, 4.4-IV0, 4.4-IV1, 4.4-IV2*",
+        ]),
+        "the metadata versions of Apache Kafka 4.4 are known, too",
+    ),
     // kafka-dump-log
     tool(
         "kafka-dump-log",

@@ -95,7 +95,7 @@ fn kcat(nodes: &Nodes, words: &[&str]) -> Result<String> {
     let kcat = Need::Kcat.find().with_context(|| format!("lacking: {}", Need::Kcat.how()))?;
     let mut command = Command::new(kcat);
     command.args(["-b", &nodes.bootstrap()]).args(words);
-    process::checked(&mut command, Duration::from_secs(40))
+    process::checked(&mut command, Duration::from_secs(120))
 }
 
 /// Nodes 1 to 3 are brokers, node 4 is the controller.
