@@ -1,13 +1,14 @@
 //! Applies metadata changes to this broker: opens, deletes and reconfigures partitions and changes their
 //! roles (Kafka's `BrokerMetadataPublisher`).
 //!
-//! Changes are applied in log order, before the new image is published. A client that sees a partition in the
-//! image therefore
-//! finds it in the partition table.
+//! Changes are applied in log order, before the new image is published. A client that sees a partition in the image
+//! therefore finds it in the partition table, unless its disk is stalled ([`dir_queues`]).
 
 mod coordinators;
+mod dir_queues;
 mod local_logs;
 
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use ottla_controller::{LocalBroker, LocalRole};
@@ -25,12 +26,15 @@ use crate::lifecycle::clock::wall_ms;
 use crate::lifecycle::{Lifecycle, Phase};
 use crate::log_manager::cleaner::LogCleaner;
 use crate::metadata::cache::MetadataCache;
+use crate::metadata::topic_names;
 use crate::quota::ClientQuotas;
 use crate::quota::connections::{self, ConnectionQuotas};
 use crate::security::ListenerSecurity;
+use crate::security::authorizer::Authorization;
 use crate::share;
 use crate::telemetry::ClientTelemetry;
 pub(crate) use coordinators::Coordinators;
+pub(crate) use dir_queues::DirQueues;
 pub(crate) use local_logs::LocalLogs;
 
 /// The feature that selects the transaction protocol (KIP-890).
@@ -42,6 +46,8 @@ pub(crate) struct BrokerMetadataPublisher {
     pub(crate) config: Arc<DynamicConfig>,
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) queues: Arc<DirQueues>,
+    pub(crate) authorization: Option<Arc<Authorization>>,
     pub(crate) logs: LocalLogs,
     pub(crate) coordinators: Coordinators,
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
@@ -63,18 +69,22 @@ impl BrokerMetadataPublisher {
             is_leaving: lifecycle.phase() >= Phase::Leaving,
         };
         let roles = me.roles(&delta);
+        self.queues.refresh();
         self.logs.replicas.brokers().update(&image);
         let level = |image: &Image| image.features.level(TRANSACTION_VERSION);
         if level(&image) != level(&self.metadata.image()) {
             self.coordinators.transactions.set_transaction_version(self.config.file(), level(&image));
+            let transactions = self.coordinators.transactions.clone();
+            self.for_shards(topic_names::TRANSACTIONS, transactions.led(), move |index| {
+                transactions.configure_shard(index)
+            });
         }
         // Update the group coordinator first, so that newly elected shards see the topics.
-        self.coordinators.groups.publish(&delta, &image, &self.config.current());
-        for (topic, topic_id, index, topic_is_gone) in &roles.deletes {
-            self.delete(topic, *topic_id, *index, *topic_is_gone);
+        if let Some(changed) = self.coordinators.groups.publish(&delta, &image, &self.config.current()) {
+            self.configure_groups(changed);
         }
         if !roles.deletes.is_empty() {
-            self.logs.movers.discard_cancelled(&self.logs.replicas);
+            self.delete(roles.deletes);
         }
         self.apply_roles(&image, roles.partitions);
         self.reconfigure(&delta, &image);
@@ -86,12 +96,15 @@ impl BrokerMetadataPublisher {
         if delta.changes().configs.iter().any(|resource| resource.kind == CLIENT_METRICS) {
             self.telemetry.subscribe(&image);
         }
+        self.authorization
+            .iter()
+            .for_each(|authorization| authorization.apply(&image, &delta.changes().acls));
         let is_last_to_leave = self.is_last_to_leave(&image);
         let stops_sharing = !share::is_served(&image) && share::is_served(&self.metadata.image());
         let has_other_queues =
             share::has_dead_letters(&image) != share::has_dead_letters(&self.metadata.image());
-        let gone: Vec<(&str, Uuid)> =
-            delta.changes().deleted_topics().map(|topic| (topic.name.as_ref(), topic.id)).collect();
+        let gone: Vec<(Arc<str>, Uuid)> =
+            delta.changes().deleted_topics().map(|topic| (topic.name.clone(), topic.id)).collect();
         // The last broker to stop has no other leader to offer. Clients would cache its final epochs, and
         // then reject the lower epochs of a new cluster at the same address.
         if is_last_to_leave {
@@ -100,11 +113,7 @@ impl BrokerMetadataPublisher {
             self.metadata.show(image)
         }
         if !gone.is_empty() {
-            self.coordinators.groups.topics_deleted(&gone);
-            let ids: Vec<Uuid> = gone.iter().map(|(_, id)| *id).collect();
-            self.coordinators
-                .share_coordinator
-                .send_event_to_all(|shard, now| shard.topics_deleted(now, &ids));
+            self.topics_deleted(gone);
         }
         if stops_sharing {
             self.coordinators.share.clear();
@@ -121,35 +130,95 @@ impl BrokerMetadataPublisher {
         self.lifecycle.phase() >= Phase::Leaving && !image.brokers.values().any(is_other)
     }
 
-    /// Applies the partitions' new roles, opening or creating their logs as needed.
-    fn apply_roles(&self, image: &Arc<Image>, partitions: Vec<(LocalPartition, LocalRole)>) {
-        for (local, role) in &partitions {
-            if matches!(role, LocalRole::Follows { .. } | LocalRole::Rests { .. }) {
-                self.coordinators.resign(&local.topic, local.topic_id, local.index);
-            }
-        }
-        self.logs.open_and_apply(image, partitions, |partition, local, role, config| match role {
-            LocalRole::Leads { assignment, is_new } => {
-                let leader_epoch = assignment.leader_epoch;
-                partition.lead(assignment, config);
-                if is_new {
-                    self.coordinators.on_election(partition, local, leader_epoch);
-                }
-            }
-            LocalRole::Follows { leader, leader_epoch } => partition.follow(leader, leader_epoch, config),
-            LocalRole::Rests { leader_epoch } => partition.resign(leader_epoch),
-            LocalRole::Holds => {}
+    /// Runs `work` for these shards of a coordinator. A shard's lock may be held behind its disk, so the work is queued like
+    /// that of its partition.
+    fn for_shards(&self, topic: &str, shards: Vec<i32>, work: impl Fn(i32) + Send + Sync + 'static) {
+        let partitions = self.logs.replicas.partitions();
+        let keys = shards
+            .into_iter()
+            .filter_map(|index| Some(((partitions.by_name(topic, index)?.topic_id(), index), index)));
+        self.queues.run(keys, move |_, shards| shards.into_iter().for_each(&work));
+    }
+
+    fn configure_groups(&self, changed: BTreeSet<Arc<str>>) {
+        let groups = self.coordinators.groups.clone();
+        self.for_shards(topic_names::OFFSETS, groups.led(), move |index| {
+            groups.configure_shard(index, &changed)
         });
     }
 
-    fn delete(&self, topic: &str, topic_id: Uuid, index: i32, topic_is_gone: bool) {
-        self.coordinators.resign(topic, topic_id, index);
-        let Some(partition) = self.logs.replicas.partitions().remove(topic_id, index) else { return };
-        match partition.delete(wall_ms()) {
-            Ok(()) if topic_is_gone => info!("deleted partition {topic}-{index}"),
-            Ok(()) => info!("deleted partition {topic}-{index}: it was reassigned to other brokers"),
-            Err(error) => error!("cannot delete {topic}-{index}: {error}"),
-        }
+    /// Deletes the committed offsets and the share state of deleted topics.
+    fn topics_deleted(&self, gone: Vec<(Arc<str>, Uuid)>) {
+        let ids: Vec<Uuid> = gone.iter().map(|(_, id)| *id).collect();
+        let (groups, shares) =
+            (self.coordinators.groups.clone(), self.coordinators.share_coordinator.clone());
+        self.for_shards(topic_names::OFFSETS, groups.led(), move |index| {
+            groups.topics_deleted(index, &gone.iter().map(|(name, id)| (&**name, *id)).collect::<Vec<_>>());
+        });
+        self.for_shards(topic_names::SHARE, shares.led(), move |index| {
+            shares.send_event(index, |shard, now| shard.topics_deleted(now, &ids));
+        });
+    }
+
+    /// Applies the partitions' new roles, opening or creating their logs as needed.
+    fn apply_roles(&self, image: &Arc<Image>, partitions: Vec<(LocalPartition, LocalRole)>) {
+        let coordinators = self.coordinators.clone();
+        self.logs.open_and_apply(&self.queues, image, partitions, move |partition, local, role, config| {
+            if matches!(role, LocalRole::Follows { .. } | LocalRole::Rests { .. }) {
+                coordinators.resign(&local.topic, local.topic_id, local.index);
+            }
+            match role {
+                LocalRole::Leads { assignment, is_new } => {
+                    let leader_epoch = assignment.leader_epoch;
+                    partition.lead(assignment, config);
+                    if is_new {
+                        coordinators.on_election(partition, local, leader_epoch);
+                    }
+                }
+                LocalRole::Follows { leader, leader_epoch } => partition.follow(leader, leader_epoch, config),
+                LocalRole::Rests { leader_epoch } => partition.resign(leader_epoch),
+                LocalRole::Holds => {}
+            }
+        });
+    }
+
+    /// Deletes partitions. Each has its topic's name and id, its index, and whether the whole topic is gone.
+    fn delete(&self, deleted: Vec<(Arc<str>, Uuid, i32, bool)>) {
+        let (logs, coordinators) = (self.logs.clone(), self.coordinators.clone());
+        let table = self.logs.replicas.partitions();
+        // A partition stays in the table until its queue gets to it, because an earlier change there would open it again.
+        let deleted = deleted.into_iter().map(|(topic, id, index, is_gone)| {
+            let resignation = table.by_id(id, index).map(|partition| partition.begin_resignation());
+            ((id, index), (topic, id, index, is_gone, resignation))
+        });
+        self.queues.run(deleted, move |_, deleted| {
+            let mut by_dir: HashMap<usize, Vec<(&str, i32)>> = HashMap::new();
+            for (topic, id, index, is_gone, _resignation) in &deleted {
+                coordinators.resign(topic, *id, *index);
+                let Some(partition) = logs.replicas.partitions().remove(*id, *index) else {
+                    continue;
+                };
+                match partition.delete(wall_ms()) {
+                    Ok(()) if *is_gone => info!("deleted partition {topic}-{index}"),
+                    Ok(()) => info!("deleted partition {topic}-{index}: it was reassigned to other brokers"),
+                    Err(error) => error!("cannot delete {topic}-{index}: {error}"),
+                }
+                by_dir.entry(partition.dir()).or_default().push((topic, *index));
+            }
+            for (dir, deleted) in by_dir.into_iter().map(|(at, deleted)| (&logs.replicas.dirs()[at], deleted))
+            {
+                if let Err(error) = dir.reset_checkpoints(&deleted) {
+                    error!(
+                        "failed to remove the checkpoints of deleted partitions in {}: {error}",
+                        dir.path().display()
+                    );
+                }
+            }
+            // The future logs are in other directories. A mover thread discards them too, once it gets to them.
+            if !logs.replicas.dirs().iter().any(|dir| dir.is_unresponsive()) {
+                logs.movers.discard_cancelled(&logs.replicas);
+            }
+        });
     }
 
     /// Applies changed dynamic broker configs.
@@ -157,13 +226,17 @@ impl BrokerMetadataPublisher {
         let (config, replicas) = (self.config.apply(image), &self.logs.replicas);
         stores::renew(&self.config, &self.secured);
         self.admission.configure(connections::Limits::of(&config, self.config.file()));
-        replicas.dirs().iter().for_each(|dir| dir.cordon(&config.dirs.cordoned));
+        for dir in replicas.dirs() {
+            dir.cordon(&config.dirs.cordoned);
+            dir.io().configure(&config);
+        }
         let rate = |key| config.settings().long(key);
         replicas.brokers().leader_quota.set(rate("leader.replication.throttled.rate"));
         replicas.brokers().follower_quota.set(rate("follower.replication.throttled.rate"));
         replicas.brokers().set_verifies_transactions(config.transactions.verify_partitions);
         self.cleaners.reconfigure(replicas);
         self.coordinators.groups.reconfigure(image, &config);
+        self.configure_groups(BTreeSet::new());
         self.fetchers.resize(replicas);
     }
 
@@ -173,22 +246,37 @@ impl BrokerMetadataPublisher {
         if changed.is_empty() {
             return;
         }
-        if changed.iter().any(|resource| resource.kind == BROKER) {
+        let (replicas, is_broker) =
+            (&self.logs.replicas, changed.iter().any(|resource| resource.kind == BROKER));
+        let partitions = if is_broker {
             self.reconfigure_broker(image);
-            for partition in self.logs.replicas.partitions().all() {
-                partition.configure(self.logs.replicas.topic_config(image, partition.topic()));
+            replicas.partitions().all()
+        } else {
+            let topics = changed.iter().filter(|resource| resource.kind == TOPIC);
+            topics.flat_map(|resource| replicas.partitions().of_topic(&resource.name)).collect()
+        };
+        // A partition with a backlog may not be open yet.
+        let keys = partitions
+            .iter()
+            .map(|partition| (partition.topic_id(), partition.index()))
+            .chain(self.queues.behind());
+        let mut configs = HashMap::new();
+        let items = keys.filter_map(|key| {
+            let topic = image.topics.by_id(key.0)?;
+            Some((
+                key,
+                (
+                    key,
+                    configs.entry(key.0).or_insert_with(|| replicas.topic_config(image, &topic.name)).clone(),
+                ),
+            ))
+        });
+        let replicas = replicas.clone();
+        self.queues.run(items, move |_, items| {
+            for ((topic_id, index), config) in items {
+                replicas.partitions().by_id(topic_id, index).inspect(|partition| partition.configure(config));
             }
-            return;
-        }
-        for resource in changed.iter().filter(|resource| resource.kind == TOPIC) {
-            let partitions = self.logs.replicas.partitions().of_topic(&resource.name);
-            if let Some(first) = partitions.first() {
-                let config = self.logs.replicas.topic_config(image, first.topic());
-                for partition in &partitions {
-                    partition.configure(config.clone());
-                }
-            }
-        }
+        });
     }
 }
 

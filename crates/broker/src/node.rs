@@ -9,25 +9,22 @@ use std::time::Duration;
 
 use ottla_config::NodeConfig;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
 use tokio_rustls::rustls::ServerConfig;
 use tracing::info;
 
 use crate::config::connections::OutboundSecurity;
-use crate::config::stores;
-use crate::controller::expired_tokens;
-use crate::controller::{ControllerHost, QuorumStartup, broker_liveness};
+use crate::controller::{ControllerHost, QuorumStartup};
+use crate::event_loop::{EventLoop, Watchdog};
 use crate::lifecycle::clock::wall_ms;
-use crate::lifecycle::supervise;
 use crate::lifecycle::{Lifecycle, Phase};
 use crate::log_manager::housekeeping;
 #[cfg(test)]
 use crate::metadata_publisher::BrokerMetadataPublisher;
 use crate::metrics::MetricSink;
-use crate::network;
-use crate::network::listen::{self, Acceptor, BoundListener};
+use crate::network::acceptor::Acceptor;
+use crate::network::listen::{self, BoundListener};
+use crate::network::threads::NetworkThreads;
 use crate::observe::{Observation, SaslListener};
-use crate::request::thread::Limits;
 use crate::services::Services;
 use crate::start_error::StartError;
 use crate::storage::dirs;
@@ -50,25 +47,12 @@ use crate::storage::dirs;
 /// the node.
 pub struct Node {
     services: Arc<Services>,
-    threads: Mutex<Vec<network::Handle>>,
     acceptor: Mutex<Option<Acceptor>>,
-    main: Mutex<Option<MainThread>>,
+    /// The loop that runs the node's timers and background tasks.
+    main: Mutex<Option<EventLoop>>,
+    watchdog: Mutex<Option<Arc<Watchdog>>>,
     /// The total by which [`Node::advance_time`] has advanced the clock.
     ahead_ms: AtomicI64,
-}
-
-/// The thread that runs the node's timers and background tasks.
-struct MainThread {
-    tasks: mpsc::UnboundedSender<Tasks>,
-    join: std::thread::JoinHandle<()>,
-}
-
-/// A group of background tasks for the main thread to start.
-enum Tasks {
-    /// The tasks that every node runs from startup.
-    First,
-    /// The tasks that a broker runs once it has joined the cluster.
-    Broker,
 }
 
 impl std::fmt::Debug for Node {
@@ -140,9 +124,9 @@ impl Node {
         let services = Arc::new(parts::services(config, outbound, lifecycle, &dirs, &sockets)?);
         let node = Arc::new(Node {
             services,
-            threads: Mutex::default(),
             acceptor: Mutex::default(),
             main: Mutex::default(),
+            watchdog: Mutex::default(),
             ahead_ms: AtomicI64::new(0),
         });
         on_created(&node);
@@ -164,7 +148,7 @@ impl Node {
     fn start_controller(&self, plan: QuorumStartup) -> Result<(), StartError> {
         let Services { volumes, replicas, config, lifecycle, controller, .. } = &*self.services;
         // Start the disk space monitor first: opening the metadata log may wait for free space.
-        let watched = volumes.watch((config, lifecycle, replicas.disk()), &self.services);
+        let watched = volumes.watch((config, lifecycle), &self.services);
         watched.map_err(StartError::Thread)?;
         let started = ControllerHost::start(replicas, plan)?;
         assert!(controller.set(Arc::new(started)).is_ok(), "NODE-1 a node has one controller host");
@@ -179,72 +163,38 @@ impl Node {
         let publisher = parts::publisher(services);
         let changes = publisher.clone();
         controller.publish_to(move |delta| changes.publish(delta))?;
-        self.start_threads(sockets)?;
-        self.start_tasks(Tasks::First);
+        self.start_threads(sockets).map_err(StartError::Thread)?;
+        self.start_tasks(parts::run_node);
         controller.wait_for_quorum()?;
         services.lifecycle.enter(Phase::Recovering);
         if services.config.file().roles.broker {
             controller.join_cluster()?;
             publisher.logs.rename_strays();
-            self.start_tasks(Tasks::Broker);
+            self.start_tasks(parts::run_broker);
         }
         services.lifecycle.run();
         Ok(())
     }
 
-    fn start_tasks(&self, tasks: Tasks) {
+    /// Calls `start` on the main loop, where it can spawn tasks.
+    fn start_tasks(&self, start: fn(&Arc<Services>)) {
         if let Some(main) = &*self.main.lock() {
-            // The thread ends only when this node stops.
-            let _ = main.tasks.send(tasks);
+            let services = self.services.clone();
+            main.spawn(async move { start(&services) });
         }
     }
 
-    /// Starts the network threads, the acceptor and the main thread.
-    fn start_threads(&self, sockets: Vec<BoundListener>) -> Result<(), StartError> {
+    /// Starts the watchdog, the acceptor and the main loop.
+    fn start_threads(&self, sockets: Vec<BoundListener>) -> std::io::Result<()> {
         let services = &self.services;
-        let config = services.config.current();
-        let limits = Limits::of(&config);
-        let threads = (0..config.sockets.network_threads.max(1) as usize)
-            .map(|index| network::start(index, services.clone(), limits))
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(StartError::Thread)?;
-        let senders: Vec<_> = threads.iter().map(|t| t.accepted.clone()).collect();
-        *self.threads.lock() = threads;
-        let acceptor = Acceptor::start(sockets, services, &senders);
-        *self.acceptor.lock() = Some(acceptor.map_err(StartError::Thread)?);
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_io()
-            .enable_time()
-            .build()
-            .map_err(StartError::Thread)?;
-        let (tasks, mut taken_on) = mpsc::unbounded_channel();
-        let services = services.clone();
-        runtime.spawn(services.lifecycle.pause().hold());
-        let join = std::thread::Builder::new()
-            .name("node".into())
-            .spawn(move || {
-                runtime.block_on(async move {
-                    // The channel closes when the node stops.
-                    while let Some(tasks) = taken_on.recv().await {
-                        match tasks {
-                            Tasks::First => {
-                                let watch = broker_liveness::run(services.controller().clone());
-                                supervise::spawn(&services.lifecycle, "broker liveness watch", watch);
-                                let watch = stores::watch(services.config.clone(), services.secured.clone());
-                                supervise::spawn(&services.lifecycle, "key store watch", watch);
-                                if let Some(tokens) = &services.tokens {
-                                    let sweeps =
-                                        expired_tokens::run(services.controller().clone(), tokens.sweep_ms);
-                                    supervise::spawn(&services.lifecycle, "token sweep", sweeps);
-                                }
-                            }
-                            Tasks::Broker => parts::run_broker(&services),
-                        }
-                    }
-                });
-            })
-            .map_err(StartError::Thread)?;
-        *self.main.lock() = Some(MainThread { tasks, join });
+        let pause = services.lifecycle.pause().clone();
+        let watchdog = Arc::new(Watchdog::start(move || pause.is_paused())?);
+        *self.watchdog.lock() = Some(watchdog.clone());
+        let main = EventLoop::start("node".into(), &watchdog)?;
+        main.spawn(services.lifecycle.pause().hold());
+        *self.main.lock() = Some(main);
+        let threads = NetworkThreads::new(services.clone(), watchdog);
+        *self.acceptor.lock() = Some(Acceptor::start(sockets, services, threads)?);
         Ok(())
     }
 
@@ -262,7 +212,7 @@ impl Node {
         lifecycle.enter(Phase::Leaving);
         controller.leave_cluster();
         lifecycle.enter(Phase::Stopping);
-        services.fetchers.stop();
+        services.fetchers.stop(&services.replicas);
         services.movers.stop(&services.replicas);
         // Abort writes that are waiting for disk space.
         services.volumes.stop();
@@ -287,7 +237,7 @@ impl Node {
         // Abort writes that are waiting for disk space.
         services.volumes.stop();
         self.end_threads();
-        services.fetchers.stop();
+        services.fetchers.stop(&services.replicas);
         services.movers.stop(&services.replicas);
         services.controller().abandon();
         self.end_services();
@@ -319,7 +269,6 @@ impl Node {
         let services = &self.services;
         if services.lifecycle.pause().begin() {
             services.controller().block_while_paused();
-            services.replicas.disk().block_while_paused(services.lifecycle.pause());
             services.lifecycle.pause().settle();
         }
     }
@@ -352,18 +301,13 @@ impl Node {
 
     /// Stops the main thread, the acceptor and the network threads.
     fn end_threads(&self) {
-        if let Some(main) = self.main.lock().take() {
-            drop(main.tasks);
-            let _ = main.join.join();
-        }
-        // It holds the network threads' senders: with them gone, those threads end too.
+        let main = self.main.lock().take();
+        main.iter().for_each(EventLoop::begin_stop);
         if let Some(acceptor) = self.acceptor.lock().take() {
             acceptor.stop();
         }
-        for thread in self.threads.lock().drain(..) {
-            drop(thread.accepted);
-            let _ = thread.join.join();
-        }
+        main.into_iter().for_each(EventLoop::stop);
+        self.watchdog.lock().take();
     }
 
     /// Stops the coordinators, the log cleaner and the disk threads.
@@ -379,7 +323,7 @@ impl Node {
             services.share_coordinator.resign(index);
         }
         services.cleaners.stop();
-        services.replicas.disk().stop();
+        services.replicas.stop_disk_threads();
     }
 
     /// Waits for a fatal error: all log directories failed, the metadata quorum failed, or an essential

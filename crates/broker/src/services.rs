@@ -60,7 +60,7 @@ pub(crate) struct Services {
     /// Request counts by API.
     pub(crate) requests: Requests,
     /// The ACL authorizer, or `None` if every request is allowed.
-    pub(crate) authorization: Option<Authorization>,
+    pub(crate) authorization: Option<Arc<Authorization>>,
     /// Delegation tokens; none without a secret key.
     pub(crate) tokens: Option<Arc<DelegationTokens>>,
     /// The listeners that use TLS or SASL.

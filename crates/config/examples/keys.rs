@@ -15,7 +15,7 @@ pub(crate) const SUPPORT_LIMITS: [(&str, &str); 4] = [
     ("group.consumer.assignors", "built-in assignors only, and Java classes are ignored"),
     (
         "num.network.threads",
-        "one pool serves all listeners, and the server limits it to half of the CPU cores",
+        "one pool serves all broker listeners, so a value for a single listener has no effect",
     ),
     ("replica.selector.class", "only Kafka's RackAwareReplicaSelector, and any other class is ignored"),
     ("sasl.jaas.config", "only with the prefix `listener.name.LISTENER.MECHANISM.`"),

@@ -14,7 +14,7 @@ mod keys_doc;
 ///
 /// Before adding one, check that the value is read from the current configuration on each use, or is passed on by
 /// `reconfigure_broker` in the broker's metadata publisher.
-const RELOADED: [&str; 17] = [
+const RELOADED: [&str; 20] = [
     "cordoned.log.dirs",
     "errors.deadletterqueue.",
     "follower.replication.throttled.rate",
@@ -22,8 +22,11 @@ const RELOADED: [&str; 17] = [
     "group.share.assign",
     "group.streams.assign",
     "leader.replication.throttled.rate",
+    "listener.security.protocol.map",
     "log.cleaner.",
     "max.connection",
+    "num.io.threads",
+    "num.network.threads",
     "num.replica.fetchers",
     "ottla.disk.",
     "ottla.topics.max.bytes",

@@ -75,6 +75,11 @@ impl Error {
         matches!(self, Error::DiskFull { .. }) || self.is_out_of_descriptors()
     }
 
+    /// Whether a [`Disk`](crate::fs::Disk) declined a read because it would have to wait. The real disk never does.
+    pub fn would_block(&self) -> bool {
+        matches!(self, Error::Io { source, .. } if source.kind() == io::ErrorKind::WouldBlock)
+    }
+
     /// Whether the file or directory does not exist.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Error::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)

@@ -3,8 +3,9 @@
 //! A flush has three steps. [`Log::flush_work`](crate::Log::flush_work) collects the files under the log's
 //! lock, the fsyncs run without it, and [`Log::flushed`](crate::Log::flushed) applies the result.
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use ottla_records::ids::Offset;
@@ -14,7 +15,7 @@ use smallvec::SmallVec;
 use crate::dir::LogDir;
 use crate::epochs::{self, Replacement};
 use crate::error::Error;
-use crate::fs::DiskFile;
+use crate::fs::{DiskFile, OpenMode};
 use crate::index::FileKind;
 
 /// The current path of a partition's directory, shared by a log and its pending flushes; `None` once the log is deleted.
@@ -22,7 +23,8 @@ use crate::index::FileKind;
 /// A flush can wait in the queue while its partition is renamed or deleted, and another partition can take the old name.
 pub(crate) type Location = Arc<Mutex<Option<PathBuf>>>;
 
-/// The files that must be synced before a log's recovery point can advance. Keeps them open.
+/// The files that must be synced before a log's recovery point can advance. It does not keep them open, so any
+/// number of flushes can wait for a slow disk.
 ///
 /// Run it without the log's lock, with [`FlushWork::run`] or a [`Flusher`], and pass the result to
 /// [`Log::flushed`](crate::Log::flushed).
@@ -34,13 +36,15 @@ pub struct FlushWork {
     pub(crate) path: PathBuf,
     pub(crate) location: Location,
     pub(crate) flushed: Flushed,
-    pub(crate) files: SmallVec<[(FlushFile, Arc<dyn DiskFile>); 1]>,
+    pub(crate) files: SmallVec<[(FlushFile, Handle); 1]>,
     /// New content of `leader-epoch-checkpoint`.
     pub(crate) epochs: Option<Replacement>,
     /// Whether the partition directory needs an fsync because its entries changed.
     pub(crate) names: bool,
     /// Whether the partition's directory itself is new.
     pub(crate) new_dir: bool,
+    /// Whether it flushes only rolled segments, which no response waits for.
+    pub(crate) is_background: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -48,6 +52,46 @@ pub(crate) enum FlushFile {
     Segment(Offset, FileKind),
     Snapshot(Offset),
     PartitionMetadata,
+}
+
+impl FlushFile {
+    fn name(self) -> String {
+        match self {
+            FlushFile::Segment(base, kind) => format!("{base:020}.{}", kind.extension()),
+            FlushFile::Snapshot(offset) => format!("{offset:020}.snapshot"),
+            FlushFile::PartitionMetadata => "partition.metadata".to_owned(),
+        }
+    }
+}
+
+/// How a flush reaches a file.
+#[derive(Debug)]
+pub(crate) enum Handle {
+    /// It is opened by its name.
+    Closed,
+    /// It was in the cache of open files. If it has been closed since, it is opened by its name.
+    Cached(Weak<dyn DiskFile>),
+    /// It is kept open, because its name can change.
+    Held(Arc<dyn DiskFile>),
+}
+
+impl Handle {
+    /// Returns a number that two handles share only if they belong to the same file.
+    fn address(&self) -> Option<usize> {
+        match self {
+            Handle::Closed => None,
+            Handle::Cached(file) => Some(file.as_ptr().cast::<()>().addr()),
+            Handle::Held(file) => Some(Arc::as_ptr(file).cast::<()>().addr()),
+        }
+    }
+
+    fn open_file(&self) -> Option<Arc<dyn DiskFile>> {
+        match self {
+            Handle::Closed => None,
+            Handle::Cached(file) => file.upgrade(),
+            Handle::Held(file) => Some(file.clone()),
+        }
+    }
 }
 
 /// The result of a [`FlushWork`]. Pass it to [`Log::flushed`](crate::Log::flushed) on the same log.
@@ -73,7 +117,7 @@ impl FlushWork {
     pub fn run(self) -> Result<Flushed, Error> {
         self.prepare()?;
         for (file, handle) in &self.files {
-            self.dir.changed("sync", &self.path_of(*file), handle.sync())?;
+            self.sync(*file, handle)?;
         }
         self.finish()
     }
@@ -103,12 +147,23 @@ impl FlushWork {
         Ok(self.flushed)
     }
 
-    fn path_of(&self, file: FlushFile) -> PathBuf {
-        self.path.join(match file {
-            FlushFile::Segment(base, kind) => format!("{base:020}.{}", kind.extension()),
-            FlushFile::Snapshot(offset) => format!("{offset:020}.snapshot"),
-            FlushFile::PartitionMetadata => "partition.metadata".to_owned(),
-        })
+    /// Syncs a file, unless it has been deleted since the work was created.
+    fn sync(&self, file: FlushFile, handle: &Handle) -> Result<(), Error> {
+        let Some(open) = handle.open_file().map_or_else(|| self.reopen(file), |open| Ok(Some(open)))? else {
+            return Ok(());
+        };
+        open.sync().or_else(|error| self.dir.changed("sync", &self.path.join(file.name()), Err(error)))
+    }
+
+    fn reopen(&self, file: FlushFile) -> Result<Option<Arc<dyn DiskFile>>, Error> {
+        let Some(path) = &*self.location.lock() else { return Ok(None) };
+        match self.dir.open_file(&path.join(file.name()), OpenMode::Write) {
+            Err(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => {
+                // The file must not come back after a power loss, because its contents were never synced.
+                self.dir.sync_dir(path).map(|()| None)
+            }
+            opened => opened.map(Some),
+        }
     }
 }
 
@@ -119,6 +174,7 @@ pub type FlushDone = Box<dyn FnOnce(Result<Flushed, Error>) + Send>;
 /// The group commit queue of one directory, returned by [`LogDir::flusher`]. Thread-safe.
 ///
 /// Each round syncs every queued file once, or the whole file system if that has recently been faster.
+/// Rolled segments alone never cause the latter.
 #[derive(Debug, Default)]
 pub struct Flusher {
     shared: Arc<Shared>,
@@ -244,29 +300,29 @@ fn run_together(works: Vec<FlushWork>, costs: &mut Costs) -> Vec<Result<Flushed,
     let mut outcomes = Vec::with_capacity(works.len());
     let prepared: Vec<_> = works.into_iter().map(|work| work.prepare().map(|()| work)).collect();
     let good = || prepared.iter().flatten();
-    // Deduplicate by address. All handles exist before the first is dropped, so addresses are unique.
-    let address = |handle: &Arc<dyn DiskFile>| Arc::as_ptr(handle).cast::<()>().addr();
-    let mut left: hashbrown::HashSet<usize, foldhash::fast::FixedState> =
-        good().flat_map(|work| &work.files).map(|(_, handle)| address(handle)).collect();
-    let count = left.len();
+    // The handles that are still to be synced. All exist before the first is dropped, so their addresses are unique.
+    let addresses = || good().flat_map(|work| &work.files).map(|(_, handle)| handle.address());
+    let mut left: hashbrown::HashSet<usize, foldhash::fast::FixedState> = addresses().flatten().collect();
+    let count = left.len() + addresses().filter(Option::is_none).count();
     let started = Instant::now();
     let mut syncfs = None;
-    if costs.syncfs_is_cheaper(count) {
+    // `syncfs` writes the dirty pages of every partition, which a background flush does not justify.
+    let urgent: usize = good().filter(|work| !work.is_background).map(|work| work.files.len()).sum();
+    if costs.syncfs_is_cheaper(count.min(urgent)) {
         syncfs = good().next().and_then(|work| {
             let synced = work.dir.handle().sync_file_system()?;
             Some(work.dir.changed("sync", work.dir.path(), synced).is_ok())
         });
     }
-    if syncfs == Some(true) {
-        left.clear();
-    }
     for work in prepared {
         outcomes.push(work.and_then(|work| {
             // If syncing everything has failed, the directory is offline.
             work.dir.check()?;
-            for (file, handle) in &work.files {
-                if left.remove(&address(handle)) {
-                    work.dir.changed("sync", &work.path_of(*file), handle.sync())?;
+            for (file, handle) in work.files.iter().filter(|_| syncfs != Some(true)) {
+                let address = handle.address();
+                if address.is_none_or(|address| left.contains(&address)) {
+                    work.sync(*file, handle)?;
+                    address.inspect(|address| _ = left.remove(address));
                 }
             }
             work.finish()

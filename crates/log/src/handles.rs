@@ -1,12 +1,13 @@
 //! A bounded cache of open files. Files are opened on demand and evicted when the cache is full.
 //!
 //! One [`Handles`] can serve a directory or a whole process. The limit applies only to cached files: an
-//! evicted file stays open while it is in use.
+//! evicted file stays open while it is in use. It is then shared and not opened again, so a file takes one descriptor
+//! however many readers it has.
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -14,21 +15,27 @@ use parking_lot::Mutex;
 
 use crate::fs::DiskFile;
 
+/// The number of shards of a small cache.
 const SHARDS: usize = 16;
+/// A large cache has a shard for about this many files, so that threads seldom meet at a lock.
+const FILES_PER_SHARD: usize = 64;
 
 /// A thread-safe cache of open files with approximate LRU (clock) eviction.
 #[derive(Debug)]
 pub struct Handles {
-    shards: [Mutex<Shard>; SHARDS],
+    shards: Box<[Mutex<Shard>]>,
     next_key: AtomicU64,
 }
 
 #[derive(Debug)]
+#[repr(align(64))]
 struct Shard {
     budget: usize,
     open: HashMap<u64, Slot, FixedState>,
     /// Keys in eviction order. May contain keys that were already removed.
     clock: VecDeque<u64>,
+    /// Files that were in use when they were evicted.
+    evicted: HashMap<u64, Weak<dyn DiskFile>, FixedState>,
 }
 
 #[derive(Debug)]
@@ -38,16 +45,19 @@ struct Slot {
 }
 
 impl Handles {
-    /// Creates a cache for `budget` files, rounded up to a positive multiple of 16.
+    /// Creates a cache for `budget` files, rounded up to a positive multiple of the number of shards. That is 16
+    /// for up to 2,000 files.
     pub fn new(budget: usize) -> Arc<Handles> {
-        let shard = || {
+        let count = (budget / FILES_PER_SHARD / SHARDS).clamp(1, 64) * SHARDS;
+        let shard = |_| {
             Mutex::new(Shard {
-                budget: budget.div_ceil(SHARDS).max(1),
+                budget: budget.div_ceil(count).max(1),
                 open: HashMap::with_hasher(FixedState::default()),
                 clock: VecDeque::new(),
+                evicted: HashMap::with_hasher(FixedState::default()),
             })
         };
-        Arc::new(Handles { shards: std::array::from_fn(|_| shard()), next_key: AtomicU64::new(1) })
+        Arc::new(Handles { shards: (0..count).map(shard).collect(), next_key: AtomicU64::new(1) })
     }
 
     /// Returns the number of cached files.
@@ -67,20 +77,32 @@ impl Handles {
         open: impl FnOnce() -> io::Result<Arc<dyn DiskFile>>,
     ) -> io::Result<Arc<dyn DiskFile>> {
         let shard = self.shard(key);
-        if let Some(slot) = shard.lock().open.get_mut(&key) {
-            slot.used = true;
-            return Ok(slot.file.clone());
-        }
+        let in_use = {
+            let mut shard = shard.lock();
+            if let Some(slot) = shard.open.get_mut(&key) {
+                slot.used = true;
+                return Ok(slot.file.clone());
+            }
+            shard.evicted.remove(&key).and_then(|file| file.upgrade())
+        };
         // Open without the lock, so that a slow disk does not block access to other files.
-        let file = open()?;
+        let file = in_use.map_or_else(open, Ok)?;
         let evicted = shard.lock().insert(key, file.clone());
         drop(evicted);
         Ok(file)
     }
 
-    /// Evicts the file for `key`. It stays open while it is in use.
+    /// Returns a reference to the file for `key` if it is cached, without counting that as a use.
+    pub(crate) fn peek(&self, key: u64) -> Option<Weak<dyn DiskFile>> {
+        self.shard(key).lock().open.get(&key).map(|slot| Arc::downgrade(&slot.file))
+    }
+
+    /// Forgets the file for `key`, so that the next call opens it by name. It stays open while it is in use.
     pub(crate) fn close(&self, key: u64) {
-        let closed = self.shard(key).lock().open.remove(&key);
+        let mut shard = self.shard(key).lock();
+        shard.evicted.remove(&key);
+        let closed = shard.open.remove(&key);
+        drop(shard);
         drop(closed);
     }
 
@@ -88,7 +110,10 @@ impl Handles {
     pub(crate) fn close_all(&self) -> bool {
         let mut any = false;
         for shard in &self.shards {
-            let closed = std::mem::take(&mut shard.lock().open);
+            let mut shard = shard.lock();
+            let closed = std::mem::take(&mut shard.open);
+            closed.iter().for_each(|(key, slot)| shard.remember(*key, slot));
+            drop(shard);
             any |= !closed.is_empty();
         }
         any
@@ -97,11 +122,21 @@ impl Handles {
     fn shard(&self, key: u64) -> &Mutex<Shard> {
         // A segment has four consecutive keys. Divide by four so that the busy `.log` files spread over all
         // shards.
-        &self.shards[(key / 4) as usize % SHARDS]
+        &self.shards[(key / 4) as usize % self.shards.len()]
     }
 }
 
 impl Shard {
+    /// Remembers an evicted file if it is still in use.
+    fn remember(&mut self, key: u64, slot: &Slot) {
+        if Arc::strong_count(&slot.file) > 1 {
+            if self.evicted.len() == self.evicted.capacity() {
+                self.evicted.retain(|_, file| file.strong_count() > 0);
+            }
+            self.evicted.insert(key, Arc::downgrade(&slot.file));
+        }
+    }
+
     fn insert(&mut self, key: u64, file: Arc<dyn DiskFile>) -> Vec<Slot> {
         let mut evicted = Vec::new();
         if self.open.insert(key, Slot { file, used: false }).is_none() {
@@ -119,7 +154,9 @@ impl Shard {
                         break;
                     }
                 }
-                Some(_) => evicted.extend(self.open.remove(&oldest)),
+                Some(_) => {
+                    evicted.extend(self.open.remove(&oldest).inspect(|slot| self.remember(oldest, slot)))
+                }
             }
         }
         evicted
@@ -134,9 +171,22 @@ mod tests {
     use crate::fs::{Disk, OpenMode, SimDisk};
 
     #[test]
+    fn an_evicted_file_is_shared_while_it_is_in_use_and_until_it_is_closed() {
+        let (disk, handles) = (SimDisk::new(), Handles::new(1));
+        let get = |key: u64| handles.get(key, || disk.open(Path::new("/file"), OpenMode::Create)).unwrap();
+        let evict = || (1..4).for_each(|other| drop(get(other * 4 * SHARDS as u64)));
+        let held = get(0);
+        evict();
+        assert!(Arc::ptr_eq(&get(0), &held));
+        evict();
+        handles.close(0);
+        assert!(!Arc::ptr_eq(&get(0), &held), "the name may belong to another file now");
+    }
+
+    #[test]
     fn the_least_used_file_is_closed_when_the_budget_is_full() {
         let disk = SimDisk::new();
-        let file = disk.open(Path::new("/file"), OpenMode::Create).unwrap();
+        let files = std::cell::RefCell::new(Vec::new());
         let handles = Handles::new(SHARDS * 2);
         let keys: Vec<u64> = (0..5).map(|n| n * 4 * SHARDS as u64).collect();
         let opened = |key: u64| {
@@ -144,7 +194,9 @@ mod tests {
             handles
                 .get(key, || {
                     opened = true;
-                    Ok(file.clone())
+                    let file = disk.open(Path::new("/file"), OpenMode::Create)?;
+                    files.borrow_mut().push(Arc::downgrade(&file));
+                    Ok(file)
                 })
                 .unwrap();
             opened
@@ -160,9 +212,10 @@ mod tests {
             opened(keys[round % 5]);
             assert!(handles.open_files() <= 2);
         }
-        let before = Arc::strong_count(&file);
+        let still_open = || files.borrow().iter().filter(|file| file.strong_count() > 0).count();
+        assert_eq!(still_open(), 2);
         keys.iter().for_each(|key| handles.close(*key));
         assert_eq!(handles.open_files(), 0);
-        assert_eq!(Arc::strong_count(&file), before - 2);
+        assert_eq!(still_open(), 0);
     }
 }

@@ -183,6 +183,20 @@ impl Segment {
         Ok(waited > config.segment_ms - config.jitter(directory, self.base))
     }
 
+    /// Whether [`Segment::should_roll`] would return false without reading. Ignores the rare roll for offset overflow.
+    pub(crate) fn has_room(&self, config: &LogConfig, bytes: usize, max_timestamp: TimestampMs) -> bool {
+        let is_young = |first: TimestampMs| {
+            first < 0
+                || max_timestamp.saturating_sub(first)
+                    <= config.segment_ms.saturating_sub(config.segment_jitter_ms)
+        };
+        self.latest.is_some()
+            && self.size as usize + bytes <= config.segment_bytes.min(MAX_SIZE) as usize
+            && self.offsets.len() < config.segment_index_bytes / 8
+            && self.times.len() < (config.segment_index_bytes / 12).saturating_sub(1)
+            && (self.size == 0 || self.first_timestamp.is_some_and(is_young))
+    }
+
     /// Largest timestamp of the first batch; −1 if there is none.
     pub(crate) fn first_timestamp(&mut self, files: SegmentFiles<'_>) -> Result<TimestampMs, Error> {
         if let Some(first) = self.first_timestamp {

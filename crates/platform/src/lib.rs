@@ -14,10 +14,11 @@ use linux as selected;
 use portable as selected;
 
 pub use selected::{
-    abstract_socket_address, coarse_time_ms, cpu_seconds, disable_transparent_huge_pages, exit_with_parent,
-    local_addresses, memory, open_descriptors, port_usage, preallocate, processes_with_argument,
-    raise_open_file_limit, reserve_ports, resident_bytes, start_time_seconds, sync_file_system, sync_tree,
-    system_reports,
+    abstract_socket_address, coarse_time_ms, cpu_seconds, current_thread_id, disable_transparent_huge_pages,
+    exit_with_parent, is_thread_runnable, limit_unsent_bytes, local_addresses, memory, open_descriptors,
+    port_usage, preallocate, processes_with_argument, raise_open_file_limit, read_ahead, read_cached,
+    reserve_ports, resident_bytes, send, send_file, start_time_seconds, start_writeback, sync_file_system,
+    sync_tree, system_reports,
 };
 
 /// Whether the crate root exports the [`portable`] implementation.
@@ -31,7 +32,7 @@ pub struct Memory {
     pub total: Option<u64>,
     /// Memory that can be used without swapping, in bytes.
     pub available: Option<u64>,
-    /// The memory limit of the container (cgroup v2), in bytes.
+    /// The memory limit of the process's cgroup, in bytes.
     pub limit: Option<u64>,
 }
 

@@ -1,5 +1,7 @@
 //! The implementation for Linux: its own system calls, `/proc` and `/sys`.
 
+mod data;
+
 use std::collections::BTreeSet;
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -17,6 +19,7 @@ use rustix::process::{Resource, Rlimit, Signal, getrlimit, set_parent_process_de
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::{Memory, PortOwner, PortUsage, ProcessInfo, ReservedPorts};
+pub use data::{limit_unsent_bytes, read_ahead, read_cached, send, send_file, start_writeback};
 
 /// Makes all writes to the file system that holds `file` durable (`syncfs`).
 ///
@@ -132,8 +135,42 @@ pub fn memory() -> Memory {
     Memory {
         total: bytes("MemTotal:"),
         available: bytes("MemAvailable:"),
-        limit: number_after("/sys/fs/cgroup/memory.max", ""),
+        limit: memory_limit(
+            Path::new("/sys/fs/cgroup"),
+            &fs::read_to_string("/proc/self/cgroup").unwrap_or_default(),
+        ),
     }
+}
+
+/// Returns the lowest memory limit of the process's cgroup and its ancestors. `groups` is `/proc/self/cgroup`.
+pub(crate) fn memory_limit(root: &Path, groups: &str) -> Option<u64> {
+    /// cgroup v1 reports no limit as a number near `i64::MAX`.
+    const UNLIMITED: u64 = 1 << 60;
+    let limit = |line: &str| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
+        let (mount, file) = match controllers {
+            "" => (root.to_owned(), "memory.max"),
+            _ if controllers.split(',').any(|name| name == "memory") => {
+                (root.join("memory"), "memory.limit_in_bytes")
+            }
+            _ => return None,
+        };
+        let read =
+            |group: &Path| fs::read_to_string(mount.join(group).join(file)).ok()?.trim().parse::<u64>().ok();
+        Path::new(group.trim_start_matches('/')).ancestors().filter_map(read).min()
+    };
+    groups.lines().filter_map(limit).min().filter(|bytes| *bytes < UNLIMITED)
+}
+
+/// Returns the kernel's id of the calling thread, for [`is_thread_runnable`].
+pub fn current_thread_id() -> u32 {
+    rustix::thread::gettid().as_raw_nonzero().get().unsigned_abs()
+}
+
+/// Returns whether a thread of this process is running or waiting for a CPU, or `None` if that is unknown.
+pub fn is_thread_runnable(id: u32) -> Option<bool> {
+    let text = fs::read_to_string(format!("/proc/self/task/{id}/stat")).ok()?;
+    Some(text.rsplit_once(')')?.1.trim_start().starts_with('R'))
 }
 
 /// Reads the number that follows `prefix` on the first line that starts with it.

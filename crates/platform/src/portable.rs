@@ -2,6 +2,8 @@
 //!
 //! A function that runs a program blocks until it exits, and reports nothing if the program is not installed.
 
+mod data;
+
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -18,6 +20,7 @@ use rustix::process::{Resource, Rlimit, Signal, getpid, getrlimit, kill_process,
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::{Memory, PortOwner, PortUsage, ProcessInfo, ReservedPorts};
+pub use data::{limit_unsent_bytes, read_ahead, read_cached, send, send_file, start_writeback};
 
 /// `OPEN_MAX` of macOS: the highest soft limit of open files that all its versions accept.
 const OPEN_MAX: u64 = 10_240;
@@ -195,6 +198,17 @@ pub fn open_descriptors() -> Option<usize> {
 pub fn memory() -> Memory {
     let total = output_of("sysctl", &["-n", "hw.memsize"]).and_then(|text| text.trim().parse().ok());
     Memory { total, ..Memory::default() }
+}
+
+/// Returns 0, because POSIX has no thread ids that [`is_thread_runnable`] could use.
+pub fn current_thread_id() -> u32 {
+    0
+}
+
+/// Returns `None`, because POSIX does not report the state of a thread.
+pub fn is_thread_runnable(id: u32) -> Option<bool> {
+    let _ = id;
+    None
 }
 
 /// Returns the system's reports on load and memory, each as its source and its text. Runs `uptime` and `vm_stat`.

@@ -61,6 +61,22 @@ macro_rules! tests_of {
             }
 
             #[test]
+            fn a_file_range_follows_the_bytes_that_were_sent_before_it() {
+                use std::os::fd::AsFd as _;
+                let mut file = tempfile::tempfile().unwrap();
+                std::io::Write::write_all(&mut file, b"0123456789").unwrap();
+                let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+                let sender = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+                assert_eq!(send(sender.as_fd(), b"head", true).unwrap(), 4);
+                assert_eq!(send_file(sender.as_fd(), &file, 7, 100).unwrap(), 3);
+                assert_eq!(send_file(sender.as_fd(), &file, 10, 100).unwrap(), 0, "the end of the file");
+                drop(sender);
+                let mut received = String::new();
+                listener.accept().unwrap().0.read_to_string(&mut received).unwrap();
+                assert_eq!(received, "head789");
+            }
+
+            #[test]
             fn reserved_ports_are_distinct_and_can_be_bound() {
                 // Another program can take a port that the portable implementation has returned.
                 wait_until(|| {
@@ -137,3 +153,33 @@ macro_rules! tests_of {
 #[cfg(target_os = "linux")]
 tests_of!(linux);
 tests_of!(portable);
+
+#[cfg(target_os = "linux")]
+#[test]
+fn the_memory_limit_is_the_lowest_of_the_cgroup_and_its_ancestors() {
+    let root = tempfile::tempdir().unwrap();
+    let write = |path: &str, text: &str| {
+        let path = root.path().join(path);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, text).unwrap();
+    };
+    write("pod/memory.max", "500\n");
+    write("pod/node/memory.max", "max\n");
+    write("memory/memory.limit_in_bytes", "9223372036854771712\n");
+    write("memory/node/memory.limit_in_bytes", "300\n");
+    let limit = |groups| crate::linux::memory_limit(root.path(), groups);
+    assert_eq!(limit("0::/pod/node\n"), Some(500));
+    assert_eq!(limit("5:cpu:/pod\n4:memory:/node\n0::/\n"), Some(300));
+    assert_eq!(limit("4:memory:/\n0::/\n"), None);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_sleeping_thread_is_not_runnable() {
+    use crate::linux::{current_thread_id, is_thread_runnable};
+    assert_eq!(is_thread_runnable(current_thread_id()), Some(true));
+    let ((to_test, ids), (_wake, woken)) = (std::sync::mpsc::channel(), std::sync::mpsc::channel::<()>());
+    std::thread::spawn(move || (to_test.send(current_thread_id()), woken.recv()));
+    let id = ids.recv().unwrap();
+    wait_until(|| is_thread_runnable(id) == Some(false));
+}

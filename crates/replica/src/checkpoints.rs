@@ -4,7 +4,7 @@
 //! the first dirty offset as compacted. A checkpoint must therefore never be ahead of its log, even when the
 //! log is truncated, deleted, recreated or found shorter than it was.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use ottla_log::{CheckpointEntry, CheckpointKind, Error, Log, LogDir};
@@ -235,6 +235,26 @@ impl CheckpointFiles {
         self.truncations += 1;
         self.lower_one(CheckpointKind::RecoveryPoint, topic, index, recovery_point)?;
         self.lower_one(CheckpointKind::Cleaner, topic, index, first_dirty)
+    }
+
+    /// Resets the checkpoints of deleted partitions, so that a partition of the same name does not inherit them. Each
+    /// file is written at most once.
+    ///
+    /// # Errors
+    /// A file could not be written.
+    pub fn reset(&mut self, deleted: &[(&str, i32)]) -> Result<(), Error> {
+        self.truncations += 1;
+        let deleted: HashSet<(&str, i32)> = deleted.iter().copied().collect();
+        for kind in [CheckpointKind::RecoveryPoint, CheckpointKind::Cleaner] {
+            let Some(before) = self.contents.get(&kind) else { continue };
+            let is_kept = |it: &&CheckpointEntry| !deleted.contains(&(&*it.topic, it.partition));
+            let kept: Vec<CheckpointEntry> = before.iter().filter(is_kept).cloned().collect();
+            if kept.len() < before.len() {
+                self.dir.write_checkpoint(kind, kept.clone())?;
+                self.contents.insert(kind, kept);
+            }
+        }
+        Ok(())
     }
 
     fn lower_one(&mut self, kind: CheckpointKind, topic: &str, index: i32, offset: i64) -> Result<(), Error> {

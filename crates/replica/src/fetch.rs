@@ -120,7 +120,9 @@ impl Replica {
             return Ok(read);
         }
         let fetched = log.read(fetch.offset, max_bytes, at_least_one, until).map_err(|error| {
-            error!("failed to read from partition {self:?}: {error}");
+            if !error.would_block() {
+                error!("failed to read from partition {self:?}: {error}");
+            }
             ErrorCode::KafkaStorageError
         })?;
         // A partial batch is useless. An empty response makes the consumer fetch again.

@@ -121,7 +121,9 @@ impl Replica {
             OffsetSpec::At(timestamp_ms) => log.offset_for_timestamp(timestamp_ms, &mut decompressor),
         };
         let found = found.map_err(|error| {
-            error!("failed to look up an offset by timestamp in partition {self:?}: {error}");
+            if !error.would_block() {
+                error!("failed to look up an offset by timestamp in partition {self:?}: {error}");
+            }
             ErrorCode::KafkaStorageError
         })?;
         let found = found.filter(|f| f.offset < end);

@@ -124,6 +124,8 @@ fn serve(arguments: &Arguments) -> Result<(), String> {
     let beside = config.dirs.data.first().filter(|dir| Path::new(dir).is_dir()).cloned();
     let file = logging::file_in(&log_dirs(beside.as_deref()), config.node_id);
     logging::start(file.as_deref(), true).map_err(|error| format!("cannot write the log file: {error}"))?;
+    // Before the first log line, so that a signal that follows any of them causes a controlled shutdown.
+    let mut signals = Signals::listen();
     for warning in &loaded.warnings {
         warn!("{warning}");
     }
@@ -143,7 +145,6 @@ fn serve(arguments: &Arguments) -> Result<(), String> {
     let node_id = config.node_id;
     let unclean = startup_state::unclean_shutdown_time(&config.dirs.all(), &config.dirs.metadata);
     let shown = arguments.file.display().to_string();
-    let mut signals = Signals::listen();
     if arguments.detached {
         // Other nodes may be down for a long time, and the launcher should not wait for them.
         std::thread::spawn(|| {
@@ -172,14 +173,6 @@ pub(crate) struct Running {
     collector: Option<Collector>,
 }
 
-/// Limits `num.network.threads` to half of the cores.
-///
-/// One thread moves hundreds of MiB per second. The other cores are left for the fetchers, the quorum and the
-/// disk, and a record that is produced and consumed on the same thread needs no cross-thread wakeup.
-fn network_threads(configured: i32, cores: usize) -> i32 {
-    configured.clamp(1, i32::try_from(cores.div_ceil(2)).unwrap_or(i32::MAX))
-}
-
 /// Starts a node and logs "Kafka Server started". Returns `None` if a signal arrived while it waited for
 /// other nodes.
 ///
@@ -201,8 +194,6 @@ pub(crate) fn start(
         .collect();
     let listeners: Vec<(String, String)> =
         config.listeners.bound.iter().map(|listener| (listener.name.clone(), listener.to_string())).collect();
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    config.sockets.network_threads = network_threads(config.sockets.network_threads, cores);
     let mut port = Port::bind(&config)?;
     let ops = port.serve();
     // DescribeConfigs must report the address that was actually bound.
@@ -297,15 +288,5 @@ mod tests {
         assert_eq!(message("a.properties stray words"), "Found non argument parameters: stray,words");
         assert_eq!(message("a.properties --no-such-flag"), "no-such-flag is not a recognized option");
         assert_eq!(message("a.properties --override node.id=2"), "");
-    }
-
-    #[test]
-    fn network_threads_leave_half_of_the_cores() {
-        let threads = |configured, cores| super::network_threads(configured, cores);
-        assert_eq!(
-            [threads(3, 1), threads(3, 2), threads(3, 3), threads(3, 4), threads(3, 8)],
-            [1, 1, 2, 2, 3]
-        );
-        assert_eq!([threads(1, 64), threads(16, 64), threads(100, 64), threads(0, 4)], [1, 16, 32, 1]);
     }
 }

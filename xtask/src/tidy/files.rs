@@ -95,7 +95,7 @@ fn rust(path: &str, text: &str, findings: &mut Vec<Finding>) {
     // Benchmarks against other libraries are separate programs.
     let is_test_code = ["/tests/", "/comparison/"].iter().any(|dir| path.contains(dir));
     let is_source = path.contains("/src/") && !path.ends_with("/tests.rs") && !is_test_code;
-    let map = crate_name == Some("log") && path.contains("map");
+    let allows_unsafe = ["crates/log/src/map.rs", "crates/platform/src/linux/data.rs"].contains(&path);
     let tests_from = first_test_line(text);
     for (number, line) in text.lines().enumerate() {
         let code = line.split("//").next().unwrap_or_default();
@@ -109,11 +109,16 @@ fn rust(path: &str, text: &str, findings: &mut Vec<Finding>) {
             );
         }
         // Tests may count allocations, which needs a custom allocator.
-        if !map && !path.contains("/tests/") && UNSAFE.iter().any(|u| code.contains(u)) {
-            find(Some(number), "unsafe code is allowed only in the log's map module".into());
+        if !allows_unsafe && !path.contains("/tests/") && UNSAFE.iter().any(|u| code.contains(u)) {
+            find(
+                Some(number),
+                "unsafe code is allowed only in log/src/map.rs and platform/src/linux/data.rs".into(),
+            );
         }
         let Some(crate_name) = crate_name.filter(|_| is_source && number < tests_from) else { continue };
-        if !FILES.contains(&crate_name) && names_files(code) {
+        // That file implements the log's `Disk` trait, whose signatures name a standard file.
+        let wraps_disk = path == "crates/broker/src/storage/watched_disk.rs";
+        if !FILES.contains(&crate_name) && !wraps_disk && names_files(code) {
             find(Some(number), format!("{crate_name} may not access files: only {} may", FILES.join(", ")));
         }
         if PURE.contains(&crate_name)
@@ -197,7 +202,7 @@ mod tests {
         );
         assert_eq!(faults("crates/raft/src/a.rs", "//! Head.\nlet t = Instant::now();\n"), 1);
         for word in UNSAFE {
-            assert_eq!(faults("crates/log/src/index/map.rs", &format!("//! Head.\n{word}\n")), 0);
+            assert_eq!(faults("crates/log/src/map.rs", &format!("//! Head.\n{word}\n")), 0);
             assert_eq!(faults("crates/log/src/segment.rs", &format!("//! Head.\n{word}\n")), 1);
         }
     }

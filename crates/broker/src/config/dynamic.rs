@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, Guard};
 use ottla_config::NodeConfig;
 use ottla_config::describe::BrokerConfigs;
 use ottla_metadata::Image;
@@ -48,6 +48,11 @@ impl DynamicConfig {
     /// Returns the effective configuration.
     pub(crate) fn current(&self) -> Arc<NodeConfig> {
         self.current.load_full()
+    }
+
+    /// Like [`DynamicConfig::current`], for a brief read on a hot path: it counts no reference.
+    pub(crate) fn peek(&self) -> Guard<Arc<NodeConfig>> {
+        self.current.load()
     }
 
     /// Returns the static configuration from the properties file.

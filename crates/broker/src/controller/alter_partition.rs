@@ -10,8 +10,9 @@ use ottla_replication::leader::{AlterIsrError, AlterPartitionResult};
 use tracing::{debug, info};
 
 use crate::controller::ControllerHost;
-use crate::partition::ReplicaManager;
+use crate::event_loop;
 use crate::partition::broker_registry::Proposed;
+use crate::partition::{Partition, ReplicaManager};
 
 /// The timeout of an AlterPartition request.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,6 +22,9 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(60);
 const MAX_LOGGED_CHANGES: usize = 100;
 /// The minimum interval between ISR shrink checks.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a check of the ISR waits for a busy partition.
+const MAX_LOCK_WAIT: Duration = Duration::from_secs(5);
 
 /// Sends the queued ISR changes to the controller until the node stops.
 pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<ControllerHost>) {
@@ -61,6 +65,18 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<Controlle
                 replicas.record_isr_change(led.in_sync, isr.len());
             }
             let is_open = result == AlterPartitionResult::Refused(AlterIsrError::Other);
+            if partition.is_locked() {
+                // A stalled disk must not hold up the ISR changes of other partitions.
+                event_loop::spawn(async move {
+                    partition.until_unlocked().await;
+                    partition.on_alter_partition_response(&proposal, result);
+                    if is_open {
+                        tokio::time::sleep(RETRY_BACKOFF).await;
+                        poll(partition);
+                    }
+                });
+                continue;
+            }
             partition.on_alter_partition_response(&proposal, result);
             if is_open {
                 again.push(partition);
@@ -72,10 +88,23 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<Controlle
         if !again.is_empty() {
             tokio::time::sleep(RETRY_BACKOFF).await;
             for partition in again {
-                partition.poll_replicas();
+                poll(partition);
             }
         }
     }
+}
+
+/// Runs a leader's timed work now, or when its lock is free. Behind a stuck disk, the next round does it.
+fn poll(partition: Arc<Partition>) {
+    if !partition.is_locked() {
+        partition.poll_replicas();
+        return;
+    }
+    event_loop::spawn(async move {
+        if tokio::time::timeout(MAX_LOCK_WAIT, partition.until_unlocked()).await.is_ok() {
+            partition.poll_replicas();
+        }
+    });
 }
 
 /// Checks every `replica.lag.time.max.ms` / 2 for lagging followers and shrinks the ISR, until the node
@@ -86,7 +115,7 @@ pub(crate) async fn watch(replicas: Arc<ReplicaManager>) {
     loop {
         tokio::time::sleep(every).await;
         for partition in replicas.partitions().all() {
-            partition.poll_replicas();
+            poll(partition);
         }
     }
 }

@@ -74,6 +74,15 @@ pub(crate) fn assign_directory(
     }
 }
 
+impl ControllerHost {
+    /// Reports the directory of a replica that was opened only after its image had been published.
+    pub(crate) fn report_directory(&self, image: &Image, replica: Replica) {
+        if let Some(request) = missing(&self.replicas, image, std::iter::once(replica)) {
+            send_in_background(&self.channel, request);
+        }
+    }
+}
+
 /// Groups replicas by directory and topic.
 fn request(
     broker_id: i32,

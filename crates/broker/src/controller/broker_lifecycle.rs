@@ -353,11 +353,14 @@ impl ControllerHost {
     pub(super) fn heartbeat_request(&self, want_shut_down: bool) -> BrokerHeartbeatRequest {
         let manager = &self.replicas;
         let offline = manager.dirs().iter().filter(|dir| !dir.is_online()).map(|dir| dir.id());
-        // Report a full disk as cordoned, so that it gets no new replicas and avoidable leaders. A disk that
+        // Report a full or stalled disk as cordoned, so that it gets no new replicas and avoidable leaders. A disk that
         // is only low is not reported: if it is the node's only one, as on a laptop, topic creation would
         // fail although writes succeed.
-        let cordoned =
-            manager.dirs().iter().filter(|dir| dir.is_cordoned() || dir.is_full()).map(|dir| dir.id());
+        let cordoned = manager
+            .dirs()
+            .iter()
+            .filter(|dir| dir.is_cordoned() || dir.is_full() || dir.is_stalled())
+            .map(|dir| dir.id());
         BrokerHeartbeatRequest {
             broker_id: manager.node_id(),
             broker_epoch: manager.lifecycle().broker_epoch(),

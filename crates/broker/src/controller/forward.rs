@@ -12,7 +12,7 @@ use ottla_protocol::wire::{Message, Reader, Request};
 use ottla_protocol::{ApiKey, ErrorCode};
 use tracing::warn;
 
-use super::channel::{Attempts, Channel};
+use super::channel::Channel;
 use super::envelope::Client;
 use super::{ControllerContext, ControllerHost, Unavailable};
 
@@ -23,18 +23,22 @@ impl Channel {
     /// # Errors
     /// Any error that a retry cannot fix; [`Unavailable::NoController`] after a long outage;
     /// [`Unavailable::TimedOut`].
-    pub(crate) async fn with_active_controller<T>(
+    pub(crate) async fn with_active_controller<T, Here, There>(
         &self,
         timeout: Duration,
-        mut here: impl AsyncFnMut(Duration) -> Result<T, Unavailable>,
-        mut there: impl AsyncFnMut(&mut Attempts) -> Result<T, Unavailable>,
-    ) -> Result<T, Unavailable> {
+        here: impl Fn(Duration) -> Here,
+        there: impl Fn(Duration) -> There,
+    ) -> Result<T, Unavailable>
+    where
+        Here: Future<Output = Result<T, Unavailable>>,
+        There: Future<Output = Result<T, Unavailable>>,
+    {
         let mut attempts = self.attempts(timeout);
         loop {
             attempts.begin();
             let result = match self.leads() {
                 true => here(attempts.left()).await,
-                false => there(&mut attempts).await,
+                false => there(attempts.left()).await,
             };
             match result {
                 Err(Unavailable::NotController | Unavailable::Stopped | Unavailable::TimedOut) => {}
@@ -52,11 +56,11 @@ impl Channel {
     /// Forwards a serialized request (header and body) once. Returns the response without its length prefix.
     pub(crate) async fn forward(
         &self,
-        attempts: &mut Attempts,
+        timeout: Duration,
         request: Bytes,
         client: &Client,
     ) -> Result<Bytes, Unavailable> {
-        let (channel, mut own) = (self.clone(), self.attempts(attempts.left()));
+        let (channel, mut own) = (self.clone(), self.attempts(timeout));
         own.begin();
         let (version, envelope) = (EnvelopeRequest::MAX_VERSION, client.envelope(request));
         let response: Result<EnvelopeResponse, Unavailable> =
@@ -77,7 +81,7 @@ impl Channel {
 
     async fn forward_made<R: Request>(
         &self,
-        attempts: &mut Attempts,
+        timeout: Duration,
         request: &R,
         version: i16,
         client: &Client,
@@ -88,7 +92,7 @@ impl Channel {
         let mut frame = Vec::new();
         head.write(&mut frame).map_err(|_| Unavailable::TooLarge)?;
         request.encode(&mut frame, version).map_err(|_| Unavailable::TooLarge)?;
-        let result = self.forward(attempts, frame.into(), client).await?;
+        let result = self.forward(timeout, frame.into(), client).await?;
         response(api, version, &result).ok_or(Unavailable::TooLarge)
     }
 }
@@ -101,17 +105,15 @@ impl ControllerHost {
         (request, version): (R, i16),
         client: &Client,
         timeout: Duration,
-        decide: impl Fn(&R, &mut ControllerContext<'_>) -> Decision<R::Response> + Clone + Send + 'static,
+        decide: impl Fn(&R, &mut ControllerContext<'_>) -> Decision<R::Response> + Clone + Send + Sync + 'static,
     ) -> Result<R::Response, Unavailable> {
         let request = Arc::new(request);
-        let here = async |left: Duration| {
+        let here = |left: Duration| {
             let (request, decide) = (request.clone(), decide.clone());
             let timeout_ms = i32::try_from(left.as_millis()).unwrap_or(i32::MAX);
-            self.execute(timeout_ms, move |cx| decide(&request, cx)).await
+            self.execute(timeout_ms, move |cx| decide(&request, cx))
         };
-        let there = async |attempts: &mut Attempts| {
-            self.channel.forward_made(attempts, &*request, version, client).await
-        };
+        let there = |left: Duration| self.channel.forward_made(left, &*request, version, client);
         self.channel.with_active_controller(timeout, here, there).await
     }
 }

@@ -1,4 +1,4 @@
-//! Moves leadership off a full disk to an in-sync replica that has space, so that producers can continue.
+//! Moves leadership off a full or stalled disk to an in-sync replica on a healthy one, so that producers can continue.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,15 +15,17 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most partitions in one ElectLeaders request.
 const MAX_PARTITIONS: usize = 1_000;
 
-/// Requests new leaders for the partitions on full disks that have an eligible replica.
+/// Requests new leaders for the partitions on full or stalled disks that have an eligible replica.
 pub(crate) fn move_leadership(controller: &ControllerHost) {
     let replicas = &controller.replicas;
     let image = replicas.image();
     let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
     let mut count = 0;
+    let is_unusable: Vec<bool> =
+        replicas.dirs().iter().map(|dir| dir.is_full() || dir.is_stalled()).collect();
     for partition in replicas.partitions().all() {
         if count < MAX_PARTITIONS
-            && replicas.dirs()[partition.dir()].is_full()
+            && is_unusable[partition.dir()]
             && has_other(&image, replicas.node_id(), (partition.topic(), partition.index()))
         {
             count += 1;
@@ -47,16 +49,16 @@ pub(crate) fn move_leadership(controller: &ControllerHost) {
                     response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
                 let moved = results.filter(|result| result.error_code == 0).count();
                 if moved > 0 {
-                    info!("moved the leadership of {moved} partitions away from a full disk");
+                    info!("moved the leadership of {moved} partitions away from a full or stalled disk");
                 }
             }
             // Apache Kafka's controller rejects this election type. Producers then wait for free space.
             Ok(response) => {
                 let error = ottla_protocol::ErrorCode::from_i16(response.error_code);
                 let error = error.map_or("an unknown error", ottla_protocol::ErrorCode::name);
-                debug!("failed to move leadership away from a full disk: {error}");
+                debug!("failed to move leadership away from a full or stalled disk: {error}");
             }
-            Err(why) => debug!("failed to move leadership away from a full disk: {why}"),
+            Err(why) => debug!("failed to move leadership away from a full or stalled disk: {why}"),
         }
     });
 }

@@ -35,6 +35,7 @@ mod publisher;
 mod reachability;
 mod registration;
 mod request;
+pub(crate) mod stalled_disks;
 mod start;
 #[cfg(test)]
 mod tests;

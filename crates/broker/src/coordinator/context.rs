@@ -2,14 +2,20 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_coordinator::{CoordinatorShard, Journal, Moment, ShardDriver, ShardOutput, Token};
-use parking_lot::Mutex;
+use parking_lot::MutexGuard;
 use tokio::sync::{mpsc, oneshot};
 use tracing::info;
 
 use super::partition_writer::{CoordinatorLog, PartitionWriter};
+use crate::event_loop;
 use crate::metrics::line_budget::{LineBudget, sanitize};
+use crate::storage::disk_lock::DiskLock;
+
+/// The interval at which a request that waits for a shard checks whether its disk has stalled.
+const STALL_CHECK: Duration = Duration::from_millis(20);
 
 /// A shard's outputs: the log line limiter, the high watermark watcher's queue and the background task queue.
 pub(super) type ShardOutputs<S> = (
@@ -24,7 +30,8 @@ pub(super) struct CoordinatorContext<S: CoordinatorShard> {
     /// `None` for the shard that responds for partitions that this node does not lead.
     pub(super) partition: Option<Arc<dyn CoordinatorLog>>,
     outputs: ShardOutputs<S>,
-    pub(super) inner: Mutex<Inner<S>>,
+    /// Held while the shard appends to its log.
+    pub(super) inner: DiskLock<Inner<S>>,
 }
 
 pub(super) struct Inner<S: CoordinatorShard> {
@@ -46,7 +53,29 @@ impl<S: CoordinatorShard> CoordinatorContext<S> {
     ) -> Arc<CoordinatorContext<S>> {
         let inner =
             Inner { driver, waiting: HashMap::new(), last_token: 0, is_watched: false, resigned: false };
-        Arc::new(CoordinatorContext { index, partition, outputs, inner: Mutex::new(inner) })
+        Arc::new(CoordinatorContext { index, partition, outputs, inner: DiskLock::new(inner) })
+    }
+
+    /// Takes the shard's lock for a request. Returns `None` if the request should go to another coordinator or be retried:
+    /// the leadership has moved, or the lock is held behind a disk that has stalled, or is slow while no thread is left to
+    /// wait for it.
+    pub(super) fn lock_for_request(&self) -> Option<MutexGuard<'_, Inner<S>>> {
+        let Some(partition) = &self.partition else { return Some(self.inner.lock()) };
+        if partition.is_deposed() {
+            return None;
+        }
+        if let Some(inner) = self.inner.try_lock() {
+            return Some(inner);
+        }
+        let Some(io) = partition.io() else { return Some(self.inner.lock()) };
+        let can_wait = event_loop::is_loop_thread() && event_loop::hand_over();
+        let is_behind_disk = || io.activity.is_slow() || io.activity.delay() >= STALL_CHECK;
+        while !partition.is_deposed() && !io.activity.is_stalled() && (can_wait || !is_behind_disk()) {
+            if let Some(inner) = self.inner.try_lock_for(STALL_CHECK) {
+                return Some(inner);
+            }
+        }
+        None
     }
 
     /// Executes the shard's pending effects in order: appends, responses, log lines and background tasks.

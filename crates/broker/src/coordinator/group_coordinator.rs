@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_config::NodeConfig;
+use ottla_coordinator::Moment;
 use ottla_groups::consumer::{Assignor, ConsumerConfig, MigrationPolicy};
 use ottla_groups::modern::OFFLOAD_FROM;
 use ottla_groups::share::ShareConfig;
@@ -19,6 +20,7 @@ use uuid::Uuid;
 
 use super::CoordinatorRuntime;
 use super::metadata_image::GroupMetadata;
+use crate::event_loop;
 use crate::lifecycle::clock::wall_ms;
 use crate::partition::ReplicaManager;
 
@@ -57,36 +59,41 @@ impl GroupCoordinator {
         })
     }
 
-    /// Deletes the committed offsets of deleted topics.
-    pub(crate) fn topics_deleted(&self, topics: &[(&str, Uuid)]) {
-        self.send_event_to_all(|shard, now| shard.at(now).topics_deleted(now.running_ms, topics));
+    /// Deletes one shard's committed offsets of deleted topics.
+    pub(crate) fn topics_deleted(&self, partition: i32, topics: &[(&str, Uuid)]) {
+        self.send_event(partition, |shard, now| shard.at(now).topics_deleted(now.running_ms, topics));
     }
 
-    /// Passes a metadata change to the shards if it affects groups.
-    pub(crate) fn publish(&self, delta: &Delta, image: &Arc<Image>, config: &Arc<NodeConfig>) {
+    /// Passes the current settings to the shard of `partition`, with the topics that have changed.
+    pub(crate) fn configure_shard(&self, partition: i32, changed: &BTreeSet<Arc<str>>) {
+        self.send_event(partition, |shard, _| shard.configure(self.config(), changed));
+    }
+
+    /// Updates the settings if a metadata change affects groups. Then returns the topics that have changed, for
+    /// [`GroupCoordinator::configure_shard`].
+    pub(crate) fn publish(
+        &self,
+        delta: &Delta,
+        image: &Arc<Image>,
+        config: &Arc<NodeConfig>,
+    ) -> Option<BTreeSet<Arc<str>>> {
         let changes = delta.changes();
         let is_relevant = |kind: i8| [BROKER, GROUP].contains(&kind);
         let concerns_groups = !changes.topics.is_empty()
             || !changes.brokers.is_empty()
             || changes.configs.iter().any(|resource| is_relevant(resource.kind));
-        if concerns_groups {
-            let newest = changes.created_topics().next().map(|_| image.provenance.offset);
-            self.configure(image, config, newest, &changed_topics(changes, image));
-        }
+        concerns_groups.then(|| {
+            self.configure(image, config, changes.created_topics().next().map(|_| image.provenance.offset));
+            changed_topics(changes, image)
+        })
     }
 
-    /// Applies a new broker configuration.
+    /// Updates the settings from a new broker configuration.
     pub(crate) fn reconfigure(&self, image: &Arc<Image>, config: &Arc<NodeConfig>) {
-        self.configure(image, config, None, &BTreeSet::new());
+        self.configure(image, config, None);
     }
 
-    fn configure(
-        &self,
-        image: &Arc<Image>,
-        config: &Arc<NodeConfig>,
-        newest_topic_version: Option<i64>,
-        changed: &BTreeSet<Arc<str>>,
-    ) {
+    fn configure(&self, image: &Arc<Image>, config: &Arc<NodeConfig>, newest_topic_version: Option<i64>) {
         let newest = newest_topic_version.unwrap_or_else(|| self.config().image.newest_topic_version());
         let settings = Settings {
             classic: classic(config),
@@ -96,8 +103,7 @@ impl GroupCoordinator {
             early_heartbeats: config.early_heartbeats,
             image: Arc::new(GroupMetadata::new(image.clone(), config.clone(), newest)),
         };
-        self.set_config(settings.clone());
-        self.send_event_to_all(|shard, _| shard.configure(settings.clone(), changed));
+        self.set_config(settings);
     }
 
     /// Runs the shards' background tasks (regex resolution and assignment) until the node stops.
@@ -107,20 +113,24 @@ impl GroupCoordinator {
             match task {
                 BackgroundTask::Resolve(resolve) => {
                     let groups = self.clone();
-                    replicas.disk().run(move || {
-                        let found = resolve.run(wall_ms());
-                        groups.send_event(partition, |shard, now| {
-                            shard.at(now).resolved(now.running_ms, &resolve.group, found);
-                        });
+                    let resolving = replicas.background().call(move || (resolve.run(wall_ms()), resolve));
+                    event_loop::spawn(async move {
+                        let Ok((found, resolve)) = resolving.await else { return };
+                        let event = |shard: &mut Shard, now: Moment| {
+                            shard.at(now).resolved(now.running_ms, &resolve.group, found)
+                        };
+                        groups.deliver_event(partition, event).await;
                     });
                 }
-                // One at a time, and not on the disk pool, where slow I/O would delay the rebalance.
+                // One at a time, and not in the background queue, where slow I/O would delay the rebalance.
                 BackgroundTask::Assign(assign) => {
                     match tokio::task::spawn_blocking(move || assign.run()).await {
                         Ok(assigned) => {
-                            self.send_event(partition, |shard, now| {
+                            let groups = self.clone();
+                            let event = |shard: &mut Shard, now: Moment| {
                                 shard.at(now).assigned(now.running_ms, assigned)
-                            });
+                            };
+                            event_loop::spawn(async move { groups.deliver_event(partition, event).await });
                         }
                         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                         // The node is stopping.

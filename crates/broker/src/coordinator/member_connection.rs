@@ -1,8 +1,9 @@
 //! Tracks the group members that use a connection, and notifies their coordinators when the client closes it.
 
-use std::cell::RefCell;
 use std::fmt;
 use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::GroupCoordinator;
 
@@ -12,7 +13,7 @@ const MAX_MEMBERS: usize = 16;
 /// The group members seen on one connection.
 #[derive(Default)]
 pub(crate) struct MemberConnection {
-    seen: RefCell<Option<SeenMembers>>,
+    seen: Mutex<Option<SeenMembers>>,
 }
 
 struct SeenMembers {
@@ -43,7 +44,7 @@ impl MemberConnection {
             return;
         }
         let seen_ms = groups.running_ms();
-        let mut seen = self.seen.borrow_mut();
+        let mut seen = self.seen.lock();
         let members = &mut seen
             .get_or_insert_with(|| SeenMembers { groups: groups.clone(), members: Vec::new() })
             .members;
@@ -67,9 +68,9 @@ impl MemberConnection {
     /// Notifies the coordinators that the client closed the connection. Not for when the broker closes it:
     /// the client may be alive then.
     pub(crate) fn on_client_closed(&self) {
-        let Some(SeenMembers { groups, members }) = self.seen.take() else { return };
+        let Some(SeenMembers { groups, members }) = self.seen.lock().take() else { return };
         for Member { partition, group, id, seen_ms, interval_ms } in members {
-            groups.send_event(partition, |shard, now| {
+            groups.offer_event(partition, |shard, now| {
                 shard.at(now).member_disconnected(now.running_ms, &group, &id, seen_ms, interval_ms);
             });
         }

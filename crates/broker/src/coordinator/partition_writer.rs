@@ -8,6 +8,7 @@ use ottla_protocol::ErrorCode;
 
 use crate::partition::wait::Waiters;
 use crate::partition::{self, Partition};
+use crate::storage::dir_io::DirIo;
 
 /// A partition that this node leads, as a shard's log.
 pub(crate) trait CoordinatorLog: Send + Sync {
@@ -32,6 +33,16 @@ pub(crate) trait CoordinatorLog: Send + Sync {
 
     /// Woken when the high watermark moves, and when the partition's leader changes.
     fn waiters(&self) -> &Waiters;
+
+    /// Returns whether another broker has become the leader, while this node has not unloaded the shard yet.
+    fn is_deposed(&self) -> bool {
+        false
+    }
+
+    /// Returns the queues of the partition's log directory, if it has one.
+    fn io(&self) -> Option<Arc<DirIo>> {
+        None
+    }
 }
 
 impl CoordinatorLog for Partition {
@@ -62,6 +73,14 @@ impl CoordinatorLog for Partition {
 
     fn waiters(&self) -> &Waiters {
         Partition::waiters(self)
+    }
+
+    fn is_deposed(&self) -> bool {
+        Partition::is_deposed(self)
+    }
+
+    fn io(&self) -> Option<Arc<DirIo>> {
+        Some(Partition::io(self))
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use ottla_coordinator::{CoordinatorShard, Moment, ShardDriver, Token};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::clock::Clock;
@@ -127,7 +127,9 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         request: impl FnOnce(&mut S, Moment, Token),
     ) -> ResponseFuture<S::Response> {
         let (sender, mut receiver) = oneshot::channel();
-        self.with(partition, |inner, now| {
+        let context = self.context(partition);
+        let (context, inner) = self.lock_for_request(&context);
+        self.run(context, inner, |inner, now| {
             inner.last_token += 1;
             let token = inner.last_token;
             inner.waiting.insert(token, sender);
@@ -139,15 +141,44 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         }
     }
 
-    /// Sends the shard of `partition` an event that has no response.
-    pub(crate) fn send_event(&self, partition: i32, event: impl FnOnce(&mut S, Moment)) {
-        self.with(partition, |inner, now| event(inner.driver.shard_mut(), now));
+    /// Locks a shard for a request, or else the one that responds NOT_COORDINATOR.
+    fn lock_for_request<'a>(
+        &'a self,
+        context: &'a Arc<CoordinatorContext<S>>,
+    ) -> (&'a Arc<CoordinatorContext<S>>, MutexGuard<'a, Inner<S>>) {
+        match context.lock_for_request() {
+            Some(inner) => (context, inner),
+            None => (&self.not_coordinator, self.not_coordinator.inner.lock()),
+        }
     }
 
-    fn with(&self, partition: i32, act: impl FnOnce(&mut Inner<S>, Moment)) {
+    /// Sends the shard of `partition` an event that has no response. Waits for the shard however long its disk takes.
+    pub(crate) fn send_event(&self, partition: i32, event: impl FnOnce(&mut S, Moment)) {
         let context = self.context(partition);
+        self.run(&context, context.inner.lock(), |inner, now| event(inner.driver.shard_mut(), now));
+    }
+
+    /// Like [`CoordinatorRuntime::send_event`], but holds no thread while the shard is busy.
+    pub(crate) async fn deliver_event(&self, partition: i32, event: impl FnOnce(&mut S, Moment)) {
+        self.context(partition).inner.until_free().await;
+        self.send_event(partition, event);
+    }
+
+    /// Like [`CoordinatorRuntime::send_event`], but drops the event where a request would get NOT_COORDINATOR.
+    pub(crate) fn offer_event(&self, partition: i32, event: impl FnOnce(&mut S, Moment)) {
+        let context = self.context(partition);
+        if let Some(inner) = context.lock_for_request() {
+            self.run(&context, inner, |inner, now| event(inner.driver.shard_mut(), now));
+        }
+    }
+
+    fn run(
+        &self,
+        context: &Arc<CoordinatorContext<S>>,
+        mut inner: MutexGuard<'_, Inner<S>>,
+        act: impl FnOnce(&mut Inner<S>, Moment),
+    ) {
         let now = self.clock.now();
-        let mut inner = context.inner.lock();
         act(&mut inner, now);
         context.process_effects(&mut inner, now);
         let deadline = inner.driver.next_deadline();
@@ -162,14 +193,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
 
     /// Reads from the shard of `partition` under its lock.
     pub(crate) fn read_shard<T>(&self, partition: i32, read: impl FnOnce(&S) -> T) -> T {
-        read(self.context(partition).inner.lock().driver.shard())
-    }
-
-    /// Sends an event to every shard.
-    pub(crate) fn send_event_to_all(&self, event: impl Fn(&mut S, Moment)) {
-        for index in self.led() {
-            self.send_event(index, &event);
-        }
+        read(self.lock_for_request(&self.context(partition)).1.driver.shard())
     }
 
     /// Returns the configuration for new shards.

@@ -26,9 +26,12 @@ impl TransactionCoordinator {
 
     /// Applies a newly finalized `transaction.version` to all shards.
     pub(crate) fn set_transaction_version(&self, config: &NodeConfig, transaction_version: i16) {
-        let config = settings(config, transaction_version);
-        self.set_config(config.clone());
-        self.send_event_to_all(|shard, _| shard.configure(config.clone()));
+        self.set_config(settings(config, transaction_version));
+    }
+
+    /// Passes the current settings to the shard of `partition`.
+    pub(crate) fn configure_shard(&self, partition: i32) {
+        self.send_event(partition, |shard, _| shard.configure(self.config()));
     }
 }
 

@@ -6,6 +6,7 @@ use ottla_protocol::ErrorCode;
 use ottla_transactions::{Markers, PartitionLeader, TopicPartition, marker_outcomes};
 
 use super::{GroupCoordinator, InterBrokerChannel, TransactionCoordinator, txn_markers};
+use crate::event_loop;
 use crate::partition::ReplicaManager;
 
 /// The sender of transaction markers (Kafka's `TransactionMarkerChannelManager`).
@@ -40,23 +41,28 @@ impl TransactionMarkerWriter {
         let markers = Arc::new(markers);
         for (leader, partitions) in routes.to_write {
             let (channel, markers) = (self.clone(), markers.clone());
-            tokio::spawn(async move {
+            event_loop::spawn(async move {
                 let request = markers.request(&partitions);
                 let response = if leader == channel.replicas.node_id() {
                     Ok(txn_markers::write(&channel.replicas, &channel.groups, request).await)
                 } else {
                     channel.inter_broker.call(leader, request).await
                 };
-                channel.report(index, &markers, marker_outcomes(partitions, response));
+                channel.report(index, &markers, marker_outcomes(partitions, response)).await;
             });
         }
-        self.report(index, &markers, routes.known);
+        if !routes.known.is_empty() {
+            let channel = self.clone();
+            event_loop::spawn(async move { channel.report(index, &markers, routes.known).await });
+        }
     }
 
-    fn report(&self, index: i32, markers: &Markers, outcomes: Vec<(TopicPartition, ErrorCode)>) {
+    async fn report(&self, index: i32, markers: &Markers, outcomes: Vec<(TopicPartition, ErrorCode)>) {
         if !outcomes.is_empty() {
             let id = &markers.transactional_id;
-            self.transactions.send_event(index, |shard, now| shard.marked(now, id, markers.id, outcomes));
+            self.transactions
+                .deliver_event(index, |shard, now| shard.marked(now, id, markers.id, outcomes))
+                .await;
         }
     }
 }

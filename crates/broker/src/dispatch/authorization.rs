@@ -44,15 +44,14 @@ pub(crate) fn run(
     if !authorization.is_loaded() {
         let image = services.metadata.image();
         if services.controller.get().is_some_and(|host| host.is_initial_load_complete(&image)) {
-            authorization.complete_initial_load(&image);
+            authorization.complete_initial_load();
         } else if let Some(retry) = retry_later(call) {
             return retry;
         }
     }
     let is_produce = call.api() == ApiKey::Produce;
     let permits = &call.context.permits;
-    let acls = || authorization.acls(&services.metadata.image());
-    if is_produce && permits.borrow().allows(&acls(), call.version(), call.body) {
+    if is_produce && authorization.with_acls(|acls| permits.lock().allows(acls, call.version(), call.body)) {
         return handler(call);
     }
     let Some(access) = call.access() else { return handler(call) };
@@ -67,7 +66,8 @@ pub(crate) fn run(
         return handler(call);
     }
     let auto_create = services.config.current().topics.auto_create;
-    let topics: Arc<dyn Topics> = Arc::new(TopicLookup { image, auto_create });
+    let lookup = Arc::new(TopicLookup { image, auto_create });
+    let topics: Arc<dyn Topics> = lookup.clone();
     let request = RequestContext {
         api: call.api(),
         version: call.version(),
@@ -75,7 +75,7 @@ pub(crate) fn run(
         listener: call.context.listener,
         topics: &topics,
     };
-    let result = guard::check(request, &access);
+    let result = guard::authorize(request, &access);
     // A super user's request was checked only for the audit log.
     if is_super {
         return handler(call);
@@ -85,15 +85,15 @@ pub(crate) fn run(
     match result {
         AuthorizationResult::Allowed => {
             if is_produce {
-                permits.borrow_mut().remember(request, &access);
+                permits.lock().remember(request, &access);
             }
             handler(call)
         }
         AuthorizationResult::Changed(body) => handler(&call.with_frame(&call.with_body(&body))?),
-        AuthorizationResult::Partly(None, filter) => Ok(with_denials(handler(call)?, filter, to)),
+        AuthorizationResult::Partly(None, filter) => Ok(with_denials(handler(call)?, filter, lookup, to)),
         AuthorizationResult::Partly(Some(body), filter) => {
             let outcome = handler(&call.with_frame(&call.with_body(&body))?)?;
-            Ok(with_denials(outcome, filter, to))
+            Ok(with_denials(outcome, filter, lookup, to))
         }
         AuthorizationResult::Denied(body) => to.with_body(&body).map(Outcome::Reply),
         AuthorizationResult::Closed => {
@@ -124,21 +124,23 @@ fn is_delegation_token_api(api: ApiKey) -> bool {
     )
 }
 
-fn with_denials(outcome: Outcome, filter: ResponseFilter, to: ReplyTo) -> Outcome {
+fn with_denials(outcome: Outcome, filter: ResponseFilter, topics: Arc<TopicLookup>, to: ReplyTo) -> Outcome {
+    let add = move |reply| add_denials(reply, filter, &*topics, to);
     match outcome {
-        Outcome::Reply(reply) => Outcome::Delayed(Box::pin(async move { add_denials(reply, filter, to) })),
-        Outcome::Delayed(pending) => {
-            Outcome::Delayed(Box::pin(async move { add_denials(pending.await?, filter, to) }))
-        }
-        Outcome::Exclusive(pending) => {
-            Outcome::Exclusive(Box::pin(async move { add_denials(pending.await?, filter, to) }))
-        }
+        Outcome::Reply(reply) => Outcome::Delayed(Box::pin(async move { add(reply) })),
+        Outcome::Delayed(pending) => Outcome::Delayed(Box::pin(async move { add(pending.await?) })),
+        Outcome::Exclusive(pending) => Outcome::Exclusive(Box::pin(async move { add(pending.await?) })),
         Outcome::NoResponse => Outcome::NoResponse,
     }
 }
 
 /// Adds the errors for the denied resources, which the handler never saw, to its response.
-fn add_denials(reply: Reply, filter: ResponseFilter, to: ReplyTo) -> Result<Reply, CloseReason> {
+fn add_denials(
+    reply: Reply,
+    filter: ResponseFilter,
+    topics: &dyn Topics,
+    to: ReplyTo,
+) -> Result<Reply, CloseReason> {
     let last = reply.last;
     let mut bytes = Vec::new();
     let mut copied = 0;
@@ -152,6 +154,7 @@ fn add_denials(reply: Reply, filter: ResponseFilter, to: ReplyTo) -> Result<Repl
     }
     bytes.extend_from_slice(&reply.bytes[copied..]);
     let body = Bytes::from(bytes).slice(to.head_bytes()..);
-    let body = filter(body).map_err(|error| CloseReason::AuthorizationCheck { api: to.api, error })?;
+    let body =
+        filter(body, topics).map_err(|error| CloseReason::AuthorizationCheck { api: to.api, error })?;
     Ok(Reply { last, ..to.with_body(&body)? })
 }

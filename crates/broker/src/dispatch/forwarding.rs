@@ -80,15 +80,15 @@ fn route_to_active_controller(mut owned: OwnedCall, handler: Handler) -> Outcome
         let result = {
             let call = owned.call();
             let (channel, client) = (call.services().controller().channel(), call.context.client());
-            let local = async |_| match run_to_response(&call, handler).await {
-                Err(CloseReason::ControllerUnavailable(reason)) => Err(reason),
-                response => Ok(response),
+            let (call, frame, client) = (&call, owned.frame(), &client);
+            let local = |_| async move {
+                match run_to_response(call, handler).await {
+                    Err(CloseReason::ControllerUnavailable(reason)) => Err(reason),
+                    response => Ok(response),
+                }
             };
-            let remote = async |attempts: &mut _| {
-                channel
-                    .forward(attempts, owned.frame().clone(), &client)
-                    .await
-                    .map(|response| framed(&response))
+            let remote = |left| async move {
+                channel.forward(left, frame.clone(), client).await.map(|response| framed(&response))
             };
             channel.with_active_controller(FORWARD_TIMEOUT, local, remote).await
         };

@@ -3,6 +3,7 @@
 
 mod authorization;
 pub(crate) mod forwarding;
+mod retry;
 pub(crate) mod startup;
 pub(crate) mod throttling;
 
@@ -103,7 +104,7 @@ fn broker_handler(api: ApiKey) -> Option<HandlerFn> {
     Some(match api {
         ApiKey::Produce => handle::produce::handle,
         ApiKey::Fetch => handle::fetch::handle,
-        ApiKey::ListOffsets => handle::list_offsets::handle,
+        ApiKey::ListOffsets => |call| retry::until_unblocked(call, handle::list_offsets::handle),
         ApiKey::Metadata => handle::metadata::handle,
         ApiKey::OffsetCommit => handle::offsets::commit,
         ApiKey::OffsetFetch => handle::offsets::fetch,
@@ -118,7 +119,7 @@ fn broker_handler(api: ApiKey) -> Option<HandlerFn> {
         ApiKey::DeleteGroups => handle::groups::delete,
         ApiKey::ConsumerGroupHeartbeat => handle::consumer_groups::heartbeat,
         ApiKey::ConsumerGroupDescribe => handle::consumer_groups::describe,
-        ApiKey::DeleteRecords => handle::delete_records::handle,
+        ApiKey::DeleteRecords => |call| retry::until_unblocked(call, handle::delete_records::handle),
         ApiKey::InitProducerId => handle::init_producer_id::handle,
         ApiKey::AddPartitionsToTxn => handle::transactions::add_partitions,
         ApiKey::AddOffsetsToTxn => handle::transactions::add_offsets,
@@ -127,7 +128,9 @@ fn broker_handler(api: ApiKey) -> Option<HandlerFn> {
         ApiKey::TxnOffsetCommit => handle::txn_offsets::commit,
         ApiKey::DescribeTransactions => handle::transactions::describe,
         ApiKey::ListTransactions => handle::transactions::list,
-        ApiKey::OffsetForLeaderEpoch => handle::offset_for_leader_epoch::handle,
+        ApiKey::OffsetForLeaderEpoch => {
+            |call| retry::until_unblocked(call, handle::offset_for_leader_epoch::handle)
+        }
         ApiKey::ShareGroupHeartbeat => handle::share_groups::heartbeat,
         ApiKey::ShareGroupDescribe => handle::share_groups::describe,
         ApiKey::DescribeShareGroupOffsets => handle::share_offsets::describe,
@@ -146,7 +149,7 @@ fn broker_handler(api: ApiKey) -> Option<HandlerFn> {
         ApiKey::DescribeClientQuotas => handle::client_quotas::describe,
         ApiKey::ListConfigResources => handle::configs::list_resources,
         ApiKey::DescribeLogDirs => handle::log_dirs::describe,
-        ApiKey::DescribeProducers => handle::producers::describe,
+        ApiKey::DescribeProducers => |call| retry::until_unblocked(call, handle::producers::describe),
         ApiKey::GetTelemetrySubscriptions => handle::telemetry::get_subscriptions,
         ApiKey::PushTelemetry => handle::telemetry::push,
         ApiKey::DescribeTopicPartitions => handle::describe_topic_partitions::handle,

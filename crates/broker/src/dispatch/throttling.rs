@@ -3,7 +3,7 @@
 //! quota is configured, the cost is one atomic load.
 
 use std::future::poll_fn;
-use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
@@ -17,8 +17,8 @@ use crate::request::{Call, RequestContext};
 
 /// Handles one request frame and applies the client's quotas to it.
 pub(crate) fn serve(
-    thread: &Rc<NetThread>,
-    context: &Rc<RequestContext>,
+    thread: &Arc<NetThread>,
+    context: &Arc<RequestContext>,
     frame: &[u8],
 ) -> Result<Outcome, CloseReason> {
     let call = Call::read(thread, context, frame)?;
@@ -63,10 +63,10 @@ fn has_mutation_quota(api: ApiKey) -> bool {
 
 /// The quota usage of one request.
 struct RequestUsage {
-    thread: Rc<NetThread>,
-    context: Rc<RequestContext>,
+    thread: Arc<NetThread>,
+    context: Arc<RequestContext>,
     to: ReplyTo,
-    client_quotas: Option<Rc<Quotas>>,
+    client_quotas: Option<Arc<Quotas>>,
     request_bytes: usize,
     /// Network thread time spent on the request.
     thread_time: Duration,

@@ -1,7 +1,7 @@
 //! A consumer or follower fetch from the first log read to the response (Kafka's `DelayedFetch` in the fetch
 //! purgatory).
 
-use std::rc::Rc;
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,19 +11,40 @@ use tokio::time::{Instant, timeout_at};
 
 use super::params::{FetchParams, FetchPartition, TopicRef};
 use super::response::response;
-use super::session::{PartitionRead, ReadResult, Reads};
+use super::session::{NOT_READ, PartitionRead, ReadResult, Reads};
 use super::session_cache::FetchContext;
 use super::watermark_delay::WatermarkDelay;
 use crate::partition::{Partition, ReplicaManager};
 use crate::quota::channel::FetchQuotas;
 use crate::reply::{CloseReason, Outcome, Reply};
+use crate::storage::nonblocking::{self, Retry};
+
+/// The state that the fetches of one network thread share.
+pub(crate) struct FetchThread {
+    replicas: Arc<ReplicaManager>,
+    pub(super) watermark_delay: WatermarkDelay,
+}
+
+impl FetchThread {
+    pub(crate) fn new(replicas: Arc<ReplicaManager>) -> Arc<FetchThread> {
+        Arc::new(FetchThread { replicas, watermark_delay: WatermarkDelay::default() })
+    }
+}
+
+/// The position of one read among those of its request.
+#[derive(Clone, Copy)]
+struct Pass {
+    /// Whether it counts in the metrics as a consumer's fetch.
+    is_first: bool,
+    /// Whether it updates a follower's position. That is so until a read has reached every partition.
+    updates_follower: bool,
+}
 
 /// A parsed Fetch request with its session: everything needed to complete it, immediately or after a wait.
 pub(crate) struct DelayedFetch {
-    pub(crate) replicas: Arc<ReplicaManager>,
+    pub(crate) thread: Arc<FetchThread>,
     pub(crate) params: FetchParams,
     pub(crate) context: FetchContext,
-    pub(crate) watermark_delay: Rc<WatermarkDelay>,
     /// The client's quotas, if it has any.
     pub(crate) quotas: Option<FetchQuotas>,
 }
@@ -33,7 +54,7 @@ impl DelayedFetch {
     /// response.
     pub(crate) fn start(self) -> Result<Outcome, CloseReason> {
         if let Some(replica) = self.params.replica() {
-            self.replicas.brokers().record_fetch(replica);
+            self.thread.replicas.brokers().record_fetch(replica);
         }
         {
             let mut session = self.context.session.lock();
@@ -43,47 +64,92 @@ impl DelayedFetch {
                 session.mark_all_due();
             }
         }
-        let Some(reads) = self.read(true) else { return self.respond_superseded().map(Outcome::Reply) };
-        if self.params.max_wait_ms == 0 || self.can_complete(&reads, None) {
+        let mut retry = Retry::default();
+        let Some(reads) = self.read(&mut retry, Pass { is_first: true, updates_follower: true }) else {
+            return self.respond_superseded().map(Outcome::Reply);
+        };
+        if !self.must_retry(&retry, &reads)
+            && (self.params.max_wait_ms == 0 || self.can_complete(&reads, None))
+        {
             return self.respond(reads).map(Outcome::Reply);
         }
-        Ok(Outcome::Delayed(Box::pin(self.wait(reads))))
+        Ok(Outcome::Delayed(Box::pin(self.wait(reads, retry))))
     }
 
-    /// Reads the partitions that may have changed. Returns `None` if a newer request has taken over the
-    /// session.
-    fn read(&self, first: bool) -> Option<Reads> {
+    /// Reads the partitions that may have changed, without waiting for a disk. Returns `None` if a newer request has taken
+    /// over the session.
+    fn read(&self, retry: &mut Retry, pass: Pass) -> Option<Reads> {
         let mut session = self.context.session.lock();
         if session.next_epoch() != self.context.next_epoch {
             return None;
         }
-        Some(session.read(
-            self.params.max_bytes,
-            |requested| match &requested.topic {
-                TopicRef::Name(name) => self.replicas.by_name(name, requested.partition),
-                TopicRef::Id(id) => self.replicas.by_id(*id, requested.partition),
-            },
-            |requested, partition, remaining_bytes, at_least_one| {
-                self.read_partition(requested, partition, remaining_bytes, at_least_one, first)
-            },
-        ))
+        let replicas = &self.thread.replicas;
+        // The bytes that the partitions which missed the page cache may need. The pages of those that would not fit into
+        // the response are not loaded.
+        let cold_bytes = Cell::new(0);
+        let find = |requested: &FetchPartition| match &requested.topic {
+            TopicRef::Name(name) => replicas.by_name(name, requested.partition),
+            TopicRef::Id(id) => replicas.by_id(*id, requested.partition),
+        };
+        let read = |requested: &FetchPartition, partition, remaining_bytes: usize, is_empty: bool| {
+            let at_least_one = is_empty && cold_bytes.get() == 0;
+            let requested_bytes = usize::try_from(requested.max_bytes).unwrap_or(0);
+            // Each partition in an unsent response keeps a file open. When files are short, a consumer gets one at a time.
+            let max_bytes = match !at_least_one
+                && self.params.replica().is_none()
+                && replicas.open_files().is_over_budget()
+            {
+                true => 0,
+                false => remaining_bytes.saturating_sub(cold_bytes.get()).min(requested_bytes),
+            };
+            let misses = nonblocking::cache_misses();
+            let result = self.read_partition(requested, partition, max_bytes, at_least_one, pass);
+            if nonblocking::cache_misses() > misses {
+                cold_bytes.set(cold_bytes.get() + max_bytes.max(1));
+            }
+            result
+        };
+        let reads = retry.attempt(|| session.read(self.params.max_bytes, find, read));
+        // A follower fetches all its partitions together, and `acks=all` producers wait for those that are in sync. So a partition
+        // that is catching up from the disk joins a later response.
+        if retry.is_cold() && self.params.replica().is_some() && !self.context.is_full {
+            session.signal().load_in_background(retry.take_cold());
+        }
+        Some(reads)
     }
 
-    /// Reads one partition. Only the `first` read of a request updates a follower's position, or counts in
-    /// the metrics as a consumer's fetch.
+    /// Returns whether the response must wait for another read. It waits for pages that are being loaded and, if it matters,
+    /// for a lock that will be free soon. A partition behind a stuck disk never delays the others.
+    fn must_retry(&self, retry: &Retry, reads: &Reads) -> bool {
+        retry.is_cold() || (retry.is_briefly_locked() && (self.context.is_full || reads.bytes == 0))
+    }
+
     fn read_partition(
         &self,
         requested: &FetchPartition,
         partition: Arc<Partition>,
-        remaining_bytes: usize,
+        max_bytes: usize,
         at_least_one: bool,
-        first: bool,
+        pass: Pass,
     ) -> ReadResult {
-        let max_bytes = remaining_bytes.min(usize::try_from(requested.max_bytes).unwrap_or(0));
-        let read = partition.fetch(&requested.fetch, max_bytes, at_least_one, self.params.reader_at(first));
+        let reader = self.params.reader_at(pass.updates_follower);
+        let fetch = || {
+            let read = partition.fetch(&requested.fetch, max_bytes, at_least_one, reader)?;
+            // A send that waits for the disk would hold up the follower's other partitions. It reports any other error.
+            if let Some(slice) = read.slice.as_ref().filter(|_| read.joining) {
+                let _ = nonblocking::probe(slice, slice.len());
+            }
+            Ok(read)
+        };
+        let read = match nonblocking::unless_blocked(fetch) {
+            Some(read) => read,
+            // A follower must not get a high watermark before its log has been checked for divergence.
+            None if self.params.replica().is_some() => Err(NOT_READ),
+            None => Ok(partition.empty_read()),
+        };
         if self.params.replica().is_none() {
             let traffic = partition.traffic();
-            if first {
+            if pass.is_first {
                 traffic.fetch_requests.add(1);
             }
             // Client errors do not count as failed fetches (Kafka's `failedFetchRequestRate`).
@@ -120,20 +186,34 @@ impl DelayedFetch {
     }
 
     /// Waits until the fetch can complete or `max_wait_ms` expires.
-    async fn wait(self, mut reads: Reads) -> Result<Reply, CloseReason> {
+    async fn wait(self, mut reads: Reads, mut retry: Retry) -> Result<Reply, CloseReason> {
         let deadline = Instant::now() + Duration::from_millis(self.params.max_wait_ms);
         let signal = self.context.session.lock().signal();
         let missing = Some(reads.missing);
         signal.set_unsent_watermark_epoch(0);
+        let mut pass = Pass { is_first: false, updates_follower: true };
         loop {
             if reads.owes_watermark && signal.unsent_watermark_epoch() == 0 {
-                self.watermark_delay.add(&signal, self.context.next_epoch);
+                self.thread.watermark_delay.add(&signal, self.context.next_epoch);
             }
             self.context.session.lock().prepare_to_wait(&reads, self.context.is_full);
+            let must_retry = self.must_retry(&retry, &reads);
             // The read results keep segment files open.
             drop(reads);
-            let is_expired = timeout_at(deadline, signal.woken()).await.is_err() || signal.is_delay_expired();
-            reads = match self.read(false) {
+            if must_retry {
+                Box::pin(retry.wait()).await;
+            } else {
+                // Releasing a busy lock wakes nobody.
+                let until = if retry.is_blocked() {
+                    deadline.min(Instant::now() + retry.backoff())
+                } else {
+                    deadline
+                };
+                let _ = timeout_at(until, signal.woken()).await;
+            }
+            let is_expired = Instant::now() >= deadline || signal.is_delay_expired();
+            pass.updates_follower &= retry.is_blocked();
+            reads = match self.read(&mut retry, pass) {
                 Some(reads) => reads,
                 None => {
                     // The wake-up was meant for the newer request that owns the session.
@@ -141,7 +221,7 @@ impl DelayedFetch {
                     return self.respond_superseded();
                 }
             };
-            if is_expired || self.can_complete(&reads, missing) {
+            if !self.must_retry(&retry, &reads) && (is_expired || self.can_complete(&reads, missing)) {
                 return self.respond(reads);
             }
         }
@@ -173,6 +253,6 @@ impl DelayedFetch {
             session.signal().set_unsent_watermark_epoch(0);
             (session.response_partitions(reads, self.context.is_full), session.id())
         };
-        response(&self.params, &self.replicas, partitions, session_id)
+        response(&self.params, &self.thread.replicas, partitions, session_id)
     }
 }

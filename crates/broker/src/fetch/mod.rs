@@ -15,9 +15,9 @@ mod session_cache;
 mod session_signal;
 mod watermark_delay;
 
-pub(crate) use delayed_fetch::DelayedFetch;
+pub(crate) use delayed_fetch::{DelayedFetch, FetchThread};
 pub(crate) use omitted_partitions::watch_omitted_partitions;
 pub(crate) use params::{FetchParams, FetchPartition, TopicRef};
 pub(crate) use session::FetchSession;
-pub(crate) use session_cache::{FetchSessionCache, SessionError, SessionRequest};
-pub(crate) use watermark_delay::{WatermarkDelay, run_timers};
+pub(crate) use session_cache::{FetchSessionCache, LastSession, SessionError, SessionRequest};
+pub(crate) use watermark_delay::run_timers;

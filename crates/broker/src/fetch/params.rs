@@ -48,10 +48,10 @@ impl FetchParams {
         }
     }
 
-    /// Returns the reader for one read. Only the `first` read of a request updates the follower's position.
-    pub(super) fn reader_at(&self, first: bool) -> Reader {
+    /// Returns the reader for one read. With `counts`, the read updates the follower's position.
+    pub(super) fn reader_at(&self, counts: bool) -> Reader {
         match self.reader {
-            Reader::Replica { id, broker_epoch, .. } => Reader::Replica { id, broker_epoch, counts: first },
+            Reader::Replica { id, broker_epoch, .. } => Reader::Replica { id, broker_epoch, counts },
             client @ Reader::Client { .. } => client,
         }
     }

@@ -11,7 +11,7 @@ use ottla_replica::Reader;
 use uuid::Uuid;
 
 use super::params::{FetchParams, FetchPartition, TopicRef};
-use super::session::{ReadResult, ResponsePartition};
+use super::session::{NOT_READ, ReadResult, ResponsePartition};
 use crate::partition::ReplicaManager;
 use crate::reply::{ByTopic, CloseReason, Reply};
 
@@ -117,6 +117,8 @@ impl Response<'_> {
             ErrorCode::KafkaStorageError if self.params.to.version < STORAGE_ERROR_FROM => {
                 ErrorCode::NotLeaderOrFollower
             }
+            // A full response must list every partition. After this error, a follower quietly tries again.
+            NOT_READ => ErrorCode::NotLeaderOrFollower,
             error => error,
         }
     }

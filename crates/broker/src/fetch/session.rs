@@ -21,6 +21,10 @@ use super::params::{FetchPartition, TopicRef};
 use super::session_signal::{PartitionWatch, SessionSignal};
 use crate::partition::Partition;
 
+/// The result for a partition of a follower's fetch that could not be read without waiting for a disk. An incremental
+/// response omits the partition, and the next request tries it again.
+pub(super) const NOT_READ: ErrorCode = ErrorCode::RequestTimedOut;
+
 /// One partition of a session.
 #[derive(Debug)]
 pub(super) struct CachedPartition {
@@ -190,11 +194,11 @@ impl FetchSession {
             let Some(slot) = self.slots.remove(key) else { continue };
             if let Some(cached) = self.partitions[slot as usize].take() {
                 cached.watch.close();
-                if cached.is_due {
-                    self.due.retain(|due| *due != slot);
-                }
             }
             self.free.push(slot);
+        }
+        if !forgotten.is_empty() {
+            self.due.retain(|slot| self.partitions[*slot as usize].is_some());
         }
     }
 
@@ -277,6 +281,7 @@ impl FetchSession {
                     reads.owes_watermark |= read.owes_watermark;
                     reads.is_cut_short |= read.is_cut_short;
                 }
+                Err(NOT_READ) => {}
                 Err(_) => reads.must_respond |= !is_missing,
             }
             reads.results.push((slot, result));
@@ -312,6 +317,10 @@ impl FetchSession {
         for (slot, result) in reads.results {
             let Some(cached) = &mut self.partitions[slot as usize] else { continue };
             cached.is_due = false;
+            if !is_full && matches!(result, Err(NOT_READ)) {
+                self.due_next.push(slot);
+                continue;
+            }
             // After truncating, the fetcher must be sent the high watermark again.
             let now =
                 result.as_ref().ok().filter(|at| at.read.diverging.is_none()).map(|at| last_sent(&at.read));

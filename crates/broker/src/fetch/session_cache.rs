@@ -4,8 +4,9 @@
 //! followers never compete for cache slots. A follower that reconnects starts a new session, as Kafka's
 //! followers do.
 
-use std::collections::HashMap;
-use std::sync::Arc;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
@@ -61,25 +62,96 @@ pub(crate) enum SessionError {
 pub(crate) struct FetchSessionCache {
     slots: usize,
     evict_after_ms: i64,
-    by_id: Mutex<HashMap<i32, CacheEntry>>,
+    sessions: Mutex<Sessions>,
+}
+
+/// The cached sessions, indexed for eviction. A request does not update the indexes: an entry is corrected when it comes
+/// up as a candidate, so that eviction takes logarithmic time on average.
+#[derive(Debug, Default)]
+struct Sessions {
+    by_id: HashMap<i32, Indexed>,
+    by_last_use: BTreeSet<(i64, i32)>,
+    /// The sessions that are too young to be evicted by a larger one, by creation time.
+    young: BTreeSet<(i64, i32)>,
+    /// The other sessions, by size.
+    old: BTreeSet<(usize, i32)>,
+}
+
+/// A session with its keys in the indexes.
+#[derive(Debug)]
+struct Indexed {
+    entry: Arc<CacheEntry>,
+    last_used_ms: i64,
+    created_ms: i64,
+    size: usize,
 }
 
 #[derive(Debug)]
 struct CacheEntry {
+    id: i32,
     session: Arc<Mutex<FetchSession>>,
-    last_used_ms: i64,
-    created_ms: i64,
+    last_used_ms: AtomicI64,
+    size: AtomicUsize,
+    is_removed: AtomicBool,
+}
+
+/// The session that a connection last used. Its next request then need not take the cache's lock.
+#[derive(Debug, Default)]
+pub(crate) struct LastSession(Mutex<Weak<CacheEntry>>);
+
+impl Sessions {
+    fn remove(&mut self, id: i32) {
+        let Some(indexed) = self.by_id.remove(&id) else { return };
+        indexed.entry.is_removed.store(true, Ordering::Release);
+        self.by_last_use.remove(&(indexed.last_used_ms, id));
+        self.young.remove(&(indexed.created_ms, id));
+        self.old.remove(&(indexed.size, id));
+    }
+
+    /// Returns a session that was last used before `before_ms`.
+    fn idle(&mut self, before_ms: i64) -> Option<i32> {
+        while let Some(&(_, id)) = self.by_last_use.first().filter(|(at_ms, _)| *at_ms < before_ms) {
+            let indexed = self.by_id.get_mut(&id)?;
+            let last_used_ms = indexed.entry.last_used_ms.load(Ordering::Relaxed);
+            if last_used_ms < before_ms {
+                return Some(id);
+            }
+            self.by_last_use.pop_first();
+            indexed.last_used_ms = last_used_ms;
+            self.by_last_use.insert((last_used_ms, id));
+        }
+        None
+    }
+
+    /// Returns the size and id of the smallest session that was created before `before_ms`. A session that has shrunk
+    /// since it was indexed may be overlooked.
+    fn smallest_old(&mut self, before_ms: i64) -> Option<(usize, i32)> {
+        while let Some(&(_, id)) = self.young.first().filter(|(at_ms, _)| *at_ms < before_ms) {
+            self.young.pop_first();
+            self.old.insert((self.by_id.get(&id)?.size, id));
+        }
+        loop {
+            let (size, id) = *self.old.first()?;
+            let indexed = self.by_id.get_mut(&id)?;
+            indexed.size = indexed.entry.size.load(Ordering::Relaxed);
+            if indexed.size == size {
+                return Some((size, id));
+            }
+            self.old.pop_first();
+            self.old.insert((indexed.size, id));
+        }
+    }
 }
 
 impl FetchSessionCache {
     /// Creates the node's cache for consumers, with `max.incremental.fetch.session.cache.slots` slots.
     pub(crate) fn for_consumers(slots: usize) -> FetchSessionCache {
-        FetchSessionCache { slots, evict_after_ms: EVICT_AFTER_MS, by_id: Mutex::default() }
+        FetchSessionCache { slots, evict_after_ms: EVICT_AFTER_MS, sessions: Mutex::default() }
     }
 
     /// Creates the cache of one connection, which holds only the follower's newest session.
     pub(crate) fn for_follower() -> FetchSessionCache {
-        FetchSessionCache { slots: 1, evict_after_ms: i64::MIN, by_id: Mutex::default() }
+        FetchSessionCache { slots: 1, evict_after_ms: i64::MIN, sessions: Mutex::default() }
     }
 
     /// Finds the request's session or creates one. `max_partitions` returns the maximum number of partitions
@@ -87,6 +159,7 @@ impl FetchSessionCache {
     pub(crate) fn context(
         &self,
         request: SessionRequest,
+        last: &LastSession,
         now_ms: i64,
         max_partitions: impl Fn() -> usize,
         random: impl FnMut() -> i32,
@@ -96,7 +169,7 @@ impl FetchSessionCache {
             |partitions: usize| partitions > UNCHECKED_PARTITIONS && partitions > max_partitions();
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             if id != NO_SESSION {
-                self.by_id.lock().remove(&id);
+                self.sessions.lock().remove(id);
             }
             let should_cache =
                 epoch == INITIAL_EPOCH && !requested.is_empty() && !is_too_large(requested.len());
@@ -105,12 +178,9 @@ impl FetchSessionCache {
                 .flatten();
             return Ok(FetchContext::full(cached, uses_ids, requested));
         }
-        let session = {
-            let mut by_id = self.by_id.lock();
-            let cached = by_id.get_mut(&id).ok_or(SessionError::NotFound)?;
-            cached.last_used_ms = now_ms;
-            cached.session.clone()
-        };
+        let entry = self.find(id, last).ok_or(SessionError::NotFound)?;
+        entry.last_used_ms.store(now_ms, Ordering::Relaxed);
+        let session = entry.session.clone();
         let (next_epoch, partitions) = {
             let mut session = session.lock();
             if session.next_epoch() != epoch {
@@ -123,13 +193,25 @@ impl FetchSessionCache {
             session.update(requested, &forgotten);
             (session.next_epoch(), session.len())
         };
+        entry.size.store(partitions, Ordering::Relaxed);
         if partitions == 0 || is_too_large(partitions) {
-            self.by_id.lock().remove(&id);
+            self.sessions.lock().remove(id);
             // A session without partitions is closed.
             let ended = || FetchContext::full(None, uses_ids, Vec::new());
             return if partitions == 0 { Ok(ended()) } else { Err(SessionError::NotFound) };
         }
         Ok(FetchContext { session, next_epoch, partitions, is_full: false })
+    }
+
+    fn find(&self, id: i32, last: &LastSession) -> Option<Arc<CacheEntry>> {
+        let mut last = last.0.lock();
+        last.upgrade().filter(|entry| entry.id == id && !entry.is_removed.load(Ordering::Acquire)).or_else(
+            || {
+                let entry = self.sessions.lock().by_id.get(&id)?.entry.clone();
+                *last = Arc::downgrade(&entry);
+                Some(entry)
+            },
+        )
     }
 
     /// Creates and caches a session. Returns `None` if the cache is full and no session can be evicted.
@@ -140,33 +222,36 @@ impl FetchSessionCache {
         now_ms: i64,
         mut random: impl FnMut() -> i32,
     ) -> Option<Arc<Mutex<FetchSession>>> {
-        let mut by_id = self.by_id.lock();
-        if by_id.len() >= self.slots {
-            let eviction_candidate = self.eviction_candidate(&by_id, partitions, now_ms)?;
-            by_id.remove(&eviction_candidate);
+        let mut sessions = self.sessions.lock();
+        if sessions.by_id.len() >= self.slots {
+            // Evict an idle session, or else the smallest old session if it is smaller than the new one.
+            let before_ms = now_ms.saturating_sub(self.evict_after_ms);
+            let is_smaller = |(size, _): &(usize, i32)| *size < partitions;
+            let evicted = sessions
+                .idle(before_ms)
+                .or_else(|| Some(sessions.smallest_old(before_ms).filter(is_smaller)?.1))?;
+            sessions.remove(evicted);
         }
         let id = loop {
             let id = random() & i32::MAX;
-            if id != NO_SESSION && !by_id.contains_key(&id) {
+            if id != NO_SESSION && !sessions.by_id.contains_key(&id) {
                 break id;
             }
         };
         let session = Arc::new(Mutex::new(FetchSession::new(id, uses_ids)));
-        by_id.insert(id, CacheEntry { session: session.clone(), last_used_ms: now_ms, created_ms: now_ms });
+        let entry = Arc::new(CacheEntry {
+            id,
+            session: session.clone(),
+            last_used_ms: AtomicI64::new(now_ms),
+            size: AtomicUsize::new(partitions),
+            is_removed: AtomicBool::new(false),
+        });
+        sessions
+            .by_id
+            .insert(id, Indexed { entry, last_used_ms: now_ms, created_ms: now_ms, size: partitions });
+        sessions.by_last_use.insert((now_ms, id));
+        sessions.young.insert((now_ms, id));
         Some(session)
-    }
-
-    /// Chooses the session to evict for a new one of `size` partitions: an idle session, or else the smallest
-    /// old session if it is smaller.
-    fn eviction_candidate(&self, by_id: &HashMap<i32, CacheEntry>, size: usize, now_ms: i64) -> Option<i32> {
-        let (last_used_ms, least_recently_used) =
-            by_id.iter().map(|(id, cached)| (cached.last_used_ms, *id)).min()?;
-        if now_ms - last_used_ms > self.evict_after_ms {
-            return Some(least_recently_used);
-        }
-        let old = by_id.iter().filter(|(_, cached)| now_ms - cached.created_ms > self.evict_after_ms);
-        let (smallest, id) = old.map(|(id, cached)| (cached.session.lock().len(), *id)).min()?;
-        (size > smallest).then_some(id)
     }
 }
 

@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::event_loop;
 use crate::partition::wait::PartitionListener;
+use crate::storage::nonblocking::Retry;
 
 /// The signal that a session's delayed fetch waits on.
 #[derive(Debug, Default)]
@@ -18,6 +20,9 @@ pub(crate) struct SessionSignal {
     unsent_watermark_epoch: AtomicI32,
     /// Whether the high watermark delay of that fetch has expired.
     is_delay_expired: AtomicBool,
+    /// Whether pages are being loaded for this session, and whether a load has ended since the fetch last woke.
+    is_loading: AtomicBool,
+    has_loaded: AtomicBool,
 }
 
 impl SessionSignal {
@@ -27,14 +32,29 @@ impl SessionSignal {
         std::mem::take(&mut *self.changed.lock())
     }
 
+    /// Loads the pages that a read has missed and then wakes the fetch, unless an earlier load is still running.
+    pub(super) fn load_in_background(self: Arc<Self>, mut missed: Retry) {
+        if !self.is_loading.swap(true, Ordering::AcqRel) {
+            event_loop::spawn(async move {
+                missed.wait().await;
+                self.is_loading.store(false, Ordering::Release);
+                self.has_loaded.store(true, Ordering::Release);
+                self.notify.notify_one();
+            });
+        }
+    }
+
     /// Passes a wake-up on to another waiter.
     pub(super) fn wake_next(&self) {
         self.notify.notify_one();
     }
 
-    /// Waits until a partition changes or the high watermark delay expires.
+    /// Waits until a partition changes, pages have been loaded or the high watermark delay expires.
     pub(super) async fn woken(&self) {
-        while !self.is_delay_expired() && self.changed.lock().is_empty() {
+        while !self.is_delay_expired()
+            && !self.has_loaded.swap(false, Ordering::AcqRel)
+            && self.changed.lock().is_empty()
+        {
             self.notify.notified().await;
         }
     }

@@ -3,13 +3,13 @@
 //!
 //! One timer serves a whole network thread. A timer per fetch would cost two system calls for every batch.
 
-use std::cell::RefCell;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::FetchThread;
 use super::session_signal::SessionSignal;
 
 /// The minimum time that a new high watermark waits for records; the maximum is about twice as long. Without
@@ -22,7 +22,7 @@ const EARLY_TIMER: Duration = Duration::from_millis(400);
 /// The delayed fetches of one network thread that only lack a new high watermark.
 #[derive(Default)]
 pub(crate) struct WatermarkDelay {
-    fetches: RefCell<Vec<(Arc<SessionSignal>, i32)>>,
+    fetches: Mutex<Vec<(Arc<SessionSignal>, i32)>>,
     notify: Notify,
 }
 
@@ -30,7 +30,7 @@ impl WatermarkDelay {
     /// Registers a fetch that waits with an unsent high watermark. `epoch` is the session's next epoch.
     pub(super) fn add(&self, signal: &Arc<SessionSignal>, epoch: i32) {
         signal.set_unsent_watermark_epoch(epoch);
-        let mut fetches = self.fetches.borrow_mut();
+        let mut fetches = self.fetches.lock();
         // If the session is already registered, the next tick notices the new epoch.
         if !fetches.iter().any(|(known, _)| Arc::ptr_eq(known, signal)) {
             fetches.push((signal.clone(), epoch));
@@ -41,7 +41,7 @@ impl WatermarkDelay {
     /// Completes the fetches whose epoch is unchanged and keeps the newer ones for the next tick. Returns
     /// whether any remain.
     fn tick(&self) -> bool {
-        let mut fetches = self.fetches.borrow_mut();
+        let mut fetches = self.fetches.lock();
         fetches.retain_mut(|(signal, epoch)| match signal.unsent_watermark_epoch() {
             0 => false,
             now if now == *epoch => {
@@ -58,8 +58,8 @@ impl WatermarkDelay {
 }
 
 /// Runs the fetch timers of a network thread.
-pub(crate) async fn run_timers(delay: Rc<WatermarkDelay>) {
-    tokio::join!(expire_delays(&delay), keep_early_timer());
+pub(crate) async fn run_timers(thread: Arc<FetchThread>) {
+    tokio::join!(expire_delays(&thread.watermark_delay), keep_early_timer());
 }
 
 async fn expire_delays(delay: &WatermarkDelay) {

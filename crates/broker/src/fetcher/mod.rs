@@ -1,14 +1,15 @@
-//! Replica fetchers (Kafka's `ReplicaFetcherManager`). Each of the `num.replica.fetchers` threads owns a
-//! subset of the follower partitions and has one connection per leader.
+//! Replica fetchers (Kafka's `ReplicaFetcherManager`). Each leader gets `num.replica.fetchers` connections per local log
+//! directory, and directories share no thread. A slow leader or disk therefore holds up only its own partitions.
 //!
-//! The work is incremental, with no periodic scan of all partitions. A partition whose leader changes is
-//! pushed to its thread's
-//! [`FetchQueue`]. The thread passes it to that leader's [`ReplicaFetcher`], which sends only the changes.
+//! The work is incremental, with no periodic scan of all partitions. A partition whose leader changes is pushed to the
+//! [`FetchQueue`](crate::partition::fetch_queue::FetchQueue), and from there to its [`ReplicaFetcher`], which sends only
+//! the changes.
 
 mod fetch_session_handler;
 mod partition_states;
 mod replica_fetcher;
 
+use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
@@ -16,121 +17,64 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 use tracing::{error, info};
 
+use crate::lifecycle::resources;
 use crate::lifecycle::supervise::Supervised;
 use crate::partition::Partition;
 use crate::partition::ReplicaManager;
-use crate::partition::fetch_queue::FetchQueue;
 use partition_states::Key;
 use replica_fetcher::{Change, ReplicaFetcher};
 
 /// The delay that batches consecutive changes.
 const BATCH_DELAY: Duration = Duration::from_millis(2);
 
-/// The owner of the replica fetcher threads.
-#[derive(Debug, Default)]
+/// On a machine with fewer cores, this many leaders still get a thread each, because a fetcher may wait for fsyncs.
+const MIN_THREADS_PER_DIR: usize = 4;
+
+/// The owner of the replica fetcher threads. They start when they get their first partition.
+#[derive(Default)]
 pub(crate) struct ReplicaFetcherManager {
-    running: Mutex<Option<Running>>,
+    state: Mutex<State>,
 }
 
-#[derive(Debug)]
-struct Running {
-    threads: Vec<JoinHandle<()>>,
-    stop: watch::Sender<bool>,
+#[derive(Default)]
+struct State {
+    /// `num.replica.fetchers`; zero before the start.
+    per_leader: usize,
+    is_stopped: bool,
+    assigned: HashMap<Key, Followed>,
+    fetching: HashMap<Route, Fetching>,
+    /// The threads, by the [`Route::thread`] of their routes.
+    threads: HashMap<Route, FetcherThread>,
 }
 
-impl Running {
-    fn end(self) {
-        self.stop.send_replace(true);
-        for thread in self.threads {
-            if thread.join().is_err() {
-                error!("a replica fetcher had panicked");
-            }
-        }
-    }
+/// The identity of one fetcher and its connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct Route {
+    leader: i32,
+    dir: usize,
+    /// Below `num.replica.fetchers`.
+    number: usize,
 }
 
-impl ReplicaFetcherManager {
-    /// Starts the threads.
-    pub(crate) fn start(&self, replicas: &Arc<ReplicaManager>) -> io::Result<()> {
-        let count = replicas.config().replication.fetchers.max(1) as usize;
-        *self.running.lock() = Some(run(replicas, count)?);
-        Ok(())
-    }
-
-    /// Restarts the threads and redistributes the partitions if `num.replica.fetchers` has changed.
-    pub(crate) fn resize(&self, replicas: &Arc<ReplicaManager>) {
-        let count = replicas.config().replication.fetchers.max(1) as usize;
-        let mut running = self.running.lock();
-        if running.as_ref().is_none_or(|now| now.threads.len() == count) {
-            return;
-        }
-        if let Some(before) = running.take() {
-            before.end();
-        }
-        match run(replicas, count) {
-            Ok(now) => *running = Some(now),
-            Err(error) => return replicas.fail(&format!("the replica fetchers cannot start: {error}")),
-        }
-        info!("[ReplicaFetcherManager id={}] {count} replica fetchers per source", replicas.node_id());
-    }
-
-    /// Stops the threads, abandoning the fetches in flight.
-    pub(crate) fn stop(&self) {
-        if let Some(running) = self.running.lock().take() {
-            running.end();
-        }
+impl Route {
+    /// Returns the key of the route's thread. Leaders share threads only if there are more of them than cores.
+    fn thread(self) -> Route {
+        Route { leader: self.leader.rem_euclid(resources::cores().max(MIN_THREADS_PER_DIR) as i32), ..self }
     }
 }
 
-/// Starts `count` threads and distributes the partitions among them.
-fn run(replicas: &Arc<ReplicaManager>, count: usize) -> io::Result<Running> {
-    let queues: Vec<Arc<FetchQueue>> = (0..count).map(|_| Arc::default()).collect();
-    // Install the queues before scanning the partitions, so that no concurrent change is missed.
-    replicas.brokers().set_queues(queues.clone());
-    for partition in replicas.partitions().all() {
-        replicas.brokers().notify_fetcher(&partition);
-    }
-    let mut running = Running { threads: Vec::new(), stop: watch::Sender::new(false) };
-    for (number, queue) in queues.into_iter().enumerate() {
-        let (replicas, mut stop) = (replicas.clone(), running.stop.subscribe());
-        let thread = move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build();
-            let runtime = match runtime {
-                Ok(runtime) => runtime,
-                Err(error) => return replicas.fail(&format!("a replica fetcher cannot start: {error}")),
-            };
-            let _supervised = Supervised::new(replicas.lifecycle(), "replica fetcher");
-            runtime.spawn(replicas.lifecycle().pause().hold());
-            runtime.block_on(async {
-                tokio::select! {
-                    _ = stop.wait_for(|stop| *stop) => {}
-                    () = follow(&replicas, &queue) => {}
-                }
-            });
-        };
-        let started = std::thread::Builder::new().name(format!("fetcher-{number}")).spawn(thread);
-        match started {
-            Ok(thread) => running.threads.push(thread),
-            Err(error) => {
-                running.end();
-                return Err(error);
-            }
-        }
-    }
-    Ok(running)
-}
-
-/// The leader that a partition is fetched from.
+/// The fetcher that a partition is assigned to.
 #[derive(Debug, PartialEq, Eq)]
 struct Followed {
-    leader: i32,
+    route: Route,
     leader_epoch: i32,
-    /// Distinguishes a partition from one that was deleted and recreated.
-    of: *const Partition,
+    /// The partition's address, which tells it from one that was deleted and recreated.
+    address: usize,
 }
 
 /// A task that fetches from one leader.
@@ -140,54 +84,144 @@ struct Fetching {
     partitions: usize,
 }
 
-/// Runs one fetcher task per leader for this thread's partitions.
-async fn follow(replicas: &Arc<ReplicaManager>, queue: &FetchQueue) {
-    let mut assigned: HashMap<Key, Followed> = HashMap::new();
-    let mut fetching: HashMap<i32, Fetching> = HashMap::new();
-    loop {
+struct FetcherThread {
+    runtime: Handle,
+    stop: oneshot::Sender<()>,
+    join: JoinHandle<()>,
+}
+
+impl ReplicaFetcherManager {
+    /// Assigns partitions to fetchers until the node stops.
+    pub(crate) async fn run(self: Arc<Self>, replicas: Arc<ReplicaManager>) {
+        let queue = &replicas.brokers().fetch_queue;
+        {
+            let mut state = self.state.lock();
+            queue.set_open(!state.is_stopped);
+            state.distribute(&replicas);
+        }
+        loop {
+            let changed = queue.take().await;
+            if let Err(error) = self.state.lock().assign(&replicas, changed) {
+                return replicas.fail(&format!("failed to start a replica fetcher: {error}"));
+            }
+            tokio::time::sleep(BATCH_DELAY).await;
+        }
+    }
+
+    /// Redistributes the partitions if `num.replica.fetchers` has changed.
+    pub(crate) fn resize(&self, replicas: &ReplicaManager) {
+        let mut state = self.state.lock();
+        if ![0, configured(replicas)].contains(&state.per_leader) {
+            state.distribute(replicas);
+            info!(
+                "[ReplicaFetcherManager id={}] {} replica fetchers per source",
+                replicas.node_id(),
+                state.per_leader
+            );
+        }
+    }
+
+    /// Stops the threads, abandoning the fetches in flight.
+    pub(crate) fn stop(&self, replicas: &ReplicaManager) {
+        let state =
+            std::mem::replace(&mut *self.state.lock(), State { is_stopped: true, ..State::default() });
+        replicas.brokers().fetch_queue.set_open(false);
+        let joins: Vec<JoinHandle<()>> = state.threads.into_values().map(|thread| thread.stop()).collect();
+        if joins.into_iter().filter_map(|join| join.join().err()).count() > 0 {
+            error!("a replica fetcher had panicked");
+        }
+    }
+}
+
+fn configured(replicas: &ReplicaManager) -> usize {
+    replicas.config().replication.fetchers.max(1) as usize
+}
+
+impl State {
+    /// Applies `num.replica.fetchers` and queues every partition for assignment.
+    fn distribute(&mut self, replicas: &ReplicaManager) {
+        self.per_leader = configured(replicas);
+        replicas.partitions().all().iter().for_each(|partition| replicas.brokers().notify_fetcher(partition));
+    }
+
+    fn assign(&mut self, replicas: &Arc<ReplicaManager>, changed: Vec<Arc<Partition>>) -> io::Result<()> {
+        if self.is_stopped {
+            return Ok(());
+        }
         let mut touched = HashSet::new();
-        for partition in queue.take().await {
+        for partition in changed {
             let key = (partition.topic_id(), partition.index());
-            let of = Arc::as_ptr(&partition);
-            let followed =
-                partition.following().map(|(leader, leader_epoch)| Followed { leader, leader_epoch, of });
-            let before = assigned.get(&key);
-            if followed.is_none() && before.is_some_and(|before| before.of != of) {
+            let (address, dir) = (Arc::as_ptr(&partition).addr(), partition.dir());
+            let number = (key.0.as_u128() as usize ^ key.1 as usize) % self.per_leader;
+            let followed = partition.following();
+            let followed = followed.map(|(leader, leader_epoch)| Followed {
+                route: Route { leader, dir, number },
+                leader_epoch,
+                address,
+            });
+            let before = self.assigned.get(&key);
+            if followed.is_none() && before.is_some_and(|before| before.address != address) {
                 // A late notification from a deleted partition.
                 continue;
             }
             let is_new = before != followed.as_ref();
-            if let Some(leader) = before.map(|before| before.leader)
-                && followed.as_ref().is_none_or(|followed| followed.leader != leader)
-                && let Some(known) = fetching.get_mut(&leader)
+            if let Some(route) = before.map(|before| before.route)
+                && followed.as_ref().is_none_or(|followed| followed.route != route)
+                && let Some(known) = self.fetching.get_mut(&route)
             {
                 known.fetcher.put(Change::Leave(key), false);
                 known.partitions -= 1;
-                touched.insert(leader);
-                assigned.remove(&key);
+                touched.insert(route);
+                self.assigned.remove(&key);
             }
             let Some(followed) = followed else { continue };
-            let known = fetching.entry(followed.leader).or_insert_with(|| {
-                let fetcher = Arc::new(ReplicaFetcher::new(followed.leader));
-                let task = tokio::spawn(watched(replicas.clone(), fetcher.clone())).abort_handle();
-                Fetching { fetcher, task, partitions: 0 }
-            });
+            let route = followed.route;
+            let is_added = self.assigned.insert(key, followed).is_none();
+            let known = self.fetcher(replicas, route)?;
             known.fetcher.put(Change::Join(key, partition), is_new);
-            touched.insert(followed.leader);
-            if assigned.insert(key, followed).is_none() {
-                known.partitions += 1;
+            known.partitions += usize::from(is_added);
+            touched.insert(route);
+        }
+        for route in touched {
+            match self.fetching.entry(route) {
+                Entry::Occupied(known) if known.get().partitions == 0 => known.remove().task.abort(),
+                Entry::Occupied(known) => known.get().fetcher.wake(),
+                Entry::Vacant(_) => {}
             }
         }
-        for leader in touched {
-            let Some(known) = fetching.get(&leader) else { continue };
-            if known.partitions == 0 {
-                known.task.abort();
-                fetching.remove(&leader);
-            } else {
-                known.fetcher.wake();
-            }
-        }
-        tokio::time::sleep(BATCH_DELAY).await;
+        Ok(())
+    }
+
+    /// Returns the fetcher of a route, and starts it and its thread if necessary.
+    fn fetcher(&mut self, replicas: &Arc<ReplicaManager>, route: Route) -> io::Result<&mut Fetching> {
+        let vacant = match self.fetching.entry(route) {
+            Entry::Occupied(known) => return Ok(known.into_mut()),
+            Entry::Vacant(vacant) => vacant,
+        };
+        let count = self.threads.len();
+        let thread = match self.threads.entry(route.thread()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(vacant) => vacant.insert(FetcherThread::start(replicas, count)?),
+        };
+        let fetcher = Arc::new(ReplicaFetcher::new(route.leader));
+        let task = thread.runtime.spawn(watched(replicas.clone(), fetcher.clone())).abort_handle();
+        Ok(vacant.insert(Fetching { fetcher, task, partitions: 0 }))
+    }
+}
+
+impl FetcherThread {
+    fn start(replicas: &ReplicaManager, number: usize) -> io::Result<FetcherThread> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build()?;
+        let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
+        runtime.spawn(replicas.lifecycle().pause().hold());
+        let builder = std::thread::Builder::new().name(format!("fetcher-{number}"));
+        let join = builder.spawn(move || drop(runtime.block_on(stopped)))?;
+        Ok(FetcherThread { runtime: handle, stop, join })
+    }
+
+    fn stop(self) -> JoinHandle<()> {
+        drop(self.stop);
+        self.join
     }
 }
 

@@ -27,7 +27,7 @@ pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: AlterReplicaLogDirsRequest = call.owned()?;
     let (services, to) = (call.services().clone(), call.reply_to());
     let (done, result) = oneshot::channel();
-    call.services().replicas.disk().run(move || drop(done.send(relocate_all(&services, &request))));
+    call.services().replicas.background().run(move || drop(done.send(relocate_all(&services, &request))));
     Ok(Outcome::Exclusive(Box::pin(async move {
         to.with(&result.await.map_err(|_| CloseReason::Other("the node is shutting down"))?)
     })))

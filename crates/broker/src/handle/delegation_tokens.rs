@@ -41,7 +41,7 @@ fn tokens(call: &Call<'_>) -> Result<Arc<DelegationTokens>, (i16, i64)> {
 fn run_on_controller<R: Request<Response: Send> + Send + Sync + 'static>(
     call: &Call<'_>,
     request: R,
-    decide: impl Fn(&R, &mut ControllerContext<'_>) -> Decision<R::Response> + Clone + Send + 'static,
+    decide: impl Fn(&R, &mut ControllerContext<'_>) -> Decision<R::Response> + Clone + Send + Sync + 'static,
     failed: fn(i16) -> R::Response,
 ) -> Result<Outcome, CloseReason> {
     let (decider, to) = (Decider::of(call), call.reply_to());

@@ -1,7 +1,7 @@
 //! Envelope (key 58): a client request that a broker forwards to the active controller (KIP-590). Served only
 //! on controller listeners.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_protocol::frame::LENGTH_BYTES;
@@ -53,7 +53,7 @@ pub(crate) fn handle(
         client => client,
     };
     let context = match client {
-        Ok(client) => Rc::new(RequestContext::forwarded(client, &call.context.listener_name)),
+        Ok(client) => Arc::new(RequestContext::forwarded(client, &call.context.listener_name)),
         Err(code) => return call.reply(&error_response(code)),
     };
     Ok(Outcome::Delayed(Box::pin(async move {

@@ -7,8 +7,8 @@ use ottla_replication::follower;
 use uuid::Uuid;
 
 use crate::fetch::{
-    DelayedFetch, FetchParams, FetchPartition, FetchSession, SessionError, SessionRequest, TopicRef,
-    watch_omitted_partitions,
+    DelayedFetch, FetchParams, FetchPartition, FetchSession, LastSession, SessionError, SessionRequest,
+    TopicRef, watch_omitted_partitions,
 };
 use crate::partition::Reader;
 use crate::quota::channel::FetchQuotas;
@@ -44,20 +44,22 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         })
         .collect();
     let mut params = params(call, &request);
-    call.context.channel.is_follower.set(params.replica().is_some());
+    call.context.channel.set_is_follower(params.replica().is_some());
     let quotas = quotas(call);
     if let Some(quotas) = &quotas {
         params.max_bytes = params.max_bytes.min(quotas.max_bytes());
         params.min_bytes = params.min_bytes.min(params.max_bytes);
     }
-    let sessions = match params.replica() {
+    // A follower's cache is its connection's own, so it needs no shortcut.
+    let unused = LastSession::default();
+    let (sessions, last) = match params.replica() {
         Some(replica) => {
             if !forgotten.is_empty() {
                 watch_omitted_partitions(&services.replicas, replica, forgotten.clone());
             }
-            &call.context.replica_session
+            (&call.context.replica_session, &unused)
         }
-        None => &services.fetch_sessions,
+        None => (&services.fetch_sessions, &call.context.last_session),
     };
     let session = SessionRequest {
         id: request.session_id,
@@ -68,13 +70,12 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     };
     // Allow for partitions that have been deleted, but not for far more than exist.
     let most = || 2 * services.replicas.partitions().count();
-    let context = match sessions.context(session, call.now_ms(), most, || Uuid::new_v4().as_u128() as i32) {
-        Ok(context) => context,
-        Err(error) => return refuse(call, error),
-    };
-    let watermark_delay = call.thread.watermark_delay.clone();
-    let replicas = services.replicas.clone();
-    DelayedFetch { replicas, params, context, watermark_delay, quotas }.start()
+    let context =
+        match sessions.context(session, last, call.now_ms(), most, || Uuid::new_v4().as_u128() as i32) {
+            Ok(context) => context,
+            Err(error) => return refuse(call, error),
+        };
+    DelayedFetch { thread: call.thread.fetch.clone(), params, context, quotas }.start()
 }
 
 /// Returns the client's quotas, if it has any.
@@ -94,7 +95,7 @@ fn refuse(call: &Call<'_>, error: SessionError) -> Result<Outcome, CloseReason> 
 }
 
 fn params(call: &Call<'_>, request: &FetchRequestView<'_>) -> FetchParams {
-    let (version, config) = (call.version(), call.services().config.current());
+    let (version, config) = (call.version(), call.services().config.peek());
     let max_bytes = request.max_bytes.clamp(0, config.requests.fetch_max_bytes) as usize;
     let id =
         if version >= REPLICA_STATE_FROM { request.replica_state.replica_id } else { request.replica_id };

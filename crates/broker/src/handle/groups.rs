@@ -128,12 +128,12 @@ pub(super) fn are_served(call: &Call<'_>, feature: &str, protocol: &str) -> bool
 }
 
 /// Describes the groups on their shards and merges the results into one response.
-pub(super) fn describe_each<G: 'static, M: Message>(
+pub(super) fn describe_each<G: Send + 'static, M: Message>(
     call: &Call<'_>,
     group_ids: Vec<String>,
     submit: impl Fn(&mut Shard, Moment, Token, Vec<String>),
     extract: fn(GroupResponse) -> Option<Vec<G>>,
-    body: impl FnOnce(Vec<G>) -> M + 'static,
+    body: impl FnOnce(Vec<G>) -> M + Send + 'static,
 ) -> Result<Outcome, CloseReason> {
     call.check_response_size(group_ids.len(), size_of::<G>())?;
     let shards = by_partition(call, group_ids).into_iter();

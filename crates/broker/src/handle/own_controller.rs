@@ -71,7 +71,7 @@ impl Decider {
         &self,
         request: R,
         timeout: Duration,
-        decide: impl Fn(&R, &mut ControllerContext<'_>) -> Decision<R::Response> + Clone + Send + 'static,
+        decide: impl Fn(&R, &mut ControllerContext<'_>) -> Decision<R::Response> + Clone + Send + Sync + 'static,
     ) -> Result<Result<R::Response, Unavailable>, CloseReason> {
         let host = &self.own.host;
         match &self.client {

@@ -1,6 +1,7 @@
 //! Produce (key 0): validates and appends records. With acks=1, or acks=all when this broker is the only ISR
 //! member, the request completes on the network thread without waiting. A transaction's first records for a
-//! partition wait for the transaction coordinator ([`verification`]).
+//! partition wait for the transaction coordinator ([`verification`]). Records for a slow disk, and those that roll a
+//! segment, wait in their log directory's queue.
 
 mod partition_error;
 mod request_checks;
@@ -10,20 +11,21 @@ use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::produce_request::TopicProduceDataView;
-use ottla_protocol::messages::produce_response::{
-    NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
-};
+use ottla_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use ottla_protocol::messages::{ProduceRequestView, ProduceResponse};
 use ottla_records::{BatchHeader, Compression};
 use ottla_transactions::{Producer, Support, TopicPartition};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::event_loop;
 use crate::handle::verification::{Verification, VerificationResults, needs_verification};
 use crate::metadata::topic_names;
 use crate::partition::delayed_produce::DelayedProduce;
-use crate::partition::{AppendRejection, Appended, Partition};
+use crate::partition::{AppendRejection, Appended, Partition, QueuedAppend, with_compression_buffers};
 use crate::reply::{CloseReason, Outcome, Reply};
 use crate::request::Call;
+use crate::storage::nonblocking::Retry;
 use partition_error::PartitionError;
 
 /// The first version whose clients read zstd (KIP-110).
@@ -32,35 +34,68 @@ const ZSTD_FROM: i16 = 7;
 const IDS_FROM: i16 = 13;
 /// With acks=0 there is no response, so closing the connection is the only way to signal an error.
 const FAILED_WITHOUT_ACKS: CloseReason = CloseReason::Other("a produce request with acks=0 failed");
+const STOPPING: CloseReason = CloseReason::Other("the broker is shutting down");
 /// The client id under which Kafka's own admin client may write internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
+
+/// The shortest time for which an append waits for a stuck disk. The request's timeout is meant for replication, and may
+/// be zero.
+const MIN_DISK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The state of one partition's records after the network thread has tried to append them.
+enum Attempted {
+    Appended(Appended),
+    Queued(QueuedAppend),
+}
+
+/// A Produce response while it is built.
+#[derive(Default)]
+struct Results {
+    response: ProduceResponse,
+    delayed: Vec<DelayedProduce>,
+    has_failed: bool,
+}
+
+/// The indexes of a topic and a partition in the response.
+type Position = (usize, usize);
 
 pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ProduceRequestView<'_> = call.view()?;
     let count = request.topic_data.iter().map(|topic| 1 + topic.partition_data.len()).sum();
     call.check_response_size(count, size_of::<PartitionProduceResponse>() + size_of::<DelayedProduce>())?;
     if let Some((error, text)) = request_checks::request_error(call, &request) {
-        if request.acks == 0 {
-            return Err(FAILED_WITHOUT_ACKS);
-        }
-        let responses = request_checks::error_responses(&request, error, text);
-        return call.reply(&ProduceResponse { responses, ..Default::default() });
+        return reject(call, &request, error, text);
     }
-    if let Some(transactional_id) = request.transactional_id
-        && let Some(verification) = begin_verification(call, &request, transactional_id)
-    {
-        return Ok(append_after_verification(call, verification));
+    if request.transactional_id.is_some() {
+        let mut retry = Retry::default();
+        let verification = retry.attempt(|| begin_verification(call, &request));
+        if retry.is_blocked() {
+            return Ok(append_after_verification(call, None));
+        } else if verification.is_some() {
+            return Ok(append_after_verification(call, verification));
+        }
     }
     append_all(call, &request, &VerificationResults::default())
 }
 
-/// Starts transaction verification (KIP-890). Returns the partitions to check with the coordinator before the
-/// append, if any.
-fn begin_verification(
+/// Fails every partition of a request.
+fn reject(
     call: &Call<'_>,
     request: &ProduceRequestView<'_>,
-    transactional_id: &str,
-) -> Option<Verification> {
+    error: ErrorCode,
+    text: Option<&str>,
+) -> Result<Outcome, CloseReason> {
+    if request.acks == 0 {
+        return Err(FAILED_WITHOUT_ACKS);
+    }
+    let responses = request_checks::error_responses(request, error, text);
+    call.reply(&ProduceResponse { responses, ..Default::default() })
+}
+
+/// Starts transaction verification (KIP-890). Returns the partitions to check with the coordinator before the
+/// append, if any.
+fn begin_verification(call: &Call<'_>, request: &ProduceRequestView<'_>) -> Option<Verification> {
+    let transactional_id = request.transactional_id?;
     let support = Support::of_produce(call.version());
     if !needs_verification(support, call.services()) {
         return None;
@@ -96,85 +131,140 @@ fn begin_verification(
 }
 
 /// Appends the records once the transaction coordinator has responded. Later requests on the connection wait,
-/// which preserves their order.
-fn append_after_verification(call: &Call<'_>, verification: Verification) -> Outcome {
+/// which preserves their order. `begun` is `None` if a partition was busy, so that verification must begin again.
+fn append_after_verification(call: &Call<'_>, begun: Option<Verification>) -> Outcome {
     let owned = call.to_owned_call();
     Outcome::Exclusive(Box::pin(async move {
         let call = owned.call();
-        let results = verification.verify_for_produce(call.services()).await;
+        let request = call.view()?;
+        let verification = match begun {
+            Some(begun) => Some(begun),
+            None => match Retry::for_a_while(|| begin_verification(&call, &request)).await {
+                Some(verification) => verification,
+                None => {
+                    return reject(&call, &request, ErrorCode::RequestTimedOut, None)?
+                        .reply(Ok(Reply::default()))
+                        .await;
+                }
+            },
+        };
+        let results = match verification {
+            Some(verification) => verification.verify_for_produce(call.services()).await,
+            None => VerificationResults::default(),
+        };
         // With acks=0 nothing is sent.
-        append_all(&call, &call.view()?, &results)?.reply(Ok(Reply::default())).await
+        append_all(&call, &request, &results)?.reply(Ok(Reply::default())).await
     }))
 }
 
 fn append_all(
     call: &Call<'_>,
     request: &ProduceRequestView<'_>,
-    results: &VerificationResults,
+    verified: &VerificationResults,
 ) -> Result<Outcome, CloseReason> {
-    let mut delayed_produces = Vec::new();
-    let mut failed = false;
-    let mut endpoints: Vec<NodeEndpoint> = Vec::new();
-    let mut responses: Vec<TopicProduceResponse> = Vec::with_capacity(request.topic_data.len().min(1024));
+    let (mut results, mut queued) = (Results::default(), Vec::new());
+    results.response.responses.reserve_exact(request.topic_data.len().min(1024));
     let overridden = request_checks::overridden(request);
     for (topic_at, topic) in request.topic_data.iter().enumerate() {
         let position = match overridden {
-            Some(_) => request_checks::topic_index(&mut responses, &topic),
-            None => request_checks::push_topic(&mut responses, &topic),
+            Some(_) => request_checks::topic_index(&mut results.response.responses, &topic),
+            None => request_checks::push_topic(&mut results.response.responses, &topic),
         };
         for (at, data) in topic.partition_data.iter().enumerate() {
             if overridden.as_ref().is_some_and(|overridden| overridden.contains(&(topic_at, at))) {
                 continue;
             }
-            let outcome = append(call, request, results, &topic, data.index, data.records);
-            let partitions = &mut responses[position].partition_responses;
-            partitions.push(match outcome {
-                Ok(appended) => {
-                    let done = &appended.1;
-                    let response = PartitionProduceResponse {
-                        index: data.index,
-                        base_offset: done.base_offset,
-                        log_append_time_ms: done.log_append_time_ms,
-                        log_start_offset: done.log_start_offset,
-                        ..Default::default()
-                    };
-                    delayed_produces.extend(DelayedProduce::new(
-                        appended,
-                        request.acks,
-                        (position, partitions.len()),
-                    ));
-                    response
+            let partitions = &mut results.response.responses[position].partition_responses;
+            let position = (position, partitions.len());
+            partitions.push(PartitionProduceResponse { index: data.index, ..Default::default() });
+            let records = data.records.unwrap_or_default();
+            match append(call, request, verified, &topic, data.index, records) {
+                Ok((partition, Attempted::Appended(done))) => {
+                    results.succeed(position, (partition, done), records.len(), request.acks)
                 }
-                Err(partition_error) => {
-                    failed = true;
-                    partition_error.into_response(call, data.index, &topic, &mut endpoints)
+                Ok((partition, Attempted::Queued(append))) => {
+                    queued.push((position, partition, records.len(), append))
                 }
-            });
-        }
-    }
-    if request.acks == 0 {
-        if failed {
-            return Err(FAILED_WITHOUT_ACKS);
-        }
-        return Ok(Outcome::NoResponse);
-    }
-    let response = ProduceResponse { responses, node_endpoints: endpoints, ..Default::default() };
-    if delayed_produces.is_empty() {
-        return call.reply(&response);
-    }
-    let (to, timeout_ms) = (call.reply_to(), request.timeout_ms.max(0) as u64);
-    let deadline = Instant::now() + Duration::from_millis(timeout_ms);
-    Ok(Outcome::Delayed(Box::pin(async move {
-        let mut response = response;
-        for delayed in delayed_produces {
-            let (topic, partition) = delayed.position;
-            if let Err(error) = delayed.wait(deadline).await {
-                // As in Kafka, the response keeps the offsets, because the records are in the log.
-                response.responses[topic].partition_responses[partition].error_code = error.code();
+                Err(error) => results.fail(call, position, error),
             }
         }
-        to.with(&response)
+    }
+    let (acks, timeout) = (request.acks, Duration::from_millis(request.timeout_ms.max(0) as u64));
+    if queued.is_empty() {
+        return results.finish(call, acks, timeout);
+    }
+    // Later requests on the connection wait, which preserves their order.
+    let (owned, deadline) = (call.to_owned_head(), Instant::now() + timeout.max(MIN_DISK_TIMEOUT));
+    // The appends have a task of their own. The connection does not poll its response while its client is not reading,
+    // and would keep a partition's turn meanwhile.
+    let (done, appended) = oneshot::channel();
+    event_loop::spawn(async move {
+        let mut appended = Vec::with_capacity(queued.len());
+        for (position, partition, bytes, append) in queued {
+            appended.push((position, partition, bytes, append.run(deadline).await));
+        }
+        drop(done.send(appended));
+    });
+    Ok(Outcome::Exclusive(Box::pin(async move {
+        for (position, partition, bytes, result) in appended.await.map_err(|_| STOPPING)? {
+            match result {
+                Ok(done) => results.succeed(position, (partition, done), bytes, acks),
+                Err(reason) => {
+                    results.fail(&owned.call(), position, PartitionError::from_append(&partition, reason))
+                }
+            }
+        }
+        results.finish(&owned.call(), acks, timeout)?.reply(Ok(Reply::default())).await
     })))
+}
+
+impl Results {
+    fn succeed(
+        &mut self,
+        position: Position,
+        (partition, done): (Arc<Partition>, Appended),
+        bytes: usize,
+        acks: i16,
+    ) {
+        partition.traffic().messages_in.add((done.next_offset - done.base_offset).max(0) as u64);
+        partition.traffic().bytes_in.add(bytes as u64);
+        let response = &mut self.response.responses[position.0].partition_responses[position.1];
+        response.base_offset = done.base_offset;
+        response.log_append_time_ms = done.log_append_time_ms;
+        response.log_start_offset = done.log_start_offset;
+        self.delayed.extend(DelayedProduce::new((partition, done), acks, position));
+    }
+
+    fn fail(&mut self, call: &Call<'_>, position: Position, error: PartitionError) {
+        self.has_failed = true;
+        let TopicProduceResponse { name, topic_id, partition_responses } =
+            &mut self.response.responses[position.0];
+        let response = &mut partition_responses[position.1];
+        *response =
+            error.into_response(call, response.index, (name, *topic_id), &mut self.response.node_endpoints);
+    }
+
+    /// Responds, after waiting for flushes and replication if necessary.
+    fn finish(self, call: &Call<'_>, acks: i16, timeout: Duration) -> Result<Outcome, CloseReason> {
+        let Results { mut response, delayed, has_failed } = self;
+        if acks == 0 {
+            return if has_failed { Err(FAILED_WITHOUT_ACKS) } else { Ok(Outcome::NoResponse) };
+        }
+        if delayed.is_empty() {
+            return call.reply(&response);
+        }
+        let (to, deadline) = (call.reply_to(), Instant::now() + timeout);
+        Ok(Outcome::Delayed(Box::pin(async move {
+            for delayed in delayed {
+                let (topic, partition) = delayed.position;
+                if let Err(error) = delayed.wait(deadline).await {
+                    // As in Kafka, the response keeps the offsets, because the records are in the log.
+                    response.responses[topic].partition_responses[partition].error_code = error.code();
+                }
+            }
+            to.with(&response)
+        })))
+    }
 }
 
 fn partition(
@@ -195,8 +285,8 @@ fn append(
     results: &VerificationResults,
     topic: &TopicProduceDataView<'_>,
     index: i32,
-    records: Option<&[u8]>,
-) -> Result<(Arc<Partition>, Appended), PartitionError> {
+    records: &[u8],
+) -> Result<(Arc<Partition>, Attempted), PartitionError> {
     let partition = partition(call, topic, index);
     if !matches!(request.acks, -1..=1) {
         let unknown = [ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId];
@@ -209,24 +299,19 @@ fn append(
     }
     let guard = results.of(partition.topic(), index);
     let guard = guard.map_err(|(error, reason)| PartitionError::unverified(error, reason))?;
-    let mut compression_buffers = call.thread.compression_buffers.borrow_mut();
-    let records = records.unwrap_or_default();
-    let traffic = partition.traffic();
-    traffic.produce_requests.add(1);
-    let now_ms = call.now_ms();
-    let appended =
-        partition.append_produced(records, request.acks, now_ms, &mut compression_buffers, guard, |batch| {
-            if call.version() < ZSTD_FROM && batch.compression() == Some(Compression::Zstd) {
-                return Err(AppendRejection::Code(ErrorCode::UnsupportedCompressionType));
-            }
-            Ok(())
-        });
-    match appended {
-        Ok(appended) => {
-            traffic.messages_in.add((appended.next_offset - appended.base_offset).max(0) as u64);
-            traffic.bytes_in.add(records.len() as u64);
-            Ok((partition, appended))
-        }
+    partition.traffic().produce_requests.add(1);
+    // A malformed header is rejected by the append, with the reason.
+    let is_zstd =
+        || BatchHeader::parse(records).is_ok_and(|batch| batch.compression() == Some(Compression::Zstd));
+    let attempted = match call.version() < ZSTD_FROM && is_zstd() {
+        true => Err(AppendRejection::Code(ErrorCode::UnsupportedCompressionType)),
+        false => with_compression_buffers(|buffers| {
+            partition.try_append_produced(records, request.acks, call.now_ms(), buffers, guard)
+        }),
+    };
+    let queue = || partition.queue_append(records, request.acks, guard).map(Attempted::Queued);
+    match attempted.and_then(|appended| appended.map_or_else(queue, |done| Ok(Attempted::Appended(done)))) {
+        Ok(attempted) => Ok((partition, attempted)),
         Err(reason) => Err(PartitionError::from_append(&partition, reason)),
     }
 }

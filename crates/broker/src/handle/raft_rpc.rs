@@ -21,7 +21,7 @@ pub(crate) use voters::{add_voter, remove_voter, update_voter};
 fn submit<M: Message>(
     call: &Call<'_>,
     request: Request,
-    encode: impl FnOnce(Option<Response>, i16) -> M + 'static,
+    encode: impl FnOnce(Option<Response>, i16) -> M + Send + 'static,
 ) -> Result<Outcome, CloseReason> {
     let (sender, receiver) = oneshot::channel();
     let quorum = call.services().controller().quorum();

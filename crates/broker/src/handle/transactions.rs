@@ -215,7 +215,7 @@ pub(super) async fn ensure_spare_producer_id(
 ) -> Result<(), ErrorCode> {
     if services.transactions.read_shard(partition, ottla_transactions::Shard::lacks_producer_id) {
         let fresh = services.producer_ids.give(services.controller()).await?;
-        services.transactions.send_event(partition, |shard, _| shard.add_producer_id(fresh));
+        services.transactions.offer_event(partition, |shard, _| shard.add_producer_id(fresh));
     }
     Ok(())
 }

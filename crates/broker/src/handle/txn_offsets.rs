@@ -15,6 +15,11 @@ use crate::handle::verification::{Verification, needs_verification};
 use crate::metadata::topic_names;
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
+use crate::storage::nonblocking::Retry;
+
+/// The producer then finds its coordinator again, which may have moved by then, and retries.
+const DISK_IS_STUCK: CloseReason =
+    CloseReason::Other("the partition of the group's offsets is waiting for its disk");
 
 /// The first version that names topics by id.
 const IDS_FROM: i16 = 6;
@@ -60,7 +65,10 @@ pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         if needs_verification(support, &services)
             && let Ok(partition) = services.replicas.by_name(topic_names::OFFSETS, index)
             && let producer = (request.producer_id, request.producer_epoch)
-            && let Ok(Some(begun)) = partition.begin_verification(producer, NO_SEQUENCE, support.joins())
+            && let Ok(Some(begun)) =
+                Retry::for_a_while(|| partition.begin_verification(producer, NO_SEQUENCE, support.joins()))
+                    .await
+                    .ok_or(DISK_IS_STUCK)?
         {
             let verification = Verification {
                 producer: Producer {

@@ -3,9 +3,9 @@
 use rustix::process::{Resource, getrlimit};
 
 /// The most log files that a node keeps open for later use.
-const MAX_CACHED_FILES: u64 = 2_048;
-/// The most descriptors that client connections leave free: for the cached files, flushes and outgoing connections.
-const MAX_RESERVE: u64 = 3_072;
+const MAX_CACHED_FILES: u64 = 131_072;
+/// The most descriptors that client connections leave free: for log files and outgoing connections.
+const MAX_RESERVE: u64 = 196_608;
 
 /// The soft limit of open files. It can change while the process runs.
 #[derive(Debug, Clone, Copy)]
@@ -19,6 +19,11 @@ impl DescriptorLimit {
     /// How many log files to keep open. Others are opened when they are needed, so partitions are not limited by it.
     pub(crate) fn cached_files(self) -> usize {
         (self.0 / 6).min(MAX_CACHED_FILES) as usize
+    }
+
+    /// How many log files may be open in all, including those that unsent responses refer to.
+    pub(crate) fn open_files(self) -> usize {
+        self.cached_files() + self.cached_files() / 4
     }
 
     /// Whether an incoming connection may keep this descriptor. The system always assigns the lowest free number, so
@@ -41,6 +46,7 @@ mod tests {
             let of = DescriptorLimit(limit);
             let free = |is_controller| (0..limit as i32).filter(|fd| !of.admits(*fd, is_controller)).count();
             assert!(of.cached_files() < free(true) && free(true) < free(false), "{limit}");
+            assert!(of.open_files() < free(false), "{limit}");
             assert!(free(false) as u64 <= limit / 4);
         }
     }

@@ -3,6 +3,7 @@
 pub(crate) mod clock;
 pub(crate) mod descriptors;
 pub(crate) mod pause;
+pub(crate) mod resources;
 pub(crate) mod supervise;
 
 use std::net::SocketAddr;

@@ -46,7 +46,7 @@ pub(crate) fn spawn(
     work: impl Future<Output = ()> + Send + 'static,
 ) {
     let supervised = Supervised::new(lifecycle, name);
-    tokio::spawn(async move {
+    crate::event_loop::spawn(async move {
         let _supervised = supervised;
         work.await;
     });

@@ -3,7 +3,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::sync::Arc;
 
 use tracing::{error, info};
 
@@ -14,11 +13,12 @@ use crate::partition::ReplicaManager;
 type Segment = (i64, u32);
 
 /// Deletes segments until the node is within the limit, if one is set.
-pub(crate) fn keep(replicas: &Arc<ReplicaManager>) {
+pub(crate) fn keep(replicas: &ReplicaManager) {
     let Ok(budget) = u64::try_from(replicas.config().settings().long("ottla.topics.max.bytes")) else {
         return;
     };
-    let all = replicas.partitions().all();
+    let mut all = replicas.partitions().all();
+    all.retain(|partition| !replicas.dirs()[partition.dir()].is_unresponsive());
     let used: u64 = all.iter().map(|partition| partition.size_bytes()).sum();
     let Some(surplus) = used.checked_sub(budget).filter(|surplus| *surplus > 0) else { return };
     let logs: Vec<Vec<Segment>> = all.iter().map(|partition| partition.deletable_segments()).collect();

@@ -1,5 +1,5 @@
 //! Periodic log tasks (retention, checkpoints, flushes, producer id expiration, file deletion), and closing
-//! the logs at shutdown.
+//! the logs at shutdown. Each log directory runs its tasks in its own queue.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +13,7 @@ use tracing::{debug, error, info, warn};
 use crate::lifecycle::clock::wall_ms;
 use crate::log_manager::budget;
 use crate::partition::{Partition, ReplicaManager};
-use crate::storage::disk_pool::in_parallel;
+use crate::storage::disk_pool::{DiskPool, in_parallel};
 
 /// The interval for removing deleted files and directories.
 const REMOVAL_MS: u64 = 1_000;
@@ -23,13 +23,22 @@ const RELEASE_MS: u64 = 60_000;
 /// The interval for checking `ottla.topics.max.bytes`, unless the retention check interval is shorter.
 const BUDGET_MS: u64 = 10_000;
 
+/// A job for the log directory with this index.
+type DirJob = fn(&ReplicaManager, usize);
+
 /// A periodic job.
 struct PeriodicJob {
     every_ms: u64,
     next: Instant,
-    job: fn(&Arc<ReplicaManager>),
-    /// Whether the job is queued or running.
-    is_running: Arc<AtomicBool>,
+    job: Job,
+    /// For each log directory, whether the job is queued or running.
+    is_running: Vec<Arc<AtomicBool>>,
+}
+
+#[derive(Clone, Copy)]
+enum Job {
+    EachDir(DirJob),
+    Node(fn(&ReplicaManager)),
 }
 
 /// Clears a job's running flag on drop.
@@ -41,7 +50,18 @@ impl Drop for RunningGuard {
     }
 }
 
-/// Runs the jobs, each on a disk thread, until the node's runtime ends.
+/// Queues a job unless its previous run has not finished.
+fn run_once(queue: &DiskPool, is_running: &Arc<AtomicBool>, job: impl FnOnce() + Send + 'static) {
+    if !is_running.swap(true, Ordering::AcqRel) {
+        let running = RunningGuard(is_running.clone());
+        queue.run(move || {
+            let _running = running;
+            job();
+        });
+    }
+}
+
+/// Schedules the jobs until the node's runtime ends.
 pub(crate) async fn run(replicas: Arc<ReplicaManager>) {
     let config = replicas.config();
     let log = &config.log;
@@ -49,20 +69,21 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>) {
     let flush_every = millis(log.flush_scheduler_interval_ms.min(i64::from(i32::MAX)));
     let start = Instant::now();
     let mut rounds: Vec<PeriodicJob> = [
-        (millis(log.retention_check_interval_ms), retention as fn(&Arc<ReplicaManager>)),
-        (millis(log.high_watermark_checkpoint_interval_ms), high_watermarks),
-        (millis(log.recovery_point_checkpoint_interval_ms.into()), recovery_points),
-        (millis(log.start_offset_checkpoint_interval_ms.into()), log_starts),
-        (millis(log.producer_id_check_interval_ms.into()), expire_producers),
-        (flush_every.clamp(1, 3_600_000), flush),
-        (REMOVAL_MS, remove_files),
-        (RELEASE_MS, release),
-        (BUDGET_MS.min(millis(log.retention_check_interval_ms)), budget::keep),
+        (millis(log.retention_check_interval_ms), Job::EachDir(retention)),
+        (millis(log.high_watermark_checkpoint_interval_ms), Job::EachDir(high_watermarks)),
+        (millis(log.recovery_point_checkpoint_interval_ms.into()), Job::EachDir(recovery_points)),
+        (millis(log.start_offset_checkpoint_interval_ms.into()), Job::EachDir(log_starts)),
+        (millis(log.producer_id_check_interval_ms.into()), Job::EachDir(expire_producers)),
+        (flush_every.clamp(1, 3_600_000), Job::EachDir(flush)),
+        (REMOVAL_MS, Job::EachDir(remove_files)),
+        (RELEASE_MS, Job::EachDir(release)),
+        (BUDGET_MS.min(millis(log.retention_check_interval_ms)), Job::Node(budget::keep)),
     ]
     .into_iter()
     .map(|(every_ms, job)| {
         let next = start + Duration::from_millis(every_ms);
-        PeriodicJob { every_ms, next, job, is_running: Arc::default() }
+        let is_running = (0..replicas.dirs().len().max(1)).map(|_| Arc::default()).collect();
+        PeriodicJob { every_ms, next, job, is_running }
     })
     .collect();
     loop {
@@ -71,22 +92,24 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>) {
         let now = Instant::now();
         for round in rounds.iter_mut().filter(|r| r.next <= now) {
             round.next = now + Duration::from_millis(round.every_ms);
-            // Skip this turn if the previous run has not finished.
-            if round.is_running.swap(true, Ordering::AcqRel) {
-                continue;
+            match round.job {
+                Job::Node(job) => {
+                    let own = replicas.clone();
+                    run_once(replicas.background(), &round.is_running[0], move || job(&own));
+                }
+                Job::EachDir(job) => {
+                    for (at, dir) in replicas.dirs().iter().enumerate() {
+                        let own = replicas.clone();
+                        run_once(&dir.io().maintenance, &round.is_running[at], move || job(&own, at));
+                    }
+                }
             }
-            let (runner, job, is_running) =
-                (replicas.clone(), round.job, RunningGuard(round.is_running.clone()));
-            replicas.disk().run(move || {
-                let _running = is_running;
-                job(&runner);
-            });
         }
     }
 }
 
-fn retention(replicas: &Arc<ReplicaManager>) {
-    retention_at(replicas, wall_ms());
+fn retention(replicas: &ReplicaManager, dir: usize) {
+    replicas.partitions().in_dir(dir).iter().for_each(|partition| retain(partition, wall_ms()));
 }
 
 /// Applies retention to all partitions as of `now_ms`.
@@ -106,85 +129,69 @@ fn retain(partition: &Arc<Partition>, now_ms: i64) {
     }
 }
 
-/// Frees space on disks that run low: removes deleted files without their delay and, if `expires`, applies
+/// Starts freeing space on disks that run low: removes deleted files without their delay and, if `expires`, applies
 /// retention first.
 pub(crate) fn reclaim_space(replicas: &Arc<ReplicaManager>, expires: bool) {
-    let is_low = |at: usize| replicas.dirs()[at].log().level() >= Level::Low;
-    if expires {
-        let now_ms = wall_ms();
-        let all = replicas.partitions().all();
-        all.iter()
-            .filter(|partition| is_low(partition.dir()))
-            .for_each(|partition| retain(partition, now_ms));
-    }
-    for (_, dir) in replicas.dirs().iter().enumerate().filter(|(at, _)| is_low(*at)) {
-        dir.remove_scheduled(i64::MAX);
+    for (at, dir) in replicas.dirs().iter().enumerate().filter(|(_, dir)| dir.log().level() >= Level::Low) {
+        let replicas = replicas.clone();
+        run_once(&dir.io().maintenance, dir.is_reclaiming(), move || {
+            if expires {
+                retention(&replicas, at);
+            }
+            replicas.dirs()[at].remove_scheduled(i64::MAX);
+        });
     }
 }
 
-fn expire_producers(replicas: &Arc<ReplicaManager>) {
-    let now_ms = wall_ms();
-    for partition in replicas.partitions().all() {
-        partition.expire_producers(now_ms);
-    }
+fn expire_producers(replicas: &ReplicaManager, dir: usize) {
+    replicas.partitions().in_dir(dir).iter().for_each(|partition| partition.expire_producers(wall_ms()));
 }
 
-fn flush(replicas: &Arc<ReplicaManager>) {
-    let now_ms = wall_ms();
-    for partition in replicas.partitions().all() {
-        partition.flush_if_due(now_ms);
-    }
+fn flush(replicas: &ReplicaManager, dir: usize) {
+    replicas.partitions().in_dir(dir).iter().for_each(|partition| partition.flush_if_due(wall_ms()));
 }
 
-fn release(replicas: &Arc<ReplicaManager>) {
-    for partition in replicas.partitions().all() {
-        if let Err(error) = partition.release() {
+fn release(replicas: &ReplicaManager, dir: usize) {
+    for partition in replicas.partitions().in_dir(dir) {
+        if let Err(error) = partition.release_if_idle() {
             debug!("{}-{}: {error}", partition.topic(), partition.index());
         }
     }
 }
 
-fn remove_files(replicas: &Arc<ReplicaManager>) {
-    for dir in replicas.dirs() {
-        dir.remove_scheduled(wall_ms());
-    }
+fn remove_files(replicas: &ReplicaManager, dir: usize) {
+    replicas.dirs()[dir].remove_scheduled(wall_ms());
     if replicas.dirs().iter().all(|dir| !dir.is_online()) {
         replicas.fail("all log directories have failed");
     }
 }
 
-fn high_watermarks(replicas: &Arc<ReplicaManager>) {
-    write(replicas, CheckpointKind::HighWatermark);
+fn high_watermarks(replicas: &ReplicaManager, dir: usize) {
+    write(replicas, dir, CheckpointKind::HighWatermark);
 }
 
-fn recovery_points(replicas: &Arc<ReplicaManager>) {
-    write(replicas, CheckpointKind::RecoveryPoint);
+fn recovery_points(replicas: &ReplicaManager, dir: usize) {
+    write(replicas, dir, CheckpointKind::RecoveryPoint);
 }
 
-fn log_starts(replicas: &Arc<ReplicaManager>) {
-    write(replicas, CheckpointKind::LogStart);
+fn log_starts(replicas: &ReplicaManager, dir: usize) {
+    write(replicas, dir, CheckpointKind::LogStart);
 }
 
-/// Writes one kind of checkpoint file in every directory. Retries a few times if a log is truncated
-/// concurrently, then leaves it to the next interval.
-pub(crate) fn write(replicas: &ReplicaManager, kind: CheckpointKind) {
+/// Writes one checkpoint file of a directory. Retries a few times if a log is truncated concurrently, then leaves it to
+/// the next interval.
+pub(crate) fn write(replicas: &ReplicaManager, at: usize, kind: CheckpointKind) {
     const TRIES: usize = 3;
-    let dirs = replicas.dirs();
-    let mut left: Vec<usize> = (0..dirs.len()).collect();
+    let dir = &replicas.dirs()[at];
     for _ in 0..TRIES {
-        let truncations: Vec<u64> = dirs.iter().map(|dir| dir.truncations()).collect();
-        let mut entries: Vec<Vec<CheckpointEntry>> = dirs.iter().map(|_| Vec::new()).collect();
-        for partition in replicas.partitions().all() {
-            if let Some(offset) = partition.checkpoints().and_then(|it| it.of_kind(kind)) {
-                entries[partition.dir()].push(entry(&partition, offset));
-            }
-        }
-        left.retain(|at| {
-            let is_written =
-                dirs[*at].write_checkpoint(kind, std::mem::take(&mut entries[*at]), truncations[*at]);
-            !is_written && dirs[*at].is_online()
+        let truncations = dir.truncations();
+        let partitions = replicas.partitions().in_dir(at);
+        let entries = partitions.iter().filter_map(|partition| {
+            let offset = partition.checkpoints()?.of_kind(kind)?;
+            // The offset may be that of the log in another directory, if the partition has just moved.
+            (partition.dir() == at).then(|| entry(partition, offset))
         });
-        if left.is_empty() {
+        if dir.write_checkpoint(kind, entries.collect(), truncations) || !dir.is_online() {
             return;
         }
     }

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
 use crate::metadata::topic_names;
-use crate::partition::{Partition, ReplicaManager};
+use crate::partition::Partition;
 use crate::share::{ShareCoordinator, SharePartitionManager};
 
 /// The coordinators and the share partition manager.
@@ -17,7 +17,6 @@ pub(crate) struct Coordinators {
     pub(crate) transactions: Arc<TransactionCoordinator>,
     pub(crate) share_coordinator: Arc<ShareCoordinator>,
     pub(crate) share: Arc<SharePartitionManager>,
-    pub(crate) replicas: Arc<ReplicaManager>,
 }
 
 impl Coordinators {
@@ -32,19 +31,19 @@ impl Coordinators {
             topic_names::OFFSETS => {
                 if let Some(loading) = self.groups.lead(index, journal, leader_epoch) {
                     let groups = self.groups.clone();
-                    self.replicas.disk().run(move || groups.load(&loading));
+                    partition.io().reads.run(move || groups.load(&loading));
                 }
             }
             topic_names::TRANSACTIONS => {
                 if let Some(loading) = self.transactions.lead(index, journal, leader_epoch) {
                     let transactions = self.transactions.clone();
-                    self.replicas.disk().run(move || transactions.load(&loading));
+                    partition.io().reads.run(move || transactions.load(&loading));
                 }
             }
             topic_names::SHARE => {
                 if let Some(loading) = self.share_coordinator.lead(index, journal, leader_epoch) {
                     let coordinator = self.share_coordinator.clone();
-                    self.replicas.disk().run(move || coordinator.load(&loading));
+                    partition.io().reads.run(move || coordinator.load(&loading));
                 }
             }
             _ => {}

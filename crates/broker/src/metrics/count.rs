@@ -1,13 +1,26 @@
-//! Counters for the request path. Each update is one relaxed atomic addition.
+//! Counters for the request path. Each update is one relaxed atomic addition, on a cache line that belongs to the
+//! partition or to the thread.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use ottla_protocol::{APIS, ApiKey};
 use parking_lot::Mutex;
 use uuid::Uuid;
+
+/// The number of copies of the request counters.
+const STRIPES: usize = 128;
+
+/// Returns a number that tells the calling thread from those that first called this function shortly before or after.
+pub(crate) fn thread_number() -> usize {
+    static NEXT: AtomicUsize = AtomicUsize::new(0);
+    thread_local! {
+        static NUMBER: usize = NEXT.fetch_add(1, Ordering::Relaxed) % STRIPES;
+    }
+    NUMBER.with(|number| *number)
+}
 
 /// A monotonic counter.
 #[derive(Debug, Default)]
@@ -23,7 +36,7 @@ impl Count {
     }
 }
 
-/// The traffic counters of one topic on this node (Kafka's `BrokerTopicMetrics`). As in Kafka, a request
+/// The traffic counters of a partition, or their sums for a topic (Kafka's `BrokerTopicMetrics`). As in Kafka, a request
 /// counts once per partition.
 #[derive(Debug, Default)]
 pub(crate) struct TopicTraffic {
@@ -40,7 +53,30 @@ pub(crate) struct TopicTraffic {
     pub(crate) replication_bytes_in: Count,
 }
 
-/// The traffic counters of all topics. A topic's counters live as long as any of its partitions is on this
+impl TopicTraffic {
+    fn counts(&self) -> [&Count; 9] {
+        [
+            &self.messages_in,
+            &self.bytes_in,
+            &self.bytes_out,
+            &self.produce_requests,
+            &self.fetch_requests,
+            &self.failed_produce_requests,
+            &self.failed_fetch_requests,
+            &self.replication_bytes_out,
+            &self.replication_bytes_in,
+        ]
+    }
+
+    /// Moves the counts of `other` into these counters.
+    pub(crate) fn absorb(&self, other: &TopicTraffic) {
+        for (own, other) in self.counts().into_iter().zip(other.counts()) {
+            own.add(other.0.swap(0, Ordering::Relaxed));
+        }
+    }
+}
+
+/// The traffic totals of all topics, which each scrape updates from the partitions. A topic's totals live as long as any of its partitions is on this
 /// node.
 #[derive(Debug, Default)]
 pub(crate) struct TopicTrafficRegistry(Mutex<HashMap<Uuid, Weak<TopicTraffic>, RandomState>>);
@@ -64,26 +100,31 @@ impl TopicTrafficRegistry {
 
 /// Request counts by API.
 #[derive(Debug)]
-pub(crate) struct Requests(Box<[Count]>);
+pub(crate) struct Requests(Box<[OnceLock<Box<[Count]>>]>);
 
 impl Default for Requests {
     fn default() -> Requests {
-        let most = APIS.iter().map(|api| api.key as usize).max().unwrap_or(0);
-        Requests((0..=most).map(|_| Count::default()).collect())
+        Requests((0..STRIPES).map(|_| OnceLock::new()).collect())
     }
 }
 
 impl Requests {
     pub(crate) fn record(&self, api: ApiKey) {
-        if let Some(count) = self.0.get(api as usize) {
+        let counts = self.0[thread_number()].get_or_init(|| {
+            let most = APIS.iter().map(|api| api.key as usize).max().unwrap_or(0);
+            (0..=most).map(|_| Count::default()).collect()
+        });
+        if let Some(count) = counts.get(api as usize) {
             count.add(1);
         }
     }
 
     /// Returns the name and count of each API that has been used.
     pub(crate) fn seen(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let all = APIS.iter().filter_map(|api| Some((api.name, self.0.get(api.key as usize)?.get())));
-        all.filter(|(_, count)| *count > 0)
+        let total = |api: ApiKey| {
+            self.0.iter().filter_map(|counts| counts.get()?.get(api as usize)).map(Count::get).sum()
+        };
+        APIS.iter().map(move |api| (api.name, total(api.key))).filter(|(_, count)| *count > 0)
     }
 }
 

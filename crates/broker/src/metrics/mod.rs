@@ -4,6 +4,6 @@ mod count;
 mod family;
 pub(crate) mod line_budget;
 
-pub(crate) use count::{Count, Requests, TopicTraffic, TopicTrafficRegistry};
+pub(crate) use count::{Count, Requests, TopicTraffic, TopicTrafficRegistry, thread_number};
 pub use family::{Family, MetricSink, MetricType};
 pub(crate) use family::{bool_gauge, counter, gauge};

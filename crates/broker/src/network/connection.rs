@@ -5,11 +5,12 @@
 //! requests: while one waits for replication, the following ones are appended, so that followers fetch them
 //! together. Their responses stay in request order.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::future::{self, Future as _, poll_fn};
+use std::future::{self, poll_fn};
 use std::io;
 use std::pin::{Pin, pin};
-use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::BufMut as _;
@@ -19,16 +20,16 @@ use tracing::{debug, error, info};
 
 use crate::dispatch::throttling;
 use crate::network::ConnectionHandle;
+use crate::network::inbox::Inbox;
 use crate::network::transport::Transport;
 use crate::reply::outbox::{Outbox, SendError};
 use crate::reply::{CloseReason, Outcome, Pending};
 use crate::request::RequestContext;
+use crate::request::memory::FREE_BYTES;
 use crate::request::thread::NetThread;
 
-/// A connection releases an empty receive buffer that is larger than this.
-const KEEP_BYTES: usize = 16 * 1024;
-/// The minimum growth of the buffer for an incomplete frame, unless less is missing.
-const GROW_BYTES: usize = 64 * 1024;
+/// The size of the buffer that a thread's connections take turns to read into.
+const SCRATCH_BYTES: usize = 256 * 1024;
 /// An incomplete frame up to this size is copied to the front of the thread's buffer, so that one call reads
 /// its remainder and the frames after it. The remainder of a larger frame is read separately.
 const CARRY_BYTES: usize = 32 * 1024;
@@ -37,16 +38,18 @@ const CARRY_BYTES: usize = 32 * 1024;
 const OUTBOX_BYTES: usize = 1024 * 1024;
 /// After reading this many bytes, a connection yields to the thread's other connections.
 const YIELD_BYTES: usize = 1024 * 1024;
+/// What one turn of a connection counts towards [`YIELD_BYTES`], so that small requests cannot starve others either.
+const TURN_BYTES: usize = 8 * 1024;
 /// The maximum number of Produce requests per connection that wait for replication concurrently.
 const MAX_PIPELINED_PRODUCE: usize = 64;
 
 /// An open client connection.
 pub(crate) struct Connection {
-    thread: Rc<NetThread>,
+    thread: Arc<NetThread>,
     stream: Transport,
-    context: Rc<RequestContext>,
-    /// Received bytes not handled yet: an incomplete frame, or frames blocked by a delayed response.
-    buffered: Vec<u8>,
+    context: Arc<RequestContext>,
+    handle: Arc<ConnectionHandle>,
+    inbox: Inbox,
     outbox: Outbox,
     /// The delayed responses, in request order.
     delayed: VecDeque<Pending>,
@@ -72,12 +75,20 @@ enum Drained {
 }
 
 impl Connection {
-    pub(crate) fn new(thread: Rc<NetThread>, stream: Transport, context: RequestContext) -> Connection {
+    /// Creates a connection. `ahead` holds the bytes that were read past the end of authentication.
+    pub(crate) fn new(
+        thread: Arc<NetThread>,
+        handle: Arc<ConnectionHandle>,
+        stream: Transport,
+        context: RequestContext,
+        ahead: Vec<u8>,
+    ) -> Connection {
         Connection {
+            inbox: Inbox::new(thread.clone(), handle.clone(), ahead),
             thread,
+            handle,
             stream,
-            context: Rc::new(context),
-            buffered: Vec::new(),
+            context: Arc::new(context),
             outbox: Outbox::default(),
             delayed: VecDeque::new(),
             overlaps: false,
@@ -86,14 +97,9 @@ impl Connection {
         }
     }
 
-    /// Sets the bytes that were read past the end of authentication.
-    pub(crate) fn beginning_with(self, buffered: Vec<u8>) -> Connection {
-        Connection { buffered, ..self }
-    }
-
     /// Serves requests until the client disconnects or violates the protocol, or the node stops.
-    pub(crate) async fn serve(mut self, open: Rc<ConnectionHandle>) {
-        let end = self.run(&open).await;
+    pub(crate) async fn serve(&mut self) {
+        let end = self.run().await;
         if self.is_eof || matches!(end, Err(ConnectionError::Io(_))) {
             self.context.members.on_client_closed();
         }
@@ -130,10 +136,12 @@ impl Connection {
         }
     }
 
-    async fn run(&mut self, open: &ConnectionHandle) -> Result<(), ConnectionError> {
+    async fn run(&mut self) -> Result<(), ConnectionError> {
         let mut drained = self.drain_held()?;
         loop {
-            self.stream.flush(&mut self.outbox, || open.touch(&self.thread)).await?;
+            // Sending and throttling can each take long.
+            self.inbox.stop_waiting();
+            self.stream.flush(&mut self.outbox, || self.handle.touch(&self.thread)).await?;
             if self.turn_bytes >= YIELD_BYTES {
                 self.turn_bytes = 0;
                 tokio::task::yield_now().await;
@@ -149,11 +157,10 @@ impl Connection {
                     if self.is_eof && self.delayed.is_empty() {
                         return Ok(());
                     }
-                    // Yield now and then, so that a run of ready responses cannot starve other connections.
-                    tokio::task::coop::consume_budget().await;
+                    self.turn_bytes += TURN_BYTES;
                     let may_read = matches!(drained, Drained::Empty) && !self.is_eof;
                     let next = poll_fn(|cx| self.poll_next(cx, may_read)).await?;
-                    open.touch(&self.thread);
+                    self.handle.touch(&self.thread);
                     next
                 }
             };
@@ -204,73 +211,63 @@ impl Connection {
     /// Reads from the socket and handles the complete frames. A short read means that the socket is drained;
     /// using `poll_read` lets the runtime see this and skip a system call that would return nothing.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<Drained, ConnectionError>> {
-        let begun = self.buffered.len();
-        if begun <= CARRY_BYTES {
-            let thread = self.thread.clone();
-            let mut scratch = thread.scratch.borrow_mut();
-            let mut buffer = ReadBuf::new(&mut scratch[begun..]);
+        thread_local! {
+            static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; SCRATCH_BYTES]);
+        }
+        let begun = self.inbox.bytes.len();
+        let limit = if self.thread.memory.is_tight() { FREE_BYTES } else { SCRATCH_BYTES };
+        if self.inbox.is_reserving() || begun >= limit.min(CARRY_BYTES) {
+            return self.poll_read_large_frame(cx);
+        }
+        SCRATCH.with_borrow_mut(|scratch| {
+            let mut buffer = ReadBuf::new(&mut scratch[begun..limit]);
             ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
             let read = buffer.filled().len();
-            if read > 0 {
-                self.turn_bytes += read;
-                scratch[..begun].copy_from_slice(&self.buffered);
-                let all = &scratch[..begun + read];
-                let (used, drained) = self.drain(all)?;
-                self.hold(&all[used..]);
-                return Poll::Ready(Ok(drained));
+            if read == 0 {
+                self.is_eof = true;
+                return Poll::Ready(Ok(Drained::Empty));
             }
-        } else {
-            let space = self.reserve_for_frame()?;
-            let read = ready!(pin!(self.stream.read_buf(&mut (&mut self.buffered).limit(space))).poll(cx))?;
-            if read > 0 {
-                self.turn_bytes += read;
-                return Poll::Ready(self.drain_held().map_err(ConnectionError::Closed));
-            }
-        }
-        self.is_eof = true;
-        Poll::Ready(Ok(Drained::Empty))
+            self.turn_bytes += read;
+            scratch[..begun].copy_from_slice(&self.inbox.bytes);
+            let all = &scratch[..begun + read];
+            let (used, drained) = self.drain(all)?;
+            self.inbox.hold(&all[used..]);
+            Poll::Ready(Ok(drained))
+        })
     }
 
-    /// Keeps the unhandled bytes for later.
-    fn hold(&mut self, rest: &[u8]) {
-        self.buffered.clear();
-        if rest.is_empty() && self.buffered.capacity() > KEEP_BYTES {
-            self.thread.give_back(std::mem::take(&mut self.buffered));
+    /// Reads the rest of an incomplete frame into memory that is reserved for it.
+    fn poll_read_large_frame(&mut self, cx: &mut Context<'_>) -> Poll<Result<Drained, ConnectionError>> {
+        let size = frame_size(&self.inbox.bytes, self.thread.limits.request_max_bytes)?;
+        let size = 4 + size.expect("CONNECTION-1 the buffer holds more than a length prefix");
+        // A frame that would have to wait for earlier responses must not hold memory meanwhile. Those responses wake the task.
+        if !self.inbox.is_reserving() && self.is_blocked(&self.inbox.bytes[4..]) {
+            return Poll::Pending;
         }
-        self.buffered.extend_from_slice(rest);
-    }
-
-    /// Reserves space for the rest of an incomplete frame and returns its size. The buffer at most doubles
-    /// (or grows by `GROW_BYTES`), so a length prefix alone cannot force a large allocation. One extra byte
-    /// makes the last read a short one, which shows that the socket is drained.
-    fn reserve_for_frame(&mut self) -> Result<usize, ConnectionError> {
-        let missing = match frame_size(&self.buffered, self.thread.limits.request_max_bytes)? {
-            Some(size) => (4 + size).saturating_sub(self.buffered.len()),
-            None => GROW_BYTES,
-        };
-        let space = missing.min(self.buffered.len().max(GROW_BYTES)) + 1;
-        if self.buffered.capacity() - self.buffered.len() < space {
-            self.thread.lend(&mut self.buffered, space);
-        }
-        Ok(space)
+        ready!(self.inbox.poll_reserve(cx, size));
+        // One extra byte makes the last read a short one, which shows that the socket is drained.
+        let space = size + 1 - self.inbox.bytes.len();
+        let read = ready!(pin!(self.stream.read_buf(&mut (&mut self.inbox.bytes).limit(space))).poll(cx))?;
+        self.is_eof = read == 0;
+        self.turn_bytes += read;
+        self.handle.set_receiving(Some((size, self.inbox.bytes.len())), &self.thread);
+        Poll::Ready(self.drain_held().map_err(ConnectionError::Closed))
     }
 
     fn drain_held(&mut self) -> Result<Drained, CloseReason> {
-        if self.buffered.is_empty() {
+        if self.inbox.bytes.is_empty() {
             return Ok(self.idle_state());
         }
-        let mut buffered = std::mem::take(&mut self.buffered);
+        let buffered = std::mem::take(&mut self.inbox.bytes);
         let (used, drained) = self.drain(&buffered)?;
-        if used == buffered.len() {
-            buffered.clear();
-            if buffered.capacity() > KEEP_BYTES {
-                self.thread.give_back(std::mem::take(&mut buffered));
-            }
-        } else {
-            buffered.drain(..used);
-        }
-        self.buffered = buffered;
+        self.inbox.consume(buffered, used);
         Ok(drained)
+    }
+
+    /// Returns whether the request that begins with these bytes must wait for the delayed responses.
+    fn is_blocked(&self, frame: &[u8]) -> bool {
+        let may_overlap = is_produce(frame) && self.overlaps && self.delayed.len() < MAX_PIPELINED_PRODUCE;
+        !self.delayed.is_empty() && !may_overlap
     }
 
     /// Handles complete frames from the front of `data` until none is left or one must wait. Returns the
@@ -281,9 +278,7 @@ impl Connection {
             && let Some(size) = frame_size(&data[used..], self.thread.limits.request_max_bytes)?
         {
             let Some(frame) = data[used + 4..].get(..size) else { break };
-            let is_produce = frame.first_chunk() == Some(&(ApiKey::Produce as i16).to_be_bytes());
-            let may_overlap = is_produce && self.overlaps && self.delayed.len() < MAX_PIPELINED_PRODUCE;
-            if !self.delayed.is_empty() && !may_overlap {
+            if self.is_blocked(frame) {
                 return Ok((used, Drained::Blocked));
             }
             used += 4 + size;
@@ -304,7 +299,7 @@ impl Connection {
                 Outcome::NoResponse => {}
                 Outcome::Delayed(pending) => {
                     self.delayed.push_back(pending);
-                    self.overlaps = is_produce;
+                    self.overlaps = is_produce(frame);
                 }
                 Outcome::Exclusive(pending) => {
                     self.delayed.push_back(pending);
@@ -319,6 +314,10 @@ impl Connection {
     fn idle_state(&self) -> Drained {
         if self.context.channel.is_muted() { Drained::Muted } else { Drained::Empty }
     }
+}
+
+fn is_produce(frame: &[u8]) -> bool {
+    frame.first_chunk() == Some(&(ApiKey::Produce as i16).to_be_bytes())
 }
 
 /// Returns the size of the first frame in `data`, or `None` if its length prefix is incomplete.

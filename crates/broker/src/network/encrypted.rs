@@ -19,6 +19,10 @@ use crate::reply::outbox::{Outbox, SendError};
 const CHUNK_BYTES: usize = 128 * 1024;
 /// An upper bound on the TLS record overhead of one chunk.
 const TLS_OVERHEAD_BYTES: usize = 512;
+/// After sending this many bytes, a connection yields to the thread's other connections.
+const YIELD_BYTES: usize = 1024 * 1024;
+/// The most plaintext in one TLS record.
+const RECORD_BYTES: usize = 16 * 1024;
 const PAGE_BYTES: usize = 4096;
 /// The offset of a chunk within its memory page. rustls copies each record to offset 5 of a page, and AMD Zen
 /// 3 copies 30 times slower if the destination's page offset is 1 to 31 bytes above the source's.
@@ -41,6 +45,8 @@ pub(crate) struct Encrypted {
     session: ServerConnection,
     /// Ciphertext that was read but did not fit into the caller's buffer.
     ahead: Vec<u8>,
+    /// The most bytes that are encrypted at a time.
+    chunk_bytes: usize,
 }
 
 impl From<TlsStream<TcpStream>> for Encrypted {
@@ -48,18 +54,23 @@ impl From<TlsStream<TcpStream>> for Encrypted {
         let (socket, mut session) = stream.into_inner();
         // No limit is needed, because the session gets one chunk at a time.
         session.set_buffer_limit(None);
-        Encrypted { socket, session, ahead: Vec::new() }
+        Encrypted { socket, session, ahead: Vec::new(), chunk_bytes: CHUNK_BYTES }
     }
 }
 
 impl Encrypted {
-    /// Encrypts and sends the whole queue. Calls `on_progress` after each write that makes progress.
+    pub(crate) fn limit_chunks(&mut self, bytes: usize) {
+        self.chunk_bytes = (bytes - bytes % RECORD_BYTES).clamp(RECORD_BYTES, CHUNK_BYTES);
+    }
+
+    /// Encrypts and sends the queue, up to its end or to data that is not in the page cache. Calls `on_progress` after each write that makes progress.
     pub(crate) fn poll_send(
         &mut self,
         cx: &mut Context<'_>,
         outbox: &mut Outbox,
         on_progress: &impl Fn(),
     ) -> Poll<Result<(), SendError>> {
+        let mut encrypted = 0;
         loop {
             while self.session.wants_write() {
                 ready!(self.socket.poll_write_ready(cx)).map_err(SendError::Socket)?;
@@ -73,10 +84,19 @@ impl Encrypted {
             if outbox.is_empty() {
                 return Poll::Ready(Ok(()));
             }
-            with_chunk(|chunk| {
-                let filled = outbox.gather(chunk).map_err(SendError::File)?;
-                self.session.writer().write_all(&chunk[..filled]).map_err(SendError::Socket)
+            if encrypted >= YIELD_BYTES {
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            let filled = with_chunk(|chunk| {
+                let filled = outbox.gather(&mut chunk[..self.chunk_bytes]).map_err(SendError::File)?;
+                self.session.writer().write_all(&chunk[..filled]).map_err(SendError::Socket)?;
+                Ok(filled)
             })?;
+            if filled == 0 {
+                return Poll::Ready(Ok(()));
+            }
+            encrypted += filled;
         }
     }
 

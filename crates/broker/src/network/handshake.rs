@@ -2,7 +2,6 @@
 //! finish before any request other than ApiVersions is handled, and they set the connection's principal.
 
 use std::io;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use ottla_security::sasl::authenticator::{Authenticator, SaslStep};
 use ottla_security::tls::{self, distinguished_name};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::rustls::server::Acceptor;
 use tokio_rustls::server::TlsStream;
@@ -21,6 +20,7 @@ use tokio_rustls::server::TlsStream;
 use super::transport::Transport;
 use crate::dispatch::forwarding;
 use crate::reply::Outcome;
+use crate::request::memory::FREE_BYTES;
 use crate::request::session::{Login, Session, log_auth_failure, sasl_step};
 use crate::request::thread::NetThread;
 use crate::request::{Call, RequestContext};
@@ -31,6 +31,8 @@ const HANDSHAKE: u8 = 0x16;
 /// How long a SCRAM authentication waits for a starting broker to load the credentials.
 const METADATA_WAIT: Duration = Duration::from_secs(1);
 
+/// How long a SASL message that needs reserved memory may take to arrive.
+const LARGE_FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 /// The minimum read size. Most SASL messages are shorter and need one read.
 const FRAME_BYTES: usize = 512;
 
@@ -53,12 +55,12 @@ impl From<io::Error> for HandshakeError {
 /// Runs the TLS handshake and SASL exchange. Returns the transport, the authenticated context and any bytes
 /// read past the exchange. On failure, logs the reason and returns `None`.
 pub(crate) async fn establish(
-    thread: &Rc<NetThread>,
+    thread: &Arc<NetThread>,
     stream: TcpStream,
     security: &Arc<ListenerSecurity>,
     context: RequestContext,
 ) -> Option<(Transport, RequestContext, Vec<u8>)> {
-    let peer = Rc::new(context);
+    let peer = Arc::new(context);
     let rules = security.current.load_full();
     let mut ahead = Vec::new();
     match negotiate(thread, (stream, &mut ahead), &rules, &peer).await {
@@ -77,10 +79,10 @@ pub(crate) async fn establish(
 }
 
 async fn negotiate(
-    thread: &Rc<NetThread>,
+    thread: &Arc<NetThread>,
     (mut stream, ahead): (TcpStream, &mut Vec<u8>),
     rules: &SecurityConfig,
-    peer: &Rc<RequestContext>,
+    peer: &Arc<RequestContext>,
 ) -> Result<(Transport, Principal, Option<Login>), HandshakeError> {
     let Some(tls) = &rules.tls else {
         let Some(sasl) = &rules.sasl else {
@@ -128,15 +130,15 @@ async fn tls_handshake(tls: &tls::Server, stream: TcpStream) -> io::Result<TlsSt
 }
 
 async fn sasl_authenticate<S: AsyncRead + AsyncWrite + Unpin>(
-    thread: &Rc<NetThread>,
+    thread: &Arc<NetThread>,
     (stream, ahead): (&mut S, &mut Vec<u8>),
     sasl: &Sasl,
-    peer: &Rc<RequestContext>,
+    peer: &Arc<RequestContext>,
 ) -> Result<(Principal, Login), HandshakeError> {
     let services = &thread.services;
     let mut login = Authenticator::default();
     loop {
-        let frame = frame(stream, ahead, sasl.receive_bytes).await?;
+        let frame = frame(thread, stream, ahead, sasl.receive_bytes).await?;
         // SCRAM credentials are in the metadata, which a starting broker has not loaded yet.
         if matches!(login.mechanism(), Some(Mechanism::Scram(_)))
             && peer.listener == Listener::Broker
@@ -190,22 +192,36 @@ async fn send<S: AsyncWrite + Unpin>(stream: &mut S, bytes: &[u8]) -> io::Result
 /// Reads one frame without its length prefix and leaves later bytes in `ahead`. Beyond [`FRAME_BYTES`], the
 /// buffer grows only as data arrives.
 async fn frame<S: AsyncRead + Unpin>(
+    thread: &NetThread,
     stream: &mut S,
     ahead: &mut Vec<u8>,
     max_bytes: usize,
 ) -> Result<Vec<u8>, HandshakeError> {
+    let mut reserved = None;
     loop {
-        if let Some((length, rest)) = ahead.split_first_chunk()
-            && let Some(frame) = rest.get(..size(i32::from_be_bytes(*length), max_bytes)?)
-        {
-            let frame = frame.to_vec();
-            ahead.drain(..4 + frame.len());
-            return Ok(frame);
+        if let Some((length, rest)) = ahead.split_first_chunk() {
+            let size = size(i32::from_be_bytes(*length), max_bytes)?;
+            if let Some(frame) = rest.get(..size) {
+                let frame = frame.to_vec();
+                ahead.drain(..4 + size);
+                ahead.shrink_to(FREE_BYTES);
+                return Ok(frame);
+            }
+            if ahead.len() >= FREE_BYTES && reserved.is_none() {
+                let memory = thread.memory.handshakes.clone().reserve(size).await;
+                reserved = Some((memory, Instant::now() + LARGE_FRAME_TIMEOUT));
+            }
         }
         if ahead.len() == ahead.capacity() {
             ahead.reserve_exact(ahead.len().min(max_bytes.saturating_sub(ahead.len())).max(FRAME_BYTES));
         }
-        if stream.read_buf(ahead).await? == 0 {
+        let read = match &reserved {
+            None => stream.read_buf(ahead).await?,
+            Some((_, deadline)) => timeout_at(*deadline, stream.read_buf(ahead)).await.map_err(|_| {
+                HandshakeError::Failed("timed out while receiving a large SASL message".to_owned())
+            })??,
+        };
+        if read == 0 {
             return Err(HandshakeError::Disconnected);
         }
     }

@@ -1,29 +1,14 @@
-//! Listeners: bind, accept, and hand connections to the network threads.
+//! Binds the sockets of listeners.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs};
-use std::os::fd::AsRawFd;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
-use std::time::Duration;
 
-use ottla_client::Gate;
 use ottla_config::NodeConfig;
 use ottla_protocol::Listener;
 use socket2::{Domain, Protocol, Socket, Type};
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
-use tokio::sync::mpsc::UnboundedSender;
-use tokio::sync::oneshot;
-use tracing::{error, info, warn};
 
-use crate::lifecycle::clock::wall_ms;
-use crate::lifecycle::descriptors::DescriptorLimit;
-use crate::metrics::line_budget::LineBudget;
-use crate::network::Accepted;
-use crate::quota::ClientQuotas;
-use crate::quota::connections::ConnectionQuotas;
 use crate::security::ListenerSecurity;
-use crate::services::Services;
 use crate::start_error::StartError;
 
 /// The default listen backlog. The OS has its own limit (`net.core.somaxconn` on Linux). A connection that
@@ -44,40 +29,21 @@ pub(crate) fn bind_all(
 ) -> Result<Vec<BoundListener>, StartError> {
     let mut sockets = Vec::new();
     for wanted in &config.listeners.bound {
-        let is_controller = config.listeners.is_controller(&wanted.name);
-        let listener = if is_controller { Listener::Controller } else { Listener::Broker };
-        let security = ListenerSecurity::of(config, wanted)?;
-        if let Some(at) = given.iter().position(|(name, _)| *name == wanted.name) {
-            let (name, socket) = given.swap_remove(at);
-            if let Err(source) = socket.set_nonblocking(true) {
-                return Err(unusable(name, &socket, source));
-            }
-            sockets.push(BoundListener { listener_name: name.into(), listener, security, socket });
+        let Some(at) = given.iter().position(|(name, _)| *name == wanted.name) else {
+            sockets.push(bind_listener(config, wanted)?);
             continue;
+        };
+        let security = ListenerSecurity::of(config, wanted)?;
+        let (name, socket) = given.swap_remove(at);
+        if let Err(source) = socket.set_nonblocking(true) {
+            return Err(unusable(name, &socket, source));
         }
-        let mut last = None;
-        for address in addresses(wanted)? {
-            match bind(address, backlog(config)) {
-                Ok(socket) => {
-                    last = None;
-                    let listener_name = wanted.name.as_str().into();
-                    let security = security.clone();
-                    sockets.push(BoundListener { listener_name, listener, security, socket });
-                    break;
-                }
-                // Fall back to IPv4 on a machine without IPv6. A port that is in use fails immediately.
-                Err(source) => {
-                    let taken = source.kind() == io::ErrorKind::AddrInUse;
-                    last = Some(StartError::Bind { listener: wanted.name.clone(), address, source });
-                    if taken {
-                        break;
-                    }
-                }
-            }
-        }
-        if let Some(error) = last {
-            return Err(error);
-        }
+        sockets.push(BoundListener {
+            listener_name: name.into(),
+            listener: kind(config, wanted),
+            security,
+            socket,
+        });
     }
     match given.pop() {
         None => Ok(sockets),
@@ -86,6 +52,46 @@ pub(crate) fn bind_all(
             Err(unusable(name, &socket, io::Error::new(io::ErrorKind::InvalidInput, why)))
         }
     }
+}
+
+fn kind(config: &NodeConfig, listener: &ottla_config::Listener) -> Listener {
+    if config.listeners.is_controller(&listener.name) { Listener::Controller } else { Listener::Broker }
+}
+
+/// Binds one listener.
+pub(super) fn bind_listener(
+    config: &NodeConfig,
+    wanted: &ottla_config::Listener,
+) -> Result<BoundListener, StartError> {
+    let security = ListenerSecurity::of(config, wanted)?;
+    let mut addresses = addresses(wanted)?.into_iter().peekable();
+    while let Some(address) = addresses.next() {
+        match bind(address, backlog(config)) {
+            Ok(socket) => {
+                return Ok(BoundListener {
+                    listener_name: wanted.name.as_str().into(),
+                    listener: kind(config, wanted),
+                    security,
+                    socket,
+                });
+            }
+            // Fall back to IPv4 on a machine without IPv6. A port that is in use fails immediately.
+            Err(source) if source.kind() != io::ErrorKind::AddrInUse && addresses.peek().is_some() => {}
+            Err(source) => return Err(StartError::Bind { listener: wanted.name.clone(), address, source }),
+        }
+    }
+    let (host, source) = (wanted.host.clone().unwrap_or_default(), io::ErrorKind::NotFound.into());
+    Err(StartError::Resolve { listener: wanted.name.clone(), host, port: wanted.port, source })
+}
+
+/// Returns the broker listeners that a dynamic configuration adds to those of the properties file.
+pub(super) fn added<'a>(
+    file: &'a NodeConfig,
+    current: &'a NodeConfig,
+) -> impl Iterator<Item = &'a ottla_config::Listener> {
+    let is_new =
+        |listener: &&ottla_config::Listener| file.listeners.bound.iter().all(|it| it.name != listener.name);
+    current.listeners.brokers().filter(is_new).filter(|_| file.roles.broker)
 }
 
 /// Pre-bound listening sockets, each with its listener name.
@@ -136,165 +142,11 @@ pub(crate) struct BoundListener {
     pub(crate) socket: std::net::TcpListener,
 }
 
-/// The thread that accepts connections for all listeners (Kafka's `Acceptor`). It does nothing else, so
-/// connections wait in the backlog only as long as [`ConnectionQuotas`] requires.
-pub(crate) struct Acceptor {
-    stop: oneshot::Sender<()>,
-    join: std::thread::JoinHandle<()>,
-}
-
-impl Acceptor {
-    /// Starts the thread. It assigns connections to the network threads round-robin.
-    pub(crate) fn start(
-        sockets: Vec<BoundListener>,
-        services: &Services,
-        threads: &[UnboundedSender<Accepted>],
-    ) -> io::Result<Acceptor> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build()?;
-        let (stop, stopped) = oneshot::channel();
-        let accept_loop = AcceptLoop {
-            admission: services.admission.clone(),
-            quotas: services.quotas.clone(),
-            lines: services.lines.clone(),
-            gate: services.config.outbound().gate.clone(),
-            threads: threads.to_vec(),
-        };
-        let hold = services.lifecycle.pause().hold();
-        let join = std::thread::Builder::new().name("acceptor".into()).spawn(move || {
-            runtime.spawn(hold);
-            runtime.block_on(async move {
-                for socket in sockets {
-                    let name = socket.listener_name.clone();
-                    let accept_loop = accept_loop.clone();
-                    tokio::spawn(async move {
-                        if let Err(error) = accept_loop.accept(socket).await {
-                            error!("failed to accept connections on listener {name}: {error}");
-                        }
-                    });
-                }
-                // The tasks end with the runtime.
-                let _ = stopped.await;
-            });
-        })?;
-        Ok(Acceptor { stop, join })
-    }
-
-    /// Stops accepting and joins the thread.
-    pub(crate) fn stop(self) {
-        drop(self.stop);
-        let _ = self.join.join();
-    }
-}
-
-/// The accept loop of a listener: applies the connection limits and hands connections to the network threads.
-#[derive(Clone)]
-struct AcceptLoop {
-    admission: Arc<ConnectionQuotas>,
-    quotas: Arc<ClientQuotas>,
-    lines: Arc<LineBudget>,
-    gate: Gate,
-    threads: Vec<UnboundedSender<Accepted>>,
-}
-
-impl AcceptLoop {
-    /// Waits until the connection has a descriptor that is not reserved for the logs. Further connections
-    /// wait in the backlog.
-    async fn wait_for_unreserved_descriptor(
-        &self,
-        mut stream: TcpStream,
-        name: &str,
-        listener: Listener,
-    ) -> TcpStream {
-        let mut is_reported = false;
-        loop {
-            let limit = DescriptorLimit::current();
-            if limit.admits(stream.as_raw_fd(), listener == Listener::Controller) {
-                return stream;
-            }
-            if !std::mem::replace(&mut is_reported, true)
-                && let Some(suppressed) = self.lines.spend(wall_ms())
-            {
-                warn!(
-                    "listener {name}: cannot accept more connections until some are closed: the rest of the limit of {} open \
-                     files is reserved for the logs; raise the hard limit (LimitNOFILE, ulimit -Hn){suppressed}",
-                    limit.0
-                );
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-            // A duplicate gets the lowest free descriptor.
-            if let Ok(duplicate) = stream.try_clone()
-                && duplicate.as_raw_fd() < stream.as_raw_fd()
-            {
-                stream = duplicate;
-            }
-        }
-    }
-
-    /// Accepts until the network threads are gone.
-    async fn accept(self, from: BoundListener) -> io::Result<()> {
-        let BoundListener { listener_name, listener, security, socket } = from;
-        // Tokio's listener would register every accepted socket with this thread's reactor until it is handed
-        // over.
-        #[expect(
-            deprecated,
-            reason = "concerns types whose descriptor can change; this listener's never does"
-        )]
-        let socket = AsyncFd::with_interest(socket, Interest::READABLE)?;
-        for to in self.threads.iter().cycle() {
-            let (stream, address) = loop {
-                match socket.async_io(Interest::READABLE, std::net::TcpListener::accept).await {
-                    Ok(accepted) => break accepted,
-                    Err(error) => {
-                        if let Some(suppressed) = self.lines.spend(wall_ms()) {
-                            warn!("listener {listener_name}: cannot accept: {error}{suppressed}");
-                        }
-                        // Usually out of file descriptors: wait for some to be closed instead of spinning.
-                        tokio::time::sleep(Duration::from_millis(100)).await;
-                    }
-                }
-            };
-            let stream = self.wait_for_unreserved_descriptor(stream, &listener_name, listener).await;
-            if !self.gate.is_open() {
-                continue;
-            }
-            let wait_ms = self.admission.wait_for_slot(&listener_name).await;
-            let ClientQuotas { addresses, listener_metrics, .. } = &*self.quotas;
-            let now_ms = self.quotas.now_ms();
-            listener_metrics.accepted(&listener_name, wait_ms, now_ms);
-            // Client quotas must not lock cluster nodes out of the controllers.
-            let is_exempt = listener == Listener::Controller && addresses.is_cluster_node(address.ip());
-            if !is_exempt && let Some(throttle_time) = addresses.throttle_time(address.ip(), now_ms) {
-                listener_metrics.throttled(&listener_name, throttle_time.as_secs_f64() * 1_000.0, now_ms);
-                tokio::spawn(async move {
-                    tokio::time::sleep(throttle_time).await;
-                    drop(stream);
-                });
-                continue;
-            }
-            let permit = match self.admission.admit(&listener_name, address.ip()) {
-                Ok(permit) => permit,
-                Err(limit) => {
-                    if let Some(suppressed) = self.lines.spend(wall_ms()) {
-                        info!(
-                            "Rejected connection from /{}, address already has the configured maximum of {limit} connections (listener {listener_name}, max.connections.per.ip).{suppressed}",
-                            address.ip().to_canonical()
-                        );
-                    }
-                    continue;
-                }
-            };
-            let (listener_name, security) = (listener_name.clone(), security.clone());
-            let accepted = Accepted { stream, address, listener_name, listener, security, permit };
-            if to.send(accepted).is_err() {
-                break;
-            }
-        }
-        Ok(())
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::net::TcpStream;
+    use std::time::Duration;
+
     use super::*;
 
     /// Returns how many of 200 clients can connect while nothing accepts.

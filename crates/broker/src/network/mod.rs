@@ -1,224 +1,199 @@
-//! Network threads (Kafka's `SocketServer` processors). Each runs a single-threaded runtime and owns its
-//! connections until they close.
+//! Listeners, network threads and their connections (Kafka's `SocketServer`). A network thread is an
+//! [event loop](crate::event_loop), and owns its connections until they close.
 
+pub(crate) mod acceptor;
 pub(crate) mod connection;
 mod encrypted;
 mod handshake;
+mod inbox;
 pub(crate) mod listen;
+pub(crate) mod threads;
 mod transport;
 
-use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
-use std::rc::{Rc, Weak};
+use std::os::fd::AsFd as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-use ottla_client::Gate;
 use ottla_protocol::Listener;
+use parking_lot::Mutex;
 use socket2::SockRef;
 use tokio::net::TcpStream;
-use tokio::sync::mpsc;
-use tokio::task::LocalSet;
-use tracing::debug;
+use tokio::sync::Notify;
+use tracing::{debug, warn};
 
-use crate::coordinator::MemberConnection;
-use crate::fetch::{self, FetchSessionCache};
+use crate::event_loop::EventLoop;
+use crate::fetch;
 use crate::network::connection::Connection;
-use crate::quota::channel::Channel;
-use crate::quota::connections::{ConnectionQuotas, Permit};
+use crate::quota::connections::Permit;
 use crate::request::RequestContext;
-use crate::request::thread::{Limits, NetThread};
+use crate::request::thread::NetThread;
 use crate::security::ListenerSecurity;
-use crate::security::principal::anonymous;
-use crate::services::Services;
-use crate::share::ShareConnection;
-use crate::telemetry::TelemetryConnection;
 use transport::Transport;
 
-/// A handle for closing a connection that is idle or over the limit.
+/// While other connections wait for request memory, one that has some must receive a share of its request in this time.
+const PROGRESS_PERIOD_MS: i64 = 5_000;
+/// The inverse of that share. A request then has about a minute.
+const PROGRESS_SHARES: usize = 12;
+
+/// A handle for closing a connection that is idle, over a limit, or no longer served.
 pub(crate) struct ConnectionHandle {
     permit: Permit,
+    address: SocketAddr,
+    listener_name: Arc<str>,
     /// The time of the last activity, on the thread's monotonic clock.
-    active_ms: Cell<i64>,
-    close: tokio::sync::Notify,
+    active_ms: AtomicI64,
+    /// The request for which the connection has reserved memory.
+    receiving: Mutex<Option<Receiving>>,
+    close: Notify,
+}
+
+/// A request's size, and the time at which it last completed a share of it.
+struct Receiving {
+    size: usize,
+    received: usize,
+    at_ms: i64,
 }
 
 impl ConnectionHandle {
     /// Records activity on the connection.
     pub(crate) fn touch(&self, thread: &NetThread) {
-        self.active_ms.set(thread.running_ms());
+        self.active_ms.store(thread.running_ms(), Ordering::Relaxed);
+    }
+
+    /// Records the size and the received bytes of the request that has reserved memory, or that there is none.
+    fn set_receiving(&self, request: Option<(usize, usize)>, thread: &NetThread) {
+        let mut receiving = self.receiving.lock();
+        match (request, &*receiving) {
+            (Some((size, received)), Some(last)) if received - last.received < size / PROGRESS_SHARES => {}
+            _ => {
+                *receiving =
+                    request.map(|(size, received)| Receiving { size, received, at_ms: thread.running_ms() })
+            }
+        }
     }
 }
 
 /// The connections of a thread.
 struct Connections {
-    thread: Rc<NetThread>,
-    open: RefCell<HashMap<u64, Rc<ConnectionHandle>>>,
-    last: Cell<u64>,
-}
-
-impl Connections {
-    /// Registers a connection until the returned entry is dropped.
-    fn register(self: &Rc<Self>, open: Rc<ConnectionHandle>) -> Entry {
-        let number = self.last.get() + 1;
-        self.last.set(number);
-        self.open.borrow_mut().insert(number, open);
-        Entry { connections: self.clone(), number }
-    }
+    thread: Arc<NetThread>,
+    open: Mutex<HashMap<u64, Arc<ConnectionHandle>>>,
+    last: AtomicU64,
 }
 
 /// A guard that unregisters a connection on drop.
 struct Entry {
-    connections: Rc<Connections>,
+    connections: Arc<Connections>,
     number: u64,
 }
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        self.connections.open.borrow_mut().remove(&self.number);
+        self.connections.open.lock().remove(&self.number);
     }
 }
 
 /// A connection that was accepted, on its way to a network thread.
-pub(crate) struct Accepted {
-    pub(crate) stream: std::net::TcpStream,
-    pub(crate) address: SocketAddr,
-    pub(crate) listener_name: Arc<str>,
-    pub(crate) listener: Listener,
+struct Accepted {
+    stream: std::net::TcpStream,
+    address: SocketAddr,
+    listener_name: Arc<str>,
+    listener: Listener,
     /// The TLS and SASL configuration; `None` for PLAINTEXT.
-    pub(crate) security: Option<Arc<ListenerSecurity>>,
-    pub(crate) permit: Permit,
+    security: Option<Arc<ListenerSecurity>>,
+    permit: Permit,
 }
 
-/// A handle for sending connections to a network thread and joining it.
-pub(crate) struct Handle {
-    pub(crate) accepted: mpsc::UnboundedSender<Accepted>,
-    pub(crate) join: std::thread::JoinHandle<()>,
-}
+impl Connections {
+    /// Starts the tasks that look after a new thread's connections.
+    fn start(thread: NetThread, event_loop: &EventLoop) -> Arc<Connections> {
+        let connections = Arc::new(Connections {
+            thread: Arc::new(thread),
+            open: Mutex::default(),
+            last: AtomicU64::new(0),
+        });
+        event_loop.spawn_endless(connections.thread.services.lifecycle.pause().hold());
+        event_loop.spawn_endless(fetch::run_timers(connections.thread.fetch.clone()));
+        event_loop.spawn_endless(connections.clone().close_idle());
+        event_loop.spawn_endless(connections.clone().close_surplus());
+        event_loop.spawn_endless(connections.clone().close_stalled());
+        event_loop.spawn_endless(connections.clone().close_when_isolated());
+        connections
+    }
 
-/// Starts network thread `index`. It ends when every sender of [`Handle::accepted`] is gone, closing its
-/// connections.
-pub(crate) fn start(index: usize, services: Arc<Services>, limits: Limits) -> io::Result<Handle> {
-    let (admission, gate) = (services.admission.clone(), services.config.outbound().gate.clone());
-    let hold = services.lifecycle.pause().hold();
-    let (accepted, mut incoming) = mpsc::unbounded_channel::<Accepted>();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build()?;
-    let join = std::thread::Builder::new().name(format!("network-{index}")).spawn(move || {
-        let thread = Rc::new(NetThread::new(services, limits));
-        let watermark_delay = thread.watermark_delay.clone();
-        let connections = Rc::new(Connections { thread, open: RefCell::default(), last: Cell::new(0) });
-        let local = LocalSet::new();
-        local.spawn_local(hold);
-        local.spawn_local(fetch::run_timers(watermark_delay));
-        local.spawn_local(sweep_idle(Rc::downgrade(&connections)));
-        local.spawn_local(close_surplus(Rc::downgrade(&connections), admission));
-        local.spawn_local(close_when_isolated(Rc::downgrade(&connections), gate.clone()));
-        local.block_on(&runtime, async move {
-            while let Some(accepted) = incoming.recv().await {
-                if !gate.is_open() {
-                    continue;
-                }
-                if let Err(error) = adopt(&connections, accepted) {
-                    debug!(%error, "failed to set up an accepted connection");
-                }
+    fn count(&self) -> usize {
+        self.open.lock().len()
+    }
+
+    fn close(&self, is_closed: impl Fn(&ConnectionHandle) -> bool) {
+        self.open.lock().values().filter(|open| is_closed(open)).for_each(|open| open.close.notify_one());
+    }
+
+    /// Serves a connection on `event_loop` until it ends or is closed through its handle. The kernel queues at most
+    /// `unsent_bytes` for it.
+    fn adopt(self: &Arc<Self>, accepted: Accepted, unsent_bytes: usize, event_loop: &EventLoop) {
+        let Accepted { stream, address, listener_name, listener, security, permit } = accepted;
+        let (thread, context) = (self.thread.clone(), RequestContext::new(address, &listener_name, listener));
+        let active_ms = AtomicI64::new(thread.running_ms());
+        let handle = Arc::new(ConnectionHandle {
+            permit,
+            address,
+            listener_name,
+            active_ms,
+            receiving: Mutex::default(),
+            close: Notify::new(),
+        });
+        let entry = Entry { connections: self.clone(), number: self.last.fetch_add(1, Ordering::Relaxed) };
+        self.open.lock().insert(entry.number, handle.clone());
+        let open = handle.clone();
+        let serve = async move {
+            let stream = match configure(stream, &thread, unsent_bytes) {
+                Ok(stream) => stream,
+                Err(error) => return debug!(%error, "failed to set up an accepted connection"),
+            };
+            let established = match security {
+                None => Some((Transport::Plain(stream), context, Vec::new())),
+                // Boxed, so that the handshake state is freed once the client is authenticated.
+                Some(security) => Box::pin(handshake::establish(&thread, stream, &security, context)).await,
+            };
+            let Some((mut stream, context, ahead)) = established else { return };
+            stream.limit_buffering(unsent_bytes);
+            Connection::new(thread, open, stream, context, ahead).serve().await;
+        };
+        // Boxed, because a future that is moved into another takes its space twice.
+        let serve = Box::pin(serve);
+        event_loop.spawn(async move {
+            let _entry = entry;
+            tokio::select! {
+                biased;
+                () = serve => {}
+                () = handle.close.notified() => debug!(%address, "closing connection: it is idle, over a limit or no longer served"),
             }
         });
-    })?;
-    Ok(Handle { accepted, join })
-}
+    }
 
-fn adopt(connections: &Rc<Connections>, accepted: Accepted) -> io::Result<()> {
-    let thread = &connections.thread;
-    let Accepted { stream, address, listener_name, listener, security, permit } = accepted;
-    stream.set_nonblocking(true)?;
-    stream.set_nodelay(true)?;
-    let socket = SockRef::from(&stream);
-    socket.set_keepalive(true)?;
-    if thread.limits.send_buffer_bytes > 0 {
-        socket.set_send_buffer_size(thread.limits.send_buffer_bytes as usize)?;
-    }
-    if thread.limits.receive_buffer_bytes > 0 {
-        socket.set_recv_buffer_size(thread.limits.receive_buffer_bytes as usize)?;
-    }
-    let stream = TcpStream::from_std(stream)?;
-    let context = RequestContext {
-        address,
-        principal: anonymous(),
-        listener_name,
-        listener,
-        forwarded: false,
-        session: None,
-        replica_session: FetchSessionCache::for_follower(),
-        permits: RefCell::default(),
-        channel: Channel::default(),
-        members: MemberConnection::default(),
-        heartbeat_token: Default::default(),
-        share: ShareConnection::default(),
-        telemetry: TelemetryConnection::default(),
-    };
-    let active_ms = Cell::new(thread.running_ms());
-    let open = Rc::new(ConnectionHandle { permit, active_ms, close: tokio::sync::Notify::new() });
-    let entry = connections.register(open.clone());
-    let Some(security) = security else {
-        let connection = Connection::new(thread.clone(), Transport::Plain(stream), context);
-        tokio::task::spawn_local(serve_until_closed(entry, open.clone(), address, connection.serve(open)));
-        return Ok(());
-    };
-    let (thread, served) = (thread.clone(), open.clone());
-    let established = async move {
-        // Boxed, so that the handshake state is freed once the client is authenticated.
-        let established = Box::pin(handshake::establish(&thread, stream, &security, context)).await;
-        if let Some((stream, context, ahead)) = established {
-            Connection::new(thread, stream, context).beginning_with(ahead).serve(served).await;
+    /// Closes connections that have been idle for `connections.max.idle.ms`.
+    async fn close_idle(self: Arc<Self>) {
+        let idle_ms = self.thread.limits.idle_ms;
+        if idle_ms < 0 {
+            return;
         }
-    };
-    tokio::task::spawn_local(serve_until_closed(entry, open, address, established));
-    Ok(())
-}
-
-/// Serves a connection until it ends or is closed through its handle.
-async fn serve_until_closed(
-    entry: Entry,
-    open: Rc<ConnectionHandle>,
-    address: SocketAddr,
-    served: impl Future<Output = ()>,
-) {
-    let _entry = entry;
-    tokio::select! {
-        biased;
-        () = served => {}
-        () = open.close.notified() => debug!(%address, "closing connection: it is idle or exceeds max.connections"),
-    }
-}
-
-/// Closes connections that have been idle for `connections.max.idle.ms`.
-async fn sweep_idle(connections: Weak<Connections>) {
-    loop {
-        let idle_ms = match connections.upgrade() {
-            Some(connections) => connections.thread.limits.idle_ms,
-            None => return,
-        };
-        let period_ms = if idle_ms < 0 { 60_000 } else { (idle_ms / 8).clamp(50, 60_000) };
-        tokio::time::sleep(Duration::from_millis(period_ms as u64)).await;
-        let Some(connections) = connections.upgrade() else { return };
-        let now_ms = connections.thread.running_ms();
-        for open in connections.open.borrow().values() {
-            if idle_ms >= 0 && now_ms - open.active_ms.get() > idle_ms {
-                open.close.notify_one();
-            }
+        loop {
+            tokio::time::sleep(Duration::from_millis((idle_ms / 8).clamp(50, 60_000) as u64)).await;
+            let now_ms = self.thread.running_ms();
+            self.close(|open| now_ms - open.active_ms.load(Ordering::Relaxed) > idle_ms);
         }
     }
-}
 
-/// Closes connections in excess of `max.connections`, least recently used first.
-async fn close_surplus(connections: Weak<Connections>, admission: Arc<ConnectionQuotas>) {
-    loop {
-        let surplus = admission.surplus();
-        if let Some(connections) = connections.upgrade() {
-            let mut open: Vec<Rc<ConnectionHandle>> = connections.open.borrow().values().cloned().collect();
-            open.sort_by_key(|open| open.active_ms.get());
+    /// Closes connections in excess of `max.connections`, least recently used first.
+    async fn close_surplus(self: Arc<Self>) {
+        loop {
+            let surplus = self.thread.services.admission.surplus();
+            let mut open: Vec<Arc<ConnectionHandle>> = self.open.lock().values().cloned().collect();
+            open.sort_by_cached_key(|open| open.active_ms.load(Ordering::Relaxed));
             for open in open {
                 if open.permit.must_close() {
                     open.close.notify_one();
@@ -226,18 +201,53 @@ async fn close_surplus(connections: Weak<Connections>, admission: Arc<Connection
                     tokio::task::yield_now().await;
                 }
             }
+            surplus.await;
         }
-        surplus.await;
+    }
+
+    /// Closes connections that have stalled in the middle of a request whose memory others are waiting for.
+    async fn close_stalled(self: Arc<Self>) {
+        let thread = &self.thread;
+        loop {
+            thread.memory.until_contended().await;
+            let now_ms = thread.running_ms();
+            self.close(|open| {
+                let is_stalled = |it: &&Receiving| now_ms - it.at_ms > PROGRESS_PERIOD_MS && thread.memory.pool(it.size).is_contended();
+                let Some(size) = open.receiving.lock().as_ref().filter(is_stalled).map(|it| it.size) else { return false };
+                if let Some(suppressed) = thread.services.lines.spend(thread.now_ms()) {
+                    warn!(
+                        "[SocketServer listenerName={}] closing connection from {}: its request of {size} bytes is arriving too \
+                         slowly while other connections wait for request memory; raise queued.max.request.bytes{suppressed}",
+                        open.listener_name, open.address
+                    );
+                }
+                true
+            });
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+    }
+
+    /// Closes every connection when fault injection isolates the node from the network.
+    async fn close_when_isolated(self: Arc<Self>) {
+        let gate = &self.thread.services.config.outbound().gate;
+        loop {
+            gate.becomes(false).await;
+            self.close(|_| true);
+            gate.becomes(true).await;
+        }
     }
 }
 
-/// Closes every connection when fault injection isolates the node from the network.
-async fn close_when_isolated(connections: Weak<Connections>, gate: Gate) {
-    loop {
-        gate.becomes(false).await;
-        let Some(connections) = connections.upgrade() else { return };
-        connections.open.borrow().values().for_each(|open| open.close.notify_one());
-        drop(connections);
-        gate.becomes(true).await;
+fn configure(stream: std::net::TcpStream, thread: &NetThread, unsent_bytes: usize) -> io::Result<TcpStream> {
+    if !thread.services.config.outbound().gate.is_open() {
+        return Err(io::ErrorKind::NetworkUnreachable.into());
     }
+    stream.set_nonblocking(true)?;
+    stream.set_nodelay(true)?;
+    let socket = SockRef::from(&stream);
+    socket.set_keepalive(true)?;
+    thread.limits.send_buffer_bytes.map_or(Ok(()), |bytes| socket.set_send_buffer_size(bytes))?;
+    thread.limits.receive_buffer_bytes.map_or(Ok(()), |bytes| socket.set_recv_buffer_size(bytes))?;
+    ottla_platform::limit_unsent_bytes(stream.as_fd(), u32::try_from(unsent_bytes).unwrap_or(u32::MAX));
+    TcpStream::from_std(stream)
 }

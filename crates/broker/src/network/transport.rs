@@ -18,15 +18,28 @@ pub(crate) enum Transport {
 }
 
 impl Transport {
+    /// Limits the encrypted bytes that are buffered for a slow client.
+    pub(crate) fn limit_buffering(&mut self, bytes: usize) {
+        if let Transport::Tls(stream) = self {
+            stream.limit_chunks(bytes);
+        }
+    }
+
     /// Sends the whole queue. Calls `on_progress` after each write that makes progress.
     pub(crate) async fn flush(
         &mut self,
         outbox: &mut Outbox,
-        on_progress: impl Fn(),
+        on_progress: impl Fn() + Sync,
     ) -> Result<(), SendError> {
         match self {
             Transport::Plain(stream) => outbox.flush(stream, on_progress).await,
-            Transport::Tls(stream) => poll_fn(|cx| stream.poll_send(cx, outbox, &on_progress)).await,
+            Transport::Tls(stream) => loop {
+                poll_fn(|cx| stream.poll_send(cx, outbox, &on_progress)).await?;
+                if outbox.is_empty() {
+                    return Ok(());
+                }
+                outbox.wait_for_disk().await;
+            },
         }
     }
 }

@@ -6,17 +6,18 @@ use ottla_config::NodeConfig;
 
 use crate::config::connections::OutboundSecurity;
 use crate::config::dynamic::DynamicConfig;
-use crate::controller::alter_partition;
+use crate::config::stores;
 use crate::controller::producer_ids::ProducerIdManager;
+use crate::controller::{alter_partition, broker_liveness, expired_tokens, stalled_disks};
 use crate::coordinator::{
     GroupCoordinator, InterBrokerChannel, TransactionCoordinator, TransactionMarkerWriter,
 };
 use crate::fetch::FetchSessionCache;
 use crate::lifecycle::Lifecycle;
-use crate::lifecycle::supervise;
+use crate::lifecycle::supervise::{self, Supervised};
 use crate::log_manager::housekeeping;
 use crate::metadata::cache::MetadataCache;
-use crate::metadata_publisher::{BrokerMetadataPublisher, Coordinators, LocalLogs};
+use crate::metadata_publisher::{BrokerMetadataPublisher, Coordinators, DirQueues, LocalLogs};
 use crate::metrics::Requests;
 use crate::metrics::line_budget::LineBudget;
 use crate::network::listen::BoundListener;
@@ -29,13 +30,10 @@ use crate::services::Services;
 use crate::share::{self, Persister, ShareCoordinator, SharePartitionManager};
 use crate::start_error::StartError;
 use crate::storage::dirs::{Dirs, DiskMonitor};
-use crate::storage::disk_pool::DiskPool;
 use crate::telemetry::ClientTelemetry;
 
 /// The rate limit on log lines that clients can trigger: the burst, and the milliseconds per further line.
 const LINES: (u32, i64) = (200, 1_000);
-/// The number of threads for blocking disk I/O.
-const DISK_THREADS: usize = 2;
 
 /// Constructs the node's components.
 pub(super) fn services(
@@ -46,10 +44,9 @@ pub(super) fn services(
     sockets: &[BoundListener],
 ) -> Result<Services, StartError> {
     let (lifecycle, metadata) = (Arc::new(lifecycle), Arc::<MetadataCache>::default());
-    let disk = DiskPool::start(DISK_THREADS, &lifecycle).map_err(StartError::Thread)?;
     let volumes = DiskMonitor::new(dirs, &config);
     let dynamic = Arc::new(DynamicConfig::new(config, outbound.clone()));
-    let replicas = ReplicaManager::new(dynamic.clone(), metadata.clone(), lifecycle.clone(), dirs, disk);
+    let replicas = ReplicaManager::new(dynamic.clone(), metadata.clone(), lifecycle.clone(), dirs);
     let file = dynamic.file();
     let lines = Arc::new(LineBudget::new(LINES.0, LINES.1));
     let replicas = Arc::new(replicas);
@@ -77,7 +74,7 @@ pub(super) fn services(
         volumes: Arc::new(volumes),
         admission: ConnectionQuotas::new(connections::Limits::of(file, file)),
         quotas: Arc::new(ClientQuotas::new(file)),
-        authorization: Authorization::of(file)?,
+        authorization: Authorization::of(file)?.map(Arc::new),
         tokens: DelegationTokens::of(file),
         telemetry: Arc::new(ClientTelemetry::new(file.settings().int("telemetry.max.bytes"), lines.clone())),
         secured: sockets.iter().filter_map(|socket| socket.security.clone()).collect(),
@@ -97,6 +94,8 @@ pub(super) fn publisher(services: &Services) -> BrokerMetadataPublisher {
         config: services.config.clone(),
         metadata: services.metadata.clone(),
         lifecycle: services.lifecycle.clone(),
+        queues: Arc::new(DirQueues::new(services.replicas.clone())),
+        authorization: services.authorization.clone(),
         logs: LocalLogs {
             replicas: services.replicas.clone(),
             movers: services.movers.clone(),
@@ -107,7 +106,6 @@ pub(super) fn publisher(services: &Services) -> BrokerMetadataPublisher {
             transactions: services.transactions.clone(),
             share_coordinator: services.share_coordinator.clone(),
             share: services.share.clone(),
-            replicas: services.replicas.clone(),
         },
         fetchers: services.fetchers.clone(),
         cleaners: services.cleaners.clone(),
@@ -115,6 +113,20 @@ pub(super) fn publisher(services: &Services) -> BrokerMetadataPublisher {
         quotas: services.quotas.clone(),
         telemetry: services.telemetry.clone(),
         secured: services.secured.clone(),
+    }
+}
+
+/// Starts the background tasks that every node runs from startup.
+pub(super) fn run_node(services: &Arc<Services>) {
+    let (lifecycle, controller) = (&services.lifecycle, services.controller());
+    supervise::spawn(lifecycle, "broker liveness watch", broker_liveness::run(controller.clone()));
+    supervise::spawn(
+        lifecycle,
+        "key store watch",
+        stores::watch(services.config.clone(), services.secured.clone()),
+    );
+    if let Some(tokens) = &services.tokens {
+        supervise::spawn(lifecycle, "token sweep", expired_tokens::run(controller.clone(), tokens.sweep_ms));
     }
 }
 
@@ -150,15 +162,18 @@ pub(super) fn run_broker(services: &Arc<Services>) {
     supervise::spawn(lifecycle, "marker writer", markers.run());
     supervise::spawn(lifecycle, "housekeeper", housekeeping::run(replicas.clone()));
     services.cleaners.start(replicas);
-    let heartbeater = controller.clone();
-    supervise::spawn(lifecycle, "heartbeat task", async move { heartbeater.run_heartbeats().await });
+    // Heartbeats run on the controller channel's thread, which never touches a partition or a disk.
+    let (heartbeater, supervised) = (controller.clone(), Supervised::new(lifecycle, "heartbeat task"));
+    controller.channel().spawn(async move {
+        let _supervised = supervised;
+        heartbeater.run_heartbeats().await;
+    });
+    supervise::spawn(lifecycle, "stalled disk watch", stalled_disks::watch(controller.clone()));
     let prefetcher = services.clone();
     supervise::spawn(lifecycle, "producer id task", async move {
         prefetcher.producer_ids.prepare(prefetcher.controller()).await;
     });
     supervise::spawn(lifecycle, "ISR task", alter_partition::run(replicas.clone(), controller.clone()));
     supervise::spawn(lifecycle, "ISR watch", alter_partition::watch(replicas.clone()));
-    if let Err(error) = services.fetchers.start(replicas) {
-        lifecycle.fail(&format!("the replica fetchers cannot start: {error}"));
-    }
+    supervise::spawn(lifecycle, "replica fetcher manager", services.fetchers.clone().run(replicas.clone()));
 }

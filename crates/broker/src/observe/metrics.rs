@@ -15,6 +15,7 @@ use crate::lifecycle::clock::wall_ms;
 use crate::metrics::{Count, Family, MetricSink, TopicTraffic, bool_gauge, counter, gauge};
 use crate::partition::{LeaderMetrics, Partition, PartitionMetrics};
 use crate::services::Services;
+use crate::storage::dirs::Dir;
 
 /// The limit for per-partition metrics. A node with more partitions reports only totals, and a gauge that
 /// shows it.
@@ -25,6 +26,7 @@ impl Services {
     pub(crate) fn measure(&self, sink: &mut MetricSink<'_>) {
         let image = self.metadata.image();
         self.report_node(sink);
+        self.report_disk_queues(sink);
         self.quotas.report(sink);
         if self.config.file().roles.broker {
             self.telemetry.report(wall_ms(), sink);
@@ -64,12 +66,13 @@ impl Services {
         sink(&OFFLINE, &[], self.offline_dirs().count() as f64);
         const FREE: Family = gauge("ottla_log_directory_free_bytes", "Free bytes of a log directory's disk.");
         const SIZE: Family = gauge("ottla_log_directory_size_bytes", "Bytes of a log directory's disk.");
-        let spaces: Vec<(String, (u64, u64))> = self
-            .replicas
-            .dirs()
-            .iter()
-            .filter_map(|dir| Some((dir.path().display().to_string(), dir.space()?)))
-            .collect();
+        // From the last measurement, because asking a file system that hangs would hang the scrape.
+        let disks = self.volumes.status();
+        let space = |dir: &Arc<Dir>| {
+            let disk = disks.iter().find(|disk| disk.dirs.iter().any(|path| path == dir.path()))?;
+            Some((dir.path().display().to_string(), (disk.space.total, disk.space.free)))
+        };
+        let spaces: Vec<(String, (u64, u64))> = self.replicas.dirs().iter().filter_map(space).collect();
         for (path, (_, free)) in &spaces {
             sink(&FREE, &[("directory", path)], *free as f64);
         }
@@ -84,7 +87,6 @@ impl Services {
             "ottla_log_directory_full_in_seconds",
             "Estimated seconds until produce requests are rejected, at the recent write rate. Absent if the disk is not filling.",
         );
-        let disks = self.volumes.status();
         let each = || {
             disks.iter().flat_map(|disk| disk.dirs.iter().map(move |dir| (dir.display().to_string(), disk)))
         };
@@ -94,6 +96,31 @@ impl Services {
         for (path, disk) in each() {
             if let Some(seconds) = disk.full_in_seconds {
                 sink(&LEFT, &[("directory", &path)], seconds as f64);
+            }
+        }
+    }
+
+    fn report_disk_queues(&self, sink: &mut MetricSink<'_>) {
+        type Read = fn(&Dir) -> f64;
+        const FAMILIES: [(Family, Read); 2] = [
+            (
+                gauge(
+                    "ottla_log_directory_stalled",
+                    "1 while a call to a log directory's disk has exceeded ottla.disk.stall.ms.",
+                ),
+                |dir| bool_gauge(dir.is_stalled()),
+            ),
+            (
+                gauge(
+                    "ottla_log_directory_queued_write_bytes",
+                    "Bytes of produced records that wait for a log directory's disk.",
+                ),
+                |dir| dir.io().queued_bytes() as f64,
+            ),
+        ];
+        for (family, read) in &FAMILIES {
+            for dir in self.replicas.dirs() {
+                sink(family, &[("directory", &dir.path().display().to_string())], read(dir));
             }
         }
     }
@@ -263,15 +290,13 @@ fn report_traffic(held: &LocalPartitions, sink: &mut MetricSink<'_>) {
             |traffic| &traffic.replication_bytes_out,
         ),
     ];
+    let mut topics: Vec<(&Arc<Partition>, &TopicTraffic)> =
+        held.iter().map(|(partition, _)| (partition, partition.collect_traffic())).collect();
     let mut met = HashSet::new();
-    let topics: Vec<&Arc<Partition>> = held
-        .iter()
-        .map(|(partition, _)| partition)
-        .filter(|partition| met.insert(partition.topic_id()))
-        .collect();
+    topics.retain(|(partition, _)| met.insert(partition.topic_id()));
     for (family, read) in FAMILIES {
-        for partition in &topics {
-            sink(family, &[("topic", partition.topic())], read(partition.traffic()).get() as f64);
+        for (partition, traffic) in &topics {
+            sink(family, &[("topic", partition.topic())], read(traffic).get() as f64);
         }
     }
 }

@@ -137,9 +137,7 @@ impl Services {
         let Some(authorization) = &self.authorization else { return false };
         let principal = user.map_or_else(Principal::anonymous, Principal::user);
         !authorization.authorizer.super_users.contains(&principal)
-            && authorization
-                .acls(&self.metadata.image())
-                .restricts_host(principal.as_str(), &java_address(address))
+            && authorization.acls().restricts_host(principal.as_str(), &java_address(address))
     }
 
     /// Returns the console's TLS configuration, from the first listener that has a certificate.

@@ -1,15 +1,28 @@
-//! Appends to a leader replica, and flushes its log.
+//! Appends to a leader replica.
 
+use std::cell::RefCell;
 use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Duration;
 
-use ottla_log::{FlushWork, Flushed, LogDir, VerificationGuard};
+use ottla_log::VerificationGuard;
 use ottla_protocol::ErrorCode;
 use ottla_records::BatchHeader;
 use parking_lot::MutexGuard;
-use tokio::sync::oneshot;
 
-use super::{AppendRejection, CompressionBuffers, Partition, State, TransactionCheck};
+use super::{AppendRejection, CompressionBuffers, Partition, PendingFlush, State, TransactionCheck};
+use crate::event_loop;
+
+/// The interval at which a coordinator's append that waits for a slow disk checks whether it has stalled.
+const STALL_CHECK: Duration = Duration::from_millis(20);
+
+/// Runs `work` with the calling thread's compression buffers.
+pub(crate) fn with_compression_buffers<T>(work: impl FnOnce(&mut CompressionBuffers) -> T) -> T {
+    thread_local! {
+        static BUFFERS: RefCell<CompressionBuffers> = RefCell::default();
+    }
+    BUFFERS.with_borrow_mut(work)
+}
 
 /// The result of a leader append.
 pub(crate) struct Appended {
@@ -26,19 +39,36 @@ impl Deref for Appended {
     }
 }
 
-/// A pending flush.
-pub(crate) struct PendingFlush(oneshot::Receiver<bool>);
-
-impl PendingFlush {
-    /// Waits for the flush and returns whether it succeeded.
-    pub(crate) async fn flushed(self) -> bool {
-        self.0.await.unwrap_or(false)
+impl State {
+    /// Returns whether appending this batch only writes to the active segment, without a roll or a read.
+    fn appends_in_place(&self, batch: &[u8]) -> bool {
+        // A malformed batch is rejected without any I/O, and so is one for a replica that does not lead.
+        match (BatchHeader::parse(batch), self.replica.log().filter(|_| self.replica.leader().is_some())) {
+            (Ok(header), Some(log)) => log.appends_in_place(batch.len(), header.max_timestamp),
+            _ => true,
+        }
     }
 }
 
 impl Partition {
-    /// Validates and appends the records of a Produce request. `check` may reject the batch by its header
-    /// first.
+    /// Validates and appends the records of a Produce request, if that is unlikely to wait for the disk. Otherwise returns
+    /// `None`, and the caller must [queue](Partition::queue_append) them.
+    pub(crate) fn try_append_produced(
+        self: &Arc<Self>,
+        records: &[u8],
+        acks: i16,
+        now_ms: i64,
+        compression_buffers: &mut CompressionBuffers,
+        guard: Option<VerificationGuard>,
+    ) -> Result<Option<Appended>, AppendRejection> {
+        if self.io.load().activity.is_slow() && !self.is_deposed() {
+            return Ok(None);
+        }
+        let lock = || self.state.try_lock().filter(|state| state.appends_in_place(records));
+        self.append_with(lock, records, acks, now_ms, compression_buffers, guard)
+    }
+
+    /// Validates and appends the records of a Produce request. May wait for the disk.
     pub(crate) fn append_produced(
         self: &Arc<Self>,
         records: &[u8],
@@ -46,27 +76,48 @@ impl Partition {
         now_ms: i64,
         compression_buffers: &mut CompressionBuffers,
         guard: Option<VerificationGuard>,
-        check: impl FnOnce(&BatchHeader) -> Result<(), AppendRejection>,
     ) -> Result<Appended, AppendRejection> {
+        let appended =
+            self.append_with(|| Some(self.state.lock()), records, acks, now_ms, compression_buffers, guard)?;
+        Ok(appended.expect("PARTITION-1 an append that waits for the lock gets it"))
+    }
+
+    /// Returns `None`, having appended nothing, if `lock` does.
+    fn append_with<'a>(
+        self: &'a Arc<Self>,
+        lock: impl Fn() -> Option<MutexGuard<'a, State>>,
+        records: &[u8],
+        acks: i16,
+        now_ms: i64,
+        compression_buffers: &mut CompressionBuffers,
+        guard: Option<VerificationGuard>,
+    ) -> Result<Option<Appended>, AppendRejection> {
+        let check_leader = || match self.is_deposed() {
+            true => Err(AppendRejection::Code(ErrorCode::NotLeaderOrFollower)),
+            false => Ok(()),
+        };
+        check_leader()?;
         let rules = {
-            let state = self.state.lock();
+            let Some(state) = lock() else { return Ok(None) };
             let rules = state.replica.admit(acks == -1).map_err(AppendRejection::Code)?;
             if state.dir.is_full() {
                 return Err(AppendRejection::Full(state.dir.disk_full_message()));
             }
             rules
         };
-        // A malformed header is rejected below, with the reason.
-        if let Ok(header) = BatchHeader::parse(records) {
-            check(&header)?;
-        }
         // Validate outside the lock, so that other producers can append concurrently.
         rules.accept(records, now_ms, compression_buffers, |accepted| {
-            let mut state = self.state.lock();
+            let Some(mut state) = lock() else { return Ok(None) };
             let appended =
                 self.call(&mut state, |replica, host| replica.append(accepted, now_ms, guard, host));
             match appended {
-                Ok(done) => Ok(self.appended(state, done)),
+                Ok(done) => {
+                    // The write may have stalled until another broker became the leader. Its records will be truncated
+                    // then, so they must not be acknowledged, even with acks=1. The lock keeps the role from changing.
+                    let is_leader = check_leader();
+                    let appended = self.appended(state, done);
+                    is_leader.map(|()| Some(appended))
+                }
                 Err(AppendRejection::Full(_)) => Err(AppendRejection::Full(state.dir.disk_full_message())),
                 Err(rejection) => Err(rejection),
             }
@@ -82,7 +133,7 @@ impl Partition {
         sequence: i32,
         supports_epoch_bump: bool,
     ) -> Result<Option<VerificationGuard>, ErrorCode> {
-        let mut state = self.state.lock();
+        let mut state = self.lock_for_request()?;
         self.call(&mut state, |replica, host| {
             replica.begin_verification(producer, sequence, supports_epoch_bump, host)
         })
@@ -97,10 +148,37 @@ impl Partition {
         now_ms: i64,
         check: TransactionCheck,
     ) -> Result<Appended, ErrorCode> {
-        let mut state = self.state.lock();
+        // The coordinators treat this error like a change of leader, which a stall leads to.
+        let mut state = self.lock_for_own_append(batch).ok_or(ErrorCode::NotLeaderOrFollower)?;
         let done = self
             .call(&mut state, |replica, host| replica.append_own(batch, leader_epoch, now_ms, check, host))?;
         Ok(self.appended(state, done))
+    }
+
+    /// Takes the lock for an append that cannot be queued, because its caller holds a coordinator's lock. If the append may
+    /// wait for the disk, the event loop is handed over first. Returns `None` if the directory has stalled, or is slow while
+    /// no thread is left for a handover.
+    fn lock_for_own_append(&self, batch: &[u8]) -> Option<MutexGuard<'_, State>> {
+        if !event_loop::is_loop_thread() {
+            return Some(self.state.lock());
+        }
+        let io = self.io.load();
+        if !io.activity.is_slow()
+            && let Some(state) = self.state.try_lock().filter(|state| state.appends_in_place(batch))
+        {
+            return Some(state);
+        }
+        let is_handed_over = event_loop::hand_over();
+        while !self.is_deposed() && !io.activity.is_stalled() {
+            if !is_handed_over && (io.activity.is_slow() || self.state.is_stuck()) {
+                break;
+            } else if io.activity.is_hanging() {
+                std::thread::sleep(STALL_CHECK);
+            } else if let Some(state) = self.state.try_lock_for(STALL_CHECK) {
+                return Some(state);
+            }
+        }
+        None
     }
 
     /// Starts a flush if one is due, then releases the lock and dispatches the append's effects.
@@ -112,45 +190,5 @@ impl Partition {
         let pending_flush = done.flush_due.then(|| self.flush_soon(&mut state));
         self.dispatch_effects(state);
         Appended { done, pending_flush }
-    }
-
-    /// Runs the flush of rolled segments in the background. Must be called without the partition's lock.
-    pub(super) fn flush_segments(self: &Arc<Self>, work: FlushWork, dir: &LogDir) {
-        let partition = self.clone();
-        dir.flusher().submit(work, move |flushed| {
-            partition.with_replica(|replica, host| replica.segments_flushed(flushed.as_ref(), host));
-        });
-    }
-
-    pub(super) fn on_flushed(self: &Arc<Self>, flushed: &Flushed) {
-        self.with_replica(|replica, host| replica.flushed(flushed, host));
-    }
-
-    /// Submits the log's unflushed files to the directory's flusher, which batches the fsyncs of many
-    /// partitions.
-    pub(super) fn flush_soon(self: &Arc<Self>, state: &mut State) -> PendingFlush {
-        let (done, pending_flush) = oneshot::channel();
-        let work = match state.replica.log_mut().map_or(Ok(None), |log| log.flush_work()) {
-            Ok(Some(work)) => work,
-            Ok(None) => {
-                let _ = done.send(true);
-                return PendingFlush(pending_flush);
-            }
-            Err(error) => {
-                tracing::error!("cannot flush {self:?}: {error}");
-                let _ = done.send(false);
-                return PendingFlush(pending_flush);
-            }
-        };
-        let partition = self.clone();
-        state.dir.log().flusher().submit(work, move |flushed| {
-            let succeeded = flushed.is_ok();
-            match flushed {
-                Ok(flushed) => partition.on_flushed(&flushed),
-                Err(error) => tracing::error!("cannot flush {partition:?}: {error}"),
-            }
-            let _ = done.send(succeeded);
-        });
-        PendingFlush(pending_flush)
     }
 }

@@ -36,8 +36,8 @@ pub(crate) struct BrokerRegistry {
     /// ISR changes that are waiting to be sent to the controller.
     proposals: Mutex<Vec<Proposed>>,
     proposed: Notify,
-    /// The queues of the replica fetchers; none while there are no fetchers.
-    queues: ArcSwap<Vec<Arc<FetchQueue>>>,
+    /// The partitions that the replica fetchers must look at again.
+    pub(crate) fetch_queue: FetchQueue,
     /// The leader and follower replication quotas.
     pub(crate) leader_quota: Throttle,
     pub(crate) follower_quota: Throttle,
@@ -85,7 +85,7 @@ impl BrokerRegistry {
             brokers: ArcSwap::default(),
             proposals: Mutex::default(),
             proposed: Notify::new(),
-            queues: ArcSwap::default(),
+            fetch_queue: FetchQueue::default(),
             leader_quota: Throttle::new(windows.0, windows.1),
             follower_quota: Throttle::new(windows.0, windows.1),
             verifies_transactions: AtomicBool::new(true),
@@ -169,18 +169,9 @@ impl BrokerRegistry {
         }
     }
 
-    /// Notifies the partition's fetcher thread that its leader or fetch state has changed.
+    /// Notifies the replica fetchers that the partition's leader, directory or fetch state has changed.
     pub(crate) fn notify_fetcher(&self, partition: &Arc<Partition>) {
-        let queues = self.queues.load();
-        if !queues.is_empty() {
-            let hash = partition.topic_id().as_u128() as usize ^ partition.index() as usize;
-            queues[hash % queues.len()].push(partition.clone());
-        }
-    }
-
-    /// Replaces the fetcher queues, one per fetcher thread.
-    pub(crate) fn set_queues(&self, queues: Vec<Arc<FetchQueue>>) {
-        self.queues.store(Arc::new(queues));
+        self.fetch_queue.push(partition);
     }
 }
 

@@ -29,7 +29,7 @@ impl ReplicaOwner for CleanerAccess<'_> {
     fn lend<R>(&mut self, action: impl FnOnce(&mut Replica) -> R) -> Option<R> {
         let mut state = self.partition.state.lock();
         // After a move the replica has a different log, so stop.
-        let stays = Arc::ptr_eq(&state.dir, &self.dir) && state.relocation.is_none();
+        let stays = Arc::ptr_eq(&state.dir, &self.dir) && self.partition.relocation().is_none();
         stays.then(|| action(&mut state.replica))
     }
 
@@ -50,14 +50,14 @@ impl Partition {
     /// Returns whether the partition is open, has a compacting cleanup policy and is not moving.
     pub(crate) fn is_compacted(&self) -> bool {
         let state = self.state.lock();
-        state.replica.is_compacted() && state.relocation.is_none()
+        state.replica.is_compacted() && self.relocation().is_none()
     }
 
     /// Returns the compaction backlog, or `None` if the topic is not compacted or the partition is moving.
     pub(crate) fn backlog(&self, now_ms: i64) -> Result<Option<Backlog>, Error> {
         let is_coordinator_topic = [topic_names::OFFSETS, topic_names::TRANSACTIONS].contains(&&*self.topic);
         let mut state = self.state.lock();
-        if state.relocation.is_some() {
+        if self.relocation().is_some() {
             return Ok(None);
         }
         state.replica.backlog(is_coordinator_topic.then_some(COORDINATOR_COMPACTION_BYTES), now_ms)

@@ -1,4 +1,4 @@
-//! The queue through which partitions notify a replica fetcher thread.
+//! The queue through which partitions notify the replica fetchers.
 
 use std::sync::Arc;
 
@@ -7,24 +7,32 @@ use tokio::sync::Notify;
 
 use crate::partition::Partition;
 
-/// One fetcher thread's partitions whose leader or fetch state has changed.
+/// The partitions whose leader, log directory or fetch state has changed.
 #[derive(Debug, Default)]
 pub(crate) struct FetchQueue {
-    changed: Mutex<Vec<Arc<Partition>>>,
+    /// `None` while the fetchers are not running, because a queued partition and its registry keep each other alive.
+    changed: Mutex<Option<Vec<Arc<Partition>>>>,
     notify: Notify,
 }
 
 impl FetchQueue {
+    /// Starts or stops accepting partitions, and drops those that are queued.
+    pub(crate) fn set_open(&self, is_open: bool) {
+        *self.changed.lock() = is_open.then(Vec::new);
+    }
+
     /// Queues a partition. Its leader is looked up when it is dequeued.
-    pub(crate) fn push(&self, partition: Arc<Partition>) {
-        self.changed.lock().push(partition);
-        self.notify.notify_one();
+    pub(crate) fn push(&self, partition: &Arc<Partition>) {
+        if let Some(changed) = &mut *self.changed.lock() {
+            changed.push(partition.clone());
+            self.notify.notify_one();
+        }
     }
 
     /// Waits for partitions and takes all that are queued.
     pub(crate) async fn take(&self) -> Vec<Arc<Partition>> {
         loop {
-            let changed = std::mem::take(&mut *self.changed.lock());
+            let changed = self.changed.lock().as_mut().map(std::mem::take).unwrap_or_default();
             if !changed.is_empty() {
                 return changed;
             }

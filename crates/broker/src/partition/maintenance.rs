@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use ottla_log::{ClosedLog, Error, Log};
+use ottla_log::{ClosedLog, Error};
 use ottla_replica::Checkpoints;
 
-use super::Partition;
+use super::{Partition, State};
 
 impl Partition {
     /// Applies retention and returns the number of deleted segments.
@@ -50,20 +50,24 @@ impl Partition {
         }
     }
 
-    /// Releases the memory and open files of an idle partition.
-    pub(crate) fn release(&self) -> Result<(), Error> {
-        self.state.lock().replica.log_mut().map_or(Ok(()), Log::release)
+    /// Releases the partition's memory and open files, unless it was appended to since the last call.
+    pub(crate) fn release_if_idle(&self) -> Result<(), Error> {
+        let State { replica, idle_at, .. } = &mut *self.state.lock();
+        let Some(log) = replica.log_mut() else { return Ok(()) };
+        if std::mem::replace(idle_at, log.log_end()) == log.log_end() { log.release() } else { Ok(()) }
     }
 
     pub(crate) fn checkpoints(&self) -> Option<Checkpoints> {
         self.state.lock().replica.log().map(Checkpoints::of)
     }
 
-    /// Renames the partition's directory for deletion. Its files are removed after `file.delete.delay.ms`.
+    /// Renames the partition's directory for deletion. Its files are removed after `file.delete.delay.ms`. The caller
+    /// must then reset its checkpoints.
     pub(crate) fn delete(self: &Arc<Self>, now_ms: i64) -> Result<(), Error> {
         let mut state = self.state.lock();
         let Some(log) = state.replica.end() else { return Ok(()) };
-        if let Some(relocation) = state.relocation.take() {
+        self.collect_traffic();
+        if let Some(relocation) = self.summary.lock().relocation.take() {
             relocation.cancel();
         }
         let (delay_ms, dir) = (state.replica.config().file_delete_delay_ms, state.dir.clone());
@@ -73,7 +77,10 @@ impl Partition {
 
     /// Drops the log without closing it, as in a crash. The partition serves nothing afterwards.
     pub(crate) fn abandon(&self) {
-        drop(self.state.lock().replica.end());
+        let mut state = self.state.lock();
+        drop(state.replica.end());
+        self.update_summary(&state);
+        drop(state);
         self.waiters.wake_all();
     }
 
@@ -83,6 +90,7 @@ impl Partition {
     pub(crate) fn close(&self) -> Result<Option<(Checkpoints, Option<ClosedLog>)>, Error> {
         let mut state = self.state.lock();
         let Some(log) = state.replica.end() else { return Ok(None) };
+        self.update_summary(&state);
         drop(state);
         // Do not notify the fetcher: it has stopped, and its queue would keep the partition alive.
         self.waiters.wake_all();

@@ -1,52 +1,64 @@
 //! A local partition (Kafka's `Partition`): a replica behind a lock, and the requests that wait on it.
 //!
-//! The replication logic is in `ottla-replica`, which the simulator also runs. This module takes the lock for
-//! each call
-//! ([`Partition::with_replica`]) and dispatches the effects to delayed requests, the replica fetcher and the
-//! controller.
+//! The replication logic is in `ottla-replica`, which the simulator also runs. This module takes the lock for each call
+//! ([`Partition::with_replica`]) and dispatches the effects to delayed requests, the replica fetcher and the controller.
+//!
+//! The lock is held across disk I/O. Requests therefore take it in a [nonblocking attempt](crate::storage::nonblocking),
+//! and metrics and timers skip it or read the [`summary`] instead.
 
 mod append;
 pub(crate) mod broker_registry;
 mod compact;
 pub(crate) mod delayed_produce;
 pub(crate) mod fetch_queue;
+mod flush;
 mod follow;
 mod maintenance;
 mod open;
+mod queued_append;
 mod read;
 mod relocate;
 mod replica_host;
 mod replica_manager;
 mod role;
+mod summary;
 mod table;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod wait;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 
+use arc_swap::ArcSwap;
 use ottla_config::TopicRules;
-use ottla_log::Log;
+use ottla_protocol::ErrorCode;
 use ottla_replica::Replica;
 use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
-pub(crate) use append::{Appended, PendingFlush};
+pub(crate) use append::{Appended, with_compression_buffers};
+pub(crate) use flush::PendingFlush;
 pub(crate) use open::OpenError;
 pub(crate) use ottla_replica::{
     AppendRejection, CompressionBuffers, FollowerRequest, FoundOffset, OffsetSpec, Reader, Requester,
     TransactionCheck,
 };
+pub(crate) use queued_append::QueuedAppend;
 pub(crate) use relocate::{Copied, Relocation};
 pub(crate) use replica_manager::ReplicaManager;
+pub(crate) use summary::{LeaderMetrics, PartitionMetrics, PendingResignation};
 pub(crate) use table::PartitionTable;
 
 use crate::metrics::TopicTraffic;
 use crate::partition::broker_registry::BrokerRegistry;
 use crate::partition::wait::Waiters;
+use crate::storage::dir_io::DirIo;
 use crate::storage::dirs::Dir;
+use crate::storage::disk_lock::DiskLock;
+use flush::Flushes;
 use replica_host::ReplicaHost;
+use summary::Summary;
 
 /// A partition that has a replica on this node.
 pub(crate) struct Partition {
@@ -55,43 +67,29 @@ pub(crate) struct Partition {
     index: i32,
     /// The index of its log directory.
     dir: AtomicUsize,
-    state: Mutex<State>,
+    /// The queues of that directory.
+    io: ArcSwap<DirIo>,
+    state: DiskLock<State>,
+    summary: Mutex<Summary>,
+    /// The number of [`PendingResignation`]s.
+    pending_resignations: AtomicU32,
+    /// Orders the [`QueuedAppend`]s, so that the partition takes one thread of its directory at most.
+    write_turn: tokio::sync::Mutex<()>,
     waiters: Waiters,
     brokers: Arc<BrokerRegistry>,
-    /// A copy of the high watermark that can be read without the lock.
-    high_watermark: AtomicI64,
-    /// The traffic counters, shared with the topic's other partitions.
-    traffic: Arc<TopicTraffic>,
-}
-
-/// A snapshot of a partition's metrics.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct PartitionMetrics {
-    pub(crate) log_start: i64,
-    pub(crate) log_end: i64,
-    pub(crate) high_watermark: i64,
-    pub(crate) size_bytes: u64,
-    pub(crate) segments: usize,
-    /// Present if this node is the leader.
-    pub(crate) leader: Option<LeaderMetrics>,
-}
-
-/// The replication metrics of a partition leader.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct LeaderMetrics {
-    pub(crate) replicas: usize,
-    pub(crate) in_sync: usize,
-    pub(crate) is_under_replicated: bool,
-    pub(crate) is_under_min_isr: bool,
-    pub(crate) is_at_min_isr: bool,
+    /// The traffic since it was last added to `topic_traffic`.
+    traffic: TopicTraffic,
+    /// The traffic totals, shared with the topic's other partitions.
+    topic_traffic: Arc<TopicTraffic>,
 }
 
 struct State {
     replica: Replica,
     /// The log directory.
     dir: Arc<Dir>,
-    /// The move to another log directory, if one is in progress.
-    relocation: Option<Arc<Relocation>>,
+    flushes: Flushes,
+    /// The log end offset at the last [`Partition::release_if_idle`].
+    idle_at: i64,
     /// The leader epoch in which fetched records were dropped because the disk was full.
     disk_full_epoch: Option<i32>,
 }
@@ -118,23 +116,61 @@ impl Partition {
         self.dir.load(Ordering::Acquire)
     }
 
-    /// Returns the topic's traffic counters.
-    pub(crate) fn traffic(&self) -> &Arc<TopicTraffic> {
+    /// Returns the queues of the partition's log directory.
+    pub(crate) fn io(&self) -> Arc<DirIo> {
+        self.io.load_full()
+    }
+
+    /// Returns the counters that requests update.
+    pub(crate) fn traffic(&self) -> &TopicTraffic {
         &self.traffic
     }
 
-    /// Shares the topic's traffic counters with this partition.
-    pub(crate) fn set_traffic(&mut self, traffic: Arc<TopicTraffic>) {
-        self.traffic = traffic;
+    /// Adds this partition's traffic to its topic's totals, and returns those.
+    pub(crate) fn collect_traffic(&self) -> &TopicTraffic {
+        self.topic_traffic.absorb(&self.traffic);
+        &self.topic_traffic
+    }
+
+    /// Shares the topic's traffic totals with this partition.
+    pub(crate) fn set_topic_traffic(&mut self, traffic: Arc<TopicTraffic>) {
+        self.topic_traffic = traffic;
     }
 
     pub(crate) fn waiters(&self) -> &Waiters {
         &self.waiters
     }
 
-    /// Returns the high watermark without taking the lock.
-    pub(crate) fn high_watermark(&self) -> i64 {
-        self.high_watermark.load(Ordering::Acquire)
+    /// Takes the lock for a request.
+    ///
+    /// # Errors
+    /// NOT_LEADER_OR_FOLLOWER if the leadership has moved. In a nonblocking attempt, KAFKA_STORAGE_ERROR if the lock is busy.
+    fn lock_for_request(&self) -> Result<MutexGuard<'_, State>, ErrorCode> {
+        if self.is_deposed() {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        self.state.lock_or_report().ok_or(ErrorCode::KafkaStorageError)
+    }
+
+    /// Waits until the lock has been seen free, without blocking the thread.
+    pub(crate) async fn until_unlocked(&self) {
+        self.state.until_free().await;
+    }
+
+    /// Returns whether the lock is held for longer than a network thread may wait.
+    pub(crate) fn is_locked(&self) -> bool {
+        self.state.try_lock().is_none()
+    }
+
+    /// Like [`Partition::with_replica`], but does nothing if the lock is busy.
+    fn try_with_replica<R>(
+        self: &Arc<Self>,
+        action: impl FnOnce(&mut Replica, &ReplicaHost<'_>) -> R,
+    ) -> Option<R> {
+        let mut state = self.state.try_lock()?;
+        let done = self.call(&mut state, action);
+        self.dispatch_effects(state);
+        Some(done)
     }
 
     /// Calls the replica under the lock, then dispatches its effects.
@@ -151,12 +187,12 @@ impl Partition {
         action(replica, &ReplicaHost { partition: self, dir, is_throttled: false })
     }
 
-    /// Releases the lock and dispatches the replica's effects: high watermark, ISR change, segment flush and
+    /// Releases the lock and dispatches the replica's effects: the summary, ISR change, segment flush and
     /// wake-ups.
     fn dispatch_effects(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         let effects = state.replica.take_effects();
-        if let Some(high_watermark) = effects.high_watermark {
-            self.high_watermark.store(high_watermark, Ordering::Release);
+        if effects.wakes || effects.asks_anew || effects.high_watermark.is_some() {
+            self.update_summary(&state);
         }
         if let Some(proposal) = effects.proposal {
             self.brokers.propose(self.clone(), proposal);
@@ -178,30 +214,6 @@ impl Partition {
     /// Applies a new topic configuration.
     pub(crate) fn configure(self: &Arc<Self>, config: Arc<TopicRules>) {
         self.with_replica(|replica, host| replica.configure(config, host));
-    }
-
-    /// Returns the partition's metrics, or `None` once it is closed.
-    pub(crate) fn metrics(&self) -> Option<PartitionMetrics> {
-        let state = self.state.lock();
-        let log = state.replica.log()?;
-        Some(PartitionMetrics {
-            log_start: log.log_start(),
-            log_end: log.log_end(),
-            high_watermark: log.high_watermark(),
-            size_bytes: log.size(),
-            segments: log.segments().len(),
-            leader: state.replica.leader().map(|leader| LeaderMetrics {
-                replicas: leader.replicas().len(),
-                in_sync: leader.isr().len(),
-                is_under_replicated: leader.is_under_replicated(),
-                is_under_min_isr: leader.is_under_min_isr(),
-                is_at_min_isr: leader.is_at_min_isr(),
-            }),
-        })
-    }
-
-    pub(crate) fn size_bytes(&self) -> u64 {
-        self.state.lock().replica.log().map_or(0, Log::size)
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicUsize};
+use std::sync::atomic::{AtomicU32, AtomicUsize};
 
+use arc_swap::ArcSwap;
 use ottla_config::TopicRules;
 use ottla_log::PartitionDir;
 use ottla_replica::{Checkpoints, Opened, Opening, Replica, log_config};
@@ -11,10 +12,12 @@ use parking_lot::Mutex;
 use tracing::{info, warn};
 use uuid::Uuid;
 
-use super::{Partition, State};
+use super::{Flushes, Partition, State, Summary};
+use crate::metrics::TopicTraffic;
 use crate::partition::broker_registry::BrokerRegistry;
 use crate::partition::wait::Waiters;
 use crate::storage::dirs::Dir;
+use crate::storage::disk_lock::DiskLock;
 
 /// A failure to open a partition's log.
 #[derive(Debug)]
@@ -86,22 +89,27 @@ impl Partition {
                 log.log_end()
             );
         }
-        let high_watermark = log.high_watermark();
+        let replica = Replica::new(log, config);
         Ok(Partition {
             topic: topic.clone(),
             topic_id,
             index,
             dir: AtomicUsize::new(number),
-            state: Mutex::new(State {
-                replica: Replica::new(log, config),
+            io: ArcSwap::new(dir.io().clone()),
+            summary: Mutex::new(Summary::of(&replica)),
+            state: DiskLock::new(State {
+                replica,
                 dir: dir.clone(),
+                flushes: Flushes::default(),
+                idle_at: -1,
                 disk_full_epoch: None,
-                relocation: None,
             }),
+            pending_resignations: AtomicU32::new(0),
+            write_turn: tokio::sync::Mutex::new(()),
             waiters: Waiters::default(),
             brokers: brokers.clone(),
-            high_watermark: AtomicI64::new(high_watermark),
-            traffic: Arc::default(),
+            traffic: TopicTraffic::default(),
+            topic_traffic: Arc::default(),
         })
     }
 }

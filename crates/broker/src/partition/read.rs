@@ -8,6 +8,7 @@ use ottla_replica::{FetchRead, Producer};
 use ottla_replication::follower::Fetch;
 
 use super::replica_host::ReplicaHost;
+use super::summary::Role;
 use super::{FoundOffset, OffsetSpec, Partition, Reader, Requester, State};
 
 const CLOSED: &str = "the partition is closed";
@@ -22,7 +23,7 @@ impl Partition {
         at_least_one: bool,
         reader: Reader,
     ) -> Result<FetchRead, ErrorCode> {
-        let mut state = self.state.lock();
+        let mut state = self.lock_for_request()?;
         let is_throttled = matches!(reader, Reader::Replica { .. }) && self.is_leader_throttled(&state);
         let State { replica, dir, .. } = &mut *state;
         let host = ReplicaHost { partition: self, dir, is_throttled };
@@ -36,21 +37,17 @@ impl Partition {
         Ok(read)
     }
 
-    /// Records the high watermark that was sent to follower `replica`.
+    /// Records the high watermark that was sent to follower `replica`. If the lock is busy, it is sent again.
     pub(crate) fn watermark_sent(&self, replica: i32, high_watermark: i64) {
-        self.state.lock().replica.watermark_sent(replica, high_watermark);
+        if let Some(mut state) = self.state.try_lock() {
+            state.replica.watermark_sent(replica, high_watermark);
+        }
     }
 
     /// Returns the preferred read replica for a consumer in `rack` (KIP-392).
     pub(crate) fn preferred_read_replica(&self, fetch_offset: i64, rack: &str) -> Option<i32> {
-        let mut state = self.state.lock();
+        let mut state = self.state.try_lock()?;
         self.call(&mut state, |replica, host| replica.preferred_read_replica(fetch_offset, rack, host))
-    }
-
-    /// Returns the high watermark while this node leads in `leader_epoch`. Afterwards returns `None`, because
-    /// records appended in that epoch may have been truncated.
-    pub(crate) fn high_watermark_of(&self, leader_epoch: i32) -> Option<i64> {
-        self.state.lock().replica.high_watermark_of(leader_epoch)
     }
 
     /// Returns the offset range that a coordinator must load when it becomes leader.
@@ -73,28 +70,59 @@ impl Partition {
         requester: Requester,
         current_leader_epoch: i32,
     ) -> Result<Option<FoundOffset>, ErrorCode> {
-        self.state.lock().replica.offset_of(spec, requester, current_leader_epoch)
+        if self.is_locked()
+            && let Some(found) = self.offset_in_summary(spec, requester, current_leader_epoch)
+        {
+            return Ok(Some(found));
+        }
+        self.lock_for_request()?.replica.offset_of(spec, requester, current_leader_epoch)
+    }
+
+    /// Looks up a consumer's earliest or latest offset without the lock. Returns `None` for all other cases.
+    fn offset_in_summary(
+        &self,
+        spec: OffsetSpec,
+        requester: Requester,
+        current_epoch: i32,
+    ) -> Option<FoundOffset> {
+        let Requester::Consumer { read_committed } = requester else { return None };
+        let is_deposed = self.is_deposed();
+        let summary = self.summary.lock();
+        let Role::Leader { epoch, epoch_start } = summary.role else { return None };
+        if is_deposed || ![-1, epoch].contains(&current_epoch) || epoch_start > summary.high_watermark {
+            return None;
+        }
+        let (offset, leader_epoch) = match spec {
+            OffsetSpec::Earliest => (summary.log_start, -1),
+            OffsetSpec::Latest if read_committed => (summary.last_stable_offset, epoch),
+            OffsetSpec::Latest => (summary.high_watermark, epoch),
+            _ => return None,
+        };
+        Some(FoundOffset { offset, timestamp_ms: -1, leader_epoch })
     }
 
     /// Returns the largest leader epoch up to `epoch` and its end offset, or (-1, -1) if there is none.
     pub(crate) fn epoch_end(&self, epoch: i32, current_leader_epoch: i32) -> Result<(i32, i64), ErrorCode> {
-        self.state.lock().replica.epoch_end(epoch, current_leader_epoch)
+        self.lock_for_request()?.replica.epoch_end(epoch, current_leader_epoch)
     }
 
     /// Returns the low watermark: the smallest log start offset among the live replicas.
     pub(crate) fn low_watermark(&self) -> Result<i64, ErrorCode> {
-        let mut state = self.state.lock();
+        let mut state = self.lock_for_request()?;
         self.call(&mut state, |replica, host| replica.low_watermark(host))
     }
 
     /// Raises the log start offset and returns the new one; -1 means the high watermark. Followers catch up
     /// later (see [`Partition::low_watermark`]).
     pub(crate) fn delete_records(self: &Arc<Self>, offset: i64) -> Result<i64, ErrorCode> {
-        self.with_replica(|replica, host| replica.delete_records(offset, host))
+        let mut state = self.lock_for_request()?;
+        let log_start = self.call(&mut state, |replica, host| replica.delete_records(offset, host));
+        self.dispatch_effects(state);
+        log_start
     }
 
     /// Returns the partition's producer state, for DescribeProducers. Followers have it too.
     pub(crate) fn producers(&self) -> Result<Vec<Producer>, ErrorCode> {
-        self.state.lock().replica.producers()
+        self.lock_for_request()?.replica.producers()
     }
 }

@@ -83,33 +83,35 @@ pub(crate) enum Copied {
 impl Partition {
     /// Returns the move in progress, if any.
     pub(crate) fn relocation(&self) -> Option<Arc<Relocation>> {
-        self.state.lock().relocation.clone()
+        self.summary.lock().relocation.clone()
     }
 
     /// Starts `relocation` and cancels any earlier move. Cancels `relocation` too if the partition is closed
     /// or already in the destination.
     pub(crate) fn begin_relocation(&self, relocation: &Arc<Relocation>) {
-        let mut state = self.state.lock();
-        if let Some(previous) = state.relocation.take() {
+        let state = self.state.lock();
+        let mut summary = self.summary.lock();
+        if let Some(previous) = summary.relocation.take() {
             previous.cancel();
         }
         match state.replica.log().is_some() && relocation.to != self.dir() {
-            true => state.relocation = Some(relocation.clone()),
+            true => summary.relocation = Some(relocation.clone()),
             false => relocation.cancel(),
         }
     }
 
     /// Cancels `relocation`, leaving any later move in place.
     pub(crate) fn end_relocation(&self, relocation: &Arc<Relocation>) {
-        self.state.lock().relocation.take_if(|now| Arc::ptr_eq(now, relocation));
+        let _state = self.state.lock();
+        self.summary.lock().relocation.take_if(|now| Arc::ptr_eq(now, relocation));
         relocation.cancel();
     }
 
     /// Returns whether the partition is in `dir`. If it is, cancels any move.
     pub(crate) fn cancel_move_if_in(&self, dir: usize) -> bool {
-        let mut state = self.state.lock();
+        let _state = self.state.lock();
         let is_there = self.dir() == dir;
-        if let Some(relocation) = state.relocation.take_if(|_| is_there) {
+        if let Some(relocation) = self.summary.lock().relocation.take_if(|_| is_there) {
             relocation.cancel();
         }
         is_there
@@ -219,14 +221,17 @@ impl Partition {
         let previous = state.replica.replace_log(copy);
         let from = std::mem::replace(&mut state.dir, to.clone());
         self.dir.store(relocation.to, Ordering::Release);
-        state.relocation = None;
+        self.io.store(to.io().clone());
+        self.summary.lock().relocation = None;
         let delay_ms = state.replica.config().file_delete_delay_ms;
         self.dispatch_effects(state);
+        // Each directory has its own replica fetchers.
+        self.brokers.notify_fetcher(self);
         // Reads in progress keep the files open.
         let due_ms = wall_ms() + delay_ms;
         let deleted =
             previous.map_or(Ok(()), |previous| from.delete(previous, &self.topic, self.index, due_ms));
-        if let Err(error) = deleted {
+        if let Err(error) = deleted.and_then(|()| from.reset_checkpoints(&[(&self.topic, self.index)])) {
             // The cluster metadata determines which of the two logs is current.
             error!(
                 "failed to delete the old log of {self:?} in {} after its move: {error}",

@@ -22,7 +22,10 @@ use crate::partition::broker_registry::BrokerRegistry;
 use crate::start_error::FailedDir;
 use crate::storage::dirs::{Dir, Dirs};
 use crate::storage::disk_pool::DiskPool;
+use crate::storage::watched_disk::OpenFiles;
 
+/// The threads for blocking work that belongs to no single log directory.
+const BACKGROUND_THREADS: usize = 4;
 /// The limit on remembered preferred log directories.
 const MAX_PREFERRED_DIRS: usize = 100_000;
 
@@ -38,7 +41,8 @@ pub(crate) struct ReplicaManager {
     failed_dirs: Vec<FailedDir>,
     /// Preferred log directories (AlterReplicaLogDirs) of partitions that are not on this node yet.
     preferred_dirs: Mutex<HashMap<(String, i32), usize>>,
-    disk: Arc<DiskPool>,
+    background: DiskPool,
+    open_files: Arc<OpenFiles>,
     traffic: TopicTrafficRegistry,
     isr_shrinks: Count,
     isr_expands: Count,
@@ -51,8 +55,10 @@ impl ReplicaManager {
         metadata: Arc<MetadataCache>,
         lifecycle: Arc<Lifecycle>,
         dirs: &Dirs,
-        disk: DiskPool,
     ) -> ReplicaManager {
+        let background = DiskPool::new("background", BACKGROUND_THREADS);
+        background.attach(&lifecycle);
+        dirs.all.iter().for_each(|dir| dir.io().attach(&lifecycle));
         ReplicaManager {
             brokers: BrokerRegistry::of(config.file()),
             config,
@@ -62,7 +68,8 @@ impl ReplicaManager {
             dirs: dirs.all.clone(),
             failed_dirs: dirs.failed.clone(),
             preferred_dirs: Mutex::default(),
-            disk: Arc::new(disk),
+            background,
+            open_files: dirs.open_files.clone(),
             traffic: TopicTrafficRegistry::default(),
             isr_shrinks: Count::default(),
             isr_expands: Count::default(),
@@ -187,9 +194,20 @@ impl ReplicaManager {
         if preferred_dirs.is_empty() { None } else { preferred_dirs.remove(&(topic.to_owned(), index)) }
     }
 
-    /// Returns the thread pool for blocking disk I/O.
-    pub(crate) fn disk(&self) -> &Arc<DiskPool> {
-        &self.disk
+    /// Returns the queue for blocking work that belongs to no single log directory.
+    pub(crate) fn background(&self) -> &DiskPool {
+        &self.background
+    }
+
+    /// Returns the count of open log files.
+    pub(crate) fn open_files(&self) -> &OpenFiles {
+        &self.open_files
+    }
+
+    /// Waits until all queued disk work is done.
+    pub(crate) fn stop_disk_threads(&self) {
+        self.background.stop();
+        self.dirs.iter().for_each(|dir| dir.io().stop());
     }
 
     pub(crate) fn producer_expiry_ms(&self) -> i64 {

@@ -5,14 +5,17 @@ use std::sync::Arc;
 use ottla_config::TopicRules;
 use ottla_protocol::ErrorCode;
 use ottla_replication::BrokerId;
-use ottla_replication::leader::{AlterPartitionResult, Assignment, Proposal};
+use ottla_replication::leader::{AlterPartitionResult, Assignment, Proposal, Remote};
 
 use super::Partition;
 
 impl Partition {
     /// Becomes leader, or updates the replicas and ISR if already leader (Kafka's `makeLeader`).
     pub(crate) fn lead(self: &Arc<Self>, assignment: Assignment, config: Arc<TopicRules>) {
-        self.with_replica(|replica, host| replica.lead(assignment, config, host));
+        let mut state = self.state.lock();
+        self.call(&mut state, |replica, host| replica.lead(assignment, config, host));
+        self.summary.lock().measure(&state.replica);
+        self.dispatch_effects(state);
     }
 
     /// Becomes a follower of `leader` (Kafka's `makeFollower`).
@@ -35,25 +38,38 @@ impl Partition {
     }
 
     /// Runs the leader's timed work, such as shrinking the ISR. Returns the milliseconds until the next call,
-    /// or `None` if this node leads no followers.
+    /// or `None` if this node leads no followers or the lock is busy.
     pub(crate) fn poll_replicas(self: &Arc<Self>) -> Option<i64> {
-        self.with_replica(|replica, host| replica.poll(host))
+        self.try_with_replica(|replica, host| replica.poll(host))?
     }
 
     /// Records that `replica` removed this partition from its fetch session at `since_ms`.
     pub(crate) fn follower_left(self: &Arc<Self>, replica: BrokerId, since_ms: i64) {
-        self.with_replica(|leader, host| leader.follower_left(replica, since_ms, host));
+        self.try_with_replica(|leader, host| leader.follower_left(replica, since_ms, host));
     }
 
-    /// Returns the leader and leader epoch, if this node is a follower.
-    pub(crate) fn following(&self) -> Option<(BrokerId, i32)> {
-        let state = self.state.lock();
-        state.replica.follower().map(|follower| (follower.leader(), follower.leader_epoch()))
+    /// Stops waiting for follower `replica` if it lacks records and has not fetched them since `since_ms`.
+    pub(crate) fn follower_stalled(self: &Arc<Self>, replica: BrokerId, since_ms: i64) {
+        self.try_with_replica(|own, host| {
+            let log_end = own.log().map(|log| log.log_end());
+            let is_behind = |remote: &Remote| {
+                remote.id() == replica
+                    && remote.log_end() != log_end
+                    && remote.last_caught_up_ms().is_some_and(|at| at <= since_ms)
+            };
+            if own.leader().is_some_and(|leader| leader.remotes().iter().any(is_behind)) {
+                own.follower_left(replica, since_ms, host);
+            }
+        });
     }
 
     /// Returns the outcome of an `acks=all` append in `leader_epoch`, or `None` while it must wait.
     /// `required` is the offset after its last record.
     pub(crate) fn acked(&self, leader_epoch: i32, required: i64) -> Option<Result<(), ErrorCode>> {
-        self.state.lock().replica.acked(leader_epoch, required)
+        match self.lock_for_request() {
+            Ok(state) => state.replica.acked(leader_epoch, required),
+            Err(ErrorCode::KafkaStorageError) => None,
+            Err(error) => Some(Err(error)),
+        }
     }
 }

@@ -2,6 +2,7 @@
 //! network.
 
 mod relocation;
+mod stalls;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -271,9 +272,10 @@ fn a_deleted_partition_leaves_no_recovery_point_to_one_of_the_same_name() {
     let point = |partition| CheckpointEntry { topic: "t".into(), partition, offset: 5 };
     assert!(dir.write_checkpoint(CheckpointKind::RecoveryPoint, vec![point(0), point(1)], dir.truncations()));
     partitions[0].delete(0).unwrap();
+    dir.reset_checkpoints(&[("t", 0)]).unwrap();
     assert!(partitions[0].load_range().is_err(), "to a coordinator a log that is gone is not an empty one");
     let points = dir.log().read_checkpoint(CheckpointKind::RecoveryPoint).unwrap();
-    assert_eq!(points.iter().map(|point| point.offset).collect::<Vec<_>>(), [0, 5]);
+    assert_eq!(points, [point(1)]);
 }
 
 #[test]
@@ -346,9 +348,7 @@ fn a_full_disk_pauses_producers_and_followers_without_failing() {
     let mut batch = BatchBuilder::new(0);
     batch.append(&NewRecord::new(1, None, Some(b"of a client")));
     let records = batch.build();
-    let produce = || {
-        one.partition.append_produced(&records, 1, 1, &mut CompressionBuffers::default(), None, |_| Ok(()))
-    };
+    let produce = || one.partition.append_produced(&records, 1, 1, &mut CompressionBuffers::default(), None);
     one.dir.log().set_level(Level::Refuse);
     assert!(
         matches!(produce(), Err(AppendRejection::Full(why)) if why.contains("no free space on the disk of"))

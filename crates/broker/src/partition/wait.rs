@@ -55,12 +55,23 @@ pub(crate) struct Waiters {
     has_listeners: AtomicBool,
 }
 
+/// Drops the entries that are no longer live when the list would otherwise grow. It then leaves room for as many
+/// again, so that an insertion costs constant time on average.
+fn purge_if_full<T>(list: &mut Vec<T>, is_live: impl FnMut(&T) -> bool) {
+    if list.len() == list.capacity() {
+        list.retain(is_live);
+        list.reserve(list.len());
+    }
+}
+
 impl Waiters {
     /// Registers `parked`. The caller must check the partition again afterwards, or it may miss a change.
     pub(crate) fn park(&self, parked: &Arc<Parked>) {
         let mut waiting = self.parked.lock();
         // Purge completed requests here, so that they do not accumulate on an idle partition.
-        waiting.retain(|other| !other.woken.load(Ordering::Relaxed) && Arc::strong_count(other) > 1);
+        purge_if_full(&mut waiting, |other| {
+            !other.woken.load(Ordering::Relaxed) && Arc::strong_count(other) > 1
+        });
         waiting.push(parked.clone());
         self.has_parked.store(true, Ordering::SeqCst);
     }
@@ -68,7 +79,7 @@ impl Waiters {
     /// Registers `listener`. The caller must check the partition afterwards, or it may miss a change.
     pub(crate) fn listen(&self, listener: Arc<dyn PartitionListener>) {
         let mut listeners = self.listeners.lock();
-        listeners.retain(|other| !other.is_closed());
+        purge_if_full(&mut listeners, |other| !other.is_closed());
         listeners.push(listener);
         self.has_listeners.store(true, Ordering::SeqCst);
     }
@@ -116,7 +127,8 @@ mod tests {
             waiters.park(&parked);
             parked.wake();
         }
-        assert!(waiters.parked.lock().len() <= 1);
+        // Completed requests are purged when the list is full, so it keeps its first small allocation.
+        assert!(waiters.parked.lock().capacity() <= 8);
     }
 
     #[derive(Debug, Default)]

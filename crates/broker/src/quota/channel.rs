@@ -2,21 +2,22 @@
 //! time. The connection is then muted for that long (KIP-219), which also slows down clients that ignore the
 //! field.
 
-use std::cell::{Cell, RefCell};
-use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::{ClientQuotas, Quota, QuotaType};
 
 /// The cached quotas and the mute state of a connection.
 #[derive(Debug, Default)]
 pub(crate) struct Channel {
-    cached: RefCell<CachedQuotas>,
+    cached: Mutex<CachedQuotas>,
     /// The time until which the connection is not read.
-    muted: Cell<Option<Instant>>,
+    muted: Mutex<Option<Instant>>,
     /// Whether a follower fetches on this connection. Followers are exempt from client quotas.
-    pub(crate) is_follower: Cell<bool>,
+    is_follower: AtomicBool,
 }
 
 /// The cached quota lookup, valid until the quotas or the client id change.
@@ -24,7 +25,7 @@ pub(crate) struct Channel {
 struct CachedQuotas {
     generation: u64,
     client_id: String,
-    quotas: Option<Rc<Quotas>>,
+    quotas: Option<Arc<Quotas>>,
 }
 
 /// The quotas that apply to a client.
@@ -37,12 +38,12 @@ pub(crate) struct Quotas {
 
 impl Channel {
     /// Returns the client's quotas, or `None` if it has none.
-    pub(crate) fn quotas(&self, all: &ClientQuotas, user: &str, client_id: &str) -> Option<Rc<Quotas>> {
+    pub(crate) fn quotas(&self, all: &ClientQuotas, user: &str, client_id: &str) -> Option<Arc<Quotas>> {
         let generation = all.generation();
-        if generation == 0 || self.is_follower.get() {
+        if generation == 0 || self.is_follower.load(Ordering::Relaxed) {
             return None;
         }
-        let mut cached = self.cached.borrow_mut();
+        let mut cached = self.cached.lock();
         if cached.generation != generation || cached.client_id != client_id {
             let of = |kind| all.quota(kind, user, client_id);
             let quotas = Quotas {
@@ -51,31 +52,36 @@ impl Channel {
                 request: of(QuotaType::Request),
             };
             let is_limited = quotas.produce.is_some() || quotas.fetch.is_some() || quotas.request.is_some();
-            let quotas = is_limited.then(|| Rc::new(quotas));
+            let quotas = is_limited.then(|| Arc::new(quotas));
             *cached = CachedQuotas { generation, client_id: client_id.to_owned(), quotas };
         }
         cached.quotas.clone()
     }
 
+    pub(crate) fn set_is_follower(&self, is_follower: bool) {
+        self.is_follower.store(is_follower, Ordering::Relaxed);
+    }
+
     /// Stops reading from the connection for at least `ms` milliseconds.
     pub(crate) fn mute(&self, ms: i32) {
         let until = Instant::now() + Duration::from_millis(ms.max(0) as u64);
-        self.muted.set(self.muted.get().max(Some(until)));
+        let mut muted = self.muted.lock();
+        *muted = (*muted).max(Some(until));
     }
 
     /// Returns whether the connection is muted.
     pub(crate) fn is_muted(&self) -> bool {
-        self.muted.get().is_some()
+        self.muted.lock().is_some()
     }
 
     /// Returns the remaining throttle time.
     pub(crate) fn remaining_mute(&self) -> Duration {
-        self.muted.get().map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()))
+        self.muted.lock().map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()))
     }
 
     /// Resumes reading from the connection.
     pub(crate) fn unmute(&self) {
-        self.muted.set(None);
+        *self.muted.lock() = None;
     }
 }
 
@@ -85,7 +91,7 @@ const HEAD_BYTES: usize = 60;
 /// The quotas of one fetch.
 pub(crate) struct FetchQuotas {
     pub(crate) all: Arc<ClientQuotas>,
-    pub(crate) client_quotas: Rc<Quotas>,
+    pub(crate) client_quotas: Arc<Quotas>,
 }
 
 impl FetchQuotas {

@@ -9,10 +9,10 @@
 //! count over it, client connections are closed, least recently used first. The other limits apply only to
 //! new connections.
 
-use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use ottla_config::NodeConfig;
@@ -159,7 +159,7 @@ pub(crate) struct Permit {
     of: Arc<ConnectionQuotas>,
     source: Source,
     listener: Arc<str>,
-    closing: Cell<bool>,
+    closing: AtomicBool,
     is_controller: bool,
 }
 
@@ -169,7 +169,7 @@ impl Permit {
     pub(crate) fn must_close(&self) -> bool {
         let mut state = self.of.state.lock();
         let stays = state.all - state.closing <= state.limits.max || state.is_protected(&self.listener);
-        if stays || self.closing.replace(true) {
+        if stays || self.closing.swap(true, Ordering::Relaxed) {
             return false;
         }
         state.closing += 1;
@@ -181,7 +181,7 @@ impl Drop for Permit {
     fn drop(&mut self) {
         let mut state = self.of.state.lock();
         state.all -= usize::from(!self.is_controller);
-        state.closing -= usize::from(self.closing.get());
+        state.closing -= usize::from(*self.closing.get_mut());
         decrement(&mut state.by_ip, &self.source);
         decrement(&mut state.by_listener, &self.listener);
         drop(state);
@@ -302,7 +302,7 @@ impl ConnectionQuotas {
             of: self.clone(),
             source,
             listener: listener.clone(),
-            closing: Cell::new(false),
+            closing: AtomicBool::new(false),
             is_controller,
         })
     }

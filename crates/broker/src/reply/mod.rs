@@ -108,7 +108,7 @@ impl ReplyTo {
 }
 
 /// A delayed response. The future runs on the connection's network thread.
-pub(crate) type Pending = Pin<Box<dyn Future<Output = Result<Reply, CloseReason>>>>;
+pub(crate) type Pending = Pin<Box<dyn Future<Output = Result<Reply, CloseReason>> + Send>>;
 
 /// The result of handling a request.
 pub(crate) enum Outcome {

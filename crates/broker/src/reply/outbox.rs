@@ -1,32 +1,51 @@
-//! The send queue of one connection. Queued responses are written together, in as few system calls as
-//! possible.
+//! The send queue of one connection. Queued responses are written together, in as few system calls as possible.
 //!
-//! Record data is copied once, by the kernel, from the page cache to the socket: the log maps the file and
-//! `writev` reads the mapping. Files are mapped just before they are sent, so a long response needs no more
-//! mappings than one call can write. This takes the place of Kafka's zero-copy `sendfile`.
+//! Large slices of a log go from the page cache to the socket with `sendfile`. Small ones are read into the thread's buffer
+//! together with the bytes around them. A response that waits for its client therefore holds no record data and no mapping.
+//! Pages that are not cached are loaded by the log directory's threads first.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::AsFd;
 
 use bytes::{Buf, Bytes};
 use ottla_log::Slice;
-use ottla_log::map::{Mapped, Part as Gather, write_gathered};
-use smallvec::SmallVec;
+use rustix::io::Errno;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 use crate::reply::{InsertData, Reply};
+use crate::storage::nonblocking::{self, Retry};
 
-/// The most parts of one vectored write.
-const PARTS: usize = 128;
+/// A part of this size or more is sent by a call of its own. For a smaller one, copying costs less than the call.
+const DIRECT_BYTES: usize = 32 * 1024;
+/// The size of the buffer in which small parts are gathered.
+const GATHER_BYTES: usize = 256 * 1024;
+/// The bounds of one send. After this many bytes, the connection also yields to the thread's others.
+const MIN_WINDOW: usize = 64 * 1024;
+const MAX_WINDOW: usize = 1024 * 1024;
 /// The size charged to [`Outbox::memory_bytes`] for a file slice.
 const FILE_PART_BYTES: usize = 64;
+/// An empty queue keeps room for this many parts.
+const KEPT_PARTS: usize = 16;
 
 enum Part {
     Bytes(Bytes),
     File(Slice),
-    Mapped { mapped: Mapped, sent: usize },
+}
+
+impl Part {
+    fn len(&self) -> usize {
+        match self {
+            Part::Bytes(bytes) => bytes.len(),
+            Part::File(slice) => slice.len(),
+        }
+    }
+
+    fn is_direct(&self) -> bool {
+        self.len() >= DIRECT_BYTES && !matches!(self, Part::File(slice) if slice.file().is_none())
+    }
 }
 
 /// The reason why sending failed.
@@ -43,6 +62,7 @@ pub(crate) enum SendError {
 pub(crate) struct Outbox {
     parts: VecDeque<Part>,
     memory_bytes: usize,
+    retry: Retry,
 }
 
 impl Outbox {
@@ -50,6 +70,7 @@ impl Outbox {
     pub(crate) fn push(&mut self, reply: Reply) {
         let mut bytes = Bytes::from(reply.bytes);
         let mut taken = 0;
+        self.parts.reserve(2 * reply.inserts.len() + 1);
         for insert in reply.inserts {
             let before = bytes.split_to(insert.at - taken);
             taken = insert.at;
@@ -78,145 +99,152 @@ impl Outbox {
         self.memory_bytes
     }
 
+    /// Returns whether everything has been sent.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.parts.is_empty()
+    }
+
     /// Sends the whole queue. Calls `on_progress` after each write that makes progress.
     pub(crate) async fn flush(
         &mut self,
         stream: &TcpStream,
         on_progress: impl Fn(),
     ) -> Result<(), SendError> {
+        let (mut window, mut since_yield) = (MAX_WINDOW, 0);
         while !self.parts.is_empty() {
-            self.open_next().map_err(SendError::File)?;
-            match stream.try_io(Interest::WRITABLE, || self.write_some(stream)) {
-                Ok(0) => return Err(SendError::Socket(io::ErrorKind::WriteZero.into())),
-                Ok(sent) => {
+            stream.writable().await.map_err(SendError::Socket)?;
+            match self.send_some(stream, window) {
+                Ok(None) => self.wait_for_disk().await,
+                Ok(Some((sent, offered))) => {
                     self.advance(sent);
                     on_progress();
+                    // Read no more for a slow client than it takes.
+                    window = (2 * if sent < offered { sent } else { window }).clamp(MIN_WINDOW, MAX_WINDOW);
+                    since_yield += sent;
                 }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    stream.writable().await.map_err(SendError::Socket)?;
-                }
-                // The kernel could not read the mapping because the file was truncated.
-                Err(error) if error.raw_os_error() == Some(rustix::io::Errno::FAULT.raw_os_error()) => {
-                    return Err(SendError::File(error));
-                }
-                Err(error) => return Err(SendError::Socket(error)),
+                Err(SendError::Socket(error)) if error.kind() == io::ErrorKind::WouldBlock => {}
+                Err(error) => return Err(error),
+            }
+            if since_yield >= MAX_WINDOW && !self.parts.is_empty() {
+                since_yield = 0;
+                tokio::task::yield_now().await;
             }
         }
-        self.memory_bytes = 0;
         Ok(())
     }
 
-    /// Returns whether everything has been sent.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.parts.is_empty()
+    /// Waits until the front of the queue is likely to be in the page cache.
+    pub(crate) async fn wait_for_disk(&mut self) {
+        Box::pin(self.retry.wait()).await;
     }
 
-    /// Moves bytes from the front of the queue into `chunk` for TLS encryption and returns their count. It
-    /// fills across part boundaries, because each call produces separate TLS records and each record costs
-    /// CPU time on both ends. Files are read, not mapped, so that a concurrent truncation is an error and not
-    /// a crash.
-    pub(crate) fn gather(&mut self, chunk: &mut [u8]) -> io::Result<usize> {
-        let mut filled = 0;
-        while filled < chunk.len()
-            && let Some(part) = self.parts.front_mut()
+    /// Makes one send of up to `window` bytes. Returns the bytes that were sent and offered, or `None` if the front of the
+    /// queue is not in the page cache.
+    fn send_some(&mut self, stream: &TcpStream, window: usize) -> Result<Option<(usize, usize)>, SendError> {
+        thread_local! {
+            static GATHERED: RefCell<Vec<u8>> = RefCell::new(vec![0; GATHER_BYTES]);
+        }
+        let send = |bytes: &[u8], has_more: bool| match stream
+            .try_io(Interest::WRITABLE, || ottla_platform::send(stream.as_fd(), bytes, has_more))
         {
-            let space = &mut chunk[filled..];
-            let (taken, left) = match part {
-                Part::Bytes(bytes) => {
-                    let taken = space.len().min(bytes.len());
-                    bytes.copy_to_slice(&mut space[..taken]);
-                    (taken, bytes.len())
-                }
-                Part::File(slice) => {
-                    let taken = space.len().min(slice.len());
-                    slice.read_at(0, &mut space[..taken])?;
-                    slice.advance(taken);
-                    (taken, slice.len())
-                }
-                Part::Mapped { .. } => panic!("OUTBOX-2 only plaintext connections map files"),
-            };
-            filled += taken;
-            if left == 0 {
-                self.parts.pop_front();
+            Ok(0) => Err(SendError::Socket(io::ErrorKind::WriteZero.into())),
+            sent => Ok(Some((sent.map_err(SendError::Socket)?, bytes.len()))),
+        };
+        match &self.parts[0] {
+            part @ Part::Bytes(bytes)
+                if part.is_direct() || self.parts.get(1).is_none_or(Part::is_direct) =>
+            {
+                send(bytes, self.parts.len() > 1)
             }
+            part @ Part::File(slice) if part.is_direct() => {
+                send_slice(stream, slice, window, &mut self.retry)
+            }
+            _ => GATHERED.with_borrow_mut(|buffer| {
+                let small = self.parts.iter().take_while(|part| !part.is_direct());
+                let buffer = &mut buffer[..window.min(GATHER_BYTES)];
+                match self.retry.attempt(|| copy(small, buffer)) {
+                    (0, Err(_)) if self.retry.is_blocked() => Ok(None),
+                    (0, Err(error)) => Err(SendError::File(error)),
+                    (filled, _) => send(&buffer[..filled], self.exceeds(filled)),
+                }
+            }),
         }
-        if self.parts.is_empty() {
-            self.memory_bytes = 0;
-        }
-        Ok(filled)
     }
 
-    /// Maps the file slices of the next write. A slice that cannot be mapped is read into memory.
-    fn open_next(&mut self) -> io::Result<()> {
-        for part in self.parts.iter_mut().take(PARTS) {
-            if let Part::File(slice) = part {
-                *part = match slice.map() {
-                    Ok(Some(mapped)) => Part::Mapped { mapped, sent: 0 },
-                    Ok(None) | Err(_) => Part::Bytes(slice.to_vec()?.into()),
-                };
-            }
-        }
-        Ok(())
+    /// Returns whether more than `bytes` are queued.
+    fn exceeds(&self, bytes: usize) -> bool {
+        self.parts.iter().try_fold(bytes, |left, part| left.checked_sub(part.len())).is_none()
     }
 
-    fn write_some(&self, stream: &TcpStream) -> io::Result<usize> {
-        let gather: SmallVec<[Gather<'_>; 16]> = self
-            .parts
-            .iter()
-            .take(PARTS)
-            .map_while(|part| match part {
-                Part::Bytes(bytes) => Some(Gather::Bytes(bytes)),
-                Part::Mapped { mapped, sent } => Some(Gather::Mapped { mapped, skip: *sent }),
-                Part::File(_) => None,
-            })
-            .collect();
-        write_gathered(stream.as_fd(), &gather)
+    /// Moves bytes from the front of the queue into `chunk` for TLS encryption and returns their count. It fills across
+    /// part boundaries, because each call produces separate TLS records and each record costs CPU time on both ends.
+    ///
+    /// Returns 0 if the front of the queue is not in the page cache; then call [`Outbox::wait_for_disk`].
+    pub(crate) fn gather(&mut self, chunk: &mut [u8]) -> io::Result<usize> {
+        match self.retry.attempt(|| copy(self.parts.iter(), chunk)) {
+            (0, Err(error)) if !self.retry.is_blocked() => Err(error),
+            (filled, _) => {
+                self.advance(filled);
+                Ok(filled)
+            }
+        }
     }
 
     fn advance(&mut self, mut sent: usize) {
         while let Some(part) = self.parts.front_mut() {
-            let left = match part {
-                Part::Bytes(bytes) => bytes.len(),
-                Part::Mapped { mapped, sent } => mapped.len() - *sent,
-                Part::File(slice) => slice.len(),
-            };
-            if sent < left {
-                match part {
+            if sent < part.len() {
+                return match part {
                     Part::Bytes(bytes) => bytes.advance(sent),
-                    Part::Mapped { sent: before, .. } => *before += sent,
-                    Part::File(_) => assert_eq!(sent, 0, "OUTBOX-1 a file is mapped before it is sent"),
-                }
-                return;
+                    Part::File(slice) => slice.advance(sent),
+                };
             }
-            sent -= left;
+            sent -= part.len();
             self.parts.pop_front();
         }
+        self.memory_bytes = 0;
+        self.parts.shrink_to(KEPT_PARTS);
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::reply::Insert;
+/// Copies parts into `buffer` until it is full or a read fails. Returns the number of bytes copied.
+fn copy<'a>(parts: impl Iterator<Item = &'a Part>, buffer: &mut [u8]) -> (usize, io::Result<()>) {
+    let mut filled = 0;
+    for part in parts {
+        let len = part.len().min(buffer.len() - filled);
+        match part {
+            _ if len == 0 => break,
+            Part::Bytes(bytes) => buffer[filled..][..len].copy_from_slice(&bytes[..len]),
+            Part::File(slice) => {
+                if let Err(error) = slice.read_at(0, &mut buffer[filled..][..len]) {
+                    return (filled, Err(error));
+                }
+            }
+        }
+        filled += len;
+    }
+    (filled, Ok(()))
+}
 
-    #[test]
-    fn gather_fills_whole_chunks() {
-        const CHUNK_BYTES: usize = 64 * 1024;
-        let (mut outbox, mut expected) = (Outbox::default(), Vec::new());
-        for number in 0..3 {
-            let data = vec![number + 10; 50_000];
-            expected.extend([&[number; 2][..], &data, &[number; 3]].concat());
-            let inserts = vec![Insert { at: 2, data: InsertData::Bytes(data.into()) }];
-            outbox.push(Reply { bytes: vec![number; 5], inserts, last: false });
-        }
-        let (mut chunk, mut bytes, mut pieces) = (vec![0; CHUNK_BYTES], Vec::new(), Vec::new());
-        while !outbox.is_empty() {
-            let filled = outbox.gather(&mut chunk).unwrap();
-            bytes.extend_from_slice(&chunk[..filled]);
-            pieces.push(filled);
-        }
-        assert!(bytes == expected, "they are the same bytes in the same order");
-        assert_eq!(pieces, [CHUNK_BYTES, CHUNK_BYTES, expected.len() - 2 * CHUNK_BYTES]);
-        assert_eq!(outbox.memory_bytes(), 0);
+/// Sends the start of a slice with `sendfile`, if it is in the page cache.
+fn send_slice(
+    stream: &TcpStream,
+    slice: &Slice,
+    window: usize,
+    retry: &mut Retry,
+) -> Result<Option<(usize, usize)>, SendError> {
+    let (position, len) = (slice.position(), slice.len().min(window));
+    let probed = retry.attempt(|| nonblocking::probe(slice, len));
+    if retry.is_blocked() {
+        return Ok(None);
+    }
+    probed.map_err(SendError::File)?;
+    let file = slice.file().expect("OUTBOX-1 only slices of real files are sent directly");
+    match stream.try_io(Interest::WRITABLE, || ottla_platform::send_file(stream.as_fd(), file, position, len))
+    {
+        // The log was truncated.
+        Ok(0) => Err(SendError::File(io::ErrorKind::UnexpectedEof.into())),
+        Ok(sent) => Ok(Some((sent, len))),
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::IO) => Err(SendError::File(error)),
+        Err(error) => Err(SendError::Socket(error)),
     }
 }

@@ -1,12 +1,11 @@
 //! A request and its context (principal, listener, connection state), as passed to handlers.
 
+pub(crate) mod memory;
 pub(crate) mod session;
 pub(crate) mod thread;
 
-use std::cell::{OnceCell, RefCell};
 use std::net::SocketAddr;
-use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use ottla_protocol::frame::RequestHead;
@@ -16,10 +15,11 @@ use ottla_protocol::{ApiKey, Listener};
 use ottla_security::Principal;
 use ottla_security::authorizer::Access;
 use ottla_security::guard::ProduceAuthorizationCache;
+use parking_lot::Mutex;
 
 use crate::controller::{Client, Unavailable};
 use crate::coordinator::MemberConnection;
-use crate::fetch::FetchSessionCache;
+use crate::fetch::{FetchSessionCache, LastSession};
 use crate::quota::channel::Channel;
 use crate::reply::{CloseReason, Outcome, Reply, ReplyTo};
 use crate::request::session::Session;
@@ -47,14 +47,16 @@ pub(crate) struct RequestContext {
     pub(crate) session: Option<Session>,
     /// The fetch session of a follower on this connection.
     pub(crate) replica_session: FetchSessionCache,
+    /// The fetch session that a consumer last used on this connection.
+    pub(crate) last_session: LastSession,
     /// Cached authorization results for Produce.
-    pub(crate) permits: RefCell<ProduceAuthorizationCache>,
+    pub(crate) permits: Mutex<ProduceAuthorizationCache>,
     /// The connection's quota and mute state.
     pub(crate) channel: Channel,
     /// The group members that heartbeat on this connection.
     pub(crate) members: MemberConnection,
     /// Set once a broker has sent a heartbeat here: shows the controller that the connection is open.
-    pub(crate) heartbeat_token: OnceCell<Arc<()>>,
+    pub(crate) heartbeat_token: OnceLock<Arc<()>>,
     /// The share sessions that end with the connection.
     pub(crate) share: ShareConnection,
     /// The client information reported for telemetry.
@@ -62,41 +64,43 @@ pub(crate) struct RequestContext {
 }
 
 impl RequestContext {
-    /// Creates the context of a request forwarded in an Envelope, which does not carry the client's port.
-    pub(crate) fn forwarded(client: Client, listener_name: &Arc<str>) -> RequestContext {
+    /// Creates the context of a new connection, which has not authenticated.
+    pub(crate) fn new(address: SocketAddr, listener_name: &str, listener: Listener) -> RequestContext {
         RequestContext {
-            address: SocketAddr::new(client.address, 0),
-            principal: client.principal,
-            listener_name: listener_name.clone(),
-            listener: Listener::Controller,
-            forwarded: true,
+            address,
+            principal: anonymous(),
+            // A copy, so that requests do not count references on a cache line that all connections share.
+            listener_name: listener_name.into(),
+            listener,
+            forwarded: false,
             session: None,
             replica_session: FetchSessionCache::for_follower(),
-            permits: RefCell::default(),
+            last_session: LastSession::default(),
+            permits: Mutex::default(),
             channel: Channel::default(),
             members: MemberConnection::default(),
-            heartbeat_token: OnceCell::new(),
+            heartbeat_token: OnceLock::new(),
             share: ShareConnection::default(),
             telemetry: TelemetryConnection::default(),
         }
     }
 
+    /// Creates the context of a request forwarded in an Envelope, which does not carry the client's port.
+    pub(crate) fn forwarded(client: Client, listener_name: &Arc<str>) -> RequestContext {
+        let new =
+            RequestContext::new(SocketAddr::new(client.address, 0), listener_name, Listener::Controller);
+        RequestContext { principal: client.principal, forwarded: true, ..new }
+    }
+
     /// Returns the context of the same connection after it has authenticated as `principal`.
     pub(crate) fn authenticated_as(&self, principal: &Principal, session: Option<Session>) -> RequestContext {
         RequestContext {
-            address: self.address,
             principal: named(principal),
-            listener_name: self.listener_name.clone(),
-            listener: self.listener,
             forwarded: self.forwarded,
             session,
-            replica_session: FetchSessionCache::for_follower(),
-            permits: RefCell::default(),
-            channel: Channel::default(),
-            members: MemberConnection::default(),
             heartbeat_token: self.heartbeat_token.clone(),
-            share: ShareConnection::default(),
             telemetry: self.telemetry.known(),
+            ..RequestContext::new(self.address, &self.listener_name, self.listener)
         }
     }
 
@@ -125,8 +129,8 @@ impl RequestContext {
 
 /// A request as passed to its handler, borrowed from the receive buffer.
 pub(crate) struct Call<'a> {
-    pub(crate) thread: &'a Rc<NetThread>,
-    pub(crate) context: &'a Rc<RequestContext>,
+    pub(crate) thread: &'a Arc<NetThread>,
+    pub(crate) context: &'a Arc<RequestContext>,
     pub(crate) head: RequestHead<'a>,
     /// The header and body as received.
     frame: &'a [u8],
@@ -138,8 +142,8 @@ pub(crate) struct Call<'a> {
 impl<'a> Call<'a> {
     /// Parses the request header of a frame.
     pub(crate) fn read(
-        thread: &'a Rc<NetThread>,
-        context: &'a Rc<RequestContext>,
+        thread: &'a Arc<NetThread>,
+        context: &'a Arc<RequestContext>,
         frame: &'a [u8],
     ) -> Result<Call<'a>, CloseReason> {
         let (head, body) = RequestHead::read(frame)?;
@@ -181,7 +185,7 @@ impl<'a> Call<'a> {
         let identity = &self.context.principal;
         Some(Access {
             authorizer: authorization.authorizer.clone(),
-            acls: authorization.acls(&services.metadata.image()),
+            acls: authorization.acls(),
             principal: Principal::new(&identity.r#type, &identity.name),
             host: java_address(self.context.address.ip()).into(),
             api: self.api(),
@@ -248,12 +252,21 @@ impl<'a> Call<'a> {
 
     /// Copies the request so that it outlives the receive buffer.
     pub(crate) fn to_owned_call(&self) -> OwnedCall {
+        self.copy(self.frame)
+    }
+
+    /// Like [`Call::to_owned_call`], but with an empty body.
+    pub(crate) fn to_owned_head(&self) -> OwnedCall {
+        self.copy(&self.frame[..self.frame.len() - self.body.len()])
+    }
+
+    fn copy(&self, frame: &[u8]) -> OwnedCall {
         OwnedCall {
             thread: self.thread.clone(),
             context: self.context.clone(),
             head: RequestHead { client_id: None, ..self.head },
             client_id: self.head.client_id.map(str::to_owned),
-            frame: Bytes::copy_from_slice(self.frame),
+            frame: Bytes::copy_from_slice(frame),
             body_at: self.frame.len() - self.body.len(),
             controller_error: None,
         }
@@ -262,8 +275,8 @@ impl<'a> Call<'a> {
 
 /// An owned copy of a request, for handling it after the receive buffer is reused.
 pub(crate) struct OwnedCall {
-    thread: Rc<NetThread>,
-    context: Rc<RequestContext>,
+    thread: Arc<NetThread>,
+    context: Arc<RequestContext>,
     /// The header, without the client id.
     head: RequestHead<'static>,
     client_id: Option<String>,

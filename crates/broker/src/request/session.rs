@@ -1,6 +1,5 @@
 //! The SASL session of a connection: expiry and re-authentication (KIP-368, `connections.max.reauth.ms`).
 
-use std::cell::{Cell, RefCell};
 use std::sync::{Arc, LazyLock};
 
 use ottla_metadata::Image;
@@ -9,6 +8,7 @@ use ottla_security::sasl::authenticator::{Authenticator, SaslServerContext, Sasl
 use ottla_security::sasl::oauthbearer::TokenError;
 use ottla_security::sasl::scram::{Credential, Hash, Keys};
 use ottla_security::sasl::{Identity, Mechanism, Token, Users};
+use parking_lot::Mutex;
 use tracing::info;
 use uuid::Uuid;
 
@@ -36,25 +36,31 @@ pub(crate) struct Login {
 pub(crate) struct Session {
     /// Re-authentication uses the listener's current users and keys.
     listener: Arc<ListenerSecurity>,
-    login: Cell<Login>,
+    state: Mutex<State>,
+}
+
+struct State {
+    login: Login,
     /// The time of the last successful authentication.
-    began_ms: Cell<i64>,
+    began_ms: i64,
     /// The earliest time at which the next re-authentication may start.
-    next_ms: Cell<i64>,
+    next_ms: i64,
     /// The re-authentication in progress.
-    again: RefCell<Option<Authenticator>>,
+    again: Option<Authenticator>,
 }
 
 impl std::fmt::Debug for Session {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Session").field("login", &self.login).finish_non_exhaustive()
+        f.debug_struct("Session").finish_non_exhaustive()
     }
 }
 
 impl Session {
     pub(crate) fn new(listener: Arc<ListenerSecurity>, login: Login, now_ms: i64) -> Session {
-        let (began_ms, next_ms) = (Cell::new(now_ms), Cell::new(now_ms));
-        Session { listener, login: Cell::new(login), began_ms, next_ms, again: RefCell::default() }
+        Session {
+            listener,
+            state: Mutex::new(State { login, began_ms: now_ms, next_ms: now_ms, again: None }),
+        }
     }
 
     /// Handles a request that is part of a re-authentication. Returns `None` for any other request while the
@@ -64,10 +70,11 @@ impl Session {
     /// Fails, closing the connection, if the session has expired or another request interrupts a
     /// re-authentication.
     pub(crate) fn intercept(&self, call: &Call<'_>) -> Result<Option<Outcome>, CloseReason> {
-        let Login { mechanism, lifetime_ms: Some(lifetime_ms) } = self.login.get() else { return Ok(None) };
+        let mut state = self.state.lock();
+        let State { login, began_ms, next_ms, again } = &mut *state;
+        let Login { mechanism, lifetime_ms: Some(lifetime_ms) } = *login else { return Ok(None) };
         let now_ms = call.now_ms();
-        let age_ms = now_ms - self.began_ms.get();
-        let mut again = self.again.borrow_mut();
+        let age_ms = now_ms - *began_ms;
         if again.is_none() {
             if call.api() != ApiKey::SaslHandshake {
                 let is_over = age_ms > lifetime_ms;
@@ -77,17 +84,17 @@ impl Session {
                     Ok(None)
                 };
             }
-            if now_ms < self.next_ms.get() {
+            if now_ms < *next_ms {
                 return Ok(None);
             }
-            self.next_ms.set(now_ms + MIN_REAUTH_INTERVAL_MS);
+            *next_ms = now_ms + MIN_REAUTH_INTERVAL_MS;
             *again = Some(Authenticator::for_reauthentication(mechanism, &call.context.principal.name));
         }
         // Only the token waits for keys, not the acknowledgement of its rejection.
         let awaits_token = again.as_ref().is_some_and(|login| {
             login.mechanism() == Some(Mechanism::OAuthBearer) && login.pending_failure().is_none()
         });
-        drop(again);
+        drop(state);
         if !awaits_token {
             return self.reauthenticate(call).map(Some);
         }
@@ -107,16 +114,14 @@ impl Session {
 
     /// Passes a request to the re-authentication that is in progress.
     fn reauthenticate(&self, call: &Call<'_>) -> Result<Outcome, CloseReason> {
-        let (mut again, rules, now_ms) =
-            (self.again.borrow_mut(), self.listener.current.load_full(), call.now_ms());
-        let (Some(login), Some(sasl)) = (&mut *again, &rules.sasl) else { return Err(UNEXPECTED) };
+        let (mut state, rules, now_ms) =
+            (self.state.lock(), self.listener.current.load_full(), call.now_ms());
+        let (Some(login), Some(sasl)) = (&mut state.again, &rules.sasl) else { return Err(UNEXPECTED) };
         let reply = |bytes| Reply { bytes, inserts: Vec::new(), last: false };
         match sasl_step(login, call.frame(), (call.services(), now_ms), sasl, call.context) {
             SaslStep::Answer(response) => Ok(Outcome::Reply(reply(response))),
             SaslStep::Welcome { answer: response, mechanism, lifetime_ms, .. } => {
-                *again = None;
-                self.login.set(Login { mechanism, lifetime_ms });
-                self.began_ms.set(now_ms);
+                (state.again, state.login, state.began_ms) = (None, Login { mechanism, lifetime_ms }, now_ms);
                 Ok(Outcome::Reply(reply(response)))
             }
             SaslStep::Refused { answer: response, is_late: true, .. } if !response.is_empty() => {

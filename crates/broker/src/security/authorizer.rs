@@ -1,8 +1,9 @@
 //! The node's authorizer (Kafka's `StandardAuthorizer`), backed by the ACLs in the metadata.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 use ottla_config::NodeConfig;
@@ -10,6 +11,7 @@ use ottla_metadata::Image;
 use ottla_security::SuperUsers;
 use ottla_security::authorizer::{Acls, Audit, Authorizer, STANDARD_AUTHORIZER};
 use tracing::{Level, debug, enabled, info, warn};
+use uuid::Uuid;
 
 use crate::lifecycle::clock::wall_ms;
 use crate::metrics::line_budget::{LineBudget, sanitize};
@@ -25,14 +27,15 @@ const DENIAL_LOG_LIMIT: (u32, i64) = (200, 1_000);
 pub(crate) struct Authorization {
     pub(crate) authorizer: Arc<Authorizer>,
     entries: ArcSwap<Entries>,
-    /// The offset of the image that completed the initial load; `i64::MAX` until there is one.
-    loaded_at: AtomicI64,
+    /// Whether the initial load of the metadata is complete.
+    is_loaded: AtomicBool,
 }
 
-/// The ACL index built from one metadata image.
+/// The ACL index of the latest metadata image that changed it.
 #[derive(Default)]
 struct Entries {
-    image: Arc<Image>,
+    /// An image with only the ACLs.
+    image: Image,
     acls: Arc<Acls>,
 }
 
@@ -80,32 +83,47 @@ impl Authorization {
         Ok(Some(Authorization {
             authorizer: Arc::new(authorizer),
             entries: ArcSwap::default(),
-            loaded_at: AtomicI64::new(i64::MAX),
+            is_loaded: AtomicBool::new(false),
         }))
     }
 
     /// Whether the metadata has been loaded. Until then only super users are authorized (KIP-801).
     pub(crate) fn is_loaded(&self) -> bool {
-        self.loaded_at.load(Ordering::Acquire) != i64::MAX
+        self.is_loaded.load(Ordering::Acquire)
     }
 
-    /// Uses the ACLs of this image and of later ones from now on.
-    pub(crate) fn complete_initial_load(&self, image: &Image) {
-        self.loaded_at.fetch_min(image.provenance.offset, Ordering::AcqRel);
+    /// Starts using the ACLs. Call it only once the image that completes the initial load has been applied.
+    pub(crate) fn complete_initial_load(&self) {
+        self.is_loaded.store(true, Ordering::Release);
     }
 
-    /// Returns the ACLs of `image`. The index is rebuilt only if an ACL has changed.
-    pub(crate) fn acls(&self, image: &Arc<Image>) -> Arc<Acls> {
-        if image.provenance.offset < self.loaded_at.load(Ordering::Acquire) {
-            return Arc::new(Acls::unknown());
+    /// Updates the index for a new image, in which the ACLs with the ids in `changed` differ. The metadata thread calls
+    /// this for every image before it publishes it.
+    pub(crate) fn apply(&self, image: &Image, changed: &BTreeSet<Uuid>) {
+        if changed.is_empty() {
+            return;
         }
         let known = self.entries.load();
-        if Arc::ptr_eq(&known.image, image) || known.image.acls.is_same(&image.acls) {
-            return known.acls.clone();
-        }
-        let acls = Arc::new(Acls::new(image.acls.values().map(|entry| &**entry)));
-        self.entries.store(Arc::new(Entries { image: image.clone(), acls: acls.clone() }));
-        acls
+        let acls = if changed.len() > image.acls.len() / 2 {
+            Acls::new(image.acls.values().map(|entry| &**entry))
+        } else {
+            let mut acls = Acls::clone(&known.acls);
+            changed.iter().filter_map(|id| known.image.acls.get(id)).for_each(|entry| acls.remove(entry));
+            changed.iter().filter_map(|id| image.acls.get(id)).for_each(|entry| acls.insert(entry));
+            acls
+        };
+        let image = Image { acls: image.acls.clone(), ..Image::default() };
+        self.entries.store(Arc::new(Entries { image, acls: Arc::new(acls) }));
+    }
+
+    /// Returns the current ACLs.
+    pub(crate) fn acls(&self) -> Arc<Acls> {
+        self.with_acls(Arc::clone)
+    }
+
+    /// Reads the current ACLs without counting a reference, which all threads would do on one cache line.
+    pub(crate) fn with_acls<T>(&self, read: impl FnOnce(&Arc<Acls>) -> T) -> T {
+        if self.is_loaded() { read(&self.entries.load().acls) } else { read(&Arc::new(Acls::unknown())) }
     }
 }
 

@@ -1,10 +1,10 @@
 //! Closes a connection's share sessions when the connection closes.
 
-use std::cell::RefCell;
 use std::fmt;
 use std::sync::Arc;
 
 use ottla_share::SessionOwner;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::SharePartitionManager;
@@ -12,7 +12,7 @@ use super::SharePartitionManager;
 /// The share sessions opened on one connection.
 #[derive(Default)]
 pub(crate) struct ShareConnection {
-    opened: RefCell<Option<Opened>>,
+    opened: Mutex<Option<Opened>>,
 }
 
 struct Opened {
@@ -24,7 +24,7 @@ struct Opened {
 impl ShareConnection {
     /// Records that `owner` uses a session on this connection, and returns the connection's id.
     pub(super) fn opens(&self, manager: &Arc<SharePartitionManager>, owner: &SessionOwner) -> u64 {
-        let mut opened = self.opened.borrow_mut();
+        let mut opened = self.opened.lock();
         let opened = opened.get_or_insert_with(|| Opened {
             manager: manager.clone(),
             number: manager.next_connection(),
@@ -39,7 +39,7 @@ impl ShareConnection {
 
 impl Drop for ShareConnection {
     fn drop(&mut self) {
-        let Some(Opened { manager, number, owners }) = self.opened.take() else { return };
+        let Some(Opened { manager, number, owners }) = self.opened.get_mut().take() else { return };
         if Handle::try_current().is_err() {
             // The node is stopping. The partitions' next leaders will redeliver the records.
             return;

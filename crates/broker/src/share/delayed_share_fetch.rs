@@ -16,6 +16,7 @@ use super::response::{PartitionResult, response};
 use super::share_partition_manager::{PartitionAcks, wait_for_acks};
 use crate::partition::wait::Parked;
 use crate::reply::{CloseReason, Reply, ReplyTo};
+use crate::storage::nonblocking::{self, Retry};
 
 /// The parameters that apply to a whole ShareFetch request.
 #[derive(Debug)]
@@ -93,20 +94,31 @@ impl DelayedShareFetch {
 
     /// Tries to acquire records until there is a result or `max_wait_ms` expires.
     async fn wait(&self, config: &ShareGroupConfig) -> Acquisition {
-        let found = self.try_acquire(config, None, self.params.max_wait_ms == 0);
-        if found.has_result || self.params.max_wait_ms == 0 {
-            return found;
-        }
         let deadline = Instant::now() + Duration::from_millis(self.params.max_wait_ms);
+        let (mut retry, mut parked, mut is_expired) = (Retry::default(), None, self.params.max_wait_ms == 0);
         loop {
-            let parked = Parked::new();
-            let found = self.try_acquire(config, Some(&parked), false);
+            let found = retry.attempt(|| self.try_acquire(config, parked.as_ref(), is_expired));
             if found.has_result {
+                if retry.is_cold() {
+                    // Load the pages meanwhile, or partitions with cached records would starve the others.
+                    crate::event_loop::spawn(async move { retry.wait().await });
+                }
                 return found;
             }
-            if timeout_at(deadline, parked.woken()).await.is_err() {
-                return self.try_acquire(config, None, true);
+            if retry.is_cold() || retry.is_briefly_locked() {
+                retry.wait().await;
+            } else if is_expired {
+                return found;
+            } else if let Some(parked) = &parked {
+                let until = if retry.is_blocked() {
+                    deadline.min(Instant::now() + retry.backoff())
+                } else {
+                    deadline
+                };
+                let _ = timeout_at(until, parked.woken()).await;
             }
+            is_expired = Instant::now() >= deadline;
+            parked = (!is_expired).then(Parked::new);
         }
     }
 
@@ -150,7 +162,9 @@ impl DelayedShareFetch {
             if wanted.max_records <= 0 {
                 break;
             }
-            match share.take(self.manager.now_ms(), &owner.member_id, part, wanted, config) {
+            let take = || share.take(self.manager.now_ms(), &owner.member_id, part, wanted, config);
+            // A read that is blocked fails before anything is acquired.
+            match nonblocking::unless_blocked(take).unwrap_or(Ok(None)) {
                 Ok(None) => {}
                 Ok(Some(taken)) => {
                     let records = taken.acquired.iter().map(|range| range.last - range.first + 1);

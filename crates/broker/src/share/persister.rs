@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
 use ottla_share::{Request, Response, SharePartitionKey, StoredState, is_coordinator_unavailable};
-use tokio::task::JoinSet;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -79,21 +79,19 @@ impl Persister {
         group_id: &str,
         requests: Vec<((Uuid, i32), Request)>,
     ) -> Vec<((Uuid, i32), Response)> {
-        let places: Vec<(Uuid, i32)> = requests.iter().map(|(at, _)| *at).collect();
-        let mut calls = JoinSet::new();
-        for (at, ((topic_id, partition), request)) in requests.into_iter().enumerate() {
+        let mut calls = Vec::with_capacity(requests.len());
+        for ((topic_id, partition), request) in requests {
             let key = SharePartitionKey { group_id: group_id.to_owned(), topic_id, partition };
-            let persister = self.clone();
-            calls.spawn(async move { (at, persister.send(&key, request).await) });
+            let (persister, (done, response)) = (self.clone(), oneshot::channel());
+            crate::event_loop::spawn(async move { drop(done.send(persister.send(&key, request).await)) });
+            calls.push(((topic_id, partition), response));
         }
-        // A task that ends without a response counts as an unavailable coordinator.
-        let mut responses = vec![Err(ErrorCode::CoordinatorNotAvailable); places.len()];
-        while let Some(done) = calls.join_next().await {
-            if let Ok((at, response)) = done {
-                responses[at] = response;
-            }
+        let mut responses = Vec::with_capacity(calls.len());
+        for (at, response) in calls {
+            // A task that ends without a response counts as an unavailable coordinator.
+            responses.push((at, response.await.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))));
         }
-        places.into_iter().zip(responses).collect()
+        responses
     }
 
     async fn send_once(&self, key: &SharePartitionKey, request: Request) -> Response {

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use super::group_config::Reset;
 use crate::lifecycle::clock::wall_ms;
 use crate::partition::{OffsetSpec, Partition, Requester};
+use crate::storage::nonblocking::Retry;
 
 /// The number of attempts and the pause between them. Right after a leader election the high watermark is not
 /// known yet.
@@ -20,7 +21,7 @@ pub(super) async fn offset(partition: &Arc<Partition>, reset: Reset) -> Result<i
     let look_up =
         |spec| partition.offset_of(spec, requester, -1).map(|found| found.map(|found| found.offset));
     for _ in 0..TRIES.0 {
-        let found = match reset {
+        let found = Retry::until_unblocked(|| match reset {
             Reset::Earliest => look_up(OffsetSpec::Earliest),
             Reset::Latest => look_up(OffsetSpec::Latest),
             Reset::ByDuration(ms) => match look_up(OffsetSpec::At(wall_ms().saturating_sub(ms))) {
@@ -28,7 +29,8 @@ pub(super) async fn offset(partition: &Arc<Partition>, reset: Reset) -> Result<i
                 Ok(None) => look_up(OffsetSpec::Latest),
                 found => found,
             },
-        };
+        })
+        .await;
         match found {
             Err(ErrorCode::OffsetNotAvailable) => sleep(TRIES.1).await,
             found => return found?.ok_or(ErrorCode::UnknownServerError),

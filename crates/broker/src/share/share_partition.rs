@@ -20,6 +20,10 @@ use tracing::error;
 use super::group_config::ShareGroupConfig;
 use crate::partition::wait::Waiters;
 use crate::partition::{Partition, Reader};
+use crate::storage::nonblocking;
+
+/// How long metrics and descriptions wait for a share partition before they omit it.
+const STATS_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// The records that a member acquired from one partition.
 #[derive(Debug)]
@@ -98,7 +102,11 @@ impl LedSharePartition {
     /// Returns the group's progress, or `None` until the state is loaded. `lock_ms` is the acquisition lock
     /// duration.
     pub(super) fn stats(&self, now_ms: i64, lock_ms: i64) -> Option<SharePartitionStats> {
-        let led = self.led.lock();
+        // The lock is held while a log file is opened, which a disk can delay.
+        let led = match self.partition.is_locked() {
+            true => self.led.try_lock()?,
+            false => self.led.try_lock_for(STATS_WAIT)?,
+        };
         let machine = led.share_partition()?;
         let mut stats =
             SharePartitionStats { start_offset: machine.start_offset(), ..SharePartitionStats::default() };
@@ -187,15 +195,16 @@ impl LedSharePartition {
     ) -> Result<LogRead<Slice>, ErrorCode> {
         let read = match self.read(offset, max_bytes, config) {
             Err(ErrorCode::OffsetOutOfRange) => {
-                let log_start = self.partition.load_range().map_or(-1, |(start, _)| start);
-                return Ok(LogRead::OutOfRange { log_start });
+                return Ok(LogRead::OutOfRange { log_start: self.partition.log_start() });
             }
             read => read?,
         };
         let records = read.slice.unwrap_or_else(Slice::empty);
         let mut head = [0; HEADER_SIZE];
         let head = |at| {
-            let parsed = records.read_at(at, &mut head).map_err(|error| error.to_string());
+            let read = nonblocking::unless_blocked(|| records.read_at(at, &mut head))
+                .ok_or(ErrorCode::KafkaStorageError)?;
+            let parsed = read.map_err(|error| error.to_string());
             let parsed = parsed.and_then(|()| BatchHeader::parse(&head).map_err(|error| error.to_string()));
             parsed.map_err(|why| {
                 let key = &self.key;

@@ -209,7 +209,7 @@ impl SharePartitionManager {
             all.insert(key, share.clone());
             share
         };
-        tokio::spawn(self.clone().begin(share.clone()));
+        crate::event_loop::spawn(self.clone().begin(share.clone()));
         Ok(share)
     }
 
@@ -289,7 +289,7 @@ impl SharePartitionManager {
                 Poll::Ready(outcome) => outcome,
                 Poll::Pending => {
                     let (manager, share) = (self.clone(), share.clone());
-                    tokio::spawn(async move {
+                    crate::event_loop::spawn(async move {
                         let mut outcome = storing.await;
                         while let Some(store) = manager.stored(&share, outcome) {
                             outcome = manager.storing(&share, store).await;

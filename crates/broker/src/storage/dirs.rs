@@ -9,13 +9,14 @@ mod volumes;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use ottla_config::NodeConfig;
 use ottla_log::disk_space::Level;
 use ottla_log::fs::{Disk, OpenMode, RealDisk, UnsyncedDisk};
 use ottla_log::{
     CheckpointEntry, CheckpointKind, ClosedLogs, DirError, DirKind, DirOptions, Error, Handles, Log, LogDir,
-    PartitionDir, map::Windows,
+    PartitionDir,
 };
 use ottla_replica::{CheckpointFiles, Checkpoints, Unopened};
 use parking_lot::Mutex;
@@ -23,19 +24,23 @@ use uuid::Uuid;
 
 use crate::lifecycle::descriptors::DescriptorLimit;
 use crate::start_error::{FailedDir, StartError};
+use crate::storage::dir_io::DirIo;
+use crate::storage::watched_disk::{OpenFiles, WatchedDisk};
 use copies::Copies;
 use ensemble::Ensemble;
 pub(crate) use placement::place;
 pub(crate) use volumes::{DiskEvents, DiskMonitor};
 
-/// The limit on memory-mapped log bytes, across all readers.
-const MAPPED_BYTES: usize = 16 << 20;
+/// The [delay](super::activity::Activity::delay) from which a directory is unresponsive.
+const UNRESPONSIVE: Duration = Duration::from_millis(500);
 
 /// One log directory.
 pub(crate) struct Dir {
     log: LogDir,
+    io: Arc<DirIo>,
     id: Uuid,
     cordoned: AtomicBool,
+    is_reclaiming: Arc<AtomicBool>,
     /// Whether the last shutdown was clean, so that the logs need no recovery.
     pub(crate) clean: bool,
     /// The broker epoch in the clean shutdown marker, if any.
@@ -53,6 +58,21 @@ pub(crate) struct Dir {
 impl Dir {
     pub(crate) fn log(&self) -> &LogDir {
         &self.log
+    }
+
+    /// Returns the directory's queues.
+    pub(crate) fn io(&self) -> &Arc<DirIo> {
+        &self.io
+    }
+
+    /// Returns whether the disk has kept a call waiting for `ottla.disk.stall.ms`.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.io.activity.is_stalled()
+    }
+
+    /// Returns whether work that serves all directories should skip this one for now.
+    pub(crate) fn is_unresponsive(&self) -> bool {
+        self.io.activity.delay() >= UNRESPONSIVE
     }
 
     pub(crate) fn id(&self) -> Uuid {
@@ -77,13 +97,22 @@ impl Dir {
         self.cordoned.store(names(cordoned, self.path()), Ordering::Relaxed);
     }
 
+    /// Returns the flag that is set while space is being freed.
+    pub(crate) fn is_reclaiming(&self) -> &Arc<AtomicBool> {
+        &self.is_reclaiming
+    }
+
     /// Returns whether the disk is too full to accept produce requests.
     pub(crate) fn is_full(&self) -> bool {
         self.log.level() >= Level::Refuse
     }
 
-    /// Total and usable bytes of the file system.
+    /// Total and usable bytes of the file system, or `None` if it does not respond.
     pub(crate) fn space(&self) -> Option<(u64, u64)> {
+        if self.is_unresponsive() {
+            return None;
+        }
+        crate::event_loop::may_block();
         let stat = rustix::fs::statvfs(self.path()).ok()?;
         Some((stat.f_blocks * stat.f_frsize, stat.f_bavail * stat.f_frsize))
     }
@@ -205,20 +234,26 @@ impl Dir {
         self.checkpoints.lock().lower(topic, index, recovery_point, first_dirty)
     }
 
-    /// Deletes a partition that is no longer served from here. Its files are removed at `due_ms`. Works on a
-    /// full disk, by freeing the space that it needs.
+    /// Deletes a partition that is no longer served from here. Its files are removed at `due_ms`. Works on a full disk.
+    /// Call [`Dir::reset_checkpoints`] before a partition of the same name is created.
     pub(crate) fn delete(&self, log: Log, topic: &str, index: i32, due_ms: i64) -> Result<(), Error> {
         let doomed = PartitionDir::current(topic, index).with_kind(DirKind::Delete(Uuid::new_v4()));
         if log.rename_for_deletion(&doomed)? {
             self.schedule_deletion(doomed, due_ms);
         }
-        // A recreated partition with the same name must not inherit these checkpoints.
-        match self.lower_checkpoints(topic, index, 0, 0) {
+        Ok(())
+    }
+
+    /// Removes the checkpoints of deleted partitions, so that new ones with the same names do not inherit them. Works on
+    /// a full disk, by freeing the space that it needs.
+    pub(crate) fn reset_checkpoints(&self, deleted: &[(&str, i32)]) -> Result<(), Error> {
+        let reset = || self.checkpoints.lock().reset(deleted);
+        match reset() {
             Err(Error::DiskFull { .. }) => {
                 self.remove_scheduled(i64::MAX);
-                self.lower_checkpoints(topic, index, 0, 0)
+                reset()
             }
-            lowered => lowered,
+            result => result,
         }
     }
 
@@ -242,6 +277,7 @@ pub(crate) struct Dirs {
     pub(crate) all: Vec<Arc<Dir>>,
     /// The directories that failed to open. Their partitions stay offline.
     pub(crate) failed: Vec<FailedDir>,
+    pub(crate) open_files: Arc<OpenFiles>,
     pub(crate) cluster_id: String,
     /// The broker epoch before this start, if every directory was closed and agrees on it (ELR, KIP-966).
     pub(crate) previous_broker_epoch: i64,
@@ -286,12 +322,9 @@ impl Dirs {
 pub(crate) fn open(config: &NodeConfig) -> Result<Dirs, StartError> {
     let is_synced = config.settings().boolean("ottla.disk.sync");
     let disk: Arc<dyn Disk> = if is_synced { Arc::new(RealDisk) } else { Arc::new(UnsyncedDisk) };
-    let options = DirOptions {
-        disk,
-        handles: Handles::new(DescriptorLimit::current().cached_files()),
-        windows: Windows::new(MAPPED_BYTES),
-        ..DirOptions::default()
-    };
+    let limit = DescriptorLimit::current();
+    let options = DirOptions { disk, handles: Handles::new(limit.cached_files()), ..DirOptions::default() };
+    let open_files = OpenFiles::new(limit.open_files());
     let metadata_path = Path::new(&config.dirs.metadata);
     let data: Vec<&Path> = config.dirs.data.iter().map(Path::new).collect();
     let Ensemble { cluster_id, readable, without_id, mut failed } =
@@ -299,7 +332,21 @@ pub(crate) fn open(config: &NodeConfig) -> Result<Dirs, StartError> {
     let (mut all, mut metadata) = (Vec::new(), None);
     for (path, id) in readable {
         let is_data = data.contains(&&*path);
-        match open_dir(&path, id, &options, is_data, names(&config.dirs.cordoned, &path)) {
+        let io = Arc::<DirIo>::default();
+        io.configure(config);
+        let disk = Arc::new(WatchedDisk::new(
+            options.disk.clone(),
+            io.clone(),
+            open_files.clone(),
+            is_synced && is_data,
+        ));
+        match open_dir(
+            &path,
+            id,
+            (DirOptions { disk, ..options.clone() }, io),
+            is_data,
+            names(&config.dirs.cordoned, &path),
+        ) {
             Ok((log, dir)) => {
                 if path == metadata_path {
                     // The quorum cannot run without its log, so wait for space on a full disk instead of
@@ -345,7 +392,16 @@ pub(crate) fn open(config: &NodeConfig) -> Result<Dirs, StartError> {
     let first = epochs.next().flatten();
     let is_agreed = failed.is_empty() && epochs.all(|e| e == first);
     let previous_broker_epoch = if is_agreed { first.unwrap_or(-1) } else { -1 };
-    Ok(Dirs { all, failed, cluster_id, previous_broker_epoch, metadata_dir_id, metadata, metadata_clean })
+    Ok(Dirs {
+        all,
+        failed,
+        open_files,
+        cluster_id,
+        previous_broker_epoch,
+        metadata_dir_id,
+        metadata,
+        metadata_clean,
+    })
 }
 
 /// Whether `path` is one of these directories.
@@ -374,11 +430,11 @@ impl From<Error> for Unusable {
 fn open_dir(
     path: &Path,
     id: Uuid,
-    options: &DirOptions,
+    (options, io): (DirOptions, Arc<DirIo>),
     is_data: bool,
     cordoned: bool,
 ) -> Result<(LogDir, Option<Dir>), Unusable> {
-    let log = LogDir::open(path, options.clone()).map_err(|error| match error {
+    let log = LogDir::open(path, options).map_err(|error| match error {
         error @ DirError::Locked { .. } => Unusable::Refused(StartError::Dir(error)),
         error => Unusable::Failed(error.to_string()),
     })?;
@@ -400,6 +456,7 @@ fn open_dir(
         CheckpointFiles::read(&log, partitions.map(|p| (p.topic.into(), p.partition)))?;
     let dir = Dir {
         cordoned: AtomicBool::new(cordoned),
+        is_reclaiming: Arc::default(),
         clean: shutdown.is_some(),
         clean_broker_epoch: shutdown.and_then(|s| s.broker_epoch),
         checkpoints: Mutex::new(checkpoints),
@@ -408,6 +465,7 @@ fn open_dir(
         doomed: Mutex::new(doomed),
         closed: Mutex::new(shutdown.and_then(|_| log.closed_logs()).map(Arc::new)),
         log: log.clone(),
+        io,
         id,
     };
     Ok((log, Some(dir)))
@@ -428,7 +486,7 @@ fn no_metadata_elsewhere(all: &[Arc<Dir>], metadata: &LogDir) -> Result<(), Star
 #[cfg(test)]
 pub(crate) fn simulated(disk: &ottla_log::fs::SimDisk) -> Arc<Dir> {
     let options = DirOptions { disk: Arc::new(disk.clone()), lock: false, ..DirOptions::default() };
-    match open_dir(Path::new("/data"), Uuid::from_u128(0x51), &options, true, false) {
+    match open_dir(Path::new("/data"), Uuid::from_u128(0x51), (options, Arc::default()), true, false) {
         Ok((_, Some(dir))) => Arc::new(dir),
         _ => panic!("DIRS-2 the test has made its directory"),
     }
@@ -460,6 +518,8 @@ mod tests {
             log,
             id: Uuid::from_u128(id),
             cordoned: AtomicBool::new(false),
+            io: Arc::default(),
+            is_reclaiming: Arc::default(),
             clean,
             clean_broker_epoch: None,
             doomed: Mutex::default(),
@@ -497,14 +557,11 @@ mod tests {
         }
         disk.set_free_space(Some(0));
         partition.delete(1).unwrap();
+        dir.reset_checkpoints(&[("orders", 0)]).unwrap();
         dir.remove_scheduled(i64::MAX);
         assert_eq!(dir.log().partitions().unwrap(), []);
         let left = dir.log().read_checkpoint(CheckpointKind::RecoveryPoint).unwrap();
-        assert_eq!(
-            left.iter().map(|entry| entry.offset).collect::<Vec<_>>(),
-            [0],
-            "the next one begins anew"
-        );
+        assert_eq!(left, [], "a new partition of this name starts without a recovery point");
         assert!(dir.is_online());
     }
 

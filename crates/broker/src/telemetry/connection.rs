@@ -1,10 +1,10 @@
 //! Per-connection telemetry state: the client's software, and the client instance to forget on close.
 
-use std::cell::RefCell;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::ClientTelemetry;
@@ -16,8 +16,8 @@ const UNKNOWN: &str = "unknown";
 #[derive(Default)]
 pub(crate) struct TelemetryConnection {
     /// Name and version, from ApiVersions.
-    software: RefCell<Option<(String, String)>>,
-    instance: RefCell<Option<ClientInstance>>,
+    software: Mutex<Option<(String, String)>>,
+    instance: Mutex<Option<ClientInstance>>,
 }
 
 struct ClientInstance {
@@ -29,22 +29,22 @@ struct ClientInstance {
 impl TelemetryConnection {
     /// Records the client software from ApiVersions.
     pub(crate) fn set_software(&self, name: &str, version: &str) {
-        *self.software.borrow_mut() = Some((name.to_owned(), version.to_owned()));
+        *self.software.lock() = Some((name.to_owned(), version.to_owned()));
     }
 
     /// Name and version of the client's software.
     pub(crate) fn software(&self) -> (String, String) {
-        self.software.borrow().clone().unwrap_or_else(|| (UNKNOWN.to_owned(), UNKNOWN.to_owned()))
+        self.software.lock().clone().unwrap_or_else(|| (UNKNOWN.to_owned(), UNKNOWN.to_owned()))
     }
 
     /// Returns the state that carries over once the client has authenticated.
     pub(crate) fn known(&self) -> TelemetryConnection {
-        TelemetryConnection { software: self.software.clone(), instance: RefCell::default() }
+        TelemetryConnection { software: Mutex::new(self.software.lock().clone()), instance: Mutex::default() }
     }
 
     /// Associates client instance `id` with this connection and returns the connection's number.
     pub(super) fn attach(&self, telemetry: &Arc<ClientTelemetry>, id: Uuid) -> u64 {
-        let mut instance = self.instance.borrow_mut();
+        let mut instance = self.instance.lock();
         let instance = instance.get_or_insert_with(|| ClientInstance {
             telemetry: telemetry.clone(),
             number: telemetry.connections.fetch_add(1, Ordering::Relaxed),
@@ -57,7 +57,7 @@ impl TelemetryConnection {
 
 impl Drop for TelemetryConnection {
     fn drop(&mut self) {
-        if let Some(ClientInstance { telemetry, number, id }) = self.instance.take() {
+        if let Some(ClientInstance { telemetry, number, id }) = self.instance.get_mut().take() {
             telemetry.disconnected(id, number);
         }
     }

@@ -158,7 +158,7 @@ fn size_limits_apply_to_the_batch_as_sent() {
     server.topic("plain", 1, &[("compression.type", "uncompressed"), small]);
     server.topic("zstd", 1, &[("compression.type", "zstd"), small]);
     server.topic("compact", 1, &[("cleanup.policy", "compact"), small]);
-    server.topic("recent", 1, &[("message.timestamp.before.max.ms", "60000"), small]);
+    server.topic("recent", 1, &[("message.timestamp.before.max.ms", "86400000"), small]);
     let mut client = server.client();
     for (at, codec) in
         [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd].iter().enumerate()

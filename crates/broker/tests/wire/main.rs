@@ -2,6 +2,8 @@
 
 mod authentication;
 mod batches;
+#[cfg(target_os = "linux")]
+mod cold;
 mod compaction;
 mod connections;
 mod dead_letters;

@@ -128,6 +128,8 @@ keys! {
         "Not in Kafka. Below this many free bytes, produce requests fail with a retriable error until space is freed. -1 means 3% of the disk, at most 1 GiB; 0 disables the check.";
     Long internal "ottla.disk.reserve.bytes" = "-1", AtLeast(-1.0), Low, ClusterWide, Served,
         "Not in Kafka. Size in bytes of a reserve file, created when a disk runs low and removed when it is full, so that topics can still be deleted. -1 means 0.5% of the disk, at most 64 MiB; 0 disables it.";
+    Long internal "ottla.disk.stall.ms" = "5000", AtLeast(1.0), Low, ClusterWide, Served,
+        "Not in Kafka. A log directory is reported as stalled, and its leaderships move, when a read or write has taken this many ms, or an fsync six times as long.";
     Boolean internal "ottla.disk.sync" = "true", Any, Low, ReadOnly, Served,
         "Not in Kafka. false disables fsync, for tests. Acknowledged data then survives a process crash, but not a power loss.";
     Long internal "ottla.topics.max.bytes" = "-1", AtLeast(-1.0), Medium, ClusterWide, Served,

@@ -40,13 +40,12 @@ keys! {
     Int "max.request.partition.size.limit" = "2000", AtLeast(1.0), Medium, ReadOnly, Served,
         "Maximum partitions in one DescribeTopicPartitions response.";
     Int "num.network.threads" = "3", AtLeast(1.0), High, ClusterWide, Served,
-        "Number of threads per listener that read requests and write responses.";
+        "Number of threads that read requests, handle them and write responses. They serve all broker listeners. If not set, Ottla uses one per core.";
     Int "producer.purgatory.purge.interval.requests" = "1000", Any, Medium, ReadOnly,
         NoEffect("completed requests leave no purgatory entries"),
         "Number of completed produce requests between purges of their purgatory.";
-    Long "queued.max.request.bytes" = "-1", Any, Medium, ReadOnly,
-        NoEffect("requests are handled on the thread that reads them, so there is no request queue"),
-        "Maximum total size in bytes of queued requests.";
+    Long "queued.max.request.bytes" = "-1", Any, Medium, ReadOnly, Served,
+        "Memory in bytes for requests that are still arriving. When it is used up, connections with large requests are not read. -1 means a quarter of the memory limit.";
     Int "queued.max.requests" = "500", AtLeast(1.0), High, ReadOnly,
         NoEffect("requests are handled on the thread that reads them, so there is no request queue"),
         "Maximum number of requests queued for a handler thread.";
@@ -61,9 +60,9 @@ keys! {
     Int "socket.listen.backlog.size" = "50", AtLeast(1.0), Medium, ReadOnly, Served,
         "Length of the TCP accept queue, capped by net.core.somaxconn. If not set, Ottla uses 4096 so that connecting clients do not wait for a retransmission.";
     Int "socket.receive.buffer.bytes" = "102400", Any, High, ReadOnly, Served,
-        "SO_RCVBUF in bytes for accepted sockets; -1 uses the operating system's default.";
+        "SO_RCVBUF in bytes for accepted sockets. If it is -1 or not set, the operating system tunes the buffer.";
     Int "socket.request.max.bytes" = "104857600", AtLeast(1.0), High, ReadOnly, Served,
         "Maximum request size in bytes. A connection that sends a larger request is closed.";
     Int "socket.send.buffer.bytes" = "102400", Any, High, ReadOnly, Served,
-        "SO_SNDBUF in bytes for accepted sockets; -1 uses the operating system's default.";
+        "SO_SNDBUF in bytes for accepted sockets. If it is -1 or not set, the operating system tunes the buffer.";
 }

@@ -27,9 +27,8 @@ keys! {
         "Time in ms that a starting broker tries to register with the controller before it exits.";
     Int "node.id" = required, AtLeast(0.0), High, ReadOnly, Served,
         "Id of this node, unique in the cluster. Formatting writes it to every log directory.";
-    Int "num.io.threads" = "8", AtLeast(1.0), High, ClusterWide,
-        NoEffect("requests are served on the network threads"),
-        "Number of request handler threads.";
+    Int "num.io.threads" = "8", AtLeast(1.0), High, ClusterWide, Served,
+        "Maximum number of threads per log directory for reads that wait for the disk, and again for writes. If not set, Ottla uses one per core, and at least 8.";
     List "process.roles" =
         required, Entries { empty: false, null: false, of: &["broker", "controller"] }, High, ReadOnly,
         Served,

@@ -10,21 +10,10 @@ pub const UPDATE_LIMITS: &[(&str, &str, &str)] = &[
          properties file",
     ),
     (
-        "listener.security.protocol.map",
-        "restart",
-        "a dynamic update that changes the protocol of an existing listener is rejected, and any \
-         other is accepted but ignored",
-    ),
-    (
         "listeners",
-        "restart",
-        "a dynamic update that removes or moves a listener is rejected, and an added listener is \
-         accepted but never opened, so edit the properties file",
-    ),
-    (
-        "num.network.threads",
-        "restart",
-        "a dynamic update is accepted but does not resize the pool, so edit the properties file",
+        "per-broker, partly",
+        "a listener can be added, moved and removed again, but one in the properties file cannot be \
+         moved or removed",
     ),
     (
         "num.recovery.threads.per.data.dir",

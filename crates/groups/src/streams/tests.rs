@@ -223,8 +223,7 @@ fn tasks_are_assigned_once_topics_exist_and_the_initial_delay_ends() {
     let joined = stage.send(&join("m1")).unwrap();
     assert_eq!(shown(&joined.response), "1  [5, 3]");
     assert_eq!((stage.written(), stage.group.state()), ("19+ 23+ 17+ 22+".into(), "NotReady"));
-    let missing: Vec<(&str, i32)> =
-        joined.errand.iter().map(|it| (&*it.name, it.num_partitions)).collect();
+    let missing: Vec<(&str, i32)> = joined.errand.iter().map(|it| (&*it.name, it.num_partitions)).collect();
     assert_eq!(missing, [("g-by-repartition", 3), ("g-count-changelog", 3)]);
     assert_eq!(stage.beat(&heartbeat("m1", 1)), "1 - [5, 3]");
     assert_eq!(stage.written(), "");

@@ -12,6 +12,7 @@ use ottla_records::{Batch, TimestampType};
 
 fn dir(disk: &SimDisk) -> LogDir {
     disk.create_dir(Path::new("/data")).ok();
+    disk.sync_dir(Path::new("/")).unwrap();
     let options =
         DirOptions { disk: Arc::new(disk.clone()), handles: Handles::new(64), ..DirOptions::default() };
     LogDir::open(Path::new("/data"), options).unwrap()
@@ -57,6 +58,29 @@ fn queued_flushes_share_a_round_and_are_durable() {
     let dir = self::dir(&disk);
     let options = OpenOptions::new(Arc::new(LogConfig::default()), 0, false);
     for n in 0..20 {
+        assert_eq!(Log::open(&dir, &PartitionDir::current("t", n), &options).unwrap().0.log_end(), 1);
+    }
+}
+
+#[test]
+fn a_waiting_flush_keeps_no_file_open_and_follows_a_rename() {
+    let disk = SimDisk::new();
+    let dir = dir(&disk);
+    let mut logs = logs(&dir, 2);
+    logs.iter_mut().for_each(append);
+    let works: Vec<_> = logs.iter_mut().map(|log| log.flush_work().unwrap().unwrap()).collect();
+    assert!(dir.handles().close_all());
+    assert!(works.iter().flat_map(|work| &work.files).all(|(_, handle)| handle.open_file().is_none()));
+    logs[1].rename(&PartitionDir::current("t", 7)).unwrap();
+    for (log, work) in logs.iter_mut().zip(works) {
+        assert_eq!(log.flushed(&work.run().unwrap(), 0), 1);
+    }
+    drop(logs);
+    disk.power_off();
+    disk.power_on(1);
+    let dir = self::dir(&disk);
+    let options = OpenOptions::new(Arc::new(LogConfig::default()), 0, false);
+    for n in [0, 7] {
         assert_eq!(Log::open(&dir, &PartitionDir::current("t", n), &options).unwrap().0.log_end(), 1);
     }
 }

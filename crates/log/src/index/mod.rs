@@ -86,6 +86,11 @@ impl SegmentFiles<'_> {
         opened.map_err(|source| Error::io("open", &self.path_of(kind), source))
     }
 
+    /// Returns a reference to the file if it is open. It does not keep the file open.
+    pub(crate) fn cached(&self, kind: FileKind) -> Option<std::sync::Weak<dyn DiskFile>> {
+        self.dir.handles().peek(self.key + kind as u64)
+    }
+
     /// Creates or truncates the file.
     pub(crate) fn create(&self, kind: FileKind) -> Result<Arc<dyn DiskFile>, Error> {
         self.close(kind);

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use ottla_records::ids::Offset;
 use smallvec::SmallVec;
 
-use super::{Log, snapshot_path};
+use super::Log;
 use crate::dir::closed::{ClosedLog, ClosedSegment};
 use crate::error::Error;
-use crate::flush::{FlushFile, FlushWork, Flushed};
-use crate::fs::{DiskFile, OpenMode};
+use crate::flush::{FlushFile, FlushWork, Flushed, Handle};
 use crate::index::FileKind;
 use crate::segment::Segment;
 
@@ -63,7 +62,7 @@ impl Log {
         {
             return Ok(None);
         }
-        let mut to_sync: SmallVec<[(FlushFile, Arc<dyn DiskFile>); 1]> = SmallVec::new();
+        let mut to_sync: SmallVec<[(FlushFile, Handle); 1]> = SmallVec::new();
         let mut segments = SmallVec::new();
         let last = self.segments.len() - 1;
         let looked_at = before.unwrap_or(first);
@@ -91,20 +90,22 @@ impl Log {
                 if *kind == FileKind::TxnIndex && segment.aborted.is_empty() {
                     continue;
                 }
-                to_sync.push((FlushFile::Segment(segment.base, *kind), files.file(*kind)?));
+                let handle = match segment.swapped {
+                    0 => files.cached(*kind).map_or(Handle::Closed, Handle::Cached),
+                    _ => Handle::Held(files.file(*kind)?),
+                };
+                to_sync.push((FlushFile::Segment(segment.base, *kind), handle));
             }
             if at < last && !segment.synced {
                 segments.push(segment.base);
             }
         }
         if self.topic_id_unsynced {
-            let path = self.path.join(super::partition_metadata::FILE);
-            to_sync.push((FlushFile::PartitionMetadata, self.dir.open_file(&path, OpenMode::Write)?));
+            to_sync.push((FlushFile::PartitionMetadata, Handle::Closed));
         }
-        for offset in &self.unsynced_snapshots {
-            let path = snapshot_path(&self.path, *offset);
-            to_sync.push((FlushFile::Snapshot(*offset), self.dir.open_file(&path, OpenMode::Write)?));
-        }
+        to_sync.extend(
+            self.unsynced_snapshots.iter().map(|offset| (FlushFile::Snapshot(*offset), Handle::Closed)),
+        );
         let location = self.location.get_or_insert_with(|| Arc::new(Some(self.path.clone()).into()));
         Ok(Some(FlushWork {
             location: location.clone(),
@@ -121,6 +122,7 @@ impl Log {
             epochs: self.epochs.replacement(),
             names,
             new_dir: self.new_dir,
+            is_background: !active,
         }))
     }
 

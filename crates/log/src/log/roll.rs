@@ -9,6 +9,12 @@ use crate::index::SegmentFiles;
 use crate::segment::Segment;
 
 impl Log {
+    /// Returns whether appending a batch of `bytes` with this largest timestamp only writes to the active segment. If
+    /// not, the append may also roll the segment or read from it. This does no I/O.
+    pub fn appends_in_place(&self, bytes: usize, max_timestamp: TimestampMs) -> bool {
+        self.active().has_room(&self.config, bytes, max_timestamp)
+    }
+
     pub(super) fn should_roll(
         &mut self,
         now_ms: i64,

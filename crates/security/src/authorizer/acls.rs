@@ -1,6 +1,7 @@
 //! An index of the cluster's ACLs, by resource and principal.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use ottla_base::cidr::Cidr;
 use ottla_base::mutant;
@@ -36,8 +37,8 @@ pub(super) enum AclMatch<'a> {
 }
 
 /// An immutable index of all ACLs. A lookup reads only the ACLs of its resource and principal, so its cost
-/// does not grow with the total.
-#[derive(Debug, Default)]
+/// does not grow with the total. A clone shares its contents with the original.
+#[derive(Debug, Default, Clone)]
 pub struct Acls {
     by_kind: HashMap<i8, TypeIndex>,
     /// The metadata has not loaded yet, so the real ACLs are unknown.
@@ -45,21 +46,57 @@ pub struct Acls {
 }
 
 /// The ACLs of one resource type, by resource name.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 struct TypeIndex {
     /// Includes the wildcard resource `*`.
-    literal: HashMap<Box<str>, Entries>,
-    prefixed: HashMap<Box<str>, Entries>,
-    /// The distinct lengths of the keys of `prefixed`.
+    literal: Patterns,
+    prefixed: Patterns,
+    /// The distinct lengths of the keys that `prefixed` has or once had.
     prefix_bytes: Vec<usize>,
 }
 
+/// A map from resource names to their ACLs, in buckets that are copied on write. A change copies only its own bucket.
+#[derive(Debug, Default, Clone)]
+struct Patterns {
+    /// Empty until the first insertion.
+    buckets: Vec<Arc<HashMap<Arc<str>, Arc<Entries>>>>,
+}
+
+impl Patterns {
+    const BUCKETS: usize = 256;
+
+    fn bucket(name: &str) -> usize {
+        (principal_hash(name) >> 8) as usize % Patterns::BUCKETS
+    }
+
+    fn get(&self, name: &str) -> Option<&Entries> {
+        self.buckets.get(Patterns::bucket(name))?.get(name).map(Arc::as_ref)
+    }
+
+    fn values(&self) -> impl Iterator<Item = &Entries> {
+        self.buckets.iter().flat_map(|bucket| bucket.values()).map(Arc::as_ref)
+    }
+
+    /// Changes the ACLs of a name. A name without ACLs is removed, because `allow.everyone.if.no.acl.found` applies to it.
+    fn change(&mut self, name: &str, change: impl FnOnce(&mut Entries)) {
+        if self.buckets.is_empty() {
+            self.buckets = vec![Arc::default(); Patterns::BUCKETS];
+        }
+        let bucket = Arc::make_mut(&mut self.buckets[Patterns::bucket(name)]);
+        let entries = Arc::make_mut(bucket.entry(name.into()).or_default());
+        change(entries);
+        if entries.parsed.is_empty() {
+            bucket.remove(name);
+        }
+    }
+}
+
 /// The ACLs of one resource pattern, sorted by the hash of their principal.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 struct Entries {
     /// The principal hash of each ACL, stored contiguously so that a binary search touches little memory.
     hashes: Vec<u32>,
-    parsed: Vec<ParsedAcl>,
+    parsed: Vec<Arc<ParsedAcl>>,
 }
 
 /// Hashes a principal with FNV-1a. Hashes can collide, so callers must also compare the principal itself.
@@ -73,20 +110,33 @@ const fn principal_hash(principal: &str) -> u32 {
 }
 
 impl Entries {
-    fn sort(&mut self) {
-        self.parsed.sort_by_cached_key(|parsed| principal_hash(&parsed.entry.principal));
-        self.hashes = self.parsed.iter().map(|parsed| principal_hash(&parsed.entry.principal)).collect();
+    fn insert(&mut self, entry: &Entry) {
+        let hash = principal_hash(&entry.principal);
+        let at = self.hashes.partition_point(|other| *other <= hash);
+        self.hashes.insert(at, hash);
+        self.parsed.insert(at, Arc::new(ParsedAcl::new(entry)));
+    }
+
+    fn remove(&mut self, entry: &Entry) {
+        let first = self.hashes.partition_point(|other| *other < principal_hash(&entry.principal));
+        if let Some(at) = self.parsed[first..].iter().position(|parsed| parsed.entry == *entry) {
+            self.hashes.remove(first + at);
+            self.parsed.remove(first + at);
+        }
     }
 
     /// Returns the candidate ACLs for a principal hash, including those of `User:*`.
     fn of(&self, principal: u32) -> impl Iterator<Item = &ParsedAcl> {
-        [principal, const { principal_hash(WILDCARD_PRINCIPAL) }].into_iter().flat_map(|wanted| {
-            let first = self.hashes.partition_point(|principal_hash| *principal_hash < wanted);
-            &self.parsed[first..][..self.hashes[first..]
-                .iter()
-                .take_while(|principal_hash| **principal_hash == wanted)
-                .count()]
-        })
+        [principal, const { principal_hash(WILDCARD_PRINCIPAL) }]
+            .into_iter()
+            .flat_map(|wanted| {
+                let first = self.hashes.partition_point(|principal_hash| *principal_hash < wanted);
+                &self.parsed[first..][..self.hashes[first..]
+                    .iter()
+                    .take_while(|principal_hash| **principal_hash == wanted)
+                    .count()]
+            })
+            .map(Arc::as_ref)
     }
 }
 
@@ -148,19 +198,32 @@ impl Acls {
     /// Builds the index from the ACL records of the metadata image.
     pub fn new<'a>(entries: impl Iterator<Item = &'a Entry>) -> Acls {
         let mut acls = Acls::default();
-        for entry in entries {
-            let index = acls.by_kind.entry(entry.resource_type).or_default();
-            let is_prefix = entry.pattern_type == PREFIXED;
-            let names = if is_prefix { &mut index.prefixed } else { &mut index.literal };
-            names.entry(entry.resource_name.as_str().into()).or_default().parsed.push(ParsedAcl::new(entry));
-            if is_prefix && !index.prefix_bytes.contains(&entry.resource_name.len()) {
-                index.prefix_bytes.push(entry.resource_name.len());
-            }
-        }
-        for index in acls.by_kind.values_mut() {
-            index.literal.values_mut().chain(index.prefixed.values_mut()).for_each(Entries::sort);
-        }
+        // In this order every insertion is at the end of its list.
+        let mut entries: Vec<&Entry> = entries.collect();
+        entries.sort_by_cached_key(|entry| principal_hash(&entry.principal));
+        entries.into_iter().for_each(|entry| acls.insert(entry));
         acls
+    }
+
+    /// Adds an ACL. Clones of the index do not change.
+    pub fn insert(&mut self, entry: &Entry) {
+        self.patterns_of(entry).change(&entry.resource_name, |entries| entries.insert(entry));
+    }
+
+    /// Removes an ACL. Clones of the index do not change.
+    pub fn remove(&mut self, entry: &Entry) {
+        self.patterns_of(entry).change(&entry.resource_name, |entries| entries.remove(entry));
+    }
+
+    fn patterns_of(&mut self, entry: &Entry) -> &mut Patterns {
+        let index = self.by_kind.entry(entry.resource_type).or_default();
+        if entry.pattern_type != PREFIXED {
+            return &mut index.literal;
+        }
+        if !index.prefix_bytes.contains(&entry.resource_name.len()) {
+            index.prefix_bytes.push(entry.resource_name.len());
+        }
+        &mut index.prefixed
     }
 
     pub(super) fn decide<'a>(
@@ -225,19 +288,22 @@ impl Acls {
             (acl_operation == ALL || acl_operation == operation as i8) && parsed.is_for(principal, host)
         };
         let is_denied = |parsed: &ParsedAcl| parsed.entry.permission_type == DENY;
-        let denies = |entries: &Entries| entries.parsed.iter().filter(applies).any(is_denied);
+        let denies =
+            |entries: &Entries| entries.parsed.iter().map(Arc::as_ref).filter(applies).any(is_denied);
         if topics.literal.get("*").is_some_and(denies) {
             return false;
         }
         let all = topics.literal.values().chain(topics.prefixed.values()).flat_map(|entries| &entries.parsed);
-        all.filter(applies).filter(|parsed| !is_denied(parsed)).any(|ParsedAcl { entry, .. }| {
-            let name = entry.resource_name.as_str();
-            let is_literal = entry.pattern_type != PREFIXED;
-            let mut prefixes = topics.prefix_bytes.iter().filter_map(|bytes| name.get(..*bytes));
-            let is_overridden = prefixes.any(|prefix| topics.prefixed.get(prefix).is_some_and(denies))
-                || (is_literal && topics.literal.get(name).is_some_and(denies));
-            !is_overridden
-        })
+        all.map(Arc::as_ref).filter(applies).filter(|parsed| !is_denied(parsed)).any(
+            |ParsedAcl { entry, .. }| {
+                let name = entry.resource_name.as_str();
+                let is_literal = entry.pattern_type != PREFIXED;
+                let mut prefixes = topics.prefix_bytes.iter().filter_map(|bytes| name.get(..*bytes));
+                let is_overridden = prefixes.any(|prefix| topics.prefixed.get(prefix).is_some_and(denies))
+                    || (is_literal && topics.literal.get(name).is_some_and(denies));
+                !is_overridden
+            },
+        )
     }
 }
 

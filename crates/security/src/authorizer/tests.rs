@@ -206,3 +206,42 @@ fn only_super_users_are_authorized_until_the_acls_are_loaded() {
     assert_eq!(is_authorized("admin", Acls::unknown()), [true; 3]);
     assert_eq!(is_authorized("guest", Acls::default()), [true; 3]);
 }
+
+#[test]
+fn changing_an_index_gives_the_decisions_of_a_rebuilt_one_and_leaves_its_clones_alone() {
+    let entry = |number: usize| AccessControlEntryRecord {
+        resource_type: 2,
+        resource_name: ["t", "t1", "*", "u"][number % 4].to_owned(),
+        pattern_type: [3, 4, 3][number % 3],
+        principal: ["User:alice", "User:bob", "User:*", "User:carol", "User:dave"][number % 5].to_owned(),
+        host: "*".to_owned(),
+        operation: Operation::Read as i8,
+        permission_type: if number.is_multiple_of(7) { DENY } else { ALLOW },
+        id: uuid::Uuid::from_u128(number as u128),
+    };
+    let decisions = |acls: &Acls| -> Vec<String> {
+        let decide =
+            |(user, topic)| match acls.decide(user, "10.0.0.1", Operation::Read, Resource::Topic(topic)) {
+                acls::AclMatch::Entry(entry) => entry.permission_type.to_string(),
+                other => format!("{other:?}"),
+            };
+        ["User:alice", "User:bob", "User:eve"]
+            .into_iter()
+            .flat_map(|user| ["t", "t1", "t12", "u", "v"].map(|topic| (user, topic)))
+            .map(decide)
+            .collect()
+    };
+    let (mut index, mut present) = (Acls::default(), Vec::new());
+    for step in 0..600 {
+        let (changed, before) = (entry(step * step % 11 * 9), (index.clone(), decisions(&index)));
+        match present.iter().position(|known| *known == changed) {
+            Some(at) => index.remove(&present.remove(at)),
+            None => {
+                index.insert(&changed);
+                present.push(changed);
+            }
+        }
+        assert_eq!(decisions(&index), decisions(&Acls::new(present.iter())), "step {step}");
+        assert_eq!(decisions(&before.0), before.1, "step {step}");
+    }
+}

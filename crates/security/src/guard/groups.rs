@@ -131,23 +131,25 @@ pub(super) fn fetch_offsets(
     if request.groups.is_empty() {
         return Decision::Deny(OffsetFetchResponse { groups: denied, ..Default::default() });
     }
-    let (access, topics, by_id) = (access.clone(), context.topics.clone(), context.version >= BY_ID_FROM);
-    rewrite_and_filter(move |response: &mut OffsetFetchResponse| {
-        for group in &mut response.groups {
-            if wants_all_topics.contains(&group.group_id) {
-                group.topics.retain(|topic| {
-                    let name = if by_id { topics.name(topic.topic_id) } else { Some(topic.name.clone()) };
-                    name.is_some_and(|name| {
-                        access.authorize_silently(Operation::Describe, Resource::Topic(&name))
-                    })
-                });
+    let (access, by_id) = (access.clone(), context.version >= BY_ID_FROM);
+    Decision::RewriteAndFilter(Box::new(
+        move |response: &mut OffsetFetchResponse, topics: &dyn super::Topics| {
+            for group in &mut response.groups {
+                if wants_all_topics.contains(&group.group_id) {
+                    group.topics.retain(|topic| {
+                        let name = if by_id { topics.name(topic.topic_id) } else { Some(topic.name.clone()) };
+                        name.is_some_and(|name| {
+                            access.authorize_silently(Operation::Describe, Resource::Topic(&name))
+                        })
+                    });
+                }
+                if let Some((_, topics)) = denied_topics.iter_mut().find(|(id, _)| *id == group.group_id) {
+                    group.topics.append(topics);
+                }
             }
-            if let Some((_, topics)) = denied_topics.iter_mut().find(|(id, _)| *id == group.group_id) {
-                group.topics.append(topics);
-            }
-        }
-        response.groups.extend(denied);
-    })
+            response.groups.extend(denied);
+        },
+    ))
 }
 
 fn fetch_one_groups_offsets(

@@ -93,10 +93,11 @@ fn take_denied<T>(all: &mut Vec<T>, topic_error: impl Fn(&T) -> Option<i16>) -> 
 }
 
 /// Rewrites the handler's encoded response body: adds the denied resources and removes those that the client
-/// may not see.
-pub type ResponseFilter = Box<dyn FnOnce(Bytes) -> Result<Vec<u8>, GuardError>>;
+/// may not see. Pass it the [`RequestContext::topics`] of the request.
+pub type ResponseFilter = Box<dyn FnOnce(Bytes, &dyn Topics) -> Result<Vec<u8>, GuardError> + Send>;
 
 /// The outcome of authorizing a request, which the caller must act on.
+// Exhaustive: a caller that ignored a new outcome could skip a denial.
 pub enum AuthorizationResult {
     /// Pass the request to the handler unchanged.
     Allowed,
@@ -137,14 +138,14 @@ enum Decision<R: Request> {
     Closed,
 }
 
-type TypedFilter<R> = Box<dyn FnOnce(&mut <R as Request>::Response)>;
+type TypedFilter<R> = Box<dyn FnOnce(&mut <R as Request>::Response, &dyn Topics) + Send>;
 
-fn rewrite_and_filter<R: Request>(filter: impl FnOnce(&mut R::Response) + 'static) -> Decision<R> {
-    Decision::RewriteAndFilter(Box::new(filter))
+fn rewrite_and_filter<R: Request>(filter: impl FnOnce(&mut R::Response) + Send + 'static) -> Decision<R> {
+    Decision::RewriteAndFilter(Box::new(|response, _| filter(response)))
 }
 
-fn filter_response<R: Request>(filter: impl FnOnce(&mut R::Response) + 'static) -> Decision<R> {
-    Decision::FilterResponse(Box::new(filter))
+fn filter_response<R: Request>(filter: impl FnOnce(&mut R::Response) + Send + 'static) -> Decision<R> {
+    Decision::FilterResponse(Box::new(|response, _| filter(response)))
 }
 
 /// Decodes a request, runs `check` on it and encodes the outcome.
@@ -159,9 +160,9 @@ fn check_decoded<R: Request<Response: 'static> + 'static>(
         request.encode(&mut body, version).map(|()| body)
     };
     let encode_filter = |filter: TypedFilter<R>| -> ResponseFilter {
-        Box::new(move |response: Bytes| {
+        Box::new(move |response: Bytes, topics: &dyn Topics| {
             let mut response = R::Response::decode_sharing(&response, version)?;
-            filter(&mut response);
+            filter(&mut response, topics);
             encoded(&response, version)
         })
     };
@@ -210,7 +211,7 @@ fn default_message(code: i16) -> Option<String> {
 /// # Errors
 /// Returns [`GuardError`] if the request is malformed, or if the rewritten request or the response cannot be
 /// encoded.
-pub fn check(context: RequestContext<'_>, access: &Access) -> Result<AuthorizationResult, GuardError> {
+pub fn authorize(context: RequestContext<'_>, access: &Access) -> Result<AuthorizationResult, GuardError> {
     use ApiKey::*;
     match context.api {
         // These are needed to authenticate, or disclose no protected resource.
@@ -317,13 +318,44 @@ pub fn check(context: RequestContext<'_>, access: &Access) -> Result<Authorizati
 #[deprecated(note = "renamed to `RequestContext`")]
 pub type Asked<'a> = RequestContext<'a>;
 
-/// Deprecated alias of [`AuthorizationResult`].
-#[deprecated(note = "renamed to `AuthorizationResult`")]
-pub use self::AuthorizationResult as Verdict;
+/// Like [`AuthorizationResult`], with a filter that is not `Send`.
+#[deprecated(note = "use `AuthorizationResult`")]
+#[allow(deprecated)]
+pub enum Verdict {
+    /// See [`AuthorizationResult::Allowed`].
+    Allowed,
+    /// See [`AuthorizationResult::Partly`].
+    Partly(Option<Vec<u8>>, Complete),
+    /// See [`AuthorizationResult::Changed`].
+    Changed(Vec<u8>),
+    /// See [`AuthorizationResult::Denied`].
+    Denied(Vec<u8>),
+    /// See [`AuthorizationResult::Closed`].
+    Closed,
+}
 
-/// Deprecated alias of [`ResponseFilter`].
-#[deprecated(note = "renamed to `ResponseFilter`")]
-pub type Complete = ResponseFilter;
+/// Like [`ResponseFilter`], but not `Send`.
+#[deprecated(note = "use `ResponseFilter`")]
+pub type Complete = Box<dyn FnOnce(Bytes) -> Result<Vec<u8>, GuardError>>;
+
+/// Like [`authorize`], but returns a [`Verdict`].
+///
+/// # Errors
+/// As [`authorize`].
+#[deprecated(note = "use `authorize`")]
+#[allow(deprecated)]
+pub fn check(context: RequestContext<'_>, access: &Access) -> Result<Verdict, GuardError> {
+    Ok(match authorize(context, access)? {
+        AuthorizationResult::Allowed => Verdict::Allowed,
+        AuthorizationResult::Partly(body, filter) => {
+            let topics = context.topics.clone();
+            Verdict::Partly(body, Box::new(move |response| filter(response, &*topics)))
+        }
+        AuthorizationResult::Changed(body) => Verdict::Changed(body),
+        AuthorizationResult::Denied(body) => Verdict::Denied(body),
+        AuthorizationResult::Closed => Verdict::Closed,
+    })
+}
 
 /// Deprecated alias of [`ProduceAuthorizationCache`].
 #[deprecated(note = "renamed to `ProduceAuthorizationCache`")]

@@ -31,7 +31,7 @@ pub struct ProduceAuthorizationCache {
 
 impl ProduceAuthorizationCache {
     /// Returns whether cached decisions from this exact ACL snapshot allow the whole Produce request. If not,
-    /// call [`check`](super::check).
+    /// call [`authorize`](super::authorize).
     #[must_use]
     pub fn allows(&self, acls: &Arc<Acls>, version: i16, body: &[u8]) -> bool {
         let covers = |request: ProduceRequestView<'_>| {
@@ -43,7 +43,7 @@ impl ProduceAuthorizationCache {
         self.is_for_snapshot(acls) && ProduceRequestView::view_front(body, version).is_ok_and(covers)
     }
 
-    /// Caches a Produce request. Call this only after [`check`](super::check) returned
+    /// Caches a Produce request. Call this only after [`authorize`](super::authorize) returned
     /// [`Allowed`](super::AuthorizationResult::Allowed) for it.
     ///
     /// Nothing is cached while allowed operations are logged, so that each one appears in the log.

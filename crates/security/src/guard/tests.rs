@@ -60,11 +60,11 @@ fn authorize_request<R: Request>(
     let api = ApiKey::from_i16(R::KEY).unwrap();
     let context = RequestContext { api, version, body: &body, listener: Listener::Broker, topics: &topics };
     let handled = |body: &[u8]| encoded(&handler(R::decode(body, version).unwrap()), version).unwrap();
-    let response = match check(context, &access("alice", entries)).unwrap() {
+    let response = match authorize(context, &access("alice", entries)).unwrap() {
         AuthorizationResult::Allowed => handled(&body),
         AuthorizationResult::Changed(body) => handled(&body),
         AuthorizationResult::Partly(changed, filter) => {
-            filter(handled(&changed.unwrap_or(body.clone())).into()).unwrap()
+            filter(handled(&changed.unwrap_or(body.clone())).into(), &*topics).unwrap()
         }
         AuthorizationResult::Denied(response) => response,
         AuthorizationResult::Closed => return None,
@@ -240,7 +240,7 @@ fn every_api_denies_by_default() {
             (api.min_version..=api.max_version).filter(|_| api.on(listener)).any(|version| {
                 let context =
                     RequestContext { api: api.key, version, body: &body, listener, topics: &topics };
-                matches!(check(context, &no_acls), Ok(AuthorizationResult::Allowed))
+                matches!(authorize(context, &no_acls), Ok(AuthorizationResult::Allowed))
             })
         });
         allowed.map(|api| api.name).collect::<Vec<_>>()

@@ -195,7 +195,7 @@ impl World {
         };
         let topics: Arc<dyn Topics> = Arc::new(KnownTopics(process.image.clone()));
         let asked = RequestContext { api, version, body: &body, listener: Listener::Broker, topics: &topics };
-        let verdict = guard::check(asked, &access).expect("SIM: a valid request");
+        let verdict = guard::authorize(asked, &access).expect("SIM: a valid request");
         let is_let = !matches!(verdict, AuthorizationResult::Denied(_) | AuthorizationResult::Closed);
         let offset = process.image.provenance.offset;
         self.rules.lets(offset, (principal.as_str(), host), operation, self.plan.everyone, is_let);

@@ -182,6 +182,7 @@ async fn transaction_version_change_reaches_current_and_future_shards() {
     assert_eq!((config.two_phase_commit, config.transaction_version), (true, 0));
 
     fixture.host.set_transaction_version(&node, 0);
+    (0..2).for_each(|index| fixture.host.configure_shard(index));
     logs.push(fixture.serve(2));
     for (index, log) in (0..).zip(logs) {
         assert_eq!(now(fixture.init(index, 70, 12)), ErrorCode::InvalidTransactionTimeout);

@@ -126,6 +126,17 @@ fn unsent_changes_stay_due_while_the_fetch_waits() {
 }
 
 #[test]
+fn a_partition_that_could_not_be_read_is_omitted_and_tried_again() {
+    let mut bench = Fixture::new(2);
+    bench.run_request(vec![], |_| quiet());
+    let named = vec![fetch_partition(0, 6), fetch_partition(1, 6)];
+    let higher = |_: &FetchPartition| edited(|read| read.high_watermark = 6);
+    let one_busy = |it: &FetchPartition| if it.partition == 0 { Err(NOT_READ) } else { higher(it) };
+    assert_eq!(bench.run_request(named, one_busy), (vec![0, 1], vec![1]));
+    assert_eq!(bench.run_request(vec![], higher), (vec![0], vec![0]));
+}
+
+#[test]
 fn session_epoch_wraps_to_1() {
     let mut session = FetchSession::new(3, true);
     session.advance();

@@ -32,7 +32,13 @@ fn context(
 ) -> Result<FetchContext, SessionError> {
     let mut ids = 7..;
     let random = || ids.next().expect("an id");
-    sessions.context(request(session, requested, forgotten), now_ms, || UNCHECKED_PARTITIONS, random)
+    sessions.context(
+        request(session, requested, forgotten),
+        &LastSession::default(),
+        now_ms,
+        || UNCHECKED_PARTITIONS,
+        random,
+    )
 }
 
 /// Returns the session id, or [`NO_SESSION`] if the session is not cached.
@@ -68,7 +74,7 @@ fn session_is_created_continued_and_closed() {
     assert!(!next.is_full && next.session.lock().next_epoch() == next.next_epoch);
     assert_eq!(context(&sessions, (7, 5), &[], &[], 2).err(), Some(SessionError::InvalidEpoch));
     let by_id = SessionRequest { uses_ids: true, ..request((7, 2), &[], &[]) };
-    let by_id = sessions.context(by_id, 2, || 0, || 8);
+    let by_id = sessions.context(by_id, &LastSession::default(), 2, || 0, || 8);
     assert_eq!(by_id.err(), Some(SessionError::TopicIdMismatch));
     assert_eq!(context(&sessions, (9, 2), &[], &[], 2).err(), Some(SessionError::NotFound));
     assert_eq!(id(context(&sessions, (7, FINAL_EPOCH), &[], &[], 3)), NO_SESSION);
@@ -81,7 +87,7 @@ fn sessionless_request_uses_an_uncached_session() {
     let alone = context(&sessions, (0, FINAL_EPOCH), &[(4, 1), (5, 2)], &[], 0).unwrap();
     assert_eq!((partitions_read(&alone), alone.is_full), (vec![(4, 1), (5, 2)], true));
     assert_eq!(id(Ok(alone)), NO_SESSION);
-    assert!(sessions.by_id.lock().is_empty());
+    assert!(sessions.sessions.lock().by_id.is_empty());
 }
 
 #[test]
@@ -109,7 +115,7 @@ fn full_cache_evicts_idle_or_smaller_sessions() {
 fn followers_new_session_replaces_the_previous_one() {
     let sessions = FetchSessionCache::for_follower();
     assert_eq!(id(context(&sessions, (0, 0), &[(0, 0), (1, 0)], &[], 5)), 7);
-    let newest = sessions.context(request((0, 0), &[(0, 0)], &[]), 4, || 0, || 8);
+    let newest = sessions.context(request((0, 0), &[(0, 0)], &[]), &LastSession::default(), 4, || 0, || 8);
     assert_eq!(id(newest), 8, "however young and large that was, and though the clock was set back");
     assert_eq!(context(&sessions, (7, 1), &[], &[], 5).err(), Some(SessionError::NotFound));
     assert!(context(&sessions, (8, 1), &[], &[], 5).is_ok());
@@ -140,7 +146,7 @@ fn session_ids_are_positive_and_unique() {
     let id_from = |drawn: &[i32]| {
         let mut drawn = drawn.iter();
         let random = || *drawn.next().expect("enough numbers");
-        id(sessions.context(request((0, 0), &[(0, 0)], &[]), 0, || 0, random))
+        id(sessions.context(request((0, 0), &[(0, 0)], &[]), &LastSession::default(), 0, || 0, random))
     };
     assert_eq!(id_from(&[0, i32::MIN, -2, 5]), i32::MAX - 1, "ids are neither zero nor negative");
     assert_eq!(id_from(&[i32::MAX - 1, 5]), 5, "an id in use is skipped");
@@ -167,7 +173,27 @@ fn smallest_old_session_is_evicted() {
     for id in [7, 8] {
         assert!(context(&sessions, (id, 1), &[], &[], late).is_ok(), "both are used");
     }
-    assert_eq!(id(sessions.context(request((0, 0), &[(0, 0), (1, 0)], &[]), late, || 0, || 9)), 9);
+    assert_eq!(
+        id(sessions.context(
+            request((0, 0), &[(0, 0), (1, 0)], &[]),
+            &LastSession::default(),
+            late,
+            || 0,
+            || 9
+        )),
+        9
+    );
     assert!(context(&sessions, (7, 2), &[], &[], late).is_ok(), "the larger one stays");
     assert_eq!(context(&sessions, (8, 2), &[], &[], late).err(), Some(SessionError::NotFound));
+}
+
+#[test]
+fn a_connection_does_not_keep_an_evicted_session() {
+    let (sessions, last) = (FetchSessionCache::for_consumers(1), LastSession::default());
+    assert_eq!(id(context(&sessions, (0, 0), &[(0, 0)], &[], 0)), 7);
+    let next = |epoch| sessions.context(request((7, epoch), &[], &[]), &last, 0, || 0, || 0);
+    let _waiting = next(1).unwrap();
+    let other = request((0, 0), &[(0, 0)], &[]);
+    assert_eq!(id(sessions.context(other, &LastSession::default(), EVICT_AFTER_MS + 1, || 0, || 8)), 8);
+    assert_eq!(next(2).err(), Some(SessionError::NotFound));
 }

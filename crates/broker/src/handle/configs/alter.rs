@@ -27,6 +27,7 @@ use crate::config::rules;
 use crate::controller::Unavailable;
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
+use crate::security::ListenerSecurity;
 use crate::services::Services;
 
 /// The controller timeout. These requests have none of their own.
@@ -283,6 +284,16 @@ fn check_broker(services: &Services, image: &Image, name: &str, wanted: &Values)
     let next = services.config.levels().validate(&after, !name.is_empty()).map_err(to_api_error)?;
     if next.listeners.bound != services.config.current().listeners.bound {
         check_listeners_stay(&services.config.file().listeners.bound, &next.listeners.bound)?;
+        let open = &services.config.current().listeners.bound;
+        for added in next.listeners.bound.iter().filter(|listener| !open.contains(listener)) {
+            // The reason is only logged, because it could reveal the contents of a file that a config provider read.
+            if let Err(error) = ListenerSecurity::of(&next, added) {
+                warn!("rejected the new listener {added}: {error}");
+                return Err(invalid(format!(
+                    "The security settings of listener {added} are invalid; see the node's log for details"
+                )));
+            }
+        }
     }
     // A broken file on disk or an expired certificate must not block changes that have nothing to do with it.
     let is_security = |key: &str| {
@@ -306,7 +317,7 @@ fn check_broker(services: &Services, image: &Image, name: &str, wanted: &Values)
     })
 }
 
-/// Listeners are bound once, at startup. Accepting the removal of one would leave a port open that the
+/// The listeners of the properties file stay open, because the node has registered them. Accepting the removal of one would leave a port open that the
 /// operator believes closed.
 fn check_listeners_stay(
     open: &[ottla_config::Listener],

@@ -2,7 +2,6 @@
 
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::produce_request::TopicProduceDataView;
 use ottla_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
 };
@@ -42,7 +41,7 @@ impl PartitionError {
         let mut log_start_offset = -1;
         if is_failure(&reason) {
             partition.traffic().failed_produce_requests.add(1);
-            log_start_offset = partition.metrics().map_or(-1, |metrics| metrics.log_start);
+            log_start_offset = partition.log_start();
         }
         PartitionError { reason, log_start_offset }
     }
@@ -52,19 +51,18 @@ impl PartitionError {
         self,
         call: &Call<'_>,
         index: i32,
-        topic: &TopicProduceDataView<'_>,
+        (topic, topic_id): (&str, Uuid),
         endpoints: &mut Vec<NodeEndpoint>,
     ) -> PartitionProduceResponse {
         let log_start_offset = self.log_start_offset;
         let mut response =
             PartitionProduceResponse { index, base_offset: -1, log_start_offset, ..Default::default() };
-        let display_name =
-            || display_name(&call.services().metadata.image(), topic.name, topic.topic_id, index);
+        let display_name = || display_name(&call.services().metadata.image(), topic, topic_id, index);
         match self.reason {
             AppendRejection::Code(error) => {
                 response.error_code = error.code();
                 if error == ErrorCode::NotLeaderOrFollower && call.version() >= LEADER_FROM {
-                    current_leader(call, topic, index, &mut response, endpoints);
+                    current_leader(call, (topic, topic_id), index, &mut response, endpoints);
                 }
             }
             AppendRejection::Rejected(rejected) => {
@@ -140,17 +138,14 @@ fn is_failure(rejection: &AppendRejection) -> bool {
 /// Adds the current leader to the response, which saves the client a Metadata request (KIP-951).
 fn current_leader(
     call: &Call<'_>,
-    topic: &TopicProduceDataView<'_>,
+    (topic, topic_id): (&str, Uuid),
     index: i32,
     response: &mut PartitionProduceResponse,
     endpoints: &mut Vec<NodeEndpoint>,
 ) {
     let image = call.services().metadata.image();
-    let found = if call.version() >= IDS_FROM {
-        image.topics.by_id(topic.topic_id)
-    } else {
-        image.topics.by_name(topic.name)
-    };
+    let found =
+        if call.version() >= IDS_FROM { image.topics.by_id(topic_id) } else { image.topics.by_name(topic) };
     let Some(partition) = found.and_then(|t| t.partition(index)) else { return };
     let Some(broker) = image.broker(partition.leader) else { return };
     let Some(endpoint) = broker.endpoint(&call.context.listener_name) else { return };

@@ -39,12 +39,12 @@ impl LogCleaner {
             "kafka_log_logcleanermanager_uncleanable_bytes",
             "Bytes of partitions that could not be compacted.",
         );
-        let dead = {
-            let threads = self.threads.lock();
+        // The lock is held while the threads are being restarted.
+        let dead = self.threads.try_lock().map_or(0, |threads| {
             let wanted = threads.settings.as_ref().filter(|settings| settings.enabled);
             let running = threads.running.iter().filter(|thread| !thread.is_finished()).count();
             (wanted.map_or(0, |settings| settings.threads.max(1) as usize)).saturating_sub(running)
-        };
+        });
         let state = self.shared.state.lock();
         let percent = |share: f64| (share * 100.0).round();
         let last = state.last;

@@ -10,7 +10,7 @@ mod state;
 mod tests;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -32,6 +32,8 @@ use state::{CleanerState, Outcome};
 pub(crate) struct LogCleaner {
     threads: Mutex<Threads>,
     shared: Arc<Shared>,
+    /// Whether a reconfiguration is queued and has not read the configuration yet.
+    is_reconfiguring: AtomicBool,
 }
 
 #[derive(Default)]
@@ -65,12 +67,20 @@ impl LogCleaner {
     }
 
     /// Restarts the threads if the cleaner configuration has changed.
-    pub(crate) fn reconfigure(&self, replicas: &Arc<ReplicaManager>) {
-        let mut threads = self.threads.lock();
-        if threads.settings.as_ref().is_some_and(|settings| *settings != replicas.config().cleaner) {
-            self.end(&mut threads);
-            self.run(replicas, &mut threads);
+    /// That happens in the background, because a thread may be waiting for a disk.
+    pub(crate) fn reconfigure(self: &Arc<Self>, replicas: &Arc<ReplicaManager>) {
+        if self.is_reconfiguring.swap(true, Ordering::SeqCst) {
+            return;
         }
+        let (cleaner, own) = (self.clone(), replicas.clone());
+        replicas.background().run(move || {
+            let mut threads = cleaner.threads.lock();
+            cleaner.is_reconfiguring.store(false, Ordering::SeqCst);
+            if threads.settings.as_ref().is_some_and(|settings| *settings != own.config().cleaner) {
+                cleaner.end(&mut threads);
+                cleaner.run(&own, &mut threads);
+            }
+        });
     }
 
     fn run(&self, replicas: &Arc<ReplicaManager>, threads: &mut Threads) {
@@ -104,7 +114,10 @@ impl LogCleaner {
 
     /// Stops and joins the threads. A log whose compaction is aborted stays intact.
     pub(crate) fn stop(&self) {
-        self.end(&mut self.threads.lock());
+        let mut threads = self.threads.lock();
+        // A queued reconfiguration must not start them again.
+        threads.settings = None;
+        self.end(&mut threads);
     }
 
     fn end(&self, threads: &mut Threads) {
@@ -189,23 +202,29 @@ impl Worker {
             replicas.lifecycle().pause().wait();
             self.pace.take(bytes, &limit, &|| self.should_continue()) && partition.is_compacted()
         };
-        partition.compact(tools, &mut pace, &|kind| housekeeping::write(replicas, kind))
+        partition.compact(tools, &mut pace, &|kind| housekeeping::write(replicas, partition.dir(), kind))
     }
 
     /// Claims the highest-priority log that is due and not already being compacted.
     fn choose(&self, replicas: &Arc<ReplicaManager>) -> Option<Arc<Partition>> {
         let now_ms = wall_ms();
+        let is_responsive: Vec<bool> = replicas.dirs().iter().map(|dir| !dir.is_unresponsive()).collect();
         let all = replicas.partitions().all();
         let _turn = self.shared.choosing.lock();
         let state = || self.shared.state.lock();
-        state().begin_scan(&all);
+        // The state's lock is never held while waiting for a partition's.
+        let may_be_compacted = |it: &&Arc<Partition>| !is_responsive[it.dir()] || it.is_compacted();
+        let has_backoffs = state().has_backoffs();
+        let compacted: Vec<_> =
+            all.iter().filter(|it| has_backoffs && may_be_compacted(it)).cloned().collect();
+        state().begin_scan(has_backoffs.then_some(&compacted));
         // Free bytes of the disks that are full.
         let full =
             replicas.dirs().iter().map(|dir| dir.is_full().then(|| dir.space().map_or(0, |(_, free)| free)));
         let full: Vec<Option<u64>> = full.collect();
         let mut chosen: Option<(Priority, Arc<Partition>)> = None;
         for partition in all {
-            if !state().may_begin(&partition, now_ms) {
+            if !is_responsive[partition.dir()] || !state().may_begin(&partition, now_ms) {
                 continue;
             }
             let backlog = match partition.backlog(now_ms) {

@@ -61,11 +61,17 @@ fn id(partition: &Partition) -> Id {
 }
 
 impl CleanerState {
-    /// Starts a scan. Forgets the failures of logs that were deleted or are no longer compacted.
-    pub(super) fn begin_scan(&mut self, all: &[std::sync::Arc<Partition>]) {
+    /// Returns whether any log has failed or is waiting for disk space.
+    pub(super) fn has_backoffs(&self) -> bool {
+        !self.failed.is_empty() || !self.waiting.is_empty()
+    }
+
+    /// Starts a scan. If `compacted` is given, forgets the failures of all other logs.
+    pub(super) fn begin_scan(&mut self, compacted: Option<&[std::sync::Arc<Partition>]>) {
         (self.most_dirty, self.most_overdue_ms) = (0.0, 0);
-        if !self.failed.is_empty() || !self.waiting.is_empty() {
-            let there: Vec<Id> = all.iter().filter(|p| p.is_compacted()).map(|p| id(p)).collect();
+        if let Some(compacted) = compacted {
+            let there: std::collections::HashSet<Id> =
+                compacted.iter().map(|partition| id(partition)).collect();
             self.failed.retain(|failed, _| there.contains(failed));
             self.waiting.retain(|waiting, _| there.contains(waiting));
         }

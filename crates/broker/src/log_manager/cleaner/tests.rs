@@ -46,7 +46,7 @@ fn a_failing_log_is_reported_and_backs_off_exponentially() {
     assert!(state.may_begin(one, 0) && state.warnings().is_empty());
     state.end(one, Outcome::Failed("no reason".to_owned()), 0);
     // Its topic is not compacted any more.
-    state.begin_scan(&logs);
+    state.begin_scan(Some(&[]));
     assert!(state.warnings().is_empty());
 }
 

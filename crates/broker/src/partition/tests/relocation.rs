@@ -3,6 +3,8 @@
 use ottla_log::fs::{Disk, SimDisk};
 use ottla_log::{Compactor, PartitionDir};
 
+use ottla_log::Log;
+
 use super::*;
 
 /// A directory without partitions.

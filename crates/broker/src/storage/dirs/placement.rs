@@ -7,8 +7,8 @@ use uuid::Uuid;
 
 use super::Dir;
 
-/// Returns the directory of a replica: the one that contains it, else the `assigned` one, else the one with
-/// the best disk space level and the fewest partitions (`held`).
+/// Returns the directory of a replica: the one that contains it, else the `assigned` one, else a responsive one
+/// with the best disk space level and the fewest partitions (`held`).
 ///
 /// Returns `None` if the replica may be in an offline directory (Kafka's
 /// `Partition.createLogInAssignedDirectoryId`). Recreating
@@ -37,7 +37,7 @@ pub(crate) fn place(
     // If all are cordoned, use the first online directory.
     let online = dirs.iter().position(|dir| dir.is_online()).unwrap_or(0);
     let usable = |(at, dir): (usize, &Arc<Dir>)| (dir.is_online() && !dir.is_cordoned()).then_some(at);
-    let burden = |at: &usize| (dirs[*at].log().level(), held[*at]);
+    let burden = |at: &usize| (dirs[*at].is_unresponsive(), dirs[*at].log().level(), held[*at]);
     Some(dirs.iter().enumerate().filter_map(usable).min_by_key(burden).unwrap_or(online))
 }
 

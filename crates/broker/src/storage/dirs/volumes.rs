@@ -17,7 +17,6 @@ use super::Dirs;
 use crate::config::dynamic::DynamicConfig;
 use crate::lifecycle::Lifecycle;
 use crate::lifecycle::clock::wall_ms;
-use crate::storage::disk_pool::DiskPool;
 
 /// The retention interval while a disk is low. On a full disk, retention runs with every measurement.
 const SWEEP_MS: i64 = 30_000;
@@ -46,7 +45,7 @@ pub(crate) struct VolumeStatus {
 pub(crate) trait DiskEvents: Send + Sync + 'static {
     /// A log directory has failed.
     fn directory_failed(&self);
-    /// Frees space on a low disk: removes deleted files and, if `expires`, applies retention.
+    /// Starts freeing space on the low disks, without waiting: removes deleted files and, if `expires`, applies retention.
     fn reclaim_space(&self, expires: bool);
     /// Moves leadership away from a full disk.
     fn move_leadership(&self);
@@ -58,7 +57,8 @@ pub(crate) struct DiskMonitor {
     is_over: Mutex<bool>,
     over: Condvar,
     thread: Mutex<Option<JoinHandle<()>>>,
-    is_sweeping: Arc<AtomicBool>,
+    /// The result of the last measurement. It has its own lock, because a measurement may wait for a disk.
+    status: Mutex<Vec<VolumeStatus>>,
     /// Set by a test to simulate full disks.
     are_full: AtomicBool,
 }
@@ -82,7 +82,7 @@ impl DiskMonitor {
             is_over: Mutex::new(false),
             over: Condvar::new(),
             thread: Mutex::default(),
-            is_sweeping: Arc::default(),
+            status: Mutex::default(),
             are_full: AtomicBool::new(false),
         };
         volumes.measure_all(config);
@@ -102,7 +102,8 @@ impl DiskMonitor {
         measure: impl Fn(&LogDir) -> Option<DiskUsage>,
     ) -> (Level, u64) {
         let (mut worst, mut again_ms) = (Level::Plenty, 1_000);
-        for volume in &mut *self.all.lock() {
+        let mut all = self.all.lock();
+        for volume in &mut *all {
             volume.dirs.iter().for_each(|dir| check_still_mounted(dir, volume.device));
             let Some(mut measured) = volume.dirs.iter().find_map(&measure) else { continue };
             if self.are_full.load(Ordering::Relaxed) {
@@ -126,6 +127,7 @@ impl DiskMonitor {
             worst = worst.max(disk_status.level);
             again_ms = again_ms.min(disk_status.again_ms);
         }
+        *self.status.lock() = all.iter().filter_map(Volume::status).collect();
         (worst, again_ms)
     }
 
@@ -140,11 +142,11 @@ impl DiskMonitor {
     /// Starts the monitor thread, which reports to `events` until [`DiskMonitor::stop`].
     pub(crate) fn watch<E: DiskEvents>(
         self: &Arc<Self>,
-        (config, lifecycle, disk): (&Arc<DynamicConfig>, &Arc<Lifecycle>, &Arc<DiskPool>),
+        (config, lifecycle): (&Arc<DynamicConfig>, &Arc<Lifecycle>),
         events: &Arc<E>,
     ) -> std::io::Result<()> {
         let (volumes, events) = (self.clone(), events.clone());
-        let (config, lifecycle, disk) = (config.clone(), lifecycle.clone(), disk.clone());
+        let (config, lifecycle) = (config.clone(), lifecycle.clone());
         let thread = std::thread::Builder::new().name("disk-watch".into()).spawn(move || {
             let (mut swept_ms, mut handed_over_ms, mut failed) = (0, 0, 0);
             loop {
@@ -163,7 +165,7 @@ impl DiskMonitor {
                     if expires {
                         swept_ms = wall_ms();
                     }
-                    volumes.sweep(&disk, &events, expires);
+                    events.reclaim_space(expires);
                 }
                 let mut is_over = volumes.is_over.lock();
                 if !*is_over {
@@ -176,18 +178,6 @@ impl DiskMonitor {
         })?;
         *self.thread.lock() = Some(thread);
         Ok(())
-    }
-
-    /// Frees space on the disk pool now, unless a sweep is already running.
-    fn sweep<E: DiskEvents>(&self, disk: &DiskPool, events: &Arc<E>, expires: bool) {
-        if self.is_sweeping.swap(true, Ordering::AcqRel) {
-            return;
-        }
-        let (events, is_sweeping) = (events.clone(), self.is_sweeping.clone());
-        disk.run(move || {
-            events.reclaim_space(expires);
-            is_sweeping.store(false, Ordering::Release);
-        });
     }
 
     /// Counts the failed directories.
@@ -212,15 +202,18 @@ impl DiskMonitor {
 
     /// Returns the status of every measured file system.
     pub(crate) fn status(&self) -> Vec<VolumeStatus> {
-        let status = |volume: &Volume| {
-            Some(VolumeStatus {
-                dirs: volume.dirs.iter().map(|dir| dir.path().to_owned()).collect(),
-                level: volume.gauge.level(),
-                space: volume.gauge.last()?,
-                full_in_seconds: volume.gauge.full_in_seconds(),
-            })
-        };
-        self.all.lock().iter().filter_map(status).collect()
+        self.status.lock().clone()
+    }
+}
+
+impl Volume {
+    fn status(&self) -> Option<VolumeStatus> {
+        Some(VolumeStatus {
+            dirs: self.dirs.iter().map(|dir| dir.path().to_owned()).collect(),
+            level: self.gauge.level(),
+            space: self.gauge.last()?,
+            full_in_seconds: self.gauge.full_in_seconds(),
+        })
     }
 }
 

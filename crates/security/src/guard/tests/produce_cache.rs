@@ -24,7 +24,7 @@ impl Producer {
         let listener = Listener::Broker;
         let context =
             RequestContext { api: ApiKey::Produce, version, body: &body, listener, topics: &topics };
-        if !matches!(check(context, &self.access).unwrap(), AuthorizationResult::Allowed) {
+        if !matches!(authorize(context, &self.access).unwrap(), AuthorizationResult::Allowed) {
             return "denied";
         }
         self.permits.remember(context, &self.access);

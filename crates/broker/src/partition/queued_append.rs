@@ -1,0 +1,93 @@
+//! Appends that may wait for the disk. They run in the write queue of the log directory instead of a network thread.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_log::VerificationGuard;
+use ottla_protocol::ErrorCode;
+use tokio::time::{Instant, sleep};
+
+use super::append::with_compression_buffers;
+use super::{AppendRejection, Appended, Partition};
+use crate::lifecycle::clock::wall_ms;
+use crate::storage::dir_io::QueuedBytes;
+
+/// The interval at which a waiting append checks its disk and its partition's leader.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A copy of one partition's records of a Produce request, counted against its log directory's share of memory.
+pub(crate) struct QueuedAppend {
+    partition: Arc<Partition>,
+    records: Vec<u8>,
+    acks: i16,
+    guard: Option<VerificationGuard>,
+    _memory: QueuedBytes,
+}
+
+impl Partition {
+    /// Copies records for [`QueuedAppend::run`].
+    ///
+    /// # Errors
+    /// Fails if too many records are waiting for the directory already. The producer then retries.
+    pub(crate) fn queue_append(
+        self: &Arc<Self>,
+        records: &[u8],
+        acks: i16,
+        guard: Option<VerificationGuard>,
+    ) -> Result<QueuedAppend, AppendRejection> {
+        let full = || {
+            AppendRejection::Full(
+                "the write queue of the log directory is full: its disk is slow or stalled".into(),
+            )
+        };
+        let memory = self.io.load().reserve(records.len()).ok_or_else(full)?;
+        Ok(QueuedAppend { partition: self.clone(), records: records.to_vec(), acks, guard, _memory: memory })
+    }
+}
+
+impl QueuedAppend {
+    /// Waits for the partition's earlier appends and for a stuck disk, and then appends. Until then it holds no thread, and
+    /// fails without having written anything if the leader changes or `deadline` passes.
+    pub(crate) async fn run(self, deadline: Instant) -> Result<Appended, AppendRejection> {
+        let partition = self.partition.clone();
+        let ready = async {
+            let turn = partition.write_turn.lock().await;
+            while partition.io.load().activity.is_hanging() || partition.state.is_stuck() {
+                sleep(CHECK_INTERVAL).await;
+            }
+            turn
+        };
+        let failed = async {
+            while partition.is_leader() {
+                if Instant::now() >= deadline {
+                    return ErrorCode::RequestTimedOut;
+                }
+                sleep(CHECK_INTERVAL).await;
+            }
+            ErrorCode::NotLeaderOrFollower
+        };
+        let _turn = tokio::select! {
+            biased;
+            turn = ready => turn,
+            error = failed => return Err(AppendRejection::Code(error)),
+        };
+        let mut done = partition.io.load().writes.call(move || self.append());
+        loop {
+            tokio::select! {
+                biased;
+                // The receiver fails only when the node stops.
+                result = &mut done => return result.unwrap_or(Err(AppendRejection::Code(ErrorCode::NotLeaderOrFollower))),
+                // A deposed leader's records are truncated later, so the producer need not wait for this write.
+                () = sleep(CHECK_INTERVAL) => if partition.is_deposed() {
+                    return Err(AppendRejection::Code(ErrorCode::NotLeaderOrFollower));
+                },
+            }
+        }
+    }
+
+    fn append(self) -> Result<Appended, AppendRejection> {
+        with_compression_buffers(|buffers| {
+            self.partition.append_produced(&self.records, self.acks, wall_ms(), buffers, self.guard)
+        })
+    }
+}

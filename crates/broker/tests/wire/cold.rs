@@ -1,0 +1,57 @@
+//! Requests whose records and indexes are not in the page cache.
+
+use ottla_protocol::messages::ListOffsetsRequest;
+use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use rustix::fs::{Advice, fadvise};
+
+use crate::fetch::{fetch, part, read};
+use crate::support::{Server, batch_at, now_ms};
+
+const PARTITIONS: i32 = 6;
+const BATCHES: i64 = 200;
+
+/// Removes the topic's files from the page cache, on file systems that have one.
+fn evict(server: &Server) {
+    for index in 0..PARTITIONS {
+        for entry in std::fs::read_dir(server.path().join(format!("t-{index}"))).unwrap() {
+            let file = std::fs::File::open(entry.unwrap().path()).unwrap();
+            file.sync_all().unwrap();
+            fadvise(&file, 0, None, Advice::DontNeed).unwrap();
+        }
+    }
+}
+
+#[test]
+fn cold_fetches_and_offset_lookups_return_everything_at_the_first_request() {
+    let server = Server::start();
+    server.topic("t", PARTITIONS, &[]);
+    let (mut client, first_ms) = (server.client(), now_ms() - BATCHES);
+    let value = |index: i32, offset: i64| format!("{index}-{offset:05000}");
+    for (index, offset) in (0..PARTITIONS).flat_map(|index| (0..BATCHES).map(move |offset| (index, offset))) {
+        client.append("t", index, batch_at(first_ms + offset, &[&value(index, offset)]));
+    }
+    // From the first offset, the slices are sent with sendfile; from the second, they are copied.
+    for from in [17, BATCHES - 3] {
+        evict(&server);
+        let parts: Vec<_> = (0..PARTITIONS).map(|index| part("t", index, from)).collect();
+        let response = client.call(12, &fetch(&parts));
+        let partitions: Vec<_> = response.responses.iter().flat_map(|topic| &topic.partitions).collect();
+        assert_eq!(partitions.len(), PARTITIONS as usize);
+        for data in partitions {
+            let expected: Vec<String> =
+                (from..BATCHES).map(|offset| value(data.partition_index, offset)).collect();
+            assert!(read(data) == expected, "partition {} from offset {from}", data.partition_index);
+        }
+    }
+    evict(&server);
+    let at = |partition_index| ListOffsetsPartition {
+        partition_index,
+        timestamp: first_ms + 77,
+        ..Default::default()
+    };
+    let topic = ListOffsetsTopic { name: "t".into(), partitions: (0..PARTITIONS).map(at).collect() };
+    let response =
+        client.call(6, &ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() });
+    let found: Vec<_> = response.topics[0].partitions.iter().map(|it| (it.error_code, it.offset)).collect();
+    assert_eq!(found, [(0, 77); PARTITIONS as usize]);
+}

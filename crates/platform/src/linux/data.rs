@@ -1,0 +1,63 @@
+//! The Linux calls on the data path: reads that never wait for a disk, `sendfile` and writeback.
+
+use std::fs::File;
+use std::io::{self, IoSliceMut};
+use std::num::NonZeroU64;
+use std::ops::Range;
+use std::os::fd::{AsRawFd as _, BorrowedFd};
+
+use rustix::fs::Advice;
+use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
+use rustix::net::SendFlags;
+
+/// Reads at `position` from the page cache only (`RWF_NOWAIT`). Returns the number of bytes, which is 0 at the end of
+/// the file and less than `buffer` if only a part is cached.
+///
+/// # Errors
+/// `WouldBlock` if the first byte is not cached, and `Unsupported` if the file system cannot tell.
+pub fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+    let buffers = &mut [IoSliceMut::new(buffer)];
+    match retry_on_intr(|| rustix::io::preadv2(file, buffers, position, ReadWriteFlags::NOWAIT)) {
+        Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::PERM) => {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+        read => Ok(read?),
+    }
+}
+
+/// Starts loading a range of a file into the page cache (`POSIX_FADV_WILLNEED`). This is only a hint, so errors are ignored.
+pub fn read_ahead(file: &File, bytes: Range<u64>) {
+    // The kernel shortens each call to the disk's largest request.
+    const STEP: u64 = 1 << 20;
+    for start in bytes.clone().step_by(STEP as usize) {
+        let _ =
+            rustix::fs::fadvise(file, start, NonZeroU64::new(STEP.min(bytes.end - start)), Advice::WillNeed);
+    }
+}
+
+/// Sends up to `len` bytes of a file to a non-blocking socket without copying them (`sendfile`). Returns the number of
+/// bytes sent, which is 0 at the end of the file. Waits for the disk if the bytes are not cached.
+pub fn send_file(socket: BorrowedFd<'_>, file: &File, mut position: u64, len: usize) -> io::Result<usize> {
+    Ok(retry_on_intr(|| rustix::fs::sendfile(socket, file, Some(&mut position), len))?)
+}
+
+/// Sends bytes to a non-blocking socket. With `has_more`, they wait for the next send to fill their packet.
+pub fn send(socket: BorrowedFd<'_>, bytes: &[u8], has_more: bool) -> io::Result<usize> {
+    let more = if has_more { SendFlags::MORE } else { SendFlags::empty() };
+    Ok(retry_on_intr(|| rustix::net::send(socket, bytes, SendFlags::NOSIGNAL | more))?)
+}
+
+/// Limits the bytes that the kernel queues for a peer that does not read (`TCP_NOTSENT_LOWAT`). Bytes in flight do not
+/// count, so the limit does not shrink the TCP window. This is only a hint, so errors are ignored.
+pub fn limit_unsent_bytes(socket: BorrowedFd<'_>, bytes: u32) {
+    let _ = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(bytes);
+}
+
+/// Starts writing a range of a file to the disk (`sync_file_range`), so that a later fsync has less to do. This makes
+/// nothing durable, and that fsync still reports every write error.
+#[allow(unsafe_code)]
+pub fn start_writeback(file: &File, bytes: Range<u64>) {
+    let (Ok(start), Ok(len)) = (bytes.start.try_into(), (bytes.end - bytes.start).try_into()) else { return };
+    // SAFETY: the call takes no pointers, and `file` keeps the descriptor open.
+    unsafe { libc::sync_file_range(file.as_raw_fd(), start, len, libc::SYNC_FILE_RANGE_WRITE) };
+}
