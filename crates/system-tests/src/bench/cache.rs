@@ -1,9 +1,8 @@
-//! Fills the page cache, as on a broker that has run for a day, so that new pages come from evicting clean
-//! ones.
+//! Prepares the memory that a load will use as page cache.
 //!
-//! On a fresh virtual machine they would come from untouched memory, where each first access faults in the
-//! host (about 10 us per 4 KiB, or 2.5 s of "broker CPU" per GiB of records). The benchmark would then
-//! measure the host instead of the brokers.
+//! On a virtual machine, the first access to a free page can fault in the host, which costs about 2.5 s of "broker CPU" per
+//! GiB of records. The benchmark would then measure the host instead of the brokers. So it uses the pages once and frees
+//! them just before each load: the kernel allocates recently freed pages first.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -13,16 +12,10 @@ use anyhow::{Context, Result};
 use crate::process;
 
 const MIB: u64 = 1 << 20;
-/// The free memory at which filling stops. On large machines the kernel keeps more than this free, so filling
-/// also stops when it makes no progress.
-const LOW: u64 = 512 * MIB;
-const STEP: u64 = 512 * MIB;
 
-/// A sparse file whose zeros fill the cache.
+/// A sparse file whose zeros pass through the page cache.
 pub struct PageCache {
     file: File,
-    position: u64,
-    buffer: Vec<u8>,
 }
 
 impl PageCache {
@@ -30,38 +23,16 @@ impl PageCache {
         let path = process::target().join("system-tests/page-cache");
         fs::create_dir_all(path.parent().expect("the path has a parent"))?;
         let file = File::options().create(true).truncate(true).read(true).write(true).open(&path)?;
-        file.set_len(1 << 42).context("failed to create a sparse file of 4 TiB")?;
-        Ok(PageCache { file, position: 0, buffer: vec![0; MIB as usize] })
+        Ok(PageCache { file })
     }
 
-    /// Reads zeros until free memory is nearly exhausted or stops shrinking.
-    pub fn fill(&mut self) -> Result<()> {
-        let mut free = free_bytes()?;
-        while free > LOW {
-            for _ in 0..STEP / MIB {
-                self.file.read_exact_at(&mut self.buffer, self.position)?;
-                self.position += MIB;
-            }
-            let now = free_bytes()?;
-            if now + STEP / 4 > free {
-                break;
-            }
-            free = now;
+    /// Reads this many zeros, and a quarter more, into the page cache and frees their pages.
+    pub fn prepare(&mut self, bytes: u64) -> Result<()> {
+        let (steps, mut buffer) = (bytes / MIB * 5 / 4, vec![0; MIB as usize]);
+        self.file.set_len(steps * MIB).context("failed to create a sparse file")?;
+        for step in 0..steps {
+            self.file.read_exact_at(&mut buffer, step * MIB)?;
         }
-        Ok(())
+        Ok(self.file.set_len(0)?)
     }
-}
-
-impl Drop for PageCache {
-    fn drop(&mut self) {
-        let _ = self.file.set_len(0);
-    }
-}
-
-fn free_bytes() -> Result<u64> {
-    let text = fs::read_to_string("/proc/meminfo")?;
-    let line =
-        text.lines().find_map(|line| line.strip_prefix("MemFree:")).context("MemFree in /proc/meminfo")?;
-    let kib: u64 = line.trim().trim_end_matches(" kB").trim().parse()?;
-    Ok(kib * 1024)
 }

@@ -114,7 +114,7 @@ pub fn measure(system: System, load: &Load, segments: &Site, figures: &mut Figur
     let site = site.with("log.cleaner.backoff.ms", "10").with("log.segment.delete.delay.ms", "1000");
     process::checked(Command::new("cp").arg("-a").arg(segments.data()).arg(site.data()), LIMIT)?;
     let server = Server::start(system, &site)?;
-    load.fill_cache()?;
+    load.prepare_memory(2 << 30)?;
     prepare(&site, WARM, Place::Cache)?;
     compact(&site, WARM)?;
 

@@ -2,16 +2,19 @@
 //! responds without parsing them. Its cost is the kernel's cost.
 
 use std::fs::{self, File};
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::process::{Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::os::unix::fs::FileExt as _;
+use std::process::{Child, Command, Stdio};
+use std::time::Instant;
 
 use anyhow::{Context, Result};
+use rustix::event::{PollFd, PollFlags, poll};
 
 use super::load::Load;
 use super::report::Figures;
+use crate::cluster::rig::wait_for;
+use crate::frame::{self, Bytes};
 use crate::process;
 use crate::server::cpu_seconds;
 
@@ -35,7 +38,7 @@ pub fn measure(load: &Load) -> Result<Figures> {
         // Report the median of three runs.
         let mut runs: Vec<(f64, f64)> = (0..3)
             .map(|_| {
-                load.fill_cache()?;
+                load.prepare_memory(records * size as u64)?;
                 one(size, records)
             })
             .collect::<Result<_>>()?;
@@ -50,28 +53,13 @@ fn one(size: usize, records: u64) -> Result<(f64, f64)> {
     let per_batch = (BATCH - HEAD_OF_BATCH) / (size + FRAME_OF_RECORD);
     let requests = records.div_ceil(per_batch as u64);
     let payload = HEAD_OF_BATCH + per_batch * (size + FRAME_OF_RECORD) + AROUND;
-    let dir = process::target().join("system-tests/bench-floor");
-    fs::create_dir_all(&dir)?;
-    let (port_file, data) = (dir.join("port"), dir.join("data"));
-    let _ = fs::remove_file(&port_file);
-    let mut child = Command::new(std::env::current_exe()?)
-        .args(["bench", "--serve-floor"])
-        .args([&port_file, &data])
-        .stdin(Stdio::null())
-        .spawn()
-        .context("failed to start the baseline loop")?;
-    let port: u16 = loop {
-        if let Some(port) = fs::read_to_string(&port_file).ok().and_then(|t| t.trim().parse().ok()) {
-            break port;
-        }
-        thread::sleep(Duration::from_millis(5));
-    };
-    let mut stream = TcpStream::connect(("127.0.0.1", port))?;
+    let floor = Floor::start()?;
+    let mut stream = TcpStream::connect(("127.0.0.1", floor.port))?;
     stream.set_nodelay(true)?;
     let mut frame = (payload as u32).to_be_bytes().to_vec();
     frame.resize(4 + payload, 7);
     let mut answer = [0; ANSWER];
-    let before = cpu_seconds(child.id())?;
+    let before = cpu_seconds(floor.pid())?;
     let start = Instant::now();
     let (mut sent, mut answered) = (0, 0);
     while answered < requests {
@@ -83,53 +71,120 @@ fn one(size: usize, records: u64) -> Result<(f64, f64)> {
         answered += 1;
     }
     let took = start.elapsed().as_secs_f64();
-    let spent = cpu_seconds(child.id())? - before;
-    drop(stream);
-    child.wait()?;
+    let spent = cpu_seconds(floor.pid())? - before;
     let records = (requests * per_batch as u64) as f64;
     Ok((records / took, spent / records * 1e6))
 }
 
-/// Runs the baseline server, in its own process. It reads length-prefixed frames from one connection and
-/// appends each to a file with one positioned write, the cheapest equivalent of a `pwritev` of header and
-/// body.
+/// The baseline server's process. It exits, and its files vanish, on drop.
+pub struct Floor {
+    child: Child,
+    pub port: u16,
+}
+
+impl Floor {
+    pub fn start() -> Result<Floor> {
+        let dir = process::target().join("system-tests/bench-floor");
+        fs::create_dir_all(&dir)?;
+        let (port_file, data) = (dir.join("port"), dir.join("data"));
+        let _ = fs::remove_file(&port_file);
+        let child = Command::new(std::env::current_exe()?)
+            .args(["bench", "--serve-floor"])
+            .args([&port_file, &data])
+            .stdin(Stdio::piped())
+            .spawn()
+            .context("failed to start the baseline loop")?;
+        let mut floor = Floor { child, port: 0 };
+        floor.port = wait_for("the baseline loop", || Ok(fs::read_to_string(&port_file)?.parse()?))?;
+        Ok(floor)
+    }
+
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+}
+
+impl Drop for Floor {
+    fn drop(&mut self) {
+        // This closes its standard input first.
+        let _ = self.child.wait();
+    }
+}
+
+/// A connection of the baseline server, with its file.
+struct Connection {
+    file: File,
+    position: u64,
+    buffer: Vec<u8>,
+    /// The number of bytes in `buffer`.
+    end: usize,
+}
+
+impl Connection {
+    /// Reads what is available, writes every complete frame, and sends their responses together. Returns false
+    /// if the client has closed the connection.
+    fn serve(&mut self, mut stream: &TcpStream, answers: &[u8]) -> Result<bool> {
+        let Ok(read @ 1..) = stream.read(&mut self.buffer[self.end..]) else { return Ok(false) };
+        self.end += read;
+        let (mut begin, mut count) = (0, 0);
+        while let Some(length) = self.buffer[begin..self.end].first_chunk::<4>() {
+            let whole = 4 + u32::from_be_bytes(*length) as usize;
+            if self.end - begin < whole {
+                break;
+            }
+            self.file.write_all_at(&self.buffer[begin + 4..begin + whole], self.position)?;
+            self.position += whole as u64 - 4;
+            (begin, count) = (begin + whole, count + 1);
+        }
+        stream.write_all(&answers[..count * ANSWER])?;
+        self.buffer.copy_within(begin..self.end, 0);
+        self.end -= begin;
+        Ok(true)
+    }
+}
+
+/// Runs the baseline server, on one thread of its own process, until standard input is closed. It appends each
+/// length-prefixed frame to its connection's file with one positioned write, the cheapest equivalent of a `pwritev`
+/// of header and body, and sends a constant Produce response. A client may have [`FLIGHT`] requests in flight.
 pub fn serve(port_file: &str, data: &str) -> Result<()> {
-    use std::os::unix::fs::FileExt as _;
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let temporary = format!("{port_file}.part");
     fs::write(&temporary, listener.local_addr()?.port().to_string())?;
     fs::rename(temporary, port_file)?;
-    let file = File::create(data)?;
-    let (mut stream, _) = listener.accept()?;
-    stream.set_nodelay(true)?;
-    let mut at = 0;
-    let mut buffer = vec![0; 1 << 20];
-    let (mut begin, mut end) = (0, 0);
-    let mut answers = Vec::new();
+    // One topic with one partition, whose fields are all zero.
+    let answer = Bytes::new().i32(0).i32(1).string("baseline").i32(1).raw(&[0; 34]);
+    let (answers, input) = (frame::framed(&answer.0).repeat(FLIGHT), io::stdin());
+    let (mut streams, mut connections) = (Vec::<TcpStream>::new(), Vec::<Connection>::new());
     loop {
-        // Read what is available, write every complete frame, and send their responses together.
-        let read = stream.read(&mut buffer[end..])?;
-        if read == 0 {
-            break;
-        }
-        end += read;
-        while let Some(length) = buffer[begin..end].first_chunk::<4>() {
-            let whole = 4 + u32::from_be_bytes(*length) as usize;
-            if end - begin < whole {
-                break;
+        let mut sockets: Vec<PollFd> =
+            streams.iter().map(|stream| PollFd::new(stream, PollFlags::IN)).collect();
+        sockets.extend([PollFd::new(&listener, PollFlags::IN), PollFd::new(&input, PollFlags::IN)]);
+        let event = 'events: loop {
+            poll(&mut sockets, None)?;
+            for index in 0..sockets.len() {
+                let is_ready = !sockets[index].revents().is_empty();
+                if is_ready
+                    && (index >= streams.len() || !connections[index].serve(&streams[index], &answers)?)
+                {
+                    break 'events index;
+                }
             }
-            file.write_all_at(&buffer[begin + 4..begin + whole], at)?;
-            at += whole as u64 - 4;
-            begin += whole;
-            answers.extend([0; ANSWER]);
+        };
+        if event < streams.len() {
+            drop((streams.remove(event), connections.remove(event)));
+        } else if event == streams.len() {
+            let (stream, _) = listener.accept()?;
+            stream.set_nodelay(true)?;
+            streams.push(stream);
+            connections.push(Connection {
+                file: File::create(data)?,
+                position: 0,
+                buffer: vec![0; 1 << 20],
+                end: 0,
+            });
+            fs::remove_file(data)?;
+        } else {
+            return Ok(());
         }
-        if !answers.is_empty() {
-            stream.write_all(&answers)?;
-            answers.clear();
-        }
-        buffer.copy_within(begin..end, 0);
-        (begin, end) = (0, end - begin);
     }
-    fs::remove_file(data)?;
-    Ok(())
 }

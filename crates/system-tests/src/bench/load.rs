@@ -1,7 +1,7 @@
 //! Generates load with the performance tools of Apache Kafka and librdkafka, and measures the brokers'
 //! resource usage.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -60,9 +60,9 @@ impl Load {
         Ok(Load { jars, scale, topics: AtomicU32::new(0), cache: Mutex::new(PageCache::new()?) })
     }
 
-    /// Fills the page cache, as on a production machine. Call this before each benchmark that writes.
-    pub fn fill_cache(&self) -> Result<()> {
-        self.cache.lock().expect("not poisoned").fill()
+    /// [Prepares](super::cache) the memory for a benchmark that writes about this many bytes.
+    pub fn prepare_memory(&self, bytes: u64) -> Result<()> {
+        self.cache.lock().expect("not poisoned").prepare(bytes)
     }
 
     /// Runs an Apache Kafka tool against the target and returns its output.
@@ -122,7 +122,7 @@ impl Load {
         figures: &mut Figures,
     ) -> Result<String> {
         let topic = self.topic(target, 3)?;
-        self.fill_cache()?;
+        self.prepare_memory(records * u64::from(size) * target.copies as u64)?;
         let before = target.cpu_seconds()?;
         let (count, bytes) = (records.to_string(), size.to_string());
         let acknowledge = format!("acks={acks}");
@@ -216,33 +216,44 @@ impl Load {
         };
         for (size, part) in [(100_u32, 1), (1024, 2)] {
             for acks in acks.iter().copied() {
-                let topic = self.topic(target, 3)?;
-                let records = self.scale.records / part;
-                let mut command = Command::new(&program);
-                command.args(["-P", "-t", &topic, "-b", &target.bootstrap, "-a", acks]);
-                command.args(["-s", &size.to_string(), "-c", &records.to_string(), "-q"]);
-                command.args(["-X", "linger.ms=5", "-X", "queue.buffering.max.messages=1000000"]);
-                self.fill_cache()?;
-                let before = target.cpu_seconds()?;
-                let output = process::capture(&mut command, LIMIT)?;
-                let spent = target.cpu_seconds()? - before;
-                let text = output.stdout + &output.stderr;
-                // ... % 3000000 messages produced (300000000 bytes), 3000000 delivered (offset 0, 0 failed) in 1250ms: 2400000 msgs/s and ...
-                let line = text
-                    .lines()
-                    .rfind(|l| l.contains(" msgs/s"))
-                    .with_context(|| format!("no rate in: {text}"))?;
-                let rate = line
-                    .split(" msgs/s")
-                    .next()
-                    .and_then(|l| l.rsplit(' ').next())
-                    .context("failed to parse the rate")?;
-                let acks = if acks == "-1" { "all" } else { acks };
-                let name = format!("rdkafka_performance {size} B acks={acks}");
-                figures.put(&format!("{name}: rate"), "records/s", rate.parse()?);
-                figures.put(&format!("{name}: broker CPU"), "s per million", spent / records as f64 * 1e6);
+                self.foreign_produce(&program, target, size, self.scale.records / part, acks, figures)?;
             }
         }
         Ok(())
+    }
+
+    /// Runs `rdkafka_performance` once and returns the topic's name.
+    pub fn foreign_produce(
+        &self,
+        program: &Path,
+        target: &Target,
+        size: u32,
+        records: u64,
+        acks: &str,
+        figures: &mut Figures,
+    ) -> Result<String> {
+        let topic = self.topic(target, 3)?;
+        let mut command = Command::new(program);
+        command.args(["-P", "-t", &topic, "-b", &target.bootstrap, "-a", acks]);
+        command.args(["-s", &size.to_string(), "-c", &records.to_string(), "-q"]);
+        command.args(["-X", "linger.ms=5", "-X", "queue.buffering.max.messages=1000000"]);
+        self.prepare_memory(records * u64::from(size) * target.copies as u64)?;
+        let before = target.cpu_seconds()?;
+        let output = process::capture(&mut command, LIMIT)?;
+        let spent = target.cpu_seconds()? - before;
+        let text = output.stdout + &output.stderr;
+        // ... % 3000000 messages produced (300000000 bytes), 3000000 delivered (offset 0, 0 failed) in 1250ms: 2400000 msgs/s and ...
+        let line =
+            text.lines().rfind(|l| l.contains(" msgs/s")).with_context(|| format!("no rate in: {text}"))?;
+        let rate = line
+            .split(" msgs/s")
+            .next()
+            .and_then(|l| l.rsplit(' ').next())
+            .context("failed to parse the rate")?;
+        let acks = if acks == "-1" { "all" } else { acks };
+        let name = format!("rdkafka_performance {size} B acks={acks}");
+        figures.put(&format!("{name}: rate"), "records/s", rate.parse()?);
+        figures.put(&format!("{name}: broker CPU"), "s per million", spent / records as f64 * 1e6);
+        Ok(topic)
     }
 }

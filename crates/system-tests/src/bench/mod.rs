@@ -1,13 +1,16 @@
 //! `cargo xtask bench`: compares Ottla's throughput, latency and resource usage with a warmed-up Apache Kafka
-//! in the same run. The load comes from the performance tools of Apache Kafka and librdkafka. Results are
-//! printed with their ratios and saved as JSON in `target/bench/`.
+//! in the same run. The load comes from a light client and from the performance tools of Apache Kafka and
+//! librdkafka. Results are printed with their ratios and saved as JSON in `target/bench/`.
 
 mod cache;
 mod cluster;
 mod compaction;
 mod floor;
 mod groups;
+mod growth;
 mod load;
+mod method;
+mod paired;
 mod report;
 mod scale;
 mod security;
@@ -16,27 +19,40 @@ mod still;
 mod tables;
 mod tools;
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::machine::{self, Need};
 use crate::peers;
 use crate::server::{self, Server, Site, System};
 use load::{Load, Target};
+use method::Options;
 use report::{Figures, Report};
 
 pub use floor::serve as serve_floor;
 pub use security::storm::echo as serve_echo;
 
 const USAGE: &str = "\
-usage: cargo xtask bench [--quick] [--only start|load|floor|partitions|cluster|compaction|security|share|groups|tools|scale] [--against apache|ottla] [--program FILE] [--write]
+usage: cargo xtask bench [--quick] [--only PART] [--against apache|ottla] [--program FILE] [--write]
 
-  --quick      smoke test with a tenth of the records and partitions; results are not representative
-  --only PART  run one part; group-joins and group-kills are the two halves of groups
-  --program    measure this ottla binary instead of building one, to compare before and after a change
-  --write      write the results to docs/results/tables.md
+  --quick          smoke test with a tenth of the records and partitions; results are not representative
+  --only PART      run one part: start, load, floor, partitions, cluster, compaction, security, share, groups (or its
+                   halves group-joins and group-kills) or tools; paired, growth and scale run only with this option
+  --program FILE   measure this ottla binary instead of building one
+  --write          write the results to docs/results/tables.md
+
+with --only paired or --only growth:
+  --rows NAME,...  run these rows; an unknown name lists all
+  --runs N         the runs of each side (5 for paired, 3 for growth)
+
+with --only paired:
+  --seconds S      the length of a run (10)
+  --warm S         the longest warm-up of an Apache Kafka cluster (60)
+  --baseline FILE  also compare with this ottla binary; with --against ottla, only with it
 ";
 
-const PARTS: [&str; 11] = [
+const PARTS: [&str; 13] = [
     "start",
     "load",
     "floor",
@@ -48,6 +64,8 @@ const PARTS: [&str; 11] = [
     "groups",
     "tools",
     "scale",
+    "paired",
+    "growth",
 ];
 
 /// The workload size.
@@ -71,12 +89,24 @@ const QUICK: Scale = Scale { warm: 300_000, records: 300_000, latency: 500, part
 /// Runs the benchmark.
 pub fn run(words: &[&str]) -> Result<()> {
     let (mut scale, mut only, mut systems) = (FULL, None, vec![System::Apache, System::Ottla]);
-    let (mut quick, mut write) = (false, false);
+    let mut options = Options::default();
     let mut words = words.iter();
     while let Some(word) = words.next() {
         match *word {
-            "--quick" => (scale, quick) = (QUICK, true),
-            "--write" => write = true,
+            "--quick" => (scale, options.quick) = (QUICK, true),
+            "--write" => options.write = true,
+            "--seconds" => options.seconds = Some(seconds(word, words.next().context(USAGE)?)?),
+            "--warm" => options.warm = Some(seconds(word, words.next().context(USAGE)?)?),
+            "--runs" => {
+                let runs = words.next().context(USAGE)?.parse().ok().filter(|runs| *runs > 0);
+                options.runs = Some(runs.context("--runs needs a whole number above 0")?);
+            }
+            "--rows" => options.rows.extend(words.next().context(USAGE)?.split(',').map(str::to_owned)),
+            "--baseline" => {
+                let file = words.next().context(USAGE)?;
+                options.baseline =
+                    Some(std::fs::canonicalize(file).with_context(|| format!("no program {file}"))?);
+            }
             "--program" => {
                 server::take_program(words.next().context(USAGE)?)?;
             }
@@ -88,20 +118,41 @@ pub fn run(words: &[&str]) -> Result<()> {
     let half = only.filter(|part| groups::PARTS.contains(part));
     ensure!(half.is_some() || only.is_none_or(|part| PARTS.contains(&part)), "{USAGE}");
     ensure!(
-        !(quick && write),
+        !(options.quick && options.write),
         "--write cannot be combined with --quick, whose results are not representative"
     );
-    let lacking = machine::lacking(&[Need::Jdk, Need::Maven]);
-    if let Some(need) = lacking.first() {
-        bail!("missing prerequisite: {}", need.how());
+    let (is_paired, is_growth) = (only == Some("paired"), only == Some("growth"));
+    ensure!(
+        is_paired || (options.seconds.is_none() && options.warm.is_none() && options.baseline.is_none()),
+        "--seconds, --warm and --baseline need --only paired"
+    );
+    ensure!(
+        is_paired || is_growth || (options.runs.is_none() && options.rows.is_empty()),
+        "--runs and --rows need --only paired or --only growth"
+    );
+    if is_paired || is_growth {
+        ensure!(
+            systems.contains(&System::Ottla),
+            "paired and growth always measure Ottla; omit --against apache"
+        );
+        server::build()?;
+        let mut report = Report::default();
+        match is_paired {
+            true => paired::measure(&load_tools(scale)?, &systems, &options, &mut report.paired)?,
+            false => growth::measure(&options, &mut report.paired)?,
+        }
+        println!();
+        method::print(&report.paired.comparisons);
+        report.save(scale)?;
+        ensure!(report.paired.failed.is_empty(), "these rows failed: {}", report.paired.failed.join(", "));
+        return Ok(());
     }
-    let jars = peers::install()?;
+    let load = load_tools(scale)?;
     let wanted = |part: &str| only.is_none_or(|only| only == part);
     // The share group benchmark uses Ottla's consumers against both systems.
     if systems.contains(&System::Ottla) || wanted("share") {
         server::build()?;
     }
-    let load = Load::new(jars, scale)?;
     let mut report = Report::default();
     let both = systems.len() == 2;
     let segments = if wanted("compaction") { Some(compaction::segments(&load, scale)?) } else { None };
@@ -147,10 +198,25 @@ pub fn run(words: &[&str]) -> Result<()> {
         report.floor(floor::measure(&load)?);
     }
     report.print();
-    if write {
+    if options.write {
         tables::write(&report)?;
     }
     report.save(scale)
+}
+
+fn seconds(flag: &str, value: &str) -> Result<Duration> {
+    let seconds = value.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    seconds
+        .filter(|seconds| !seconds.is_zero())
+        .with_context(|| format!("{flag} needs a number of seconds above 0"))
+}
+
+/// Installs Apache Kafka and returns its load generator.
+fn load_tools(scale: Scale) -> Result<Load> {
+    if let Some(need) = machine::lacking(&[Need::Jdk, Need::Maven]).first() {
+        bail!("missing prerequisite: {}", need.how());
+    }
+    Load::new(peers::install()?, scale)
 }
 
 /// Runs all single-node load benchmarks against one running node.

@@ -9,6 +9,7 @@ use anyhow::Result;
 use serde_json::{Value, json};
 
 use super::Scale;
+use super::method::{Comparison, Results};
 use crate::process;
 use crate::server::System;
 
@@ -105,6 +106,8 @@ const GOALS: &[(&str, &str, Goal)] = &[
 pub struct Report {
     sides: BTreeMap<&'static str, Figures>,
     floor: Option<Figures>,
+    /// The results of the parts `paired` and `growth`.
+    pub paired: Results,
 }
 
 /// One measurement for both systems.
@@ -199,6 +202,12 @@ impl Report {
             .collect();
         let floor: Vec<Value> =
             self.floor.iter().flat_map(|f| &f.rows).map(|(n, u, v)| json!([n, u, v])).collect();
+        let comparison = |Comparison { table, name, values, ratio, range, runs }: &Comparison| {
+            json!({
+                "figure": name, "sides": table.columns(), "values": values, "ratio": ratio, "range": range,
+                "runs": runs,
+            })
+        };
         let all = json!({
             "date": date,
             "commit": commit,
@@ -207,6 +216,7 @@ impl Report {
             "records": scale.records,
             "peer": "Apache Kafka 4.3.1, warm",
             "figures": rows,
+            "comparisons": self.paired.comparisons.iter().map(comparison).collect::<Vec<_>>(),
             "bare_loop": floor,
         });
         let dir = process::target().join("bench");

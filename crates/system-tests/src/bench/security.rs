@@ -127,7 +127,7 @@ fn client_of_tls(stores: &Path, protocol: &str) -> String {
 /// Produces and consumes records with a minimal client.
 fn light_records(load: &Load, target: &Target, port: u16, figures: &mut Figures) -> Result<()> {
     let topic = load.topic(target, 1)?;
-    load.fill_cache()?;
+    load.prepare_memory(2 << 30)?;
     let mut put = |name: &str, run: &dyn Fn() -> Result<u64>| -> Result<()> {
         let (before, began) = (target.cpu_seconds()?, Instant::now());
         let count = run()? as f64;

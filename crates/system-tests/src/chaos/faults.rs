@@ -13,6 +13,7 @@ use rustix::fs::{FallocateFlags, fallocate};
 use super::node::{BROKER_PORT, CONTROLLER_PORT, Node, TIMEOUT, execute};
 use super::round::{Cluster, wait_until};
 use super::schedule::{Fault, NODES, Random, Step, Traffic};
+use crate::cluster::rig::host;
 use crate::process;
 
 /// Injects the fault, waits for its duration and heals it. `index` distinguishes the steps of an episode.
@@ -67,6 +68,11 @@ pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
         }
         Fault::StallFsync(id) => {
             let _tracer = stall_fsync(cluster.node(id))?;
+            hold();
+            Ok(())
+        }
+        Fault::FreezeDisk(id) => {
+            let _freeze = host::freeze(&cluster.node(id).disk())?;
             hold();
             Ok(())
         }

@@ -4,7 +4,8 @@
 //! overlapping faults. Every episode stays within the guarantees of replication factor 3, `min.insync.replicas=2` and
 //! eligible leader replicas, so any loss of an acknowledged record is a bug:
 //!
-//! * Faults that destroy no data combine freely.
+//! * Faults that destroy no data combine freely, except that each node has at most one fault of its process or disk. So
+//!   a frozen disk, whose writers cannot be killed, is always thawed before its node is killed, loses power or is wiped.
 //! * Beside a node that loses data, no other node crashes. A crashed broker leaves the eligible leader replicas even if
 //!   its log is complete, and the last known leader, which is then elected, could be the one that lost data.
 //! * Two nodes lose power together only in an episode of their own; see `faults::double_power_loss`.
@@ -97,6 +98,8 @@ pub enum Fault {
         keep_names: bool,
     },
     StallFsync(i32),
+    /// Every write to the node's file system blocks, including those to the metadata log.
+    FreezeDisk(i32),
     /// With `kill`, the node also has to restart on the full disk.
     FullDisk {
         node: i32,
@@ -123,6 +126,7 @@ impl Fault {
             Fault::PowerLoss { .. } => "power loss",
             Fault::DoublePowerLoss { .. } => "double power loss",
             Fault::StallFsync(_) => "stalled fsync",
+            Fault::FreezeDisk(_) => "frozen disk",
             Fault::FullDisk { .. } => "full disk",
             Fault::Wipe(_) => "disk wipe",
             Fault::RollingRestart(_) => "rolling restart",
@@ -138,6 +142,7 @@ impl Fault {
             | Fault::Stop { node, .. }
             | Fault::PowerLoss { node, .. }
             | Fault::StallFsync(node)
+            | Fault::FreezeDisk(node)
             | Fault::FullDisk { node, .. }
             | Fault::Wipe(node) => vec![node],
             Fault::DoublePowerLoss { nodes, .. } => nodes.to_vec(),
@@ -195,7 +200,7 @@ fn episode(random: &mut Random, flush: bool) -> Vec<Step> {
     let mut steps = vec![step(random, first)];
     while steps.len() < wanted {
         let node = NODES[random.below(NODES.len())];
-        let fault = match random.below(16) {
+        let fault = match random.below(18) {
             0..2 if crashes => Fault::Kill(node),
             2..5 if crashes && flush => power_loss(random, node),
             0..5 => continue,
@@ -204,6 +209,7 @@ fn episode(random: &mut Random, flush: bool) -> Vec<Step> {
             8 => Fault::StallFsync(node),
             9 => Fault::FullDisk { node, kill: crashes && random.one_in(2) },
             10..12 => Fault::Reassign { seed: random.next() >> 32 },
+            12..14 => Fault::FreezeDisk(node),
             _ => partition(random, node),
         };
         if !steps.iter().any(|step| step.fault.nodes().iter().any(|node| fault.nodes().contains(node))) {
@@ -213,10 +219,16 @@ fn episode(random: &mut Random, flush: bool) -> Vec<Step> {
     steps
 }
 
-/// Durations lie on both sides of the session timeout and the replica lag time.
+/// Durations lie on both sides of the session timeout and the replica lag time, and for a frozen disk on both sides of
+/// `ottla.disk.stall.ms`.
 fn step(random: &mut Random, fault: Fault) -> Step {
-    let longest = if random.one_in(2) { 1200 } else { 3500 };
-    Step { delay: random.millis(0, 2000), duration: random.millis(50, longest), fault }
+    let (shortest, longest) = match (&fault, random.one_in(2)) {
+        (Fault::FreezeDisk(_), true) => (2000, 5000),
+        (Fault::FreezeDisk(_), false) => (5000, 12_000),
+        (_, true) => (50, 1200),
+        (_, false) => (50, 3500),
+    };
+    Step { delay: random.millis(0, 2000), duration: random.millis(shortest, longest), fault }
 }
 
 fn power_loss(random: &mut Random, node: i32) -> Fault {
@@ -270,7 +282,7 @@ mod tests {
     #[test]
     fn every_kind_of_fault_is_scheduled() {
         let steps = Schedule::new(1, 500).episodes.concat();
-        assert_eq!(steps.iter().map(|step| step.fault.kind()).collect::<BTreeSet<_>>().len(), 13);
+        assert_eq!(steps.iter().map(|step| step.fault.kind()).collect::<BTreeSet<_>>().len(), 14);
     }
 
     #[test]

@@ -6,4 +6,5 @@ pub mod checker;
 pub mod coordinators;
 pub mod ledger;
 pub mod nodes;
+pub mod rig;
 pub mod wire;

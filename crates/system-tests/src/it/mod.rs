@@ -13,6 +13,7 @@ mod directories;
 mod fixtures;
 mod frames;
 mod grpc;
+mod isolation;
 mod logins;
 mod misuse;
 mod ops;
@@ -104,6 +105,7 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("cluster-full-disk", cluster::full_disk::run, cluster::full_disk::NEEDS),
     group("cluster-disks", cluster::disks::run, cluster::disks::NEEDS),
     group("cluster-transactions", cluster::transactions::run, cluster::transactions::NEEDS),
+    group("isolation", isolation::run, isolation::NEEDS),
     group("browser", logins::browser::run, logins::browser::NEEDS),
     group("cases", cases::run, cases::NEEDS),
     group("compaction-registry", compacted::registry, compacted::REGISTRY_NEEDS),
@@ -163,6 +165,7 @@ const SETS: &[(&str, &[&str])] = &[
             "cluster-full-disk",
             "cluster-disks",
             "cluster-transactions",
+            "isolation",
         ],
     ),
     (

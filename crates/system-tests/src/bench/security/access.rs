@@ -122,7 +122,7 @@ fn produces(load: &Load, streams: &mut [TcpStream; 2], pids: [u32; 2]) -> Result
     // Warm up the JVM's JIT.
     by_turns(&short, count)?;
     by_turns(&full, count / 2)?;
-    load.fill_cache()?;
+    load.prepare_memory(2 << 30)?;
     let before = [threads(pids[0])?, threads(pids[1])?];
     by_turns(&full, count)?;
     let each = |node: usize| -> Result<f64> {
