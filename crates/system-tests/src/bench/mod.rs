@@ -48,7 +48,7 @@ with --only paired or --only growth:
 
 with --only paired:
   --seconds S      the length of a run (10)
-  --warm S         the longest warm-up of an Apache Kafka cluster (60)
+  --warm S         the longest warm-up of an Apache Kafka cluster (600)
   --baseline FILE  also compare with this ottla binary; with --against ottla, only with it
 ";
 

@@ -87,7 +87,7 @@ pub fn measure(load: &Load, systems: &[System], options: &Options, results: &mut
         program: Program::of(System::Ottla),
         table: Table::Contrast,
     });
-    let (seconds, runs, warm) = if options.quick { (1, 1, 1) } else { (10, 5, 60) };
+    let (seconds, runs, warm) = if options.quick { (1, 1, 1) } else { (10, 5, 600) };
     let bench = Bench {
         load,
         quick: options.quick,

@@ -362,7 +362,11 @@ impl Client {
     pub fn delete_topic(&mut self, name: &str) -> Result<()> {
         let mut at = self.call(DELETE_TOPICS, 1, Bytes::new().i32(1).string(name).i32(REQUEST_TIMEOUT_MS))?;
         let _ = (at.take(8)?, at.string()?);
-        at.success("DeleteTopics")
+        // A broker forwards the request again if the controller is slow or changes. The topic is then already gone.
+        const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
+        let error = at.i16()?;
+        ensure!(matches!(error, 0 | UNKNOWN_TOPIC_OR_PARTITION), "DeleteTopics: error {error}");
+        Ok(())
     }
 
     /// Returns a new producer id, whose epoch is 0.
