@@ -360,13 +360,23 @@ impl Client {
     }
 
     pub fn delete_topic(&mut self, name: &str) -> Result<()> {
-        let mut at = self.call(DELETE_TOPICS, 1, Bytes::new().i32(1).string(name).i32(REQUEST_TIMEOUT_MS))?;
-        let _ = (at.take(8)?, at.string()?);
-        // A broker forwards the request again if the controller is slow or changes. The topic is then already gone.
+        self.request_deletion(name)?.success("DeleteTopics")
+    }
+
+    /// Like [`Client::delete_topic`], but accepts that the topic is gone. A broker forwards the request again if the
+    /// controller changes.
+    pub fn delete_topic_if_present(&mut self, name: &str) -> Result<()> {
         const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
-        let error = at.i16()?;
+        let error = self.request_deletion(name)?.i16()?;
         ensure!(matches!(error, 0 | UNKNOWN_TOPIC_OR_PARTITION), "DeleteTopics: error {error}");
         Ok(())
+    }
+
+    /// Sends DeleteTopics, and returns the response at its error code.
+    fn request_deletion(&mut self, name: &str) -> Result<Reader<'_>> {
+        let mut at = self.call(DELETE_TOPICS, 1, Bytes::new().i32(1).string(name).i32(REQUEST_TIMEOUT_MS))?;
+        let _ = (at.take(8)?, at.string()?);
+        Ok(at)
     }
 
     /// Returns a new producer id, whose epoch is 0.

@@ -299,7 +299,7 @@ impl Rig {
 
     /// Deletes a topic and waits until its files are gone.
     pub fn delete_topic(&self, name: &str) -> Result<()> {
-        self.node(1).client()?.delete_topic(name)?;
+        self.node(1).client()?.delete_topic_if_present(name)?;
         let prefix = format!("{name}-");
         wait_for(&format!("the deletion of {name}"), || {
             for dir in self.nodes.iter().flat_map(Node::log_dirs) {
