@@ -6,6 +6,7 @@
 
 use ottla_base::mutant;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use ottla_protocol::messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_protocol::messages::broker_heartbeat_response::BrokerHeartbeatResponse;
@@ -13,24 +14,39 @@ use ottla_protocol::messages::broker_registration_request::BrokerRegistrationReq
 use ottla_protocol::messages::broker_registration_response::BrokerRegistrationResponse;
 use ottla_protocol::messages::elect_leaders_request::ElectLeadersRequest;
 use ottla_protocol::messages::elect_leaders_response::ElectLeadersResponse;
+use ottla_protocol::messages::{
+    CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
+};
 use ottla_protocol::metadata_records::MetadataRecord;
 
 use crate::decide::{
-    Bootstrap, ConfigRules, Decision, MAX_RECORDS_PER_BATCH, MOVE_LEADER_ELECTION, Record,
+    AclIndex, Bootstrap, ConfigRules, Decision, MAX_RECORDS_PER_BATCH, MOVE_LEADER_ELECTION, Record,
     RegistrationContext, Sessions, Settings, View, activation,
 };
 use crate::delta::{Changes, LoadError, replay};
 use crate::error::MetadataError;
-use crate::image::Image;
+use crate::image::{Acl, Image};
+use crate::random::Random;
 
 /// The state derived from records, which is restored on loss of leadership.
 #[derive(Debug, Clone, Default)]
 struct State {
     image: Image,
+    /// The ACLs of `image`.
+    acls: AclIndex,
     /// The offset of each broker's registration record. A broker stays fenced until it has caught up to it.
     registrations: BTreeMap<i32, i64>,
     /// The image from before the open metadata transaction, if there is one.
     transaction: Option<Image>,
+}
+
+/// Returns the ACL of the image that a record replaces, adds or removes.
+fn acl_of(image: &Image, record: &MetadataRecord) -> Option<Arc<Acl>> {
+    match record {
+        MetadataRecord::AccessControlEntryRecord(record) => image.acls.get(&record.id).cloned(),
+        MetadataRecord::RemoveAccessControlEntryRecord(record) => image.acls.get(&record.id).cloned(),
+        _ => None,
+    }
 }
 
 /// The controller state machine of one node. It does no I/O and never blocks.
@@ -122,7 +138,7 @@ impl Controller {
     /// offset.
     pub fn load_snapshot(&mut self, image: Image) {
         let registrations = image.brokers.keys().map(|&id| (id, image.provenance.offset)).collect();
-        self.state = State { image, registrations, transaction: None };
+        self.state = State { acls: AclIndex::of(&image), image, registrations, transaction: None };
         self.committed = self.state.clone();
         self.pending.clear();
     }
@@ -192,11 +208,21 @@ impl Controller {
             MetadataRecord::EndTransactionRecord(_) => self.state.transaction = None,
             MetadataRecord::AbortTransactionRecord(_) => match self.state.transaction.take() {
                 None => return unexpected("AbortTransactionRecord"),
-                Some(before) => self.state.image = before,
+                Some(before) => {
+                    self.state.acls = AclIndex::of(&before);
+                    self.state.image = before;
+                }
             },
             record => {
                 let mut changes = Changes::default();
+                let acl_before = acl_of(&self.state.image, record);
                 replay(&mut self.state.image, record, &mut changes)?;
+                if let Some(acl) = acl_before {
+                    self.state.acls.remove(acl);
+                }
+                if let Some(acl) = acl_of(&self.state.image, record) {
+                    self.state.acls.insert(acl);
+                }
                 self.follow_brokers(offset, record, &changes);
             }
         }
@@ -255,6 +281,20 @@ impl Controller {
     #[deprecated(note = "renamed to `mark_suspect`")]
     pub fn doubt(&mut self, broker: i32, epoch: i64) {
         self.mark_suspect(broker, epoch);
+    }
+
+    /// Handles CreateAcls. An ACL that already exists succeeds without a record.
+    pub fn create_acls(
+        &self,
+        request: &CreateAclsRequest,
+        random: &mut dyn Random,
+    ) -> Decision<CreateAclsResponse> {
+        self.view().create_indexed_acls(&self.state.acls, request, random)
+    }
+
+    /// Handles DeleteAcls: deletes every ACL that a filter matches, and returns the matches per filter.
+    pub fn delete_acls(&self, request: &DeleteAclsRequest) -> Decision<DeleteAclsResponse> {
+        self.view().delete_indexed_acls(&self.state.acls, request)
     }
 
     /// Active: handles BrokerHeartbeat. `next_offset` is the offset that its first record will get.

@@ -150,12 +150,12 @@ fn entries_are_created_once_and_deleted_by_filter() {
         acl("orders", 2, "User:ann"),
     ];
     let request = CreateAclsRequest { creations };
-    let decision = cluster.controller.view().create_acls(&request, &mut Seeded(1));
+    let decision = cluster.controller.create_acls(&request, &mut Seeded(1));
     let codes: Vec<i16> = cluster.run(decision).results.iter().map(|r| r.error_code).collect();
     let invalid = ErrorCode::InvalidRequest.code();
     assert_eq!(codes, [0, 0, 0, 0, invalid, invalid, invalid]);
     assert_eq!(cluster.image().acls.len(), 3, "the same entry is there once");
-    let decision = cluster.controller.view().create_acls(&request, &mut Seeded(2));
+    let decision = cluster.controller.create_acls(&request, &mut Seeded(2));
     assert!(decision.records.is_empty());
     let filter = |pattern, name: Option<&str>, principal: Option<&str>| DeleteAclsFilter {
         resource_type_filter: 1,
@@ -168,7 +168,7 @@ fn entries_are_created_once_and_deleted_by_filter() {
     };
     let matched = |cluster: &Cluster, filter| {
         let request = DeleteAclsRequest { filters: vec![filter] };
-        let decision = cluster.controller.view().delete_acls(&request);
+        let decision = cluster.controller.delete_acls(&request);
         (decision.reply.filter_results[0].matching_acls.len(), decision.records.len())
     };
     assert_eq!(matched(&cluster, filter(2, Some("orders"), None)), (3, 3), "all that apply to it");
@@ -178,7 +178,7 @@ fn entries_are_created_once_and_deleted_by_filter() {
     let request = DeleteAclsRequest {
         filters: vec![filter(2, Some("orders"), None), filter(9, None, None), filter(1, None, None)],
     };
-    let decision = cluster.controller.view().delete_acls(&request);
+    let decision = cluster.controller.delete_acls(&request);
     let response = cluster.run(decision);
     let counts: Vec<_> =
         response.filter_results.iter().map(|r| (r.error_code, r.matching_acls.len())).collect();
@@ -201,7 +201,7 @@ fn hosts_are_blocks_of_addresses_from_4_4_on() {
             permission_type: 2,
         };
         let request = CreateAclsRequest { creations: vec![creation] };
-        let result = cluster.controller.view().create_acls(&request, &mut Seeded(1)).reply.results.remove(0);
+        let result = cluster.controller.create_acls(&request, &mut Seeded(1)).reply.results.remove(0);
         (result.error_code, result.error_message.unwrap_or_default())
     };
     let (unsupported, invalid) = (ErrorCode::UnsupportedVersion.code(), ErrorCode::InvalidRequest.code());

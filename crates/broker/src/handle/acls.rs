@@ -63,8 +63,7 @@ pub(crate) fn create(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     }
     let (controller, to) = (OwnController::of(call), call.reply_to());
     Ok(Outcome::Delayed(Box::pin(async move {
-        let outcome =
-            controller.submit(TIMEOUT_MS, move |cx| cx.controller.view().create_acls(&request, cx.random));
+        let outcome = controller.submit(TIMEOUT_MS, move |cx| cx.controller.create_acls(&request, cx.random));
         to.with(&outcome.await?.unwrap_or_else(|error| all(error.code(), error.to_string())))
     })))
 }
@@ -97,7 +96,7 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     }
     let (controller, to) = (OwnController::of(call), call.reply_to());
     Ok(Outcome::Delayed(Box::pin(async move {
-        let outcome = controller.submit(TIMEOUT_MS, move |cx| cx.controller.view().delete_acls(&request));
+        let outcome = controller.submit(TIMEOUT_MS, move |cx| cx.controller.delete_acls(&request));
         to.with(&outcome.await?.unwrap_or_else(|error| all(error.code(), error.to_string())))
     })))
 }

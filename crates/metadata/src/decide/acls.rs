@@ -1,6 +1,7 @@
 //! ACLs: CreateAcls, DeleteAcls and DescribeAcls (Kafka's `AclControlManager`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use ottla_base::cidr::Cidr;
 use ottla_protocol::error_code::ErrorCode;
@@ -17,7 +18,7 @@ use ottla_protocol::metadata_records::access_control_entry_record::AccessControl
 use ottla_protocol::metadata_records::remove_access_control_entry_record::RemoveAccessControlEntryRecord;
 use uuid::Uuid;
 
-use super::{ApiError, Decision, MAX_RECORDS_PER_REQUEST, View, outcome};
+use super::{AclIndex, ApiError, Decision, MAX_RECORDS_PER_REQUEST, View, outcome};
 use crate::image::{Acl, Image};
 use crate::random::Random;
 
@@ -38,17 +39,23 @@ fn invalid(message: String) -> ApiError {
 
 impl View<'_> {
     /// Handles CreateAcls. An ACL that already exists succeeds without a record.
+    ///
+    /// This reads every ACL of the image. [`Controller::create_acls`](crate::Controller::create_acls) keeps an index instead.
     pub fn create_acls(
         &self,
         request: &CreateAclsRequest,
         random: &mut dyn Random,
     ) -> Decision<CreateAclsResponse> {
-        let key = |acl: &Acl| {
-            let Acl { resource_type, resource_name, pattern_type, .. } = acl;
-            let whom = (acl.principal.clone(), acl.host.clone());
-            (*resource_type, resource_name.clone(), *pattern_type, whom, acl.operation, acl.permission_type)
-        };
-        let mut existing: BTreeSet<_> = self.image.acls.values().map(|acl| key(acl)).collect();
+        self.create_indexed_acls(&AclIndex::of(self.image), request, random)
+    }
+
+    pub(crate) fn create_indexed_acls(
+        &self,
+        existing: &AclIndex,
+        request: &CreateAclsRequest,
+        random: &mut dyn Random,
+    ) -> Decision<CreateAclsResponse> {
+        let mut created = AclIndex::default();
         let mut records = Vec::new();
         let mut results = Vec::new();
         for creation in &request.creations {
@@ -64,7 +71,8 @@ impl View<'_> {
                     operation: creation.operation,
                     permission_type: creation.permission_type,
                 };
-                if existing.insert(key(&record)) {
+                if !existing.contains_binding(&record) && !created.contains_binding(&record) {
+                    created.insert(Arc::new(record.clone()));
                     records.push((MetadataRecord::AccessControlEntryRecord(record), 0));
                 }
             }
@@ -113,7 +121,31 @@ impl View<'_> {
     }
 
     /// Handles DeleteAcls: deletes every ACL that a filter matches, and returns the matches per filter.
+    ///
+    /// This reads every ACL of the image. [`Controller::delete_acls`](crate::Controller::delete_acls) keeps an index instead.
     pub fn delete_acls(&self, request: &DeleteAclsRequest) -> Decision<DeleteAclsResponse> {
+        self.delete_indexed_acls(&AclIndex::of(self.image), request)
+    }
+
+    /// Returns the ACLs that a filter matches, in the order of their ids.
+    fn matching_acls<'a>(&'a self, index: &'a AclIndex, filter: &'a DeleteAclsFilter) -> Vec<&'a Acl> {
+        let is_match = |acl: &&Acl| matches(filter, acl);
+        match &filter.resource_name_filter {
+            Some(name) if filter.pattern_type_filter != MATCH => {
+                let candidates = index.of_resource(name, filter.principal_filter.as_deref());
+                let mut acls: Vec<&Acl> = candidates.filter(is_match).collect();
+                acls.sort_by_key(|acl| acl.id);
+                acls
+            }
+            _ => self.image.acls.values().map(Arc::as_ref).filter(is_match).collect(),
+        }
+    }
+
+    pub(crate) fn delete_indexed_acls(
+        &self,
+        index: &AclIndex,
+        request: &DeleteAclsRequest,
+    ) -> Decision<DeleteAclsResponse> {
         let mut gone: BTreeSet<Uuid> = BTreeSet::new();
         let mut filter_results = Vec::new();
         for filter in &request.filters {
@@ -121,7 +153,7 @@ impl View<'_> {
             match validate_filter(filter) {
                 Err(error) => (result.error_code, result.error_message) = outcome::<()>(Err(error)),
                 Ok(()) => {
-                    for acl in self.image.acls.values().filter(|acl| matches(filter, acl)) {
+                    for acl in self.matching_acls(index, filter) {
                         gone.insert(acl.id);
                         result.matching_acls.push(matching(acl));
                     }

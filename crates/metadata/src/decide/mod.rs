@@ -5,6 +5,7 @@
 //! controller's image immediately, and the response is sent once they are committed. Error messages match
 //! Kafka's, because third-party tools and tests depend on them.
 
+mod acl_index;
 mod acls;
 mod alter_partition;
 mod bootstrap;
@@ -28,6 +29,7 @@ mod scram;
 mod sessions;
 mod tokens;
 
+pub(crate) use acl_index::AclIndex;
 pub use acls::describe_acls;
 pub use bootstrap::{Bootstrap, activation};
 pub use change::{ChangeBuilder, Election};

@@ -114,7 +114,10 @@ impl<K: Ord + Clone, V> SharedMap<K, V> {
     }
 
     /// Entries from the first key that is not below `key`, in order.
-    pub fn iter_from<Q: Ord + ?Sized>(&self, key: &Q) -> impl Iterator<Item = (&K, &V)> + '_
+    pub fn iter_from<'a, Q: Ord + ?Sized>(
+        &'a self,
+        key: &Q,
+    ) -> impl Iterator<Item = (&'a K, &'a V)> + use<'a, K, V, Q>
     where
         K: Borrow<Q>,
     {

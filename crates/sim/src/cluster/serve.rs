@@ -284,10 +284,10 @@ fn decide(turn: DecisionContext<'_>, kraft_version: i16, ask: NodeRequest) -> Op
             controller.view().create_topics(&request, &mut context).map(|_| NodeResponse::Administered)
         }
         NodeRequest::CreateAcls(request) => {
-            controller.view().create_acls(&request, random).map(|_| NodeResponse::Administered)
+            controller.create_acls(&request, random).map(|_| NodeResponse::Administered)
         }
         NodeRequest::DeleteAcls(request) => {
-            controller.view().delete_acls(&request).map(|_| NodeResponse::Administered)
+            controller.delete_acls(&request).map(|_| NodeResponse::Administered)
         }
         NodeRequest::Reassign(request) => {
             controller.view().alter_partition_reassignments(&request).map(|_| NodeResponse::Administered)
