@@ -4,7 +4,7 @@
 //! Each partition has one stable value, which a plain fetch returns, and the values of in-flight appends in
 //! order. Decisions use the latest value. A failed append removes only its own value.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use ottla_protocol::coordinator_records::offset_commit_value::OffsetCommitValue;
@@ -72,6 +72,8 @@ pub(crate) struct GroupPartition {
 #[derive(Debug, Default)]
 pub(crate) struct Offsets {
     groups: HashMap<Arc<str>, Topics<Cell>>,
+    /// The groups that have each topic in `groups`.
+    groups_by_topic: HashMap<Arc<str>, HashSet<Arc<str>>>,
     /// Offsets of open transactions, by producer.
     pending: HashMap<i64, BTreeMap<GroupPartition, Committed>>,
     /// The producers with an open transaction on a partition.
@@ -85,7 +87,11 @@ impl Offsets {
 
     fn cell_mut(&mut self, place: &GroupPartition) -> &mut Cell {
         let topics = self.groups.entry(place.group.clone()).or_default();
-        topics.entry(place.topic.clone()).or_default().entry(place.partition).or_default()
+        let partitions = topics.entry(place.topic.clone()).or_insert_with(|| {
+            self.groups_by_topic.entry(place.topic.clone()).or_default().insert(place.group.clone());
+            BTreeMap::new()
+        });
+        partitions.entry(place.partition).or_default()
     }
 
     fn prune(&mut self, place: &GroupPartition) {
@@ -96,6 +102,10 @@ impl Offsets {
         }
         if partitions.is_empty() {
             topics.remove(&place.topic);
+            let groups = self.groups_by_topic.get_mut(&place.topic);
+            if groups.is_some_and(|groups| groups.remove(&place.group) && groups.is_empty()) {
+                self.groups_by_topic.remove(&place.topic);
+            }
         }
         if topics.is_empty() {
             self.groups.remove(&place.group);
@@ -249,24 +259,29 @@ impl Offsets {
         topics.flat_map(|(topic, partitions)| partitions.keys().map(move |partition| (topic, *partition)))
     }
 
-    /// Every partition with a latest or pending offset of a topic in `wanted`; the pending one counts with
-    /// its own topic id.
-    pub(crate) fn of_topics(&self, wanted: impl Fn(&str, Uuid) -> bool) -> BTreeSet<GroupPartition> {
-        let place = |group: &Arc<str>, topic: &Arc<str>, partition| GroupPartition {
-            group: group.clone(),
-            topic: topic.clone(),
-            partition,
-        };
+    /// Returns every partition with a latest or pending offset of these topics, given by name and id. An offset without a
+    /// topic id is matched by name.
+    pub(crate) fn of_topics(&self, topics: &[(&str, Uuid)]) -> BTreeSet<GroupPartition> {
+        let ids: HashSet<(&str, Uuid)> =
+            topics.iter().flat_map(|&(name, id)| [(name, id), (name, Uuid::nil())]).collect();
+        let is_wanted = |topic: &str, value: &Committed| ids.contains(&(topic, value.topic_id));
         let mut found = BTreeSet::new();
-        for group in self.groups.keys() {
-            for (topic, partition, value) in self.all_latest(group) {
-                if wanted(topic, value.topic_id) {
-                    found.insert(place(group, topic, partition));
+        for (topic, groups) in topics.iter().filter_map(|(name, _)| self.groups_by_topic.get_key_value(*name))
+        {
+            for group in groups {
+                for (&partition, cell) in &self.groups[group][topic] {
+                    if cell.latest().is_some_and(|value| is_wanted(topic, value)) {
+                        found.insert(GroupPartition {
+                            group: group.clone(),
+                            topic: topic.clone(),
+                            partition,
+                        });
+                    }
                 }
             }
         }
         for (at, value) in self.pending.values().flatten() {
-            if wanted(&at.topic, value.topic_id) {
+            if is_wanted(&at.topic, value) {
                 found.insert(at.clone());
             }
         }
@@ -342,7 +357,34 @@ mod tests {
         offsets.issue(13, &at(0), None);
         assert!(!offsets.has_any("g"));
         offsets.complete_write(13, at(0), Some(6));
-        assert!(offsets.groups.is_empty(), "no empty entries remain");
+        assert!(offsets.groups.is_empty() && offsets.groups_by_topic.is_empty(), "no empty entries remain");
+    }
+
+    #[test]
+    fn offsets_of_a_topic_are_found_by_its_name_and_id() {
+        let place = |group: &str, topic: &str, partition| GroupPartition {
+            group: group.into(),
+            topic: topic.into(),
+            partition,
+        };
+        let with_id = |id| Committed { topic_id: Uuid::from_u128(id), ..value(1, 0) };
+        let mut offsets = Offsets::default();
+        offsets.put(place("without-id", "t", 0), Some(with_id(0)));
+        offsets.put(place("recreated", "t", 0), Some(with_id(8)));
+        offsets.put(place("other-topic", "u", 0), Some(with_id(7)));
+        offsets.issue(1, &place("in-flight", "t", 0), Some(with_id(7)));
+        offsets.put_pending(77, place("pending", "t", 0), with_id(7));
+        // A group stays in the index until its last partition of the topic is gone.
+        offsets.put(place("partly-deleted", "t", 0), Some(with_id(7)));
+        offsets.put(place("partly-deleted", "t", 1), Some(with_id(7)));
+        offsets.put(place("partly-deleted", "t", 0), None);
+        offsets.put(place("deleted", "t", 0), Some(with_id(7)));
+        offsets.put(place("deleted", "t", 0), None);
+        let expected = [("without-id", 0), ("in-flight", 0), ("pending", 0), ("partly-deleted", 1)];
+        assert_eq!(
+            offsets.of_topics(&[("t", Uuid::from_u128(7)), ("unknown", Uuid::from_u128(9))]),
+            expected.map(|(group, partition)| place(group, "t", partition)).into()
+        );
     }
 
     #[test]

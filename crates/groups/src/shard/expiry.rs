@@ -116,9 +116,8 @@ impl Shard {
     /// by name.
     pub fn topics_deleted(&mut self, now_ms: i64, topics: &[(&str, Uuid)]) {
         self.context.now_ms = now_ms;
-        let gone = |name: &str, id: Uuid| topics.iter().any(|t| t.0 == name && (id.is_nil() || t.1 == id));
         let mut issue = OffsetBatch::default();
-        for place in self.offsets.of_topics(gone) {
+        for place in self.offsets.of_topics(topics) {
             issue.delete(place);
             self.flush_if_large(&mut issue);
         }
