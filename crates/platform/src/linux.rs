@@ -19,7 +19,7 @@ use rustix::process::{Resource, Rlimit, Signal, getrlimit, set_parent_process_de
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::{Memory, PortOwner, PortUsage, ProcessInfo, ReservedPorts};
-pub use data::{limit_unsent_bytes, read_ahead, read_cached, send, send_file, start_writeback};
+pub use data::{limit_unsent_bytes, load_sequentially, read_cached, send, send_file, start_writeback};
 
 /// Makes all writes to the file system that holds `file` durable (`syncfs`).
 ///

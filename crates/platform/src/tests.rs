@@ -183,3 +183,31 @@ fn a_sleeping_thread_is_not_runnable() {
     let id = ids.recv().unwrap();
     wait_until(|| is_thread_runnable(id) == Some(false));
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_sequential_load_caches_every_page_and_stops_at_the_end_of_the_file() {
+    use std::io::{ErrorKind, Write as _};
+
+    use crate::linux::{load_sequentially, read_cached};
+
+    const SIZE: usize = 3 << 20;
+    let mut file = tempfile::tempfile().unwrap();
+    let contents: Vec<u8> = (0..SIZE).map(|at| (at % 251) as u8).collect();
+    file.write_all(&contents).unwrap();
+    file.sync_all().unwrap();
+    let mut read = vec![0; SIZE - 1000];
+    // Memory pressure may evict the pages again.
+    wait_until(|| {
+        rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+        load_sequentially(&file, 1000..2 * SIZE as u64).unwrap();
+        match read_cached(&file, &mut read, 1000) {
+            // tmpfs has no disk, so a plain read is the same there.
+            Err(error) if error.kind() == ErrorKind::Unsupported => {
+                std::os::unix::fs::FileExt::read_exact_at(&file, &mut read, 1000).is_ok()
+            }
+            cached => cached.is_ok_and(|len| len == read.len()),
+        }
+    });
+    assert!(read == contents[1000..]);
+}

@@ -27,8 +27,8 @@ const ATTEMPTS_BEFORE_READING: u32 = 32;
 const JOBS_PER_DIR: usize = 4;
 /// The size of one read that loads pages.
 const LOAD_BYTES: usize = 256 * 1024;
-/// The most that is loaded beyond a range.
-const MAX_READ_AHEAD_BYTES: u64 = 2 << 20;
+/// A consumer that gets this many cold bytes at once is catching up, and will soon fetch the next ones.
+const SEQUENTIAL_BYTES: u64 = 128 * 1024;
 /// How long a request waits for a lock behind a stuck disk before it fails with a retriable error.
 pub(crate) const MAX_WAIT: Duration = Duration::from_secs(2);
 const MAX_BACKOFF: Duration = Duration::from_millis(250);
@@ -154,21 +154,22 @@ fn load(range: &ColdRange) {
         static DISCARDED: RefCell<Vec<u8>> = RefCell::new(vec![0; LOAD_BYTES]);
     }
     let Range { start, end } = range.bytes;
-    // A consumer that gets this many cold records is catching up. Its next fetch is loaded while this one is sent.
-    if let Some(file) = range.file.as_std().filter(|_| end - start >= LOAD_BYTES as u64) {
-        let ahead = start..end + (end - start).min(MAX_READ_AHEAD_BYTES);
-        range.io.activity.track(Call::Bulk, || ottla_platform::read_ahead(file, ahead));
-    }
-    DISCARDED.with_borrow_mut(|buffer| {
-        for position in range.bytes.clone().step_by(LOAD_BYTES) {
-            let len = (range.bytes.end - position).min(LOAD_BYTES as u64) as usize;
-            let read = || range.file.read_at(&mut buffer[..len], position);
-            // The attempt that finally waits for the disk meets the error again, and reports it.
-            if range.io.activity.track(Call::Read, read).is_err() {
-                return;
-            }
+    let sequential = range.file.as_std().filter(|_| end - start >= SEQUENTIAL_BYTES);
+    for position in (start..end).step_by(LOAD_BYTES) {
+        let len = (end - position).min(LOAD_BYTES as u64);
+        let read = || match sequential
+            .map(|file| ottla_platform::load_sequentially(file, position..position + len))
+        {
+            Some(Ok(())) => Ok(()),
+            _ => DISCARDED
+                .with_borrow_mut(|buffer| range.file.read_at(&mut buffer[..len as usize], position))
+                .map(drop),
+        };
+        // The attempt that finally waits for the disk meets the error again, and reports it.
+        if range.io.activity.track(Call::Read, read).is_err() {
+            return;
         }
-    });
+    }
 }
 
 fn with_attempt<T>(read: impl FnOnce(&mut Retry) -> T) -> Option<T> {

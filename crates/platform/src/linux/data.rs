@@ -2,9 +2,9 @@
 
 use std::fs::File;
 use std::io::{self, IoSliceMut};
-use std::num::NonZeroU64;
 use std::ops::Range;
-use std::os::fd::{AsRawFd as _, BorrowedFd};
+use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd};
+use std::sync::LazyLock;
 
 use rustix::fs::Advice;
 use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
@@ -25,14 +25,27 @@ pub fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> io::Result<
     }
 }
 
-/// Starts loading a range of a file into the page cache (`POSIX_FADV_WILLNEED`). This is only a hint, so errors are ignored.
-pub fn read_ahead(file: &File, bytes: Range<u64>) {
-    // The kernel shortens each call to the disk's largest request.
-    const STEP: u64 = 1 << 20;
-    for start in bytes.clone().step_by(STEP as usize) {
-        let _ =
-            rustix::fs::fadvise(file, start, NonZeroU64::new(STEP.min(bytes.end - start)), Advice::WillNeed);
+/// Loads a range of a file that is read sequentially into the page cache, without copying it. Waits for the disk, and
+/// stops at the end of the file.
+///
+/// The bytes are sent to `/dev/null`, which keeps the kernel's own read-ahead going, with twice the usual window. Loading them
+/// with `POSIX_FADV_WILLNEED` takes about three times the CPU time, because it allocates single pages.
+///
+/// # Errors
+/// Fails if the disk does, or if `/dev/null` cannot be opened.
+pub fn load_sequentially(file: &File, bytes: Range<u64>) -> io::Result<()> {
+    static NULL: LazyLock<Option<File>> =
+        LazyLock::new(|| File::options().write(true).open("/dev/null").ok());
+    let null = NULL.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+    let _ = rustix::fs::fadvise(file, 0, None, Advice::Sequential);
+    let mut position = bytes.start;
+    while position < bytes.end {
+        match send_file(null.as_fd(), file, position, (bytes.end - position) as usize)? {
+            0 => break,
+            loaded => position += loaded as u64,
+        }
     }
+    Ok(())
 }
 
 /// Sends up to `len` bytes of a file to a non-blocking socket without copying them (`sendfile`). Returns the number of

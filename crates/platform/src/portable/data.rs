@@ -43,7 +43,8 @@ pub fn start_writeback(file: &File, bytes: Range<u64>) {
     let _ = (file, bytes);
 }
 
-/// Does nothing: the operating system reads ahead by itself.
-pub fn read_ahead(file: &File, bytes: Range<u64>) {
+/// Fails with `Unsupported`, because POSIX cannot load pages without copying them. Read them instead.
+pub fn load_sequentially(file: &File, bytes: Range<u64>) -> io::Result<()> {
     let _ = (file, bytes);
+    Err(io::ErrorKind::Unsupported.into())
 }
