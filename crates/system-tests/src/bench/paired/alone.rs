@@ -13,7 +13,7 @@ use crate::bench::method::{Comparison, Run, Table, compare, interleave};
 use crate::cluster::rig::client::Fetch;
 use crate::cluster::rig::host::{self, Cgroup, Disk};
 use crate::cluster::rig::load::{Template, paced, saturate};
-use crate::cluster::rig::{Program, Rig};
+use crate::cluster::rig::{Program, Rig, TIMEOUT};
 use crate::process::scratch;
 use crate::server::System;
 
@@ -142,8 +142,9 @@ pub(super) fn slow_disk(bench: &Bench) -> Result<Vec<Comparison>> {
     let runs = interleave(&["usual", "cold consumer"], bench.runs, |side| {
         host::sync(&disk.path)?;
         host::evict(&rig.node(1).partition_dir(&topic.name, 0)?)?;
-        // This reads the log's last page, which only the eviction above has made cold.
-        saturate(&mut producers, 1, Duration::ZERO, 0)?;
+        // The eviction has also made the last pages of the log and its indexes cold, which a producer otherwise keeps in
+        // the cache. The first write to each reads it, and indexes are written after every 256 KiB of the log.
+        saturate(&mut producers, 1, TIMEOUT, MIB)?;
         let (reads, start) = (disk.reads()?, Instant::now());
         let mut produce = || paced(&mut producers[0], None, 100, LATENCY_RATE, bench.seconds);
         let read = || {
