@@ -1,7 +1,7 @@
 //! Share sessions (Kafka's `ShareSessionCache`): the partitions that each member fetches from this node, and
 //! its next session epoch. ShareFetch and ShareAcknowledge share the epoch.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use ottla_protocol::error_code::ErrorCode;
 use uuid::Uuid;
@@ -89,7 +89,8 @@ impl ShareSessions {
         self.all.keys().any(|owner| owner.group_id == group_id)
     }
 
-    /// Applies a ShareFetch received on `connection`, which adds and forgets partitions.
+    /// Applies a ShareFetch received on `connection`, which adds and forgets partitions. A partition in both lists is
+    /// forgotten, as in Kafka: that is how a client acknowledges records of a partition that it no longer reads.
     ///
     /// Returns the session's partitions, rotated so that each request starts with a different one. The result
     /// is empty for a closing request.
@@ -116,18 +117,16 @@ impl ShareSessions {
         let Some(session) = self.all.get_mut(owner).filter(|_| epoch != FINAL_EPOCH) else {
             return Ok(Vec::new());
         };
-        let is = |it: &SessionPartition, at: &(Uuid, i32)| (it.topic_id, it.partition) == *at;
-        if !forgotten.is_empty() {
-            session.partitions.retain(|it| !forgotten.iter().any(|at| is(it, at)));
-        }
-        for at in added {
-            if !session.partitions.iter().any(|it| is(it, at)) {
-                session.partitions.push(SessionPartition {
-                    topic_id: at.0,
-                    partition: at.1,
-                    is_known: false,
-                });
+        if !added.is_empty() {
+            let mut known: HashSet<_> =
+                session.partitions.iter().map(|it| (it.topic_id, it.partition)).collect();
+            for &(topic_id, partition) in added.iter().filter(|at| known.insert(**at)) {
+                session.partitions.push(SessionPartition { topic_id, partition, is_known: false });
             }
+        }
+        if !forgotten.is_empty() && epoch != INITIAL_EPOCH {
+            let forgotten: HashSet<_> = forgotten.iter().collect();
+            session.partitions.retain(|it| !forgotten.contains(&(it.topic_id, it.partition)));
         }
         let mut partitions = session.partitions.clone();
         let count = partitions.len().max(1);
@@ -211,6 +210,15 @@ mod tests {
         assert_eq!(indexes(sessions.fetch(&one, -1, 1, &[], &[])), [] as [i32; 0]);
         assert!(sessions.close(&one));
         assert_eq!(sessions.acknowledge(&one, 4), Err(SessionError::NotFound));
+    }
+
+    #[test]
+    fn a_partition_that_is_acknowledged_and_forgotten_in_one_request_leaves_the_session() {
+        let (mut sessions, one) = (ShareSessions::new(10), owner("a"));
+        assert_eq!(indexes(sessions.fetch(&one, 0, 1, &[(TOPIC, 0), (TOPIC, 1), (TOPIC, 1)], &[])), [0, 1]);
+        assert_eq!(indexes(sessions.fetch(&one, 1, 1, &[(TOPIC, 0)], &[(TOPIC, 0)])), [1]);
+        // A late acknowledgement does not bring it back.
+        assert_eq!(indexes(sessions.fetch(&one, 2, 1, &[(TOPIC, 0)], &[(TOPIC, 0)])), [1]);
     }
 
     #[test]
