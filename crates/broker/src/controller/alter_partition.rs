@@ -1,6 +1,7 @@
 //! Sends ISR shrinks and expansions to the controller (Kafka's `AlterPartitionManager`). One AlterPartition
 //! request is in flight at a time, and later changes are batched into the next.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,9 +31,9 @@ const MAX_LOCK_WAIT: Duration = Duration::from_secs(5);
 pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<ControllerHost>) {
     loop {
         let proposals = replicas.brokers().proposals().await;
-        let named = proposals
-            .iter()
-            .map(|Proposed { partition, proposal }| ((partition.topic_id(), partition.index()), proposal));
+        let named = proposals.iter().map(|Proposed { partition, proposal, .. }| {
+            ((partition.topic_id(), partition.index()), proposal)
+        });
         let request = alter_partition(replicas.node_id(), replicas.lifecycle().broker_epoch(), named);
         let results = match controller.send_to_controller(request, TIMEOUT).await {
             Ok(response) => altered_partitions(&response),
@@ -43,7 +44,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<Controlle
         };
         let mut again = Vec::new();
         let (is_flood, mut updated) = (proposals.len() > MAX_LOGGED_CHANGES, 0);
-        for Proposed { partition, proposal } in proposals {
+        for Proposed { partition, proposal, old_isr_size } in proposals {
             let key = (partition.topic_id(), partition.index());
             let result =
                 results.get(&key).cloned().unwrap_or(AlterPartitionResult::Refused(AlterIsrError::Other));
@@ -51,18 +52,21 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<Controlle
                 AlterPartitionResult::Committed { .. } if is_flood => updated += 1,
                 AlterPartitionResult::Committed { isr, partition_epoch, .. } => {
                     let end = partition.high_watermark();
+                    let change = match isr.len().cmp(&old_isr_size) {
+                        Ordering::Less => "Shrinking ISR: ",
+                        Ordering::Greater => "Expanding ISR: ",
+                        Ordering::Equal => "",
+                    };
                     info!(
-                        "[Partition {partition:?}] ISR updated to {isr:?} and version {partition_epoch}, high watermark {end}"
+                        "[Partition {partition:?}] {change}ISR updated to {isr:?} and version {partition_epoch}, high watermark {end}"
                     );
                 }
                 AlterPartitionResult::Refused(error) => {
                     debug!("[Partition {partition:?}] the controller rejected the ISR change: {error:?}");
                 }
             }
-            if let AlterPartitionResult::Committed { isr, .. } = &result
-                && let Some(led) = partition.metrics().and_then(|metrics| metrics.leader)
-            {
-                replicas.record_isr_change(led.in_sync, isr.len());
+            if let AlterPartitionResult::Committed { isr, .. } = &result {
+                replicas.record_isr_change(old_isr_size, isr.len());
             }
             let is_open = result == AlterPartitionResult::Refused(AlterIsrError::Other);
             if partition.is_locked() {
@@ -94,7 +98,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<Controlle
     }
 }
 
-/// Runs a leader's timed work now, or when its lock is free. Behind a stuck disk, the next round does it.
+/// Runs a leader's timed work now, or when its lock is free. If the wait times out, the next ISR check retries.
 fn poll(partition: Arc<Partition>) {
     if !partition.is_locked() {
         partition.poll_replicas();

@@ -53,6 +53,8 @@ pub(crate) struct BrokerRegistry {
 pub(crate) struct Proposed {
     pub(crate) partition: Arc<Partition>,
     pub(crate) proposal: Proposal,
+    /// The size of the ISR that the proposal changes. The new ISR may arrive as metadata before the controller's response.
+    pub(crate) old_isr_size: usize,
 }
 
 impl BrokerRegistry {
@@ -153,8 +155,8 @@ impl BrokerRegistry {
     }
 
     /// Queues an ISR change for the next AlterPartition request.
-    pub(crate) fn propose(&self, partition: Arc<Partition>, proposal: Proposal) {
-        self.proposals.lock().push(Proposed { partition, proposal });
+    pub(crate) fn propose(&self, proposed: Proposed) {
+        self.proposals.lock().push(proposed);
         self.proposed.notify_one();
     }
 

@@ -195,7 +195,12 @@ impl Partition {
             self.update_summary(&state);
         }
         if let Some(proposal) = effects.proposal {
-            self.brokers.propose(self.clone(), proposal);
+            let old_isr_size = state.replica.leader().map_or(proposal.isr.len(), |leader| leader.isr().len());
+            self.brokers.propose(broker_registry::Proposed {
+                partition: self.clone(),
+                proposal,
+                old_isr_size,
+            });
         }
         let flush = self.call(&mut state, |replica, host| replica.take_segment_flush(host));
         let flush = flush.map(|work| (work, state.dir.clone()));
