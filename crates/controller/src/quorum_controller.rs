@@ -11,8 +11,10 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use ottla_metadata::controller::batches;
 use ottla_metadata::decide::Bootstrap;
+use ottla_metadata::image::LeaderRecovery;
 use ottla_metadata::random::Seeded;
 use ottla_metadata::{Controller, Decision, Record};
+use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_quorum::{Leadership, MAX_BATCH_BYTES};
 use ottla_records::mutant;
 use tracing::{error, info, warn};
@@ -167,6 +169,7 @@ impl<A> QuorumController<A> {
             return Err(NotCommitted::TooLarge);
         }
         self.controller.append(self.next_offset, records, atomic);
+        self.log_unclean_elections(records);
         for values in encoded {
             self.next_offset += values.len() as i64;
             self.waiting.push_back(Appended {
@@ -178,6 +181,25 @@ impl<A> QuorumController<A> {
             self.effects.push_back(Effect::Append { epoch: self.epoch, values });
         }
         Ok(())
+    }
+
+    /// Logs each unclean leader election among these records, because it may lose committed records.
+    fn log_unclean_elections(&self, records: &[Record]) {
+        for (record, _) in records {
+            if let MetadataRecord::PartitionChangeRecord(change) = record
+                && change.leader_recovery_state == LeaderRecovery::Recovering.code()
+                && let Some(topic) = self.controller.image().topics.by_id(change.topic_id)
+            {
+                warn!(
+                    "[QuorumController id={}] unclean leader election for {}-{}: broker {} becomes the leader, and \
+                     committed records that it lacks are lost",
+                    self.id(),
+                    topic.name,
+                    change.partition_id,
+                    change.leader
+                );
+            }
+        }
     }
 
     fn committed(&mut self, batch: &MetadataBatch) {

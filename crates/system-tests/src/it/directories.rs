@@ -338,7 +338,7 @@ fn flush(cc: &Path) -> Result<()> {
     let trigger = place.dir.join("fail-now");
     let (below, when) = (format!("{}/", place.dir.join("b").display()), trigger.display().to_string());
     let environment = [("LD_PRELOAD", &*shim), ("FAIL_FLUSH_WHEN", &*when), ("FAIL_FLUSH_BELOW", &*below)];
-    let node = place.start("first", &environment)?;
+    let mut node = place.start("first", &environment)?;
     batch::create_topic(place.port, TOPIC, PARTITIONS)?;
     let spread = place.spread();
     ensure!(place.produce()?.values().all(|answer| *answer == (0, 0)), "a record was rejected");
@@ -360,8 +360,9 @@ fn flush(cc: &Path) -> Result<()> {
             _ => ensure!((code, offset) == (0, 2), "partition {partition}: error {code}, offset {offset}"),
         }
     }
+    node.until(&format!("Stopping serving logs in dir {}: ", place.dir.join("b").display()))?;
     let text = node.text();
-    ensure!(text.contains(&place.dir.join("b").display().to_string()), "the directory is named:\n{text}");
+    ensure!(text.matches("Stopping serving logs").count() == 1, "one directory is reported once:\n{text}");
     no_panic(&text)?;
     node.end("TERM")?;
     let node = place.start("second", &[])?;

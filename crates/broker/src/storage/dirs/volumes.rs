@@ -1,6 +1,7 @@
 //! The disk space monitor: measures the file systems of the log directories and reacts when they fill up (see
 //! [`ottla_log::disk_space`]).
 
+use std::collections::HashSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -148,12 +149,11 @@ impl DiskMonitor {
         let (volumes, events) = (self.clone(), events.clone());
         let (config, lifecycle) = (config.clone(), lifecycle.clone());
         let thread = std::thread::Builder::new().name("disk-watch".into()).spawn(move || {
-            let (mut swept_ms, mut handed_over_ms, mut failed) = (0, 0, 0);
+            let (mut swept_ms, mut handed_over_ms, mut failed) = (0, 0, HashSet::new());
             loop {
                 lifecycle.pause().wait();
                 let (worst, again_ms) = volumes.measure_all(&config.current());
-                let offline = volumes.offline();
-                if offline > std::mem::replace(&mut failed, offline) {
+                if volumes.report_failures(&mut failed) {
                     events.directory_failed();
                 }
                 if worst >= Level::Refuse && wall_ms() - handed_over_ms >= HAND_OVER_MS {
@@ -180,10 +180,20 @@ impl DiskMonitor {
         Ok(())
     }
 
-    /// Counts the failed directories.
-    fn offline(&self) -> usize {
-        let failed = |volume: &Volume| volume.dirs.iter().filter(|dir| dir.offline().is_some()).count();
-        self.all.lock().iter().map(failed).sum()
+    /// Logs each offline directory that is not in `reported` yet, and adds it. Returns whether there was one.
+    fn report_failures(&self, reported: &mut HashSet<PathBuf>) -> bool {
+        let before = reported.len();
+        for dir in self.all.lock().iter().flat_map(|volume| &volume.dirs) {
+            if let Some(ottla_log::Error::Offline { dir, reason }) = dir.offline()
+                && reported.insert(dir.clone())
+            {
+                error!(
+                    "Stopping serving logs in dir {}: {reason}; repair or replace the disk, and restart the node",
+                    dir.display()
+                );
+            }
+        }
+        reported.len() > before
     }
 
     /// Aborts the writes that are waiting for free space, for shutdown.
@@ -246,12 +256,7 @@ fn device(dir: &LogDir) -> Option<u64> {
 /// mount point.
 fn check_still_mounted(dir: &LogDir, device_before: u64) {
     if dir.offline().is_none() && device(dir) != Some(device_before) {
-        let why = "it is not there any more: removed, or its disk unmounted";
-        error!(
-            "Stopping serving logs in dir {}: {why}; put it back and start the node again",
-            dir.path().display()
-        );
-        dir.mark_offline(|| why.to_owned());
+        dir.mark_offline(|| "it was removed, or its disk was unmounted".to_owned());
     }
 }
 

@@ -161,6 +161,12 @@ pub fn elections(system: System) -> Result<()> {
     programs::until("led by 1", SOON, || Ok(nodes.view()?.partitions[&("pair".to_owned(), 0)].leader == 1))?;
     let read = kcat(&nodes, &["-C", "-e", "-q", "-o", "beginning", "-t", "pair"])?;
     ensure!(read == "on both\nafterwards\n", "the new leader's history, not: {read}");
+    if system == System::Ottla {
+        let logs: String = nodes.all.iter().map(|node| node.log()).collect();
+        for line in ["[Partition pair-0] Expanding ISR", "unclean leader election for pair-0: broker 2 "] {
+            ensure!(logs.contains(line), "no node has logged `{line}`");
+        }
+    }
     nodes.start(2)?;
     nodes.ready()?;
     nodes.whole(TOPIC)?;
