@@ -10,11 +10,14 @@ use anyhow::{Context, Result};
 use crate::machine::Need;
 use crate::process;
 
+/// A first build also compiles Go's standard library, which can take over ten minutes beside other test stages.
+pub const BUILD_TIMEOUT: Duration = Duration::from_secs(3600);
+
 /// Builds the program in `sources` and returns its path.
 pub fn program(sources: &Path, name: &str) -> Result<PathBuf> {
     let program = process::target().join("peers").join(name);
     let mut build = go(sources)?;
-    process::checked(build.args(["build", "-o"]).arg(&program).arg("."), Duration::from_secs(600))?;
+    process::checked(build.args(["build", "-o"]).arg(&program).arg("."), BUILD_TIMEOUT)?;
     Ok(program)
 }
 

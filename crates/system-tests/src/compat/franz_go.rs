@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::clients::go::go;
+use crate::clients::go::{BUILD_TIMEOUT, go};
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::peers::HEAP_OF_SERVER;
 use crate::process;
@@ -26,6 +26,11 @@ const RECORDS: &str = "50000";
 /// Each of these runs alone. The other tests share one process, because some rely on an earlier test having
 /// detected the broker's features.
 const CHAINS: [&str; 3] = ["TestGroupETL", "TestShareGroupETL", "TestTxnEtl"];
+
+/// This test stops polling after records of any two topics, although it subscribes to `__consumer_offsets` as well as to its
+/// own two. It fails if that topic is not fetched last, so it runs alone, up to [`RACY_ATTEMPTS`] times.
+const RACY: &str = "Test848RegexBrokerResolves";
+const RACY_ATTEMPTS: usize = 10;
 
 /// How long a chain may take, or all the others.
 const LIMIT: Duration = Duration::from_secs(600);
@@ -77,11 +82,17 @@ pub fn run(choice: &Choice) -> Result<()> {
     nodes.ready()?;
     let mut tally = Tally::new("compat franz-go");
     let (chains, others): (Vec<&str>, Vec<&str>) =
-        built.tests.iter().map(String::as_str).partition(|test| CHAINS.contains(test));
+        built.tests.iter().map(String::as_str).partition(|test| CHAINS.contains(test) || *test == RACY);
     let others = Some(("others", others.join("|"))).filter(|(_, tests)| !tests.is_empty());
     for (name, tests) in others.into_iter().chain(chains.into_iter().map(|chain| (chain, chain.to_owned()))) {
         let file = nodes.dir().join(format!("{name}.log"));
-        match one(&built.program, &tests, &nodes, &file) {
+        let mut output = one(&built.program, &tests, &nodes, &file);
+        for _ in 1..if name == RACY { RACY_ATTEMPTS } else { 1 } {
+            if output.as_ref().is_ok_and(|output| output.contains("did not consume from")) {
+                output = one(&built.program, &tests, &nodes, &file);
+            }
+        }
+        match output {
             Ok(said) => note(&mut tally, &said, &file),
             Err(error) => tally.note(name, Err(error)),
         }
@@ -100,11 +111,12 @@ fn build() -> Result<Built> {
     let program = process::target().join("peers/franz-go-tests");
     let mut compile = go(&module)?;
     compile.args(["test", "-vet=off", "-c", "-o"]).arg(&program).arg(format!("{MODULE}/pkg/kgo"));
-    process::checked(&mut compile, LIMIT)
+    process::checked(&mut compile, BUILD_TIMEOUT)
         .context("franz-go's tests cannot be built (they need Go 1.26 or newer)")?;
     let listed =
         process::checked(go(&module)?.args(["list", "-m", "-f", "{{.Version}} {{.Dir}}", MODULE]), LIMIT)?;
-    let (version, dir) = listed.trim().split_once(' ').context("go does not say where franz-go lies")?;
+    let (version, dir) =
+        listed.trim().split_once(' ').context("go list did not print franz-go's directory")?;
     let mut tests = Vec::new();
     for entry in fs::read_dir(Path::new(dir).join("pkg/kgo"))? {
         let path = entry?.path();

@@ -226,7 +226,7 @@ impl World {
         let configs = |words: &[&str]| {
             let mut command = System::Ottla.program("kafka-configs")?;
             process::checked(
-                command.args(["--bootstrap-server", &server, "--client", "judge"]).args(words),
+                command.args(["--bootstrap-server", &server, "--client", "settle"]).args(words),
                 SETUP,
             )
         };

@@ -54,28 +54,14 @@ pub const ENTRIES: &[Expected] = &[
         "*--describe*--all*",
         What::Lines(&[
             "+out|   errors.deadletterqueue.*",
-            "+out|   *assignor.offload.enable=*",
             "+out|   *max.decompressed.message.bytes=*",
             "+out|   *remote.copy.lag.*",
-            "+out|   *streams.acceptable.recovery.lag=*",
             "+out|   *streams.assignor*",
             "+out|   *streams.rack.aware.assignment.tags=*",
-            "+out|   *task.offset.interval.ms=*",
-            "+out|   *warmup.replicas=*",
-            "+out|   group.share.dlq.manager.class.name=*",
             "+out|   group.streams.topology.description.plugin.class=*",
             "+out|   sasl.oauthbearer.allow.unverified.*",
         ]),
         NEWER,
-    ),
-    server(
-        "kafka-configs",
-        "*--topic none --all",
-        What::Lines(&[
-            "-err| *UnknownTopicOrPartitionException: ",
-            "+err| *UnknownTopicOrPartitionException: This server does not host this topic-partition.",
-        ]),
-        "Ottla's response has an error message; Apache Kafka's has none",
     ),
     // kafka-get-offsets
     tool(
@@ -94,7 +80,7 @@ pub const ENTRIES: &[Expected] = &[
     tool(
         "kafka-delete-records",
         "*/*.json",
-        What::Lines(&["+err|     EOF while parsing *", "+err|     No such file or directory (os error 2)"]),
+        What::Lines(&["+err|     EOF while parsing *"]),
         "Ottla reports the cause",
     ),
     tool(
@@ -195,12 +181,6 @@ pub const ENTRIES: &[Expected] = &[
         NEWER,
     ),
     // kafka-broker-api-versions
-    server(
-        "kafka-broker-api-versions",
-        "*",
-        What::Lines(&["-out| \t*Telemetry*(7*): UNSUPPORTED*", "+out| \t*Telemetry*(7*): 0 *"]),
-        "client telemetry is served without a plug-in",
-    ),
     server("kafka-broker-api-versions", "*", What::Lines(&["-out| \t*(*): 0*", "+out| \t*(*): 0*"]), NEWER),
     tool(
         "kafka-broker-api-versions",

@@ -43,7 +43,6 @@ pub const ENTRIES: &[Expected] = &[
         What::Lines(&[
             "-err| *{dir}/missing.*",
             "+err| *{dir}/missing.*: No such file or directory (os error 2)",
-            "+err| No such file or directory (os error 2)",
         ]),
         "Ottla reports a missing file as missing, not just its name",
     ),
