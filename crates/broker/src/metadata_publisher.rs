@@ -130,7 +130,7 @@ impl BrokerMetadataPublisher {
         self.lifecycle.phase() >= Phase::Leaving && !image.brokers.values().any(is_other)
     }
 
-    /// Runs `work` for these shards of a coordinator. A shard's lock may be held behind its disk, so the work is queued like
+    /// Runs `work` for these shards of a coordinator. A shard's lock may be held during disk I/O, so the work is queued like
     /// that of its partition.
     fn for_shards(&self, topic: &str, shards: Vec<i32>, work: impl Fn(i32) + Send + Sync + 'static) {
         let partitions = self.logs.replicas.partitions();

@@ -1,10 +1,8 @@
 //! Moves partitions between this node's log directories (KIP-113, Kafka's `ReplicaAlterLogDirsManager`).
 //!
-//! Up to `num.replica.alter.log.dirs.threads` threads run while there is work. Each copies one partition
-//! until it is done or
-//! the destination is full. The controller learns of the new directory before the future log replaces the
-//! current one, so
-//! even after a crash the metadata names a directory that has a copy.
+//! Up to `num.replica.alter.log.dirs.threads` threads run while there is work. Each copies one partition until it is
+//! done or the destination is full. The controller learns of the new directory before the future log replaces the
+//! current one, so even after a crash the metadata names a directory that has a copy.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -37,11 +37,9 @@ use crate::storage::dirs;
 /// 3. Call [`Node::stop`], then check [`Node::failure`]. Dropping a `Node` does not perform a controlled
 ///    shutdown.
 ///
-/// The node runs on its own threads and needs no tokio runtime from the caller. Starting and stopping block,
-/// so call them
-/// outside of async code, or through `spawn_blocking`. The other methods may be called from any thread.
-/// Several nodes can share
-/// a process if their directories and ports differ.
+/// The node runs on its own threads and needs no tokio runtime from the caller. Starting and stopping block, so call
+/// them outside of async code, or through `spawn_blocking`. The other methods may be called from any thread. Several
+/// nodes can share a process if their directories and ports differ.
 ///
 /// A panic on one of the node's essential threads is not caught: it runs the process's panic hook and fails
 /// the node.
@@ -92,8 +90,7 @@ impl Node {
     /// Like [`Node::start`], but setting `interrupt` aborts the wait for other nodes.
     ///
     /// `on_created` is called with the node before it is ready, so that the caller can serve [`Node::observe`] and
-    /// [`Node::measure`] during
-    /// startup. Do not stop or pause the node until this function has returned.
+    /// [`Node::measure`] during startup. Do not stop or pause the node until this function has returned.
     ///
     /// # Errors
     /// As [`Node::start`], and [`StartError::Interrupted`].

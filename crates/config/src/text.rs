@@ -49,7 +49,7 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
     })
 }
 
-/// As [`decode`]; what is neither is read as ISO-8859-1, as Java reads `.properties` files.
+/// Like [`decode`], but input that is neither UTF-8 nor UTF-16 is read as ISO-8859-1, as Java reads `.properties` files.
 ///
 /// # Errors
 /// The file is UTF-16 and broken.

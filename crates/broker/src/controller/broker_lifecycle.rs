@@ -405,7 +405,7 @@ fn no_partitions_hint(image: &Image, own: i32) -> Option<String> {
     let none = partitions.all(|partition| !partition.replicas.contains(&own));
     none.then(|| {
         format!(
-            "broker {own} has no partitions: those of existing topics stay where they are until they are moved, see: \
+            "broker {own} has no partitions: existing partitions are not reassigned automatically; see \
              ottla rebalance --plan"
         )
     })

@@ -10,23 +10,18 @@
 //!    front of the
 //!    listener has failed).
 //!
-//! The active controller then moves the broker's leaderships immediately. As in Kafka, the broker stays in
-//! Metadata responses
-//! until its session expires, because some clients drop the requests that they have queued for a broker that
+//! The active controller then moves the broker's leaderships immediately. As in Kafka, the broker stays in Metadata
+//! responses until its session expires, because some clients drop the requests that they have queued for a broker that
 //! disappears.
 //!
-//! A broker that is killed and restarted quickly may accept connections again before it is found dead. Its
-//! session is therefore
-//! marked as suspect as soon as the connection breaks, so that a new incarnation with the same log
-//! directories can register
-//! immediately.
+//! A broker that is killed and restarted quickly may accept connections again before it is found dead. Its session is
+//! therefore marked as suspect as soon as the connection breaks, so that a new incarnation with the same log
+//! directories can register immediately.
 //!
-//! This affects only liveness: a broker that is in fact alive returns with its next heartbeat. The session
-//! timeout still covers
-//! hosts that go silent, and brokers that this controller has never reached (their address may not be meant
-//! for controllers).
-//! Standby controllers watch too, so that the next active controller knows which brokers it has reached.
-//! `ottla.early.fencing.enable=false` disables all of this.
+//! This affects only liveness: a broker that is in fact alive returns with its next heartbeat. The session timeout
+//! still covers hosts that go silent, and brokers that this controller has never reached (their address may not be
+//! meant for controllers). Standby controllers watch too, so that the next active controller knows which brokers it has
+//! reached. `ottla.early.fencing.enable=false` disables all of this.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};

@@ -1,9 +1,8 @@
 //! The channel to the active controller (Kafka's `NodeToControllerChannelManager`). Requests go to the local
 //! controller while it is active, and otherwise over the leader's controller listener.
 //!
-//! A request is retried until the caller's timeout: after `NOT_CONTROLLER`, after a broken connection and
-//! while the quorum has
-//! no leader. A leader change triggers an immediate retry. The connections run on a dedicated thread, so
+//! A request is retried until the caller's timeout: after `NOT_CONTROLLER`, after a broken connection and while the
+//! quorum has no leader. A leader change triggers an immediate retry. The connections run on a dedicated thread, so
 //! callers need no runtime.
 
 use std::sync::Arc;

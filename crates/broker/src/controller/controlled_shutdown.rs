@@ -1,18 +1,13 @@
 //! Controlled shutdown of a broker, and the resignation of a stopping quorum leader.
 //!
-//! Both need a majority of the voters. If so many voters refuse connections that no majority remains (as when
-//! the whole cluster
-//! is stopped at once), the node gives up after [`NO_MAJORITY_PROBES`] consecutive probes, about 100 ms. Voters that
-//! are merely
-//! unresponsive are waited for.
+//! Both need a majority of the voters. If so many voters refuse connections that no majority remains (as when the whole
+//! cluster is stopped at once), the node gives up after [`NO_MAJORITY_PROBES`] consecutive probes, about 100 ms. Voters
+//! that are merely unresponsive are waited for.
 //!
-//! The steps follow Apache Kafka's order. First the broker's leaderships move. It then stays in Metadata
-//! responses, and keeps
-//! serving, for one heartbeat interval: librdkafka drops the requests that it has queued for a broker that
-//! vanishes from
-//! Metadata, and its transactions then never end, so clients need time to find the new leaders and
-//! coordinators. Finally the
-//! broker is fenced, and it exits when no other broker lists it.
+//! The steps follow Apache Kafka's order. First the broker's leaderships move. It then stays in Metadata responses, and
+//! keeps serving, for one heartbeat interval: librdkafka drops the requests that it has queued for a broker that
+//! vanishes from Metadata, and its transactions then never end, so clients need time to find the new leaders and
+//! coordinators. Finally the broker is fenced, and it exits when no other broker lists it.
 
 use std::io::ErrorKind;
 use std::sync::Arc;

@@ -1,8 +1,7 @@
 //! Allocates producer ids (Kafka's `RPCProducerIdManager`).
 //!
-//! The controller grants ids in blocks. The first block is fetched at startup and each further one before the
-//! current one runs
-//! out, so producers still get ids during a controller outage.
+//! The controller grants ids in blocks. The first block is fetched at startup and each further one before the current
+//! one runs out, so producers still get ids during a controller outage.
 
 use std::ops::Range;
 use std::time::Duration;

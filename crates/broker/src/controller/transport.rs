@@ -1,10 +1,8 @@
 //! The Raft transport: sends the quorum's requests to other controllers (Kafka's `KafkaNetworkChannel`).
 //!
-//! One thread owns all connections. The quorum thread only queues a request, and gets the response or failure
-//! through
-//! [`Handle::response`]. A broken connection is followed by an immediate reconnect, so a dead process is
-//! detected within
-//! milliseconds instead of by a timeout.
+//! One thread owns all connections. The quorum thread only queues a request, and gets the response or failure through
+//! [`Handle::response`]. A broken connection is followed by an immediate reconnect, so a dead process is detected
+//! within milliseconds instead of by a timeout.
 
 mod peer_states;
 mod wire;

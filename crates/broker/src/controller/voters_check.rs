@@ -29,8 +29,8 @@ pub(super) fn check(config: &NodeConfig, dirs: &Dirs) -> Result<(), StartError> 
     let safe = is_safe(config.node_id, &stored, &configured);
     if safe && config.quorum.voter_change {
         warn!(
-            "the voters change from {stored:?} to {configured:?}, as {VOTER_CHANGE} allows: from now on both are needed for a \
-             majority"
+            "changing the voters from {stored:?} to {configured:?}, as {VOTER_CHANGE} allows; the quorum now requires both \
+             voters"
         );
         return Ok(());
     }

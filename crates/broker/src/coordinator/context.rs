@@ -57,8 +57,8 @@ impl<S: CoordinatorShard> CoordinatorContext<S> {
     }
 
     /// Takes the shard's lock for a request. Returns `None` if the request should go to another coordinator or be retried:
-    /// the leadership has moved, or the lock is held behind a disk that has stalled, or is slow while no thread is left to
-    /// wait for it.
+    /// the leadership has moved, or the lock's holder is blocked on a stalled disk, or on a slow disk while no standby
+    /// thread is available.
     pub(super) fn lock_for_request(&self) -> Option<MutexGuard<'_, Inner<S>>> {
         let Some(partition) = &self.partition else { return Some(self.inner.lock()) };
         if partition.is_deposed() {

@@ -56,9 +56,8 @@ impl InterBrokerChannel {
     /// Sends a request to `broker`, without retries.
     ///
     /// # Errors
-    /// `NETWORK_EXCEPTION` if there is no response, `UNSUPPORTED_VERSION` if the broker does not support the
-    /// request, and
-    /// `COORDINATOR_NOT_AVAILABLE` if the broker is not in the metadata.
+    /// `NETWORK_EXCEPTION` if there is no response, `UNSUPPORTED_VERSION` if the broker does not support the request,
+    /// and `COORDINATOR_NOT_AVAILABLE` if the broker is not in the metadata.
     pub(crate) async fn call<R>(&self, broker: i32, request: R) -> Result<R::Response, ErrorCode>
     where
         R: Request<Response: Send> + Send + Sync + 'static,

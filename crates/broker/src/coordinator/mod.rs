@@ -1,12 +1,9 @@
 //! Hosts the group, transaction and share coordinators (Kafka's `CoordinatorRuntime`).
 //!
-//! Each partition of `__consumer_offsets`, `__transaction_state` or `__share_group_state` that this node
-//! leads has a shard: a
-//! pure state machine (`ottla-groups`, `ottla-transactions`, `ottla-share`) that `ottla-coordinator` connects
-//! to its log. This
-//! module adds the locks, clock, timers, loading, response delivery and requests to other brokers
-//! ([`InterBrokerChannel`]). To add
-//! a coordinator, run another state machine in a [`CoordinatorRuntime`].
+//! Each partition of `__consumer_offsets`, `__transaction_state` or `__share_group_state` that this node leads has a
+//! shard: a pure state machine (`ottla-groups`, `ottla-transactions`, `ottla-share`) that `ottla-coordinator` connects
+//! to its log. This module adds the locks, clock, timers, loading, response delivery and requests to other brokers
+//! ([`InterBrokerChannel`]). To add a coordinator, run another state machine in a [`CoordinatorRuntime`].
 
 mod clock;
 mod context;

@@ -253,7 +253,7 @@ impl Shared {
         }
         if let Err(error) = self.fill_vacancy() {
             tracing::warn!(
-                "failed to start a thread for {}: {error}; it waits for its blocked task",
+                "failed to start a thread for {}: {error}; the event loop is stalled until its blocked task returns",
                 self.name
             );
         }

@@ -84,8 +84,8 @@ impl DelayedFetch {
             return None;
         }
         let replicas = &self.thread.replicas;
-        // The bytes that the partitions which missed the page cache may need. The pages of those that would not fit into
-        // the response are not loaded.
+        // Response bytes reserved for partitions that missed the page cache. Pages that would not fit into the response
+        // are not loaded.
         let cold_bytes = Cell::new(0);
         let find = |requested: &FetchPartition| match &requested.topic {
             TopicRef::Name(name) => replicas.by_name(name, requested.partition),

@@ -73,7 +73,7 @@ impl Route {
 struct Followed {
     route: Route,
     leader_epoch: i32,
-    /// The partition's address, which tells it from one that was deleted and recreated.
+    /// The partition's pointer identity, to detect that it was deleted and recreated.
     address: usize,
 }
 

@@ -1,7 +1,7 @@
 //! Produce (key 0): validates and appends records. With acks=1, or acks=all when this broker is the only ISR
 //! member, the request completes on the network thread without waiting. A transaction's first records for a
 //! partition wait for the transaction coordinator ([`verification`]). Records for a slow disk, and those that roll a
-//! segment, wait in their log directory's queue.
+//! segment, wait in their log directory's queue. ACLs have been checked before, in `dispatch::authorization`.
 
 mod partition_error;
 mod request_checks;

@@ -28,7 +28,7 @@ impl DescriptorLimit {
 
     /// Whether an incoming connection may keep this descriptor. The system always assigns the lowest free number, so
     /// keeping connections off the highest numbers reserves those without any counting. Connections to a controller may
-    /// use a quarter of the reserve, so that clients cannot keep the nodes apart.
+    /// use a quarter of the reserve, so that clients cannot block connections between nodes.
     pub(crate) fn admits(self, descriptor: i32, is_controller: bool) -> bool {
         let reserve = (self.0 / 4).min(MAX_RESERVE);
         let reserve = if is_controller { reserve - reserve / 4 } else { reserve };

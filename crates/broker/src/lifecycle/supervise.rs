@@ -1,9 +1,8 @@
 //! Supervision of essential threads and tasks (Kafka's `FaultHandler`). If one panics, the node fails instead
 //! of running on without heartbeats, fetches or ISR changes.
 //!
-//! Panics are not caught: a panic means a broken invariant, so the state in memory cannot be trusted. The
-//! `ottla` program
-//! aborts in its panic hook. A program that embeds a node keeps its own hook, and sees the node fail.
+//! Panics are not caught: a panic means a broken invariant, so the state in memory cannot be trusted. The `ottla`
+//! program aborts in its panic hook. A program that embeds a node keeps its own hook, and sees the node fail.
 
 use std::sync::{Arc, LazyLock, Weak};
 

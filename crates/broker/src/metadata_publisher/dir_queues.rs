@@ -93,7 +93,7 @@ impl DirQueues {
                 // A starting broker must have opened all its logs before it is unfenced.
                 let may_leave =
                     self.replicas.lifecycle().is_serving() && dirs[at].io().changes.pending() < MAX_BACKLOG;
-                // A partition that is moving can be locked behind its destination's disk.
+                // A partition that is moving can be locked during I/O on its destination's disk.
                 let is_behind_another =
                     started.elapsed() >= MAX_WAIT && dirs.iter().any(|dir| dir.is_unresponsive());
                 if may_leave && (dirs[at].is_unresponsive() || is_behind_another) {

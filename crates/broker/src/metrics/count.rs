@@ -13,7 +13,7 @@ use uuid::Uuid;
 /// The number of copies of the request counters.
 const STRIPES: usize = 128;
 
-/// Returns a number that tells the calling thread from those that first called this function shortly before or after.
+/// Returns the calling thread's number, which selects its counter shard. Threads are numbered in the order of their first call.
 pub(crate) fn thread_number() -> usize {
     static NEXT: AtomicUsize = AtomicUsize::new(0);
     thread_local! {

@@ -38,7 +38,7 @@ const CARRY_BYTES: usize = 32 * 1024;
 const OUTBOX_BYTES: usize = 1024 * 1024;
 /// After reading this many bytes, a connection yields to the thread's other connections.
 const YIELD_BYTES: usize = 1024 * 1024;
-/// What one turn of a connection counts towards [`YIELD_BYTES`], so that small requests cannot starve others either.
+/// The cost charged against [`YIELD_BYTES`] for each turn, so that small requests cannot starve others either.
 const TURN_BYTES: usize = 8 * 1024;
 /// The maximum number of Produce requests per connection that wait for replication concurrently.
 const MAX_PIPELINED_PRODUCE: usize = 64;

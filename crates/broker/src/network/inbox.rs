@@ -16,7 +16,7 @@ const KEEP_BYTES: usize = 32 * 1024;
 pub(super) struct Inbox {
     pub(super) bytes: Vec<u8>,
     memory: Memory,
-    /// What is charged to the thread for a buffer without a reservation.
+    /// The bytes charged to the thread for a buffer without a reservation.
     charged: usize,
     thread: Arc<NetThread>,
     handle: Arc<ConnectionHandle>,

@@ -1,8 +1,7 @@
 //! Log compaction of one partition. The partition lock is held only briefly.
 //!
-//! A partition that is moving to another log directory is not compacted: the future log may already contain a
-//! record, and would
-//! never receive the tombstone or transaction marker that belongs to it.
+//! A partition that is moving to another log directory is not compacted: the future log may already contain a record,
+//! and would never receive the tombstone or transaction marker that belongs to it.
 
 use std::sync::Arc;
 

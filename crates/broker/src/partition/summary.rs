@@ -1,4 +1,4 @@
-//! A copy of a partition's state that can be read while its lock is held behind a disk.
+//! A copy of a partition's state that can be read while its lock is held during blocking disk I/O.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

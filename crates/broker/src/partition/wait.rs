@@ -1,8 +1,7 @@
 //! The purgatory: delayed requests that wait on a partition, and listeners that are notified of every change.
 //!
-//! A delayed request registers one [`Parked`] in the [`Waiters`] of each of its partitions. When a partition
-//! advances, all of
-//! them are woken. Each checks its condition and parks again if it is not yet met.
+//! A delayed request registers one [`Parked`] in the [`Waiters`] of each of its partitions. When a partition advances,
+//! all of them are woken. Each checks its condition and parks again if it is not yet met.
 
 use std::fmt::Debug;
 use std::sync::Arc;

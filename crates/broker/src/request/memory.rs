@@ -104,7 +104,7 @@ impl SharedPools {
 /// The request memory of one network thread.
 pub(crate) struct RequestMemory {
     pools: [Arc<Pool>; 4],
-    /// The pool for SASL messages, so that clients which have not authenticated cannot take the others.
+    /// The pool for SASL messages, so that unauthenticated clients cannot exhaust the other pools.
     pub(crate) handshakes: Arc<Pool>,
     /// The bytes in connections' buffers that exceed [`FREE_BYTES`] and have no reservation. They were read together with
     /// earlier requests, before their size was known.

@@ -113,8 +113,8 @@ impl Activity {
         self.oldest_us(Call::Read) >= READ_HANGING_US
     }
 
-    /// Returns the age of the oldest write. If it hangs, [`Activity::is_slow`] then also tells the event loops that have no
-    /// blocked thread themselves.
+    /// Returns the age of the oldest write. If it hangs, [`Activity::is_slow`] then returns true on every event loop, also
+    /// on those without a blocked thread.
     fn oldest_write_us(&self) -> u64 {
         let oldest_us = self.oldest_us(Call::Write);
         if oldest_us >= HANGING_US {

@@ -11,7 +11,7 @@ use crate::event_loop;
 
 /// How long a network thread waits for the lock. An append to the page cache takes far less.
 const BRIEF: Duration = Duration::from_millis(1);
-/// A holder that keeps the lock for this long is taken to be stuck behind its disk.
+/// A holder that keeps the lock for this long is assumed to be blocked on its disk.
 const STUCK: Duration = Duration::from_millis(100);
 
 /// A mutex that may be held across disk I/O.

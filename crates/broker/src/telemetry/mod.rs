@@ -1,8 +1,7 @@
 //! Client metrics (KIP-714): subscriptions, pushed values and forwarding.
 //!
-//! [`ClientMetricsManager`] validates the requests. Apache Kafka passes pushed metrics to a plug-in, and
-//! hides the two APIs if
-//! there is none. Ottla decodes them, exposes them on `/metrics` and can forward them to a collector.
+//! [`ClientMetricsManager`] validates the requests. Apache Kafka passes pushed metrics to a plug-in, and hides the two
+//! APIs if there is none. Ottla decodes them, exposes them on `/metrics` and can forward them to a collector.
 
 mod client_metrics_manager;
 mod connection;

@@ -95,8 +95,8 @@ fn check_values(settings: &Settings, errors: &mut Vec<Problem>) {
                     "add process.roles=broker,controller for a node that does everything",
                 ),
                 "node.id" => (
-                    "node.id is missing: every node has a number of its own",
-                    "add node.id=1 (another number on every node)",
+                    "node.id is missing: every node needs a unique id",
+                    "add node.id=1 (a different id on every node)",
                 ),
                 _ => (
                     "controller.listener.names is missing: brokers and controllers need the name of the \

@@ -7,7 +7,7 @@ use crate::endpoint::Listener;
 use crate::problem::Problem;
 use crate::settings::Settings;
 
-/// Adds what is wrong with `config` to `errors`.
+/// Validates `config` and appends the violations to `errors`.
 pub(super) fn check(config: &NodeConfig, errors: &mut Vec<Problem>) {
     let mut rules = Rules { config, settings: &config.settings, errors };
     rules.logs();

@@ -69,8 +69,8 @@ impl Log {
         // A roll that failed may have left one.
         let active = self.active().base;
         self.remove_boundaries(|boundary| boundary.base > active)?;
-        // Without compaction, recovery takes every gap for a lost tail. The exception is a gap in what the leader sent: the
-        // topic was compacted earlier.
+        // Without compaction, recovery treats every offset gap as lost data. The exception is a gap in the leader's
+        // batches, which means that the topic was compacted earlier.
         if !self.config.compact && base == self.end {
             return Ok(());
         }

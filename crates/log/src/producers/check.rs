@@ -88,7 +88,8 @@ impl Producers {
     ///
     /// Duplicate detection for idempotent producers comes first: a client's retry of one of its last five
     /// batches returns [`Checked::Duplicate`], and is acknowledged with the original offsets. An older
-    /// duplicate, or a gap in the sequence, fails with [`AppendError::OutOfOrderSequence`].
+    /// duplicate, or a gap in the sequence, fails with [`AppendError::OutOfOrderSequence`]
+    /// (OUT_OF_ORDER_SEQUENCE_NUMBER).
     pub(crate) fn check(
         &self,
         origin: Origin,
@@ -123,7 +124,7 @@ impl Producers {
                 if let Some(completed) = marker(entry, origin, transaction.version, incoming)? {
                     update.completed.push(completed);
                 }
-            } else if self.data(entry, known.is_some(), origin, incoming)? {
+            } else if self.check_data_batch(entry, known.is_some(), origin, incoming)? {
                 update.started.push((incoming.base_offset, batch.producer_id));
             }
             if batch.is_transactional() {
@@ -161,7 +162,7 @@ impl Producers {
     }
 
     /// Validates and applies a data batch. Returns whether it starts a transaction.
-    fn data(
+    fn check_data_batch(
         &self,
         entry: &mut ProducerEntry,
         known: bool,

@@ -133,12 +133,12 @@ fn sort(rows: &mut [Row], by: &str) -> Result<(), ApiError> {
     match by {
         "name" => rows.sort_by(|a, b| a.name.cmp(&b.name)),
         "partitions" => rows.sort_by(|a, b| b.indexes.len().cmp(&a.indexes.len()).then(a.name.cmp(&b.name))),
-        "trouble" => rows.sort_by(|a, b| {
+        "status" | "trouble" => rows.sort_by(|a, b| {
             (b.offline, b.under_replicated).cmp(&(a.offline, a.under_replicated)).then(a.name.cmp(&b.name))
         }),
         other => {
             return Err(ApiError::bad_request(format!(
-                "invalid sort={other}: use name, partitions or trouble"
+                "invalid sort={other}: use name, partitions or status"
             )));
         }
     }
@@ -206,6 +206,7 @@ mod tests {
             sort(&mut rows, by).expect("an order");
             rows.iter().map(|row| row.name.clone()).collect::<String>()
         };
+        assert_eq!(names("status"), "cbda");
         assert_eq!(names("trouble"), "cbda");
         assert_eq!(names("partitions"), "bcda");
         assert_eq!(names("name"), "abcd");

@@ -209,7 +209,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         }
     }
 
-    /// Appends what has gathered as one batch. Follow with [`Self::process_effects`].
+    /// Appends the accumulated records as one batch. Follow with [`Self::process_effects`].
     pub fn propose_gathered(&mut self, now: Time, mut gather: Box<dyn Gather>) {
         let values = gather.take();
         if values.is_empty() {

@@ -1,8 +1,7 @@
 //! The log cleaner threads (`log.cleaner.*`). Each repeatedly picks the dirtiest log and compacts it.
 //!
-//! A log that fails is reported and retried after a backoff, while the others continue. On a full disk, the
-//! logs that fit in the
-//! free space are compacted smallest first, to free more.
+//! A log that fails is reported and retried after a backoff, while the others continue. On a full disk, the logs that
+//! fit in the free space are compacted smallest first, to free more.
 
 mod metrics;
 mod state;
@@ -87,7 +86,7 @@ impl LogCleaner {
         let settings = replicas.config().cleaner.clone();
         threads.settings = Some(settings.clone());
         if !settings.enabled {
-            info!("compacted topics are not compacted: log.cleaner.enable=false");
+            info!("log compaction is disabled: log.cleaner.enable=false");
             return;
         }
         let pace = Arc::new(Throttler::default());
@@ -287,7 +286,7 @@ fn log_compaction(partition: &Partition, compacted: &Compacted, took: Duration) 
     );
     if counts.records_without_key > 0 {
         info!(
-            "{} records of {partition:?} have no key: compaction keeps them; kafka-delete-records.sh removes what is not needed",
+            "{} records of {partition:?} have no key: compaction keeps them; delete them with kafka-delete-records.sh",
             counts.records_without_key
         );
     }
