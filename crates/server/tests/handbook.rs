@@ -34,6 +34,24 @@ fn every_tool_has_its_page() -> Result<()> {
     Ok(())
 }
 
+/// Releases contain them, and must be reproducible.
+#[test]
+fn pages_and_completions_are_the_same_in_every_run() -> Result<()> {
+    let dirs = [tempfile::tempdir()?, tempfile::tempdir()?];
+    for dir in &dirs {
+        ottla(&["man", "--dir", dir.path().to_str().context("UTF-8")?])?;
+    }
+    for page in std::fs::read_dir(dirs[0].path().join("man1"))? {
+        let name = page?.file_name();
+        let [first, second] = dirs.each_ref().map(|dir| std::fs::read(dir.path().join("man1").join(&name)));
+        ensure!(first? == second?, "{} differs", name.display());
+    }
+    for shell in ["bash", "zsh", "fish"] {
+        ensure!(ottla(&["completion", shell])? == ottla(&["completion", shell])?, "{shell} differs");
+    }
+    Ok(())
+}
+
 #[test]
 fn bash_completes_tools_commands_and_flags() -> Result<()> {
     let script = ottla(&["completion", "bash"])?;

@@ -200,6 +200,12 @@ fn load_all_pages() -> Result<BTreeMap<String, Page>, String> {
 /// Builds a page from the `--help` output of a tool and its subcommands.
 fn load_page(name: &str) -> Result<Page, String> {
     let mut page = page::read(name, &help(&[name])?);
+    // As in Apache Kafka, this default is different in every run. The pages must be reproducible.
+    for option in &mut page.options {
+        if let Some((text, _)) = option.about.split_once("(default: perf-consumer-") {
+            option.about = format!("{text}(default: perf-consumer- and a random number)");
+        }
+    }
     for command in &mut page.commands {
         let text = help(&[name, &command.name])?;
         command.page = Some(Box::new(page::read(&command.name, &text)));
