@@ -13,18 +13,22 @@ pub fn check() -> Result<()> {
     let mut tally = Tally::new("reproducible");
     tally.check("two builds of one commit are identical", || {
         let scratch = std::env::temp_dir().join(format!("ottla-reproducible-{}", std::process::id()));
-        let sums = ["first", "second-build"].map(|name| checksums(&scratch.join(name)));
-        fs::remove_dir_all(scratch)?;
-        let [first, second] = sums;
-        let (first, second) = (first?, second?);
-        ensure!(first == second, "the checksums differ:\n{first}\n{second}");
-        Ok(())
+        let clones = ["first", "second-build"].map(|name| scratch.join(name));
+        // The second is a clone of the first, because `HEAD` may move during the builds.
+        let first = checksums(&process::root(), &clones[0])?;
+        let second = checksums(&clones[0], &clones[1])?;
+        ensure!(
+            first == second,
+            "the checksums differ; compare target/dist/ottla of both builds in {}\n{first}\n{second}",
+            scratch.display()
+        );
+        Ok(fs::remove_dir_all(scratch)?)
     });
     tally.close()
 }
 
-fn checksums(clone: &Path) -> Result<String> {
-    process::stream(Command::new("git").args(["clone", "--quiet"]).arg(process::root()).arg(clone))?;
+fn checksums(origin: &Path, clone: &Path) -> Result<String> {
+    process::stream(Command::new("git").args(["clone", "--quiet"]).arg(origin).arg(clone))?;
     let mut cargo = process::cargo();
     cargo.current_dir(clone).env_remove("CARGO_TARGET_DIR").env_remove("OTTLA_PROFILE");
     process::stream(cargo.args(["xtask", "dist", "--deb"]))?;
