@@ -72,7 +72,9 @@ pub fn install() -> Result<Jars> {
 
 /// Like [`install`], for a given release.
 pub fn install_release(version: &str) -> Result<Jars> {
-    fetch("peers/pom.xml", &format!("kafka-{version}"), &[format!("-Dkafka.version={version}")])
+    let jars = fetch("peers/pom.xml", &format!("kafka-{version}"), &[format!("-Dkafka.version={version}")])?;
+    super::class_archive::create(&jars)?;
+    Ok(jars)
 }
 
 /// Kafka Streams, and Kafka Connect with its file connectors, of [`VERSION`].

@@ -1,6 +1,7 @@
 //! `cargo xtask peers`: installs and runs Apache Kafka, the reference implementation. Its jars come from
 //! Maven and are not committed.
 
+mod class_archive;
 mod install;
 mod node;
 mod tool;

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::{Result, bail};
 
-use super::Jars;
+use super::{Jars, class_archive};
 use crate::process;
 
 /// The heap size that Kafka's scripts give a broker.
@@ -77,7 +77,8 @@ const OF_THE_RELEASE: &[&str] = &[
     "-XX:+ExplicitGCInvokesConcurrent",
 ];
 /// JVM flags for short-lived programs. They halve the CPU time by skipping the optimizing compiler.
-const QUICK: &[&str] = &["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
+const QUICK: &[&str] = &["-XX:+UseSerialGC", NO_OPTIMIZING_COMPILER];
+const NO_OPTIMIZING_COMPILER: &str = "-XX:TieredStopAtLevel=1";
 
 /// Returns the command for a Kafka tool, with the JVM tuned for peak throughput. It logs WARN and above to
 /// standard error.
@@ -107,6 +108,9 @@ pub fn java(jars: &Jars, heap: &[&str], level: &str) -> Command {
 fn java_with(flags: &[&str], jars: &Jars, heap: &[&str], level: &str) -> Command {
     let logging = process::root().join("crates/system-tests/programs/peers/log4j2.properties");
     let mut command = Command::new(jars.java());
+    if flags.iter().chain(heap).any(|flag| *flag == NO_OPTIMIZING_COMPILER) {
+        command.args(class_archive::flags(jars));
+    }
     command
         .args(heap)
         .args(flags)
