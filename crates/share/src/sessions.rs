@@ -156,12 +156,14 @@ impl ShareSessions {
 
     /// Records that a response has included the partition.
     pub fn mark_sent(&mut self, owner: &SessionOwner, topic_id: Uuid, partition: i32) {
-        let session = self.all.get_mut(owner);
-        let known = session.and_then(|session| {
-            session.partitions.iter_mut().find(|it| (it.topic_id, it.partition) == (topic_id, partition))
-        });
-        if let Some(known) = known {
-            known.is_known = true;
+        self.mark_all_sent(owner, &HashSet::from([(topic_id, partition)]));
+    }
+
+    /// Records that a response has included these partitions, in one pass over the session.
+    pub fn mark_all_sent(&mut self, owner: &SessionOwner, sent: &HashSet<(Uuid, i32)>) {
+        let Some(session) = self.all.get_mut(owner) else { return };
+        for partition in session.partitions.iter_mut().filter(|it| !it.is_known) {
+            partition.is_known = sent.contains(&(partition.topic_id, partition.partition));
         }
     }
 

@@ -9,7 +9,7 @@ use ottla_protocol::messages::{
     share_fetch_response,
 };
 use ottla_security::authorizer::{Operation, Resource};
-use ottla_share::{Acknowledged, AcquireLimits, AcquireMode, SessionError, SessionOwner};
+use ottla_share::{Acknowledged, AcquireLimits, AcquireMode, SessionError, SessionOwner, SessionPartition};
 use uuid::Uuid;
 
 use crate::reply::{ByTopic, CloseReason, Outcome};
@@ -28,6 +28,9 @@ const RENEW: i8 = 4;
 const MAX_MEMBER_ID_LEN: usize = 36;
 /// The memory that one partition uses until the response is sent.
 const PARTITION_BYTES: usize = 200 + size_of::<share_fetch_response::PartitionData>();
+/// A session with more partitions that do not exist is closed, which bounds its memory. A few are normal: the
+/// metadata of the client or of this node may be stale.
+const MAX_UNKNOWN_PARTITIONS: usize = 1000;
 
 /// Acknowledgement batches as received: first offset, last offset and acknowledge types.
 type Ranges = Vec<(i64, i64, Vec<i8>)>;
@@ -133,7 +136,9 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         }
         Err(error) => return fail(error.code()),
     };
-    let mut forbidden = Vec::new();
+    let mut forbidden = take_excess_unknown(call, &mut partitions);
+    // The errors make the client refresh its metadata, and its next request opens a new session.
+    let is_last = epoch == FINAL_EPOCH || !forbidden.is_empty();
     if let Some(access) = call.access().filter(|access| !access.is_super()) {
         let image = call.services().metadata.image();
         // Reject unknown topics now: one could appear while the fetch waits and would escape authorization.
@@ -172,11 +177,42 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             batch_size: request.batch_size.max(1).into(),
             mode,
         },
-        skips_acquire: request.is_renew_ack || epoch == FINAL_EPOCH,
-        is_last: epoch == FINAL_EPOCH,
+        skips_acquire: request.is_renew_ack || is_last,
+        is_last,
     };
     let fetch = DelayedShareFetch { manager, params, partitions, forbidden, acknowledged };
     Ok(Outcome::Delayed(Box::pin(fetch.run())))
+}
+
+/// Removes the partitions that do not exist and returns them with their errors, if there are too many.
+fn take_excess_unknown(
+    call: &Call<'_>,
+    partitions: &mut Vec<SessionPartition>,
+) -> Vec<((Uuid, i32), ErrorCode)> {
+    if partitions.len() <= MAX_UNKNOWN_PARTITIONS {
+        return Vec::new();
+    }
+    let image = call.services().metadata.image();
+    let error = |it: &SessionPartition| match image.topics.by_id(it.topic_id) {
+        None => Some(ErrorCode::UnknownTopicId),
+        Some(topic) if topic.partition(it.partition).is_some() => None,
+        // A client that may not read a topic does not learn how many partitions it has.
+        Some(topic)
+            if call
+                .access()
+                .is_some_and(|it| !it.authorize(Operation::Read, Resource::Topic(&topic.name))) =>
+        {
+            Some(ErrorCode::TopicAuthorizationFailed)
+        }
+        Some(_) => Some(ErrorCode::UnknownTopicOrPartition),
+    };
+    let unknown: Vec<_> =
+        partitions.iter().filter_map(|it| Some(((it.topic_id, it.partition), error(it)?))).collect();
+    if unknown.len() <= MAX_UNKNOWN_PARTITIONS {
+        return Vec::new();
+    }
+    partitions.retain(|it| error(it).is_none());
+    unknown
 }
 
 pub(crate) fn acknowledge(call: &Call<'_>) -> Result<Outcome, CloseReason> {

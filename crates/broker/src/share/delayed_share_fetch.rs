@@ -74,10 +74,11 @@ impl DelayedShareFetch {
             let has_result =
                 result.taken.is_some() || result.error.is_some() || result.acknowledged.is_some();
             if has_result || !partition.is_known {
-                self.manager.mark_sent(&self.params.owner, at.0, at.1);
                 partitions.push((at, result));
             }
         }
+        let added = self.partitions.iter().filter(|it| !it.is_known);
+        self.manager.mark_sent(&self.params.owner, &added.map(|it| (it.topic_id, it.partition)).collect());
         for (at, error) in &self.forbidden {
             let (error, acknowledged) = (Some(*error), acknowledged.remove(at));
             partitions.push((*at, PartitionResult { error, acknowledged, ..PartitionResult::default() }));

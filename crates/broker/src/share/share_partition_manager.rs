@@ -1,7 +1,7 @@
 //! The share partitions that this node leads and the members' share sessions (Kafka's
 //! `SharePartitionManager`).
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -108,9 +108,11 @@ impl SharePartitionManager {
         self.sessions.lock().acknowledge(owner, epoch)
     }
 
-    /// Records that a response to the member has included this partition.
-    pub(super) fn mark_sent(&self, owner: &SessionOwner, topic_id: Uuid, partition: i32) {
-        self.sessions.lock().mark_sent(owner, topic_id, partition);
+    /// Records that a response to the member has included these partitions for the first time.
+    pub(super) fn mark_sent(&self, owner: &SessionOwner, sent: &HashSet<(Uuid, i32)>) {
+        if !sent.is_empty() {
+            self.sessions.lock().mark_all_sent(owner, sent);
+        }
     }
 
     /// Closes the member's session and releases its acquired records.

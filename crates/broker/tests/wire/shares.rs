@@ -106,3 +106,29 @@ fn session_keeps_its_partitions_while_read_access_is_revoked_and_restored() {
     }
     assert_eq!(fetch(Some((Uuid::new_v4(), vec![]))), [(100, 0, 0)]);
 }
+
+#[test]
+fn a_session_with_more_than_1000_unknown_partitions_is_closed() {
+    let server = Server::newest(NODE);
+    let topic_id = server.topic("t", 1, &[]);
+    let mut client = server.client();
+    // Returns the top-level error and the number of partitions with UNKNOWN_TOPIC_OR_PARTITION.
+    let mut fetch = |share_session_epoch, added: std::ops::Range<i32>| {
+        let partitions =
+            added.map(|partition_index| FetchPartition { partition_index, ..Default::default() }).collect();
+        let request = ShareFetchRequest {
+            group_id: Some("g".into()),
+            member_id: Some("member".into()),
+            share_session_epoch,
+            topics: vec![FetchTopic { topic_id, partitions }],
+            ..Default::default()
+        };
+        let response = client.call(1, &request);
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        (response.error_code, partitions.filter(|it| it.error_code == 3).count())
+    };
+    assert_eq!(fetch(0, 0..1001), (0, 1000));
+    assert_eq!(fetch(1, 1001..1002), (0, 1001));
+    assert_eq!(fetch(2, 0..0), (122, 0), "SHARE_SESSION_NOT_FOUND");
+    assert_eq!(fetch(0, 0..2), (0, 1));
+}
