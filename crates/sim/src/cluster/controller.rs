@@ -16,8 +16,15 @@ use super::world::World;
 /// The intervals of no-op records, preferred leader elections and unclean elections.
 const PERIODS: Periods = Periods { no_op_ms: Some(500), balance_ms: Some(2_000), unclean_ms: 2_000 };
 
-/// A response and its destination, or `None` for an internal operation.
-pub type Reply = Option<(Route, NodeResponse)>;
+/// A response that waits for a commit, or `None` for an internal operation.
+pub type Reply = Option<PendingResponse>;
+
+pub struct PendingResponse {
+    pub route: Route,
+    pub response: NodeResponse,
+    /// The last offset that the controller had applied when it handled the request.
+    pub applied_offset: i64,
+}
 
 /// Config rules that accept everything.
 struct AnyConfig;
@@ -73,11 +80,11 @@ impl World {
                     process.replica.propose(time, Some(epoch), values, Box::new(done));
                 }
                 Effect::Answer { answer, outcome } => {
-                    let Some((route, answer)) = answer else { continue };
+                    let Some(PendingResponse { route, response, applied_offset }) = answer else { continue };
                     if outcome.is_ok() {
-                        self.rules.controller_answers(&answer);
+                        self.rules.controller_answers(&response, applied_offset);
                     }
-                    answers.push((route, outcome.map_or(NodeResponse::NotController, |_| answer)));
+                    answers.push((route, outcome.map_or(NodeResponse::NotController, |_| response)));
                 }
                 Effect::Active(_) => {}
                 Effect::Resign { epoch } => process.replica.resign(time, epoch),

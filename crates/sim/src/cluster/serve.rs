@@ -7,6 +7,7 @@ use ottla_metadata::decide::{CreateContext, RegistrationContext};
 use ottla_protocol::ErrorCode;
 use ottla_records::control::end_transaction_batch;
 
+use super::controller::PendingResponse;
 use super::coordinator::{CoordinatorRequest, append_own};
 use super::partition::{Parked, Waiting, Written};
 use super::rpc::{Key, NodeRequest, NodeResponse, Party, Route};
@@ -177,8 +178,10 @@ impl World {
         let mut refused = None;
         self.with_controller(node, |controller| match controller.begin_decision(now) {
             Some(turn) => {
+                let applied_offset = turn.next_offset - 1;
                 if let Some(decision) = decide(turn, kraft_version, ask) {
-                    controller.append(decision.map(|answer| Some((route, answer))));
+                    let pending = |response| Some(PendingResponse { route, response, applied_offset });
+                    controller.append(decision.map(pending));
                 }
             }
             None => refused = Some(route),

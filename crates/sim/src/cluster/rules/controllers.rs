@@ -16,11 +16,17 @@ pub fn decided(node: usize, next_offset: i64, log_end: i64) {
     );
 }
 
-/// Checks a controller's response against the committed image `newest`.
-pub fn answered(answer: &NodeResponse, newest: &Image) {
+/// Checks a controller's response against the committed image `newest`. The controller computed the response from
+/// its state at `applied_offset`.
+pub fn answered(answer: &NodeResponse, applied_offset: i64, newest: &Image) {
+    let committed = newest.provenance.offset;
+    hold!(
+        46,
+        applied_offset <= committed,
+        "a response reflects offset {applied_offset}, but the committed offset is {committed}"
+    );
     match answer {
         NodeResponse::Registered(it) if it.error_code == 0 => {
-            let committed = newest.provenance.offset;
             let epoch = it.broker_epoch;
             hold!(
                 46,

@@ -110,8 +110,8 @@ impl Rules {
     }
 
     /// Checks a controller's response.
-    pub fn controller_answers(&self, answer: &NodeResponse) {
-        controllers::answered(answer, self.images.newest());
+    pub fn controller_answers(&self, answer: &NodeResponse, applied_offset: i64) {
+        controllers::answered(answer, applied_offset, self.images.newest());
     }
 
     /// Checks an image that a node published.
