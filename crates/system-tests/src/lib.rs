@@ -16,6 +16,7 @@ pub mod issuer;
 pub mod it;
 pub mod librdkafka;
 pub mod peers;
+mod ports;
 pub mod programs;
 pub mod results;
 pub mod server;

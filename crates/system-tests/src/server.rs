@@ -2,18 +2,18 @@
 //! directory.
 
 use std::fs::{self, File};
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use ottla_local_cluster::Process;
 
 use crate::frame;
 use crate::peers::{self, HEAP_OF_SERVER};
+pub use crate::ports::free_ports;
 use crate::{build, process};
 
 /// The cluster id of every test cluster.
@@ -180,29 +180,6 @@ impl Site {
         }
         process::checked(&mut format, Duration::from_secs(180)).map(drop)
     }
-}
-
-/// Returns `N` currently free ports below the ephemeral port range.
-pub fn free_ports<const N: usize>() -> Result<[u16; N]> {
-    let mut found = [0; N];
-    let mut held = Vec::new();
-    // Concurrent test runs start at different ports, so that one run's producers never reach another's nodes.
-    let mut port = match std::env::var("OTTLA_TEST_PORT_BASE") {
-        Ok(base) => base.parse().context("OTTLA_TEST_PORT_BASE")?,
-        Err(_) => 20_000 + (std::process::id() % 1_000) as u16 * 10,
-    };
-    for slot in &mut found {
-        loop {
-            port += 1;
-            ensure!(port < 32_000, "no free port");
-            if let Ok(listener) = TcpListener::bind(("127.0.0.1", port)) {
-                held.push(listener);
-                break;
-            }
-        }
-        *slot = port;
-    }
-    Ok(found)
 }
 
 /// An error that quotes the panic in a node's log, if there is one.

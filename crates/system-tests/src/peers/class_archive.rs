@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::{Jars, class, java};
-use crate::{install, process, server};
+use crate::{install, ports, process};
 
 const TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -56,7 +56,7 @@ impl Drop for Broker {
 
 /// Runs a broker and some tools, and returns the files that list the classes they loaded.
 fn record_classes(jars: &Jars, work: &Path) -> Result<Vec<PathBuf>> {
-    let [port, controller] = server::free_ports()?;
+    let [port, controller] = ports::free_ports()?;
     fs::write(
         work.join("server.properties"),
         format!(
