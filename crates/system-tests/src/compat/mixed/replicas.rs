@@ -121,22 +121,7 @@ fn try_truncation(nodes: &mut Nodes, id: i32, value: &str) -> Result<bool> {
     }
     // Let the followers' pending fetches expire, or the leader would return the record in them.
     thread::sleep(Duration::from_millis(1200));
-    let port = node(nodes, id).port.context("a broker")?;
-    let kcat = Need::Kcat.find().with_context(|| format!("lacking: {}", Need::Kcat.how()))?;
-    let file = node(nodes, id).data().with_file_name("alone");
-    std::fs::write(&file, format!("{value}\n"))?;
-    let mut command = Command::new(kcat);
-    command.args([
-        "-P",
-        "-b",
-        &format!("localhost:{port}"),
-        "-t",
-        UNREPLICATED,
-        "-p",
-        &partition.to_string(),
-    ]);
-    command.args(["-X", "acks=1", "-X", "message.timeout.ms=60000", "-l"]).arg(&file);
-    process::checked(&mut command, LIMIT).context("a record with acks=1")?;
+    produce(node(nodes, id), *partition, value)?;
     nodes.kill(id)?;
     let alone = agree::batches(node(nodes, id), &name)?;
     for other in &others {
@@ -147,6 +132,8 @@ fn try_truncation(nodes: &mut Nodes, id: i32, value: &str) -> Result<bool> {
         leader = nodes.leader(UNREPLICATED, *partition)?;
         Ok(leader != id)
     })?;
+    // The two logs now have different records at the same offset.
+    produce(node(nodes, leader), *partition, "a record of the new leader")?;
     let kept = agree::batches(node(nodes, leader), &name)?;
     let only = |batch: &[u8]| batch.windows(value.len()).any(|w| w == value.as_bytes());
     ensure!(alone.values().any(|b| only(b)), "the leader did not append it, so the check proves nothing");
@@ -160,4 +147,24 @@ fn try_truncation(nodes: &mut Nodes, id: i32, value: &str) -> Result<bool> {
     let now = agree::batches(node(nodes, id), &name)?;
     ensure!(!now.values().any(|b| only(b)), "it still has the record");
     Ok(true)
+}
+
+/// Produces `value` with acks=1 to a partition of [`UNREPLICATED`] that `leader` leads.
+fn produce(leader: &Node, partition: i32, value: &str) -> Result<()> {
+    let port = leader.port.context("a broker")?;
+    let kcat = Need::Kcat.find().with_context(|| format!("lacking: {}", Need::Kcat.how()))?;
+    let file = leader.data().with_file_name("record");
+    std::fs::write(&file, format!("{value}\n"))?;
+    let mut command = Command::new(kcat);
+    command.args([
+        "-P",
+        "-b",
+        &format!("localhost:{port}"),
+        "-t",
+        UNREPLICATED,
+        "-p",
+        &partition.to_string(),
+    ]);
+    command.args(["-X", "acks=1", "-X", "message.timeout.ms=60000", "-l"]).arg(&file);
+    process::checked(&mut command, LIMIT).context("a record with acks=1").map(drop)
 }
