@@ -47,6 +47,14 @@ pub enum Need {
     SystemdAnalyze,
     SemverChecks,
     CargoDeny,
+    /// `prometheus`, with `promtool` beside it.
+    Prometheus,
+    Buildah,
+    Mmdebstrap,
+    /// `rpmbuild`, with `rpm` beside it.
+    Rpm,
+    /// Installs Kubernetes and Helm from conda-forge.
+    Micromamba,
 }
 
 impl Need {
@@ -77,6 +85,11 @@ impl Need {
             Need::SystemdAnalyze => "systemd-analyze (apt-get install systemd)",
             Need::SemverChecks => "cargo-semver-checks (cargo install --locked cargo-semver-checks)",
             Need::CargoDeny => "cargo-deny (cargo install --locked cargo-deny)",
+            Need::Prometheus => "Prometheus and promtool (apt-get install prometheus)",
+            Need::Buildah => "buildah (apt-get install buildah)",
+            Need::Mmdebstrap => "mmdebstrap (apt-get install mmdebstrap)",
+            Need::Rpm => "rpm and rpmbuild (apt-get install rpm)",
+            Need::Micromamba => "micromamba (https://mamba.readthedocs.io)",
             Need::Kcat => "kcat (apt-get install kcat)",
             Need::Chromium => "Chromium or Chrome (apt-get install chromium)",
             Need::Compiler => "a C and C++ compiler and make (apt-get install build-essential)",
@@ -113,6 +126,11 @@ impl Need {
             Need::SystemdAnalyze => on_path("systemd-analyze"),
             Need::SemverChecks => on_path("cargo-semver-checks"),
             Need::CargoDeny => on_path("cargo-deny"),
+            Need::Prometheus => on_path("prometheus").or_else(|| install("prometheus")),
+            Need::Buildah => on_path("buildah").or_else(|| install("buildah")),
+            Need::Mmdebstrap => on_path("mmdebstrap").or_else(|| install("mmdebstrap")),
+            Need::Rpm => on_path("rpmbuild").or_else(|| install_from("rpm", "rpmbuild")),
+            Need::Micromamba => on_path("micromamba"),
             Need::Kcat => on_path("kcat").or_else(|| on_path("kafkacat")).or_else(|| install("kcat")),
             Need::Chromium => ["chromium", "google-chrome", "chromium-browser"].into_iter().find_map(on_path),
             Need::Mount => mounts_tmpfs(),
