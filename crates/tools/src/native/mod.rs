@@ -9,6 +9,7 @@ mod debug;
 mod doctor;
 mod group;
 mod handbook;
+mod node;
 mod notices;
 mod outcomes;
 mod rebalance;
@@ -37,6 +38,7 @@ pub fn find(name: &str) -> Option<Tool> {
         "group" => group::run,
         "health" => status::health,
         "man" => handbook::man,
+        "node" => node::run,
         "produce" => cat::produce,
         "rebalance" => rebalance::run,
         "status" => status::status,

@@ -25,7 +25,7 @@ use crate::storage;
 use page::Page;
 
 /// The native commands. `dev` is implemented in the server crate.
-pub(crate) const OWN: [&str; 13] = [
+pub(crate) const OWN: [&str; 14] = [
     "completion",
     "config",
     "consume",
@@ -35,6 +35,7 @@ pub(crate) const OWN: [&str; 13] = [
     "group",
     "health",
     "man",
+    "node",
     "produce",
     "rebalance",
     "status",
