@@ -11,7 +11,7 @@ use super::{block_on, end, parse};
 
 /// Check one node, for probes and rolling restarts.
 #[derive(Debug, Parser)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, disable_help_subcommand = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
