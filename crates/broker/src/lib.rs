@@ -31,10 +31,11 @@ mod status_doc;
 mod storage;
 mod telemetry;
 
+pub use config::loggers::{LogLevel, LoggingController, set_logging_controller};
 #[allow(deprecated)]
 pub use deprecated::{Door, FigureKind, Tell};
 pub use lifecycle::Phase;
-pub use metrics::{Family, MetricSink, MetricType};
+pub use metrics::{Family, HistogramSample, MetricSink, MetricType};
 pub use node::Node;
-pub use observe::{Observation, SaslListener};
+pub use observe::{Observation, RestartCheck, SaslListener};
 pub use start_error::{FailedDir, StartError};

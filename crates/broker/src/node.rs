@@ -1,5 +1,6 @@
 //! The [`Node`] type: assembles a node's components, starts them in order and stops them.
 
+mod monitoring;
 mod parts;
 
 use std::net::{SocketAddr, TcpListener};

@@ -17,6 +17,7 @@ use crate::metrics::Requests;
 use crate::metrics::line_budget::LineBudget;
 use crate::movers::LogDirMover;
 use crate::partition::ReplicaManager;
+use crate::partition::catching_up::CatchingUp;
 use crate::partition::{Partition, Relocation};
 use crate::quota::ClientQuotas;
 use crate::quota::connections::ConnectionQuotas;
@@ -59,6 +60,7 @@ pub(crate) struct Services {
     pub(crate) lines: Arc<LineBudget>,
     /// Request counts by API.
     pub(crate) requests: Requests,
+    pub(crate) catching_up: CatchingUp,
     /// The ACL authorizer, or `None` if every request is allowed.
     pub(crate) authorization: Option<Arc<Authorization>>,
     /// Delegation tokens; none without a secret key.

@@ -15,7 +15,7 @@ use crate::query::Target;
 
 /// Probe and scrape paths, which are exempt from the Host and Origin checks. They expose no record data, and
 /// monitoring systems may use any host name.
-const PROBE_PATHS: [&str; 3] = ["/livez", "/metrics", "/readyz"];
+const PROBE_PATHS: [&str; 5] = ["/insync", "/livez", "/metrics", "/ok-to-stop", "/readyz"];
 
 /// The header that marks the console's own requests. A cross-origin page cannot set it without a CORS
 /// preflight, which is rejected.

@@ -11,15 +11,20 @@ use crate::observed::NodeStatus;
 /// Builds the `/readyz` response: 200 or 503, with `ready` or `not ready` on the first line and then one
 /// reason per line.
 pub(crate) fn ready(standing: &NodeStatus) -> (StatusCode, String) {
-    let is_ready = standing.obstacles.is_empty();
-    let mut text = String::from(if is_ready { "ready\n" } else { "not ready\n" });
-    for line in &standing.obstacles {
+    check_response("ready", &standing.obstacles, &standing.notices)
+}
+
+/// Builds the response of a check in the same form. `state` is the first line if there are no obstacles.
+pub(crate) fn check_response(state: &str, obstacles: &[String], notices: &[String]) -> (StatusCode, String) {
+    let passes = obstacles.is_empty();
+    let mut text = format!("{}{state}\n", if passes { "" } else { "not " });
+    for line in obstacles {
         let _ = writeln!(text, "{line}");
     }
-    for line in &standing.notices {
+    for line in notices {
         let _ = writeln!(text, "note: {line}");
     }
-    (if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, text)
+    (if passes { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, text)
 }
 
 /// The node's detailed status, as returned by `/api/node`.

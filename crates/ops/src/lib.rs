@@ -11,7 +11,7 @@
 //! | `auth` | authentication and sessions |
 //! | `login_throttle` | rate limiting of failed logins |
 //! | `route` | HTTP routing and response headers |
-//! | `health` | `/livez`, `/readyz`, `/healthz`, `/v1/broker-state` |
+//! | `health` | `/livez`, `/readyz`, `/insync`, `/ok-to-stop`, `/healthz`, `/v1/broker-state` |
 //! | `metrics` | the Prometheus and OpenMetrics text formats |
 //! | `offset_metrics` | cluster-wide offset and consumer lag metrics |
 //! | `watch` | the stream of cluster changes |
@@ -49,7 +49,8 @@ mod watch;
 
 pub use collector::Collector;
 pub use observed::{
-    LocalEndpoint, MetricSample, MetricType, MonitoredNode, NodeStatus, PublicEndpoints, SaslListener, State,
+    HistogramSample, LocalEndpoint, MetricSample, MetricType, MonitoredNode, NodeStatus, PublicEndpoints,
+    RestartCheck, SaslListener, State,
 };
 pub use port::{Bound, Ops};
 

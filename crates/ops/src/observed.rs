@@ -1,6 +1,7 @@
 //! The interface between a node and its operations port.
 
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use tokio_rustls::rustls::ServerConfig;
@@ -87,6 +88,64 @@ pub struct MetricSample<'a> {
     pub value: f64,
 }
 
+/// One Prometheus histogram.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct HistogramSample<'a> {
+    /// The family name, without `_bucket`, `_sum` or `_count`.
+    pub name: &'static str,
+    /// The family's one-line help text.
+    pub help: &'static str,
+    /// The labels, without `le`.
+    pub labels: &'a [(&'a str, &'a str)],
+    /// The finite upper bounds in ascending order, each with the number of values up to it.
+    pub buckets: &'a [(f64, u64)],
+    /// The number of values.
+    pub count: u64,
+    /// The sum of the values.
+    pub sum: f64,
+}
+
+impl<'a> HistogramSample<'a> {
+    /// Creates a histogram from its fields.
+    #[must_use]
+    pub fn new(
+        name: &'static str,
+        help: &'static str,
+        labels: &'a [(&'a str, &'a str)],
+        buckets: &'a [(f64, u64)],
+        count: u64,
+        sum: f64,
+    ) -> HistogramSample<'a> {
+        HistogramSample { name, help, labels, buckets, count, sum }
+    }
+}
+
+/// The result of the in-sync or the ok-to-stop check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RestartCheck {
+    /// The reasons why the check fails, one sentence each. Empty if it passes.
+    pub obstacles: Vec<String>,
+    /// Warnings that do not fail the check.
+    pub notices: Vec<String>,
+}
+
+impl RestartCheck {
+    /// Creates a result from its fields.
+    #[must_use]
+    pub fn new(obstacles: Vec<String>, notices: Vec<String>) -> RestartCheck {
+        RestartCheck { obstacles, notices }
+    }
+
+    fn unsupported() -> RestartCheck {
+        RestartCheck::new(
+            vec!["the program that embeds this node does not provide the check".to_owned()],
+            Vec::new(),
+        )
+    }
+}
+
 /// A listener through which an in-process client can reach the cluster without credentials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LocalEndpoint {
@@ -128,6 +187,24 @@ pub trait MonitoredNode: Send + Sync + 'static {
     /// Passes every metric sample to `emit`. Samples of one family must be consecutive.
     #[doc(alias = "collect_metrics")]
     fn measure(&self, emit: &mut dyn FnMut(MetricSample<'_>));
+
+    /// Passes every histogram to `emit`. Histograms of one family must be consecutive.
+    fn histograms(&self, _emit: &mut dyn FnMut(HistogramSample<'_>)) {}
+
+    /// Returns the value of `ottla.metrics.names`: `strimzi`, `confluent` or `strimzi-reporter`.
+    fn metric_names(&self) -> &str {
+        "strimzi"
+    }
+
+    /// Checks that the node is ready and that its replicas have rejoined their ISRs since it started.
+    fn in_sync(&self) -> RestartCheck {
+        RestartCheck::unsupported()
+    }
+
+    /// Checks that the partitions and the metadata quorum stay available if the node stops now.
+    fn ok_to_stop(&self) -> Pin<Box<dyn Future<Output = RestartCheck> + Send>> {
+        Box::pin(std::future::ready(RestartCheck::unsupported()))
+    }
 
     /// Returns a listener for an in-process client, or `None` if there is none or the node is not serving yet.
     #[doc(alias = "local_endpoint")]

@@ -111,6 +111,8 @@ pub(crate) async fn handle(shared: &Shared, head: &Parts, from: Peer) -> HttpRes
         },
         ["logout"] => Ok(session_response(&shared.sessions.log_out(head, from).await)),
         ["livez" | "readyz" | "healthz"] | ["v1", "broker-state"] => context.health(&parts).await,
+        ["insync"] => Ok(context.restart_check("in sync", &shared.node.in_sync())),
+        ["ok-to-stop"] => Ok(context.restart_check("ok to stop", &shared.node.ok_to_stop().await)),
         ["metrics"] => context.metrics().await,
         ["api", "watch"] => context.watch().await,
         ["api", ref rest @ ..] => context.api(rest).await,
@@ -159,6 +161,15 @@ impl RequestContext<'_> {
                 }
             }
         })
+    }
+
+    /// Like readiness, the result needs no login, and the reasons may.
+    fn restart_check(&self, state: &str, check: &crate::RestartCheck) -> HttpResponse {
+        let (status, mut text) = health::check_response(state, &check.obstacles, &check.notices);
+        if self.shared.node.asks() && !self.shared.node.open().health {
+            text.truncate(text.find('\n').map_or(0, |end| end + 1));
+        }
+        with(status, TEXT, text)
     }
 
     async fn metrics(&self) -> Result<HttpResponse, AuthError> {

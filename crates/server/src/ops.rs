@@ -1,14 +1,15 @@
 //! Binds the operations port (console, metrics, health checks) and connects it to the node.
 
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
+use std::pin::Pin;
 use std::sync::{Arc, OnceLock, Weak};
 
 use ottla_broker::{Node, Phase};
 use ottla_config::NodeConfig;
 use ottla_config::node::OpsListener;
 use ottla_ops::{
-    Bound, LocalEndpoint, MetricSample, MetricType, MonitoredNode, NodeStatus, Ops, PublicEndpoints,
-    SaslListener, State,
+    Bound, HistogramSample, LocalEndpoint, MetricSample, MetricType, MonitoredNode, NodeStatus, Ops,
+    PublicEndpoints, RestartCheck, SaslListener, State,
 };
 use tokio_rustls::rustls::ServerConfig;
 use tracing::{info, warn};
@@ -23,6 +24,7 @@ struct NodeAdapter {
     /// Whether any listener uses SASL or TLS according to the configuration. Only used until the node exists.
     requires_authentication: bool,
     open: PublicEndpoints,
+    metric_names: String,
 }
 
 /// The operations port, bound but not serving yet.
@@ -47,6 +49,7 @@ impl Port {
             .filter_map(|listener| listener.host.clone())
             .collect();
         names.push(rustix::system::uname().nodename().to_string_lossy().into_owned());
+        names.extend(config.settings().list("ottla.ops.hosts").iter().map(|name| name.to_string()));
         let bound = match &config.ops_listener {
             OpsListener::Off => None,
             OpsListener::AnyOf(ports) => {
@@ -81,8 +84,14 @@ impl Port {
         let open = PublicEndpoints { health: is_open("health"), metrics: is_open("metrics") };
         let requires_authentication =
             config.listeners.bound.iter().any(|it| it.protocol.uses_sasl() || it.protocol.uses_tls());
-        let view =
-            NodeAdapter { node: OnceLock::new(), before: before(config), requires_authentication, open };
+        let metric_names = config.settings().text("ottla.metrics.names").unwrap_or_default().to_owned();
+        let view = NodeAdapter {
+            node: OnceLock::new(),
+            before: before(config),
+            requires_authentication,
+            open,
+            metric_names,
+        };
         Ok(Port { bound, names, view: Arc::new(view) })
     }
 
@@ -142,6 +151,10 @@ fn sasl_listener(sasl_listener: ottla_broker::SaslListener) -> SaslListener {
     SaslListener { address, is_controller, mechanism, settings }
 }
 
+fn restart_check(check: ottla_broker::RestartCheck) -> RestartCheck {
+    RestartCheck::new(check.obstacles, check.notices)
+}
+
 impl NodeAdapter {
     fn node(&self) -> Option<Arc<Node>> {
         self.node.get()?.upgrade()
@@ -182,6 +195,33 @@ impl MonitoredNode for NodeAdapter {
             };
             sink(MetricSample { name: family.name, help: family.help, kind, labels, value });
         });
+    }
+
+    fn histograms(&self, sink: &mut dyn FnMut(HistogramSample<'_>)) {
+        let Some(node) = self.node() else { return };
+        node.histograms(&mut |it| {
+            sink(HistogramSample::new(it.name, it.help, it.labels, it.buckets, it.count, it.sum))
+        });
+    }
+
+    fn metric_names(&self) -> &str {
+        &self.metric_names
+    }
+
+    fn in_sync(&self) -> RestartCheck {
+        let starting = || RestartCheck::new(self.before.obstacles.clone(), Vec::new());
+        self.node().map_or_else(starting, |node| restart_check(node.in_sync()))
+    }
+
+    fn ok_to_stop(&self) -> Pin<Box<dyn Future<Output = RestartCheck> + Send>> {
+        let check = self.node().map(|node| node.ok_to_stop());
+        Box::pin(async move {
+            match check {
+                Some(check) => restart_check(check.await),
+                // Nothing depends on a node that is still opening its logs.
+                None => RestartCheck::new(Vec::new(), Vec::new()),
+            }
+        })
     }
 
     fn way_in(&self) -> Option<LocalEndpoint> {

@@ -41,6 +41,7 @@ mod start;
 mod tests;
 mod transport;
 mod unreported;
+mod voter_progress;
 mod voters_check;
 mod waiting;
 
@@ -65,6 +66,7 @@ pub(crate) use envelope::Client;
 pub(crate) use internal_topics::InternalTopics;
 pub(crate) use request::{ControllerRequest, Origin};
 pub(crate) use start::QuorumStartup;
+pub(crate) use voter_progress::VoterProgress;
 pub(crate) use waiting::led_by;
 
 use crate::partition::ReplicaManager;

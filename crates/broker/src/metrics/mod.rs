@@ -2,8 +2,11 @@
 
 mod count;
 mod family;
+mod histogram;
 pub(crate) mod line_budget;
 
 pub(crate) use count::{Count, Requests, TopicTraffic, TopicTrafficRegistry, thread_number};
 pub use family::{Family, MetricSink, MetricType};
 pub(crate) use family::{bool_gauge, counter, gauge};
+pub use histogram::HistogramSample;
+pub(crate) use histogram::{Histogram, HistogramSink, Window};

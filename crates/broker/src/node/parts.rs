@@ -80,6 +80,7 @@ pub(super) fn services(
         secured: sockets.iter().filter_map(|socket| socket.security.clone()).collect(),
         lines,
         requests: Requests::default(),
+        catching_up: Default::default(),
         controller: OnceLock::new(),
         replicas,
         config: dynamic,

@@ -40,6 +40,8 @@ impl Services {
         self.report_cluster(&image, sink);
     }
 
+    pub(crate) fn histograms(&self, _: &mut crate::metrics::HistogramSink<'_>) {}
+
     fn report_node(&self, sink: &mut MetricSink<'_>) {
         const PHASE: Family = gauge(
             "kafka_server_kafkaserver_brokerstate",

@@ -3,10 +3,11 @@
 //!
 //! Counters are updated where the events happen ([`crate::metrics`]). They are read and named at scrape time
 //! ([`metrics`]).
-//! Nothing here contacts another node.
+//! Only the ok-to-stop check ([`restart`]) contacts another node.
 
 mod exporter;
 mod metrics;
+mod restart;
 mod sasl_listeners;
 mod shares;
 
@@ -14,6 +15,7 @@ use std::path::Path;
 
 use ottla_config::node::fault_tolerance;
 
+pub use restart::RestartCheck;
 pub use sasl_listeners::SaslListener;
 
 use crate::controller::led_by;

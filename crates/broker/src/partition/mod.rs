@@ -8,6 +8,7 @@
 
 mod append;
 pub(crate) mod broker_registry;
+pub(crate) mod catching_up;
 mod compact;
 pub(crate) mod delayed_produce;
 pub(crate) mod fetch_queue;

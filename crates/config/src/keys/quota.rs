@@ -31,10 +31,16 @@ keys! {
     Long "metrics.sample.window.ms" = "30000", AtLeast(1.0), Low, ReadOnly,
         NoEffect("metrics are counters and histograms, not sampled windows"),
         "Length in ms of a sample window for rate and average metrics.";
+    String internal "ottla.metrics.names" = "strimzi", OneOf(&["strimzi", "confluent", "strimzi-reporter"]), Low, ReadOnly, Served,
+        "Not in Kafka. The spelling of Kafka's metric names in /metrics: that of Strimzi's JMX exporter rules, of Confluent's, or of the Strimzi Metrics Reporter.";
+    List internal "ottla.ops.hosts" = "", ANY_LIST, Low, ReadOnly, Served,
+        "Not in Kafka. Further host names that the operations port accepts in the Host header, such as those of a Kubernetes Service or an Ingress.";
     String internal "ottla.ops.listener" = null, NonEmpty, Low, ReadOnly, Served,
         "Not in Kafka. host:port for the node's console, JSON API, /metrics, /livez and /readyz; off disables it. Defaults to 127.0.0.1 and port 8780 plus the last two digits of node.id, or the next free port up to 8879.";
     List internal "ottla.ops.open" = "health", Entries { empty: true, null: false, of: &["health", "metrics"] }, Low, ReadOnly, Served,
         "Not in Kafka. Data that the operations port serves without authentication when clients must authenticate: health (why the node is not ready) and metrics (this node's own metrics).";
+    Long internal "ottla.slow.request.ms" = "1000", AtLeast(0.0), Low, ClusterWide, Served,
+        "Not in Kafka. Requests that take longer than this many ms, not counting the time that a fetch or a group join waits on purpose, are logged with the time of each phase. 0 disables the log.";
     String internal "ottla.telemetry.collector" = null, NonEmpty, Low, ReadOnly, Served,
         "Not in Kafka. host:port of an OpenTelemetry collector (OTLP over gRPC, without TLS) that receives the metrics pushed by clients.";
     Int "quota.window.num" = "11", AtLeast(1.0), Low, ReadOnly, Served,
