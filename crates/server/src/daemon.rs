@@ -15,6 +15,8 @@ use rustix::event::{PollFd, PollFlags, poll};
 /// The hidden flag that marks a launched server, whose standard input is the pipe to the launcher.
 pub(crate) const DETACHED: &str = "--detached-by-launcher";
 
+/// The file that receives the standard output and standard error of a launched server.
+const CONSOLE_FILE: &str = "kafkaServer.out";
 const WAIT: Duration = Duration::from_secs(10);
 
 /// Starts the server in the background. Succeeds when it is ready, or if it is still starting after ten
@@ -24,7 +26,7 @@ pub(crate) fn launch(args: &[OsString], log_dirs: &[PathBuf]) -> Result<(), Stri
         .iter()
         .find_map(|dir| {
             std::fs::create_dir_all(dir).ok()?;
-            let path = dir.join("kafkaServer.out");
+            let path = dir.join(CONSOLE_FILE);
             Some((OpenOptions::new().create(true).append(true).open(&path).ok()?, path))
         })
         .ok_or_else(|| {
@@ -59,7 +61,8 @@ pub(crate) fn launch(args: &[OsString], log_dirs: &[PathBuf]) -> Result<(), Stri
     match child.try_wait() {
         Ok(Some(status)) => {
             let out = std::fs::read(&path).unwrap_or_default();
-            let tail = String::from_utf8_lossy(&out[(length as usize).min(out.len())..]).into_owned();
+            // A file that has become shorter was rotated.
+            let tail = String::from_utf8_lossy(out.get(length as usize..).unwrap_or(&out)).into_owned();
             let lines: Vec<&str> = tail.lines().rev().take(8).collect();
             let reason: Vec<&str> = lines.into_iter().rev().collect();
             Err(format!(
@@ -102,6 +105,14 @@ fn wait_ready(ready: &OwnedFd) -> bool {
 /// Starts a new session, so that the server survives when the launcher's terminal is closed.
 pub(crate) fn detach() {
     let _ = rustix::process::setsid();
+}
+
+/// Returns the file in one of `log_dirs` that the launcher redirected this process's output to.
+pub(crate) fn console_file(log_dirs: &[PathBuf]) -> Option<PathBuf> {
+    let stdout = rustix::fs::fstat(rustix::stdio::stdout()).ok()?;
+    log_dirs.iter().map(|dir| dir.join(CONSOLE_FILE)).find(|path| {
+        rustix::fs::stat(path).is_ok_and(|file| (file.st_dev, file.st_ino) == (stdout.st_dev, stdout.st_ino))
+    })
 }
 
 /// Notifies the launcher, if there is one, that the server is ready, and closes the pipe.

@@ -1,201 +1,228 @@
-//! Log lines in Kafka's pattern, `[2026-11-21 10:11:12,345] INFO text (target)`, to standard output, a file, or both.
+//! The process's `tracing` subscriber: levels per logger, text or JSON lines, and their destinations.
+//!
+//! An event passes the filter of `levels`, is formatted on the calling thread by `format`, and is queued for
+//! each destination by `appender`. Only the destination's own thread waits for a disk or a pipe.
 
-use std::fmt;
-use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
+mod appender;
+mod file;
+mod format;
+mod levels;
+mod log4j_file;
+mod names;
+mod settings;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
 
+use ottla_broker::{LogLevel, LoggingController};
 use ottla_tools::eprintln;
-use time::{OffsetDateTime, UtcOffset};
-use tracing::field::{Field, Visit};
-use tracing::{Event, Subscriber};
-use tracing_subscriber::filter::{LevelFilter, Targets};
-use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, MakeWriter};
+use time::UtcOffset;
+use tracing::warn;
 use tracing_subscriber::layer::SubscriberExt as _;
-use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{Registry, reload};
 
-/// The destinations of log lines.
+use appender::{Appender, Appenders};
+use file::LogFile;
+use format::Lines;
+use levels::Levels;
+use settings::Settings;
+
+/// How long an exit waits for a destination that does not accept its lines.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for a panic. It is shorter because the other threads keep running in the meantime.
+const PANIC_TIMEOUT: Duration = Duration::from_secs(2);
+
+static APPENDERS: OnceLock<Appenders> = OnceLock::new();
+
+/// Changes the filter. Each change rebuilds the interest that `tracing` caches in every callsite, so a disabled
+/// event never reaches the filter.
 #[derive(Clone)]
-struct Out {
-    file: Option<Arc<Mutex<File>>>,
-    stdout: bool,
+struct LevelsHandle(reload::Handle<Levels, Registry>);
+
+impl LevelsHandle {
+    fn modify(&self, change: impl FnOnce(&mut Levels)) {
+        // This fails only if the subscriber is gone, and the global one never is.
+        let _ = self.0.modify(change);
+    }
 }
 
-/// Initializes logging and the panic hook. `OTTLA_LOG` is a filter in the syntax of `RUST_LOG`; the default
-/// is `info`.
+impl LoggingController for LevelsHandle {
+    fn loggers(&self) -> BTreeMap<String, LogLevel> {
+        self.0.with_current(Levels::loggers).unwrap_or_default()
+    }
+
+    fn set_levels(&self, changes: &BTreeMap<String, Option<LogLevel>>) {
+        self.modify(|levels| levels.alter(changes));
+    }
+}
+
+/// Starts logging for a server: to standard output and, unless `OTTLA_LOG_FILE` is `off`, to a file in the
+/// first writable one of `dirs`. Returns that directory. `console` is the file that standard output was
+/// redirected to by `-daemon`, which is rotated too.
 ///
-/// Call this before starting threads: the local time zone can only be determined in a single-threaded
-/// process.
+/// Call this or [`start`] once, before starting threads: the local time zone can only be determined in a
+/// single-threaded process.
+pub(crate) fn start_server(
+    dirs: &[PathBuf],
+    node_id: i32,
+    console: Option<&Path>,
+) -> io::Result<Option<PathBuf>> {
+    let settings = Settings::from_environment()?;
+    let file = if settings.to_file { LogFile::first_in(dirs, node_id, settings.rotation)? } else { None };
+    let dir = file.as_ref().and_then(|file| file.path().parent()).map(Path::to_owned);
+    let console = match console {
+        Some(path) => file_destination(LogFile::console(path, settings.rotation)?),
+        None => stdout_destination()?,
+    };
+    install(settings, file.map(file_destination).into_iter().chain([console]).collect())?;
+    Ok(dir)
+}
+
+/// Starts logging to the given destinations.
 pub(crate) fn start(file: Option<&Path>, stdout: bool) -> io::Result<()> {
-    let file = file.map(open).transpose()?.map(|f| Arc::new(Mutex::new(f)));
+    let settings = Settings::from_environment()?;
+    let file = file.map(|path| LogFile::open(path, settings.rotation)).transpose()?.map(file_destination);
+    let stdout = stdout.then(stdout_destination).transpose()?;
+    install(settings, file.into_iter().chain(stdout).collect())
+}
+
+/// A destination's name in messages, and its writer.
+type Destination = (String, Box<dyn io::Write + Send>);
+
+fn file_destination(file: LogFile) -> Destination {
+    (file.path().display().to_string(), Box::new(file))
+}
+
+fn stdout_destination() -> io::Result<Destination> {
+    // A duplicate, so that a blocked write does not hold the lock of `io::stdout`.
+    let stdout = std::fs::File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    Ok(("standard output".to_owned(), Box::new(stdout)))
+}
+
+fn install(settings: Settings, destinations: Vec<Destination>) -> io::Result<()> {
     let offset = UtcOffset::current_local_offset().unwrap_or(UtcOffset::UTC);
-    let lines = tracing_subscriber::fmt::layer();
-    let lines = lines.event_format(Pattern { offset }).with_writer(Out { file, stdout });
-    let filter = filter(std::env::var("OTTLA_LOG").ok().as_deref());
-    tracing_subscriber::registry().with(lines).with(filter).init();
+    let appenders = destinations.into_iter().map(|(name, writer)| Appender::start(name, writer));
+    let appenders = Appenders::new(appenders.collect::<io::Result<_>>()?);
+    let appenders = APPENDERS.get_or_init(|| appenders).clone();
+    let (filter, handle) = reload::Layer::new(settings.levels);
+    let lines = Lines { format: settings.format, offset };
+    let lines = tracing_subscriber::fmt::layer().event_format(lines).with_writer(appenders);
+    tracing_subscriber::registry().with(filter).with(lines).init();
     std::panic::set_hook(Box::new(|panic| {
         // A panic means a broken invariant, so no thread can trust the state in memory. Aborting leaves no
         // clean-shutdown marker, so the next start recovers the logs, and the service manager sees a failure.
         tracing::error!("panic: {panic}");
-        eprintln!("ottla: panic: {panic}");
+        let deadline = Instant::now() + PANIC_TIMEOUT;
+        print_error_until(format!("ottla: panic: {panic}"), deadline);
+        flush_until(deadline);
         std::process::abort();
     }));
-    Ok(())
-}
-
-/// Parses a log filter such as `debug` or `ottla_broker=debug,info`. A missing or invalid filter means
-/// `info`.
-fn filter(spec: Option<&str>) -> Targets {
-    let spec = spec.map(str::trim).filter(|spec| !spec.is_empty());
-    let filter = spec.and_then(|spec| {
-        let parts = spec.split(',').map(str::trim);
-        // A level for `ottla_broker` also applies to the replica and controller crates, unless the filter
-        // names those itself.
-        let of_broker = parts.filter_map(|part| part.strip_prefix("ottla_broker"));
-        let of_broker = of_broker.filter(|level| level.is_empty() || level.starts_with('='));
-        let of_joins = of_broker.map(|level| format!("ottla_replica{level},ottla_controller{level},"));
-        format!("{}{spec}", of_joins.collect::<String>()).parse().ok()
-    });
-    filter.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO))
-}
-
-fn open(path: &Path) -> io::Result<File> {
-    if let Some(dir) = path.parent() {
-        std::fs::create_dir_all(dir)?;
+    for warning in settings.warnings {
+        warn!("{warning}");
     }
-    OpenOptions::new().create(true).append(true).open(path)
+    let handle = LevelsHandle(handle);
+    let is_first = ottla_broker::set_logging_controller(handle.clone());
+    assert!(is_first, "logging is started once");
+    let Some(path) = settings.log4j_file else { return Ok(()) };
+    log4j_file::watch(path, move |from_file| handle.modify(|levels| levels.reconfigure(from_file)))
 }
 
-/// Returns the path of `server.log` in the first writable directory, or of `server-NODE_ID.log` if another
-/// process has locked that file.
-pub(crate) fn file_in(dirs: &[PathBuf], node_id: i32) -> Option<PathBuf> {
-    for dir in dirs {
-        let path = dir.join("server.log");
-        let Ok(file) = open(&path) else { continue };
-        let taken = rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive).is_err();
-        if !taken {
-            // The lock is held until the process exits, so that a second node of the same installation uses
-            // another file.
-            std::mem::forget(file);
-            return Some(path);
-        }
-        return Some(dir.join(format!("server-{node_id}.log")));
-    }
-    None
+/// Waits until the lines logged so far are written, or a few seconds if a destination is stalled.
+pub(crate) fn flush() {
+    flush_until(Instant::now() + EXIT_TIMEOUT);
 }
 
-impl<'w> MakeWriter<'w> for Out {
-    type Writer = Out;
-    fn make_writer(&'w self) -> Out {
-        self.clone()
+fn flush_until(deadline: Instant) {
+    if let Some(appenders) = APPENDERS.get() {
+        appenders.flush(deadline);
     }
 }
 
-impl Write for Out {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        // Errors are ignored: the node must keep running if the disk is full or standard output is closed,
-        // and reporting an error would only produce another log line.
-        if let Some(Ok(mut file)) = self.file.as_ref().map(|file| file.lock()) {
-            let _ = file.write_all(line);
-        }
-        if self.stdout {
-            let _ = io::stdout().lock().write_all(line);
-        }
-        Ok(line.len())
-    }
+/// Calls [`flush`] when it is dropped.
+pub(crate) struct FlushGuard;
 
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+impl Drop for FlushGuard {
+    fn drop(&mut self) {
+        flush();
     }
 }
 
-struct Pattern {
-    offset: UtcOffset,
+/// Prints the reason for an exit. A standard error that is not read must not keep a failed node alive.
+pub(crate) fn print_error(message: String) {
+    print_error_until(message, Instant::now() + EXIT_TIMEOUT);
 }
 
-impl<S, N> FormatEvent<S, N> for Pattern
-where
-    S: Subscriber + for<'a> LookupSpan<'a>,
-    N: for<'a> FormatFields<'a> + 'static,
-{
-    fn format_event(&self, _: &FmtContext<'_, S, N>, mut out: Writer<'_>, event: &Event<'_>) -> fmt::Result {
-        let now = OffsetDateTime::now_utc().to_offset(self.offset);
-        let (date, clock) = (now.date(), now.time());
-        write!(
-            out,
-            "[{:04}-{:02}-{:02} {:02}:{:02}:{:02},{:03}] {} ",
-            date.year(),
-            u8::from(date.month()),
-            date.day(),
-            clock.hour(),
-            clock.minute(),
-            clock.second(),
-            clock.millisecond(),
-            event.metadata().level()
-        )?;
-        let mut text = Text { out: &mut out, result: Ok(()) };
-        event.record(&mut text);
-        text.result?;
-        writeln!(out, " ({})", event.metadata().target())
+fn print_error_until(message: String, deadline: Instant) {
+    let (done, printed) = std::sync::mpsc::sync_channel(1);
+    let copy = message.clone();
+    let print = move || {
+        eprintln!("{copy}");
+        let _ = done.send(());
+    };
+    match std::thread::Builder::new().spawn(print) {
+        Ok(_) => _ = printed.recv_timeout(deadline.saturating_duration_since(Instant::now())),
+        Err(_) => eprintln!("{message}"),
     }
-}
-
-/// A visitor that writes the message, followed by the other fields as ` name=value`.
-struct Text<'o, 'w> {
-    out: &'o mut Writer<'w>,
-    result: fmt::Result,
-}
-
-impl Visit for Text<'_, '_> {
-    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        let text = match field.name() {
-            "message" => format!("{value:?}"),
-            name => format!(" {name}={value:?}"),
-        };
-        self.result = self.result.and(self.out.write_str(&escape(&text)));
-    }
-}
-
-/// Escapes control characters. Messages contain names that clients choose, which must not control a terminal
-/// or forge a log entry.
-fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character {
-            '[' if escaped.ends_with('\n') => escaped.push_str(" ["),
-            '\n' | '\t' => escaped.push(character),
-            _ if character.is_control() => escaped.extend(character.escape_default()),
-            _ => escaped.push(character),
-        }
-    }
-    escaped
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use tracing::Level;
+    use std::os::unix::process::ExitStatusExt as _;
+    use std::process::{Command, Stdio};
 
+    use tracing::Level;
+    use tracing::level_filters::LevelFilter;
+
+    use super::*;
+
+    const CHILD_DIR: &str = "OTTLA_TEST_LOGGING_DIR";
+
+    /// The subscriber is process-wide, so the test runs itself again in a child process. Nothing reads the
+    /// child's standard output or standard error.
     #[test]
-    fn a_name_cannot_control_a_terminal_or_forge_an_entry() {
-        assert_eq!(escape("group \u{1b}[2J\r주문\n[2026] INFO"), "group \\u{1b}[2J\\r주문\n [2026] INFO");
+    fn levels_change_and_a_panic_is_logged_although_stdout_is_stalled() {
+        if let Some(dir) = std::env::var_os(CHILD_DIR) {
+            log_and_panic(Path::new(&dir));
+        }
+        let dir = tempfile::tempdir().unwrap();
+        let (_unread, pipe) = io::pipe().unwrap();
+        let status = Command::new(std::env::current_exe().unwrap())
+            .args(["--nocapture", "levels_change_and_a_panic_is_logged"])
+            .env_clear()
+            .env(CHILD_DIR, dir.path())
+            .current_dir(dir.path())
+            .stdin(Stdio::null())
+            .stdout(pipe.try_clone().unwrap())
+            .stderr(pipe)
+            .status()
+            .unwrap();
+        let log = std::fs::read_to_string(dir.path().join("server.log")).unwrap();
+        assert_eq!(log.matches("INFO filler").count(), 5_000);
+        let last = log.lines().last().unwrap();
+        assert!(last.starts_with("the last words"), "{last}");
+        assert_eq!(status.signal(), Some(rustix::process::Signal::ABORT.as_raw()));
     }
 
-    #[test]
-    fn a_filter_is_a_level_or_one_for_each_part() {
-        let of = |spec, target, level| filter(spec).would_enable(target, &level);
-        for nothing in [None, Some(""), Some("ottla_broker=loud")] {
-            assert!(of(nothing, "ottla_broker", Level::INFO) && !of(nothing, "ottla_broker", Level::DEBUG));
+    fn log_and_panic(dir: &Path) -> ! {
+        start(Some(&dir.join("server.log")), true).unwrap();
+        for line in 0..5_000 {
+            tracing::info!("filler that is larger than a pipe's buffer in total: {line}");
         }
-        assert!(of(Some("debug"), "ottla_log", Level::DEBUG));
-        let parts = Some("ottla_broker=debug,info");
-        assert!(of(parts, "ottla_broker::node", Level::DEBUG) && !of(parts, "ottla_log", Level::DEBUG));
-        assert!(of(parts, "ottla_log", Level::INFO));
-        assert!(of(parts, "ottla_replica", Level::DEBUG) && of(parts, "ottla_controller", Level::DEBUG));
-        let quiet = Some("ottla_broker=debug,ottla_replica=warn");
-        assert!(of(quiet, "ottla_controller", Level::DEBUG) && !of(quiet, "ottla_replica", Level::INFO));
+        assert_eq!(LevelFilter::current(), LevelFilter::INFO, "DEBUG events stop at the global level");
+        let (filter, handle) = reload::Layer::new(Levels::default());
+        tracing::subscriber::with_default(tracing_subscriber::registry().with(filter), || {
+            let logs_requests = || tracing::enabled!(target: "kafka.request.logger", Level::DEBUG);
+            for (level, expected) in [(None, false), (Some(LogLevel::Debug), true), (None, false)] {
+                let changes = [("kafka.request.logger".to_owned(), level)].into();
+                LevelsHandle(handle.clone()).set_levels(&changes);
+                assert_eq!(logs_requests(), expected);
+            }
+        });
+        panic!("the last words");
     }
 }

@@ -10,7 +10,7 @@ use ottla_broker::{Node, StartError};
 use ottla_config::node::OpsListener;
 use ottla_config::{HostPort, NodeConfig};
 use ottla_ops::{Collector, Ops};
-use ottla_tools::{eprintln, println};
+use ottla_tools::println;
 use tracing::{info, warn};
 
 use crate::ops::Port;
@@ -94,7 +94,7 @@ pub(crate) fn run(args: &[OsString]) -> ExitCode {
         serve(&arguments)
     });
     served.err().map_or(ExitCode::SUCCESS, |message| {
-        eprintln!("{message}");
+        logging::print_error(message);
         ExitCode::from(1)
     })
 }
@@ -122,8 +122,9 @@ fn serve(arguments: &Arguments) -> Result<(), String> {
     }
     let config = loaded.config;
     let beside = config.dirs.data.first().filter(|dir| Path::new(dir).is_dir()).cloned();
-    let file = logging::file_in(&log_dirs(beside.as_deref()), config.node_id);
-    logging::start(file.as_deref(), true).map_err(|error| format!("cannot write the log file: {error}"))?;
+    let console = arguments.detached.then(|| daemon::console_file(&log_dirs(None))).flatten();
+    let log_dir = logging::start_server(&log_dirs(beside.as_deref()), config.node_id, console.as_deref())
+        .map_err(|error| error.to_string())?;
     // Before the first log line, so that a signal that follows any of them causes a controlled shutdown.
     let mut signals = Signals::listen();
     for warning in &loaded.warnings {
@@ -159,8 +160,9 @@ fn serve(arguments: &Arguments) -> Result<(), String> {
         warn!(
             "previous run of this node ended without shutdown at ~{when} (killed or crashed; check `dmesg | grep -i oom`)"
         );
+        logging::flush();
     }
-    let _pid = file.as_deref().and_then(Path::parent).map(|dir| startup_state::PidFile::write(dir, node_id));
+    let _pid = log_dir.as_deref().map(|dir| startup_state::PidFile::write(dir, node_id));
     daemon::notify_ready();
     notify::send_state(notify::READY);
     running.wait_and_stop(&mut signals)
@@ -183,6 +185,8 @@ pub(crate) fn start(
     signals: &Signals,
     file: &str,
 ) -> Result<Option<Running>, String> {
+    // The caller exits or announces the node next. Either way, the log must already show why.
+    let _flush = logging::FlushGuard;
     let started = Instant::now();
     let id = config.node_id;
     let controllers: Vec<String> = config
@@ -272,6 +276,7 @@ impl Running {
         node.stop();
         drop((ops, collector));
         info!("[KafkaRaftServer] stopped");
+        logging::flush();
         waited.map_err(|error| format!("cannot wait for signals: {error}"))?;
         node.failure().map_or(Ok(()), |why| Err(format!("the node has failed: {why}")))
     }

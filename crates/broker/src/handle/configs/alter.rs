@@ -75,7 +75,7 @@ pub(crate) fn alter_incremental(call: &Call<'_>) -> Result<Outcome, CloseReason>
             ),
         })
         .collect();
-    let local = validate(call, &wanted);
+    let local = validate(call, &wanted, request.validate_only);
     let (forwarded, decider) = (call.is_forwarded(), Decider::of(call));
     let mut results = local.iter();
     request.resources.retain(|_| results.next().is_some_and(Option::is_none));
@@ -118,7 +118,7 @@ pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             ),
         })
         .collect();
-    let local = validate(call, &wanted);
+    let local = validate(call, &wanted, request.validate_only);
     let (forwarded, decider) = (call.is_forwarded(), Decider::of(call));
     let mut results = local.iter();
     request.resources.retain(|_| results.next().is_some_and(Option::is_none));
@@ -178,20 +178,22 @@ fn assemble<'a>(
     })
 }
 
-/// Validates the resources locally. `None` means that the resource goes on to the controller.
-fn validate(call: &Call<'_>, wanted: &[ResourceChange]) -> Vec<Option<ResourceResult>> {
+/// Validates the resources locally, and applies logger changes. `None` means that the resource goes on to the
+/// controller.
+fn validate(call: &Call<'_>, wanted: &[ResourceChange], validate_only: bool) -> Vec<Option<ResourceResult>> {
     let services = call.services();
+    let node_id = services.config.node_id();
     if call.context.listener == Listener::Controller {
         let loggers = |wanted: &ResourceChange| match &wanted.values {
             Values::Change(changes) if wanted.kind == Resource::BrokerLogger.wire() => {
-                Some(loggers::check(services.config.node_id(), &wanted.name, changes))
+                Some(loggers::alter(node_id, &wanted.name, changes, validate_only))
             }
             _ => None,
         };
         return wanted.iter().map(loggers).collect();
     }
     let image = services.metadata.image();
-    validate_as_broker(services.config.node_id(), wanted, |name, values| {
+    validate_as_broker(node_id, wanted, validate_only, |name, values| {
         check_broker(services, &image, name, values)
     })
 }
@@ -199,6 +201,7 @@ fn validate(call: &Call<'_>, wanted: &[ResourceChange]) -> Vec<Option<ResourceRe
 fn validate_as_broker(
     node_id: i32,
     wanted: &[ResourceChange],
+    validate_only: bool,
     check_broker: impl Fn(&str, &Values) -> ResourceResult,
 ) -> Vec<Option<ResourceResult>> {
     let mut counts: HashMap<(i8, &str), usize> = HashMap::new();
@@ -215,7 +218,7 @@ fn validate_as_broker(
         match (Resource::of_wire(one.kind), &one.values) {
             (Some(Resource::Topic | Resource::ClientMetrics | Resource::Group), _) => None,
             (Some(Resource::BrokerLogger), Values::Change(changes)) => {
-                Some(loggers::check(node_id, &one.name, changes))
+                Some(loggers::alter(node_id, &one.name, changes, validate_only))
             }
             (Some(Resource::Broker), values) => {
                 let checked =
@@ -346,7 +349,7 @@ mod tests {
     }
 
     fn messages(wanted: &[ResourceChange]) -> Vec<Option<String>> {
-        let judged = validate_as_broker(1, wanted, |name, _| {
+        let judged = validate_as_broker(1, wanted, false, |name, _| {
             if name.is_empty() { Ok(()) } else { Err(invalid("not this one")) }
         });
         let message =

@@ -15,7 +15,7 @@ use ottla_protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
 
-use super::{in_flight, invalid, values};
+use super::{in_flight, invalid, loggers, values};
 use crate::metadata::topic_names;
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
@@ -96,8 +96,7 @@ impl Describer<'_> {
             Some(Resource::BrokerLogger) if name.is_empty() => Err(invalid("Broker id must not be empty")),
             Some(Resource::BrokerLogger) => {
                 self.check_own_id(name, "")?;
-                // This broker has no loggers whose level a client could change.
-                Ok(Vec::new())
+                Ok(loggers::describe())
             }
             Some(Resource::ClientMetrics) if name.is_empty() => {
                 Err(invalid("Client metrics subscription name must not be empty"))
