@@ -1,0 +1,88 @@
+#!/bin/bash
+# Starts the pod's node: completes its configuration, checks or formats its volume, and execs the server.
+set -euo pipefail
+
+readonly DATA=/var/lib/kafka/data/log CONFIG=/tmp/server.properties
+readonly NODE_ID=$((FIRST_ID + POD_INDEX))
+
+fail() {
+  echo "error: $*" | tee /dev/termination-log >&2
+  exit 1
+}
+
+stored() {
+  sed -n "s/^$1=//p" "$DATA/meta.properties"
+}
+
+check_volume() {
+  if [ "$(stored cluster.id)" != "$CLUSTER_ID" ]; then
+    fail "the volume data-$POD_NAME belongs to cluster $(stored cluster.id), but this release is cluster $CLUSTER_ID." \
+      "Nothing was changed. Bind the claim to this node's own volume, or delete the claim and the pod to start empty."
+  fi
+  if [ "$(stored node.id)" != "$NODE_ID" ]; then
+    fail "the volume data-$POD_NAME belongs to node $(stored node.id), but this pod is node $NODE_ID." \
+      "Nothing was changed. Bind the claim to this node's own volume, or delete the claim and the pod to start empty."
+  fi
+}
+
+write_config() {
+  local host=$POD_NAME.$NODES_DOMAIN port=9094 advertised=()
+  if [[ $ROLES == *broker* ]]; then advertised+=("CLIENT://$host:9092" "INTERNAL://$host:9091"); fi
+  if [[ $ROLES == *controller* ]]; then advertised+=("CONTROLLER://$host:9093"); fi
+  if [ -n "${EXTERNAL_HOST-}" ]; then
+    host=${EXTERNAL_HOST//'{id}'/$NODE_ID}
+    if [[ $host == *:* ]]; then host="[$host]"; fi
+    if [ -n "${FIRST_NODE_PORT-}" ]; then port=$((FIRST_NODE_PORT + NODE_ID)); fi
+    advertised+=("EXTERNAL://$host:$port")
+  fi
+  {
+    cat "/etc/ottla/chart/pool-$POOL.properties"
+    echo "node.id=$NODE_ID"
+    echo "log.dirs=$DATA"
+    (IFS=, && echo "advertised.listeners=${advertised[*]}")
+    if [ -f /tmp/rack ]; then echo "broker.rack=$(cat /tmp/rack)"; fi
+  } >"$CONFIG"
+}
+
+# A PEM key store is one file, but a TLS Secret has two. The server reloads the file when it changes.
+update_key_store() {
+  local version
+  # The kubelet switches this link atomically, so that the key and the certificate belong together.
+  version=$(readlink -f /etc/ottla/tls/..data)
+  (umask 077 && awk 1 "$version/tls.key" "$version/tls.crt" >/tmp/keystore.new) || return
+  cmp -s /tmp/keystore.new /tmp/keystore.pem || mv /tmp/keystore.new /tmp/keystore.pem
+}
+
+is_ready() {
+  # shellcheck disable=SC2016
+  timeout 5 bash -c 'exec 3<>"/dev/tcp/$0/8781" && printf "GET /readyz HTTP/1.0\r\nHost: localhost\r\n\r\n" >&3 &&
+    read -r _ status _ <&3 && [ "$status" = 200 ]' "$1" 2>/dev/null
+}
+
+# The first controller founds the quorum, once. If it did so again on a replaced volume, there would be two quorums.
+# The chart records the founding in a ConfigMap; until that exists, a ready peer proves it too.
+is_founder() {
+  local peer
+  [[ $ROLES == *controller* && $POD_INDEX == 0 && ! -e /etc/ottla/founded/founded ]] || return 1
+  for peer in 1 2; do
+    if is_ready "${POD_NAME%-0}-$peer.$NODES_DOMAIN"; then return 1; fi
+  done
+}
+
+if [ -f "$DATA/meta.properties" ]; then check_volume; fi
+write_config
+if [ -d /etc/ottla/tls ]; then
+  update_key_store
+  while sleep 5; do update_key_store || true; done &
+fi
+if [ ! -f "$DATA/meta.properties" ]; then
+  if is_founder; then
+    echo "The volume is empty and the cluster is new: node $NODE_ID founds the quorum."
+    quorum=--standalone
+  else
+    echo "The volume is empty: node $NODE_ID joins cluster $CLUSTER_ID, and waits until its quorum has a leader."
+    quorum=--no-initial-controllers
+  fi
+  /opt/kafka/bin/kafka-storage.sh format --cluster-id "$CLUSTER_ID" --config "$CONFIG" "$quorum"
+fi
+exec /opt/kafka/bin/kafka-server-start.sh "$CONFIG"

@@ -1,0 +1,139 @@
+# The defaults give three nodes that are both brokers and controllers. docs/guides/kubernetes.md has examples.
+
+image:
+  # No image is published: build packaging/container/Dockerfile and push it to your registry.
+  repository: ottla
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# Generated at the first install and kept in the ConfigMap RELEASE-identity. Set it to adopt existing volumes, and
+# whenever the chart is rendered without access to the cluster (helm template, Argo CD).
+clusterId: ""
+clusterDomain: cluster.local
+
+# Each pool is a StatefulSet. A node's id is firstId plus the ordinal of its pod. Exactly one pool has the controller
+# role. Roles and firstId cannot change later. A pool can override any key of poolDefaults.
+pools:
+  controller:
+    roles: [broker, controller]
+    replicas: 3
+    firstId: 0
+  broker:
+    roles: [broker]
+    replicas: 0
+    firstId: 100
+
+poolDefaults:
+  storage:
+    size: 10Gi
+    # Empty selects the default StorageClass.
+    className: ""
+  resources:
+    requests: {cpu: 100m, memory: 512Mi}
+  # Server properties for this pool. They override the top-level config.
+  config: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  # If empty, pods prefer different hosts and zones.
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podAnnotations: {}
+  podLabels: {}
+
+# Server properties for all nodes, such as {num.partitions: 6}. With three brokers or more, topics default to three
+# replicas and min.insync.replicas=2.
+config: {}
+# Environment variables, volumes and mounts for the server's container, in Kubernetes' own format.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# The ids of the nodes that may be drained and removed. The chart refuses to scale down any other node.
+removeNodes: []
+# The limit on replication traffic while they are drained, in bytes per second.
+removeThrottle: 50M
+
+probes:
+  # /insync holds a rolling update until the restarted node is back in its ISRs. Use /readyz only for an image that
+  # does not have it.
+  readinessPath: /insync
+  # The time that a starting node gets to open its operations port.
+  startupSeconds: 1800
+
+shutdown:
+  # How long a terminating pod waits until it is ok to stop. It then stops anyway.
+  waitSeconds: 300
+  # The time for the controlled shutdown after that.
+  graceSeconds: 60
+
+podDisruptionBudget:
+  enabled: true
+
+rack:
+  # Sets broker.rack to a label of the pod's Kubernetes node. It creates a ClusterRole that may get nodes.
+  enabled: false
+  nodeLabel: topology.kubernetes.io/zone
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt. It enables TLS on every listener.
+  secretName: ""
+
+scram:
+  # A Secret whose keys are user names and whose values are passwords. It enables SCRAM-SHA-512 and ACLs, and needs
+  # TLS. The key "node" is required: it is the password that the nodes use with each other.
+  secretName: ""
+  superUsers: [admin]
+
+# A listener for clients outside Kubernetes, with one Service for each broker and one for bootstrapping.
+external:
+  enabled: false
+  # NodePort or LoadBalancer.
+  type: NodePort
+  # The advertised host name, in which {id} is the node id. With NodePort, it defaults to the IP address of the pod's
+  # Kubernetes node.
+  host: ""
+  # With NodePort, a broker's port is this number plus its node id.
+  firstNodePort: 31000
+  bootstrapNodePort: 30999
+  # For the Services. In the values, {id} is the node id, or "bootstrap".
+  annotations: {}
+  loadBalancerSourceRanges: []
+
+# The web console displays records. Unless it is enabled here, it is reachable only with kubectl port-forward, or
+# with a SCRAM user's password.
+console:
+  enabled: false
+  # Without SCRAM, this confirms that everything that can reach a pod may read all records in the console.
+  allowAnonymous: false
+  ingress:
+    # A host name creates the Ingress.
+    host: ""
+    className: ""
+    tlsSecretName: ""
+    annotations: {}
+
+# Resources for the Prometheus Operator.
+monitoring:
+  podMonitor: false
+  rules: false
+  interval: 30s
+  # The labels by which your Prometheus selects PodMonitors and PrometheusRules.
+  labels: {}
+  # With SCRAM, cluster-wide metrics such as consumer lag need a user: a Secret with username and password.
+  basicAuthSecretName: ""
+
+# On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
