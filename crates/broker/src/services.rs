@@ -13,8 +13,9 @@ use crate::log_manager::cleaner::LogCleaner;
 use crate::log_manager::housekeeping;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::topic_names;
-use crate::metrics::Requests;
+use crate::metrics::Windows;
 use crate::metrics::line_budget::LineBudget;
+use crate::metrics::network::NetworkMetrics;
 use crate::movers::LogDirMover;
 use crate::partition::ReplicaManager;
 use crate::partition::catching_up::CatchingUp;
@@ -58,8 +59,9 @@ pub(crate) struct Services {
     pub(crate) telemetry: Arc<ClientTelemetry>,
     /// The rate limit on log lines that clients can trigger.
     pub(crate) lines: Arc<LineBudget>,
-    /// Request counts by API.
-    pub(crate) requests: Requests,
+    pub(crate) network: NetworkMetrics,
+    /// The state that scrapes keep between them.
+    pub(crate) windows: Windows,
     pub(crate) catching_up: CatchingUp,
     /// The ACL authorizer, or `None` if every request is allowed.
     pub(crate) authorization: Option<Arc<Authorization>>,

@@ -67,6 +67,7 @@ pub struct QuorumController<A> {
     next_offset: i64,
     /// Offset of the last committed batch.
     committed: i64,
+    unclean_elections: u64,
     waiting: VecDeque<Appended<A>>,
     effects: VecDeque<Effect<A>>,
 }
@@ -88,6 +89,7 @@ impl<A> QuorumController<A> {
             epoch: -1,
             next_offset: 0,
             committed: -1,
+            unclean_elections: 0,
             waiting: VecDeque::new(),
             effects: VecDeque::new(),
         }
@@ -183,13 +185,19 @@ impl<A> QuorumController<A> {
         Ok(())
     }
 
-    /// Logs each unclean leader election among these records, because it may lose committed records.
-    fn log_unclean_elections(&self, records: &[Record]) {
+    /// Returns the number of unclean leader elections that this controller has proposed.
+    pub fn unclean_elections(&self) -> u64 {
+        self.unclean_elections
+    }
+
+    /// Logs and counts each unclean leader election among these records, because it may lose committed records.
+    fn log_unclean_elections(&mut self, records: &[Record]) {
         for (record, _) in records {
             if let MetadataRecord::PartitionChangeRecord(change) = record
                 && change.leader_recovery_state == LeaderRecovery::Recovering.code()
                 && let Some(topic) = self.controller.image().topics.by_id(change.topic_id)
             {
+                self.unclean_elections += 1;
                 warn!(
                     "[QuorumController id={}] unclean leader election for {}-{}: broker {} becomes the leader, and \
                      committed records that it lacks are lost",

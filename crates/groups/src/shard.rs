@@ -355,6 +355,11 @@ impl Shard {
         self.offsets = Offsets::default();
     }
 
+    /// Returns the state of each classic group, as ListGroups names it.
+    pub fn classic_group_states(&self) -> impl Iterator<Item = &'static str> {
+        self.groups.values().filter(|group| matches!(group, Group::Classic(_))).map(Group::state_name)
+    }
+
     /// Number of groups, and of committed offsets, for metrics.
     pub fn size(&self) -> (usize, usize) {
         (self.groups.len(), self.offsets.len())

@@ -123,6 +123,11 @@ pub fn resident_bytes() -> Option<u64> {
     Some(pages * page_size() as u64)
 }
 
+/// Returns the bytes that this process has read from disks, and those that it has caused to be written.
+pub fn disk_bytes() -> Option<[u64; 2]> {
+    Some([number_after("/proc/self/io", "read_bytes:")?, number_after("/proc/self/io", "write_bytes:")?])
+}
+
 /// Returns the number of open file descriptors of this process.
 pub fn open_descriptors() -> Option<usize> {
     // Reading the directory takes one descriptor.

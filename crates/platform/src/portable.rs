@@ -188,6 +188,11 @@ fn own_status(column: &str) -> Option<String> {
     output_of("ps", &["-o", column, "-p", &std::process::id().to_string()])
 }
 
+/// Returns `None`: only Linux reports the disk traffic of a process.
+pub fn disk_bytes() -> Option<[u64; 2]> {
+    None
+}
+
 /// Returns the number of open file descriptors of this process.
 pub fn open_descriptors() -> Option<usize> {
     // Reading the directory takes one descriptor.

@@ -5,7 +5,7 @@
 use thiserror::Error;
 
 use crate::api::ApiKey;
-use crate::wire::{DecodeError, EncodeError, Gathered, Message, Reader, Writer};
+use crate::wire::{DecodeError, EncodeError, ErrorCounts, Gathered, Message, Reader, Writer};
 
 /// The size of the length prefix of every request and response.
 pub const LENGTH_BYTES: usize = 4;
@@ -109,6 +109,20 @@ impl ResponseFrame {
         correlation_id: i32,
         body: &M,
     ) -> Result<ResponseFrame, EncodeError> {
+        ResponseFrame::with_error_counts(buf, api, version, correlation_id, body).map(|(frame, _)| frame)
+    }
+
+    /// Like [`ResponseFrame::new`], and also returns how often each error code occurs in the response.
+    ///
+    /// # Errors
+    /// As [`ResponseFrame::new`].
+    pub fn with_error_counts<M: Message>(
+        buf: Vec<u8>,
+        api: ApiKey,
+        version: i16,
+        correlation_id: i32,
+        body: &M,
+    ) -> Result<(ResponseFrame, ErrorCounts), EncodeError> {
         let mut w = Writer::new(buf, version, false);
         let start = w.buf().len();
         w.i32(0);
@@ -121,8 +135,9 @@ impl ResponseFrame {
         let size = w.written_bytes() - start - LENGTH_BYTES;
         let Ok(length) = i32::try_from(size) else { return Err(EncodeError::Long(size)) };
         w.buf()[start..start + LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
+        let errors = w.take_error_counts();
         let (bytes, gathered) = w.into_parts();
-        Ok(ResponseFrame { bytes, gathered })
+        Ok((ResponseFrame { bytes, gathered }, errors))
     }
 }
 

@@ -8,6 +8,7 @@ use parking_lot::RwLock;
 
 use crate::handle::{Command, Handle};
 use crate::listener::{Listener, Status, Transport};
+use crate::metrics::Metrics;
 use crate::replica::{QuorumError, Replica, ReplicaConfig, Time};
 use crate::snapshots::PartialFileNames;
 
@@ -25,6 +26,7 @@ pub struct Engine<L, T> {
     replica: Replica<L, T>,
     inbox: Receiver<Command>,
     status: Arc<RwLock<Status>>,
+    metrics: Arc<RwLock<Metrics>>,
     shutdown_waiters: Vec<Sender<bool>>,
     clean_at: i64,
 }
@@ -67,13 +69,21 @@ impl<L: Listener, T: Transport> Engine<L, T> {
         // A snapshot can be retried later, so on a full disk it fails instead of blocking.
         let disk = config.log_dir.failing_when_full().disk().clone();
         let partials = PartialFileNames::default();
-        let handle = Handle { commands, status: status.clone(), directory, partials: partials.clone(), disk };
+        let metrics = Arc::<RwLock<Metrics>>::default();
+        let handle = Handle {
+            commands,
+            status: status.clone(),
+            metrics: metrics.clone(),
+            directory,
+            partials: partials.clone(),
+            disk,
+        };
         let transport = transport(handle.clone());
         let mut replica = Replica::open(config, listener, transport, now)?;
         replica.partials = partials;
         *status.write() = replica.status();
         let clean_at = now.monotonic + CLEAN_EVERY_MS;
-        Ok((Engine { replica, inbox, status, shutdown_waiters: Vec::new(), clean_at }, handle))
+        Ok((Engine { replica, inbox, status, metrics, shutdown_waiters: Vec::new(), clean_at }, handle))
     }
 
     /// Returns the monotonic time at which the next iteration is due even without commands.
@@ -118,7 +128,7 @@ impl<L: Listener, T: Transport> Engine<L, T> {
             self.replica.clean(now)?;
         }
         // Publish first, so that a caller with a response never sees an older status.
-        self.publish();
+        self.publish(now);
         self.replica.complete_proposals();
         Ok(())
     }
@@ -181,8 +191,9 @@ impl<L: Listener, T: Transport> Engine<L, T> {
         }
     }
 
-    fn publish(&self) {
+    fn publish(&self, now: Time) {
         let status = self.replica.status();
+        self.metrics.write().update(self.replica.node(), &self.status.read(), &status, now.monotonic);
         // Most iterations leave the status unchanged.
         if *self.status.read() != status {
             *self.status.write() = status;

@@ -11,6 +11,7 @@ use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
 use parking_lot::RwLock;
 
 use crate::listener::{ReplyTo, Status};
+use crate::metrics::Metrics;
 use crate::snapshots::{PartialFileNames, SnapshotError, SnapshotHeader, SnapshotWriter};
 
 /// The response to an inbound Raft request, with its records or snapshot bytes filled in. Times in a
@@ -151,6 +152,7 @@ pub(crate) enum Command {
 pub struct Handle {
     pub(crate) commands: Sender<Command>,
     pub(crate) status: Arc<RwLock<Status>>,
+    pub(crate) metrics: Arc<RwLock<Metrics>>,
     pub(crate) directory: PathBuf,
     pub(crate) partials: PartialFileNames,
     pub(crate) disk: Arc<dyn Disk>,
@@ -245,6 +247,11 @@ impl Handle {
     /// Returns the replica's status as of its last iteration.
     pub fn status(&self) -> Status {
         self.status.read().clone()
+    }
+
+    /// Returns the replica's counters as of its last iteration.
+    pub fn metrics(&self) -> Metrics {
+        *self.metrics.read()
     }
 
     /// Starts a snapshot of the state as of `id.end_offset`. Append the records to the writer, then give

@@ -243,6 +243,11 @@ impl Node {
         &self.config
     }
 
+    /// Returns the candidate that this node voted for in the current epoch.
+    pub fn voted_for(&self) -> Option<i32> {
+        self.role.voted(self.config.key()).map(|key| key.id)
+    }
+
     /// Returns the state to persist in `quorum-state`.
     pub(crate) fn election(&self) -> Election {
         Election {

@@ -31,6 +31,12 @@ pub(crate) fn measure(sink: &mut dyn FnMut(MetricSample<'_>)) {
     if let Some(most) = ottla_platform::open_file_limit() {
         report("process_max_fds", "Maximum number of open file descriptors.", MetricType::Gauge, most as f64);
     }
+    if let Some([read, written]) = ottla_platform::disk_bytes() {
+        let help = "Bytes that the process has read from disks.";
+        report("kafka_server_kafkaserver_linux_disk_read_bytes", help, MetricType::Gauge, read as f64);
+        let help = "Bytes that the process has written to disks.";
+        report("kafka_server_kafkaserver_linux_disk_write_bytes", help, MetricType::Gauge, written as f64);
+    }
     let labels: &[(&str, &str)] = &[("version", env!("CARGO_PKG_VERSION")), ("kafka_version", "4.3.1")];
     let (name, help) = ("ottla_build_info", "Always 1; the labels give the version.");
     sink(MetricSample { name, help, kind: MetricType::Gauge, labels, value: 1.0 });

@@ -424,6 +424,7 @@ fn write_value(f: &Field, full: &str) -> Result<String> {
                 writeln!(body, "w.length(Some({name}.len()))?; for e in &{name} {{ {each} }}")?;
             }
         }
+        (Type::I16, _) if f.name.ends_with("ErrorCode") => writeln!(body, "w.error_code({name});")?,
         (other, _) => writeln!(body, "w.{}({name});", method(other)?)?,
     }
     Ok(body)

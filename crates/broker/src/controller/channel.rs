@@ -255,7 +255,7 @@ impl Channel {
         let (sender, receiver) = oneshot::channel();
         let done = move |result: Committed<T>| _ = sender.send(result);
         let job: Job = Box::new(move |thread| thread.decide(decide, done));
-        let _ = self.0.events.send(Event::Job(job));
+        let _ = self.0.events.send(Event::job(job));
         receiver.await.unwrap_or(Err(Unavailable::Stopped))
     }
 

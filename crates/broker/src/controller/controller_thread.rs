@@ -1,6 +1,7 @@
 //! The controller's event loop. Feeds requests, quorum events and timeouts to the [`QuorumController`] one at
 //! a time, and executes its effects.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
@@ -9,6 +10,7 @@ use ottla_metadata::Decision;
 use ottla_quorum::{Handle, ProposeError};
 
 use super::lead::LeadershipWatch;
+use super::metrics::ControllerMetrics;
 use super::{Committed, ControllerContext, Unavailable};
 
 /// A closure to run on the controller thread.
@@ -19,7 +21,8 @@ pub(super) type Done = Box<dyn FnOnce(Result<i64, NotCommitted>) + Send>;
 
 /// An input to the controller thread.
 pub(super) enum Event {
-    Job(Job),
+    /// A job, and the time at which it was queued.
+    Job(Job, Instant),
     Quorum(QuorumEvent),
     /// A batch of this epoch was not appended, or its outcome is unknown.
     Refused {
@@ -29,6 +32,12 @@ pub(super) enum Event {
     Stop,
 }
 
+impl Event {
+    pub(super) fn job(job: Job) -> Event {
+        Event::Job(job, Instant::now())
+    }
+}
+
 /// The state of the controller thread.
 pub(super) struct ControllerThread {
     controller: QuorumController<Done>,
@@ -36,6 +45,7 @@ pub(super) struct ControllerThread {
     events: Sender<Event>,
     clock: Instant,
     lead: LeadershipWatch,
+    metrics: Arc<ControllerMetrics>,
 }
 
 impl ControllerThread {
@@ -44,8 +54,9 @@ impl ControllerThread {
         quorum: Handle,
         events: Sender<Event>,
         lead: LeadershipWatch,
+        metrics: Arc<ControllerMetrics>,
     ) -> ControllerThread {
-        ControllerThread { controller, quorum, events, clock: Instant::now(), lead }
+        ControllerThread { controller, quorum, events, clock: Instant::now(), lead, metrics }
     }
 
     /// Processes events until [`Event::Stop`].
@@ -71,7 +82,12 @@ impl ControllerThread {
 
     fn take(&mut self, event: Event) {
         match event {
-            Event::Job(job) => job(self),
+            Event::Job(job, queued) => {
+                let started = Instant::now();
+                job(self);
+                self.metrics.queue_time.lock().record(started - queued);
+                self.metrics.processing_time.lock().record(started.elapsed());
+            }
             Event::Quorum(event) => {
                 if let QuorumEvent::Leadership(leadership) = &event {
                     self.lead.cx(leadership.leader, leadership.epoch);
@@ -112,11 +128,19 @@ impl ControllerThread {
     }
 
     fn execute_effects(&mut self) {
+        let counted = &self.metrics.unclean_elections;
+        counted.add(self.controller.unclean_elections() - counted.get());
         while let Some(effect) = self.controller.poll_effect() {
             match effect {
                 Effect::Append { epoch, values } => {
                     let ticket = ProposalGuard { events: self.events.clone(), epoch, settled: false };
-                    self.quorum.propose(Some(epoch), values, move |outcome| ticket.settle(outcome.err()));
+                    let (metrics, proposed) = (self.metrics.clone(), Instant::now());
+                    self.quorum.propose(Some(epoch), values, move |outcome| {
+                        if outcome.is_ok() {
+                            metrics.commit_time.lock().record(proposed.elapsed());
+                        }
+                        ticket.settle(outcome.err());
+                    });
                 }
                 Effect::Answer { answer: respond, outcome } => respond(outcome),
                 Effect::Active(epoch) => self.lead.set(epoch),

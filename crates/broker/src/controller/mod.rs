@@ -30,6 +30,7 @@ pub(crate) mod full_disks;
 mod internal_topics;
 mod lead;
 mod machine_name;
+mod metrics;
 pub(crate) mod producer_ids;
 mod publisher;
 mod reachability;
@@ -72,6 +73,7 @@ pub(crate) use waiting::led_by;
 use crate::partition::ReplicaManager;
 use controller_thread::{Event, Job};
 use lead::LeadershipWatch;
+use metrics::ControllerMetrics;
 use publisher::{ImagePublisher, PublishedOffset};
 
 /// The time that a stopping quorum leader gets to transfer leadership.
@@ -152,6 +154,7 @@ pub(crate) struct ControllerHost {
     shown: PublishedOffset,
     /// The state of the connections to the other controllers.
     peers: transport::PeerStates,
+    metrics: Arc<ControllerMetrics>,
     heartbeat_connections: broker_liveness::HeartbeatConnections,
     /// The advertised listeners of this node's controller.
     controllers: Vec<Listener>,
@@ -186,7 +189,7 @@ impl ControllerHost {
     ) {
         let job: Job = Box::new(move |thread| thread.decide(decide, done));
         // A stopped controller drops the job and `done` with it, which the waiter observes.
-        let _ = self.events.send(Event::Job(job));
+        let _ = self.events.send(Event::job(job));
     }
 
     /// Runs `decide`, commits its records and waits until they are in the local image. `timeout_ms` comes
@@ -245,6 +248,10 @@ impl ControllerHost {
         &self.quorum
     }
 
+    pub(crate) fn metrics(&self) -> &ControllerMetrics {
+        &self.metrics
+    }
+
     /// The level of `kraft.version`.
     pub(crate) fn kraft_version(&self) -> i16 {
         self.quorum.status().kraft_version
@@ -274,7 +281,7 @@ impl ControllerHost {
     pub(crate) fn block_while_paused(&self) {
         let pause = self.replicas.lifecycle().pause();
         let (controller, quorum) = (pause.thread(), pause.thread());
-        let _ = self.events.send(Event::Job(Box::new(move |_| controller.block_while_paused())));
+        let _ = self.events.send(Event::job(Box::new(move |_| controller.block_while_paused())));
         self.quorum.hold(move || quorum.block_while_paused());
     }
 

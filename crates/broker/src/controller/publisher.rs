@@ -13,7 +13,7 @@ use parking_lot::{Condvar, Mutex};
 use tracing::{error, info};
 
 use super::channel::Channel;
-use super::{ControllerHost, assignments};
+use super::{ControllerHost, ControllerMetrics, assignments};
 use crate::lifecycle::clock::wall_ms;
 use crate::partition::ReplicaManager;
 
@@ -72,6 +72,7 @@ pub(super) struct ImagePublisher {
     /// The origin of the loader's clock.
     clock: Instant,
     shown: PublishedOffset,
+    metrics: Arc<ControllerMetrics>,
     /// The current or last snapshot writer thread.
     snapshot: Option<JoinHandle<()>>,
 }
@@ -84,8 +85,18 @@ impl ImagePublisher {
         channel: Channel,
         loader: MetadataLoader,
         shown: PublishedOffset,
+        metrics: Arc<ControllerMetrics>,
     ) -> ImagePublisher {
-        ImagePublisher { replicas, quorum, channel, loader, clock: Instant::now(), shown, snapshot: None }
+        ImagePublisher {
+            replicas,
+            quorum,
+            channel,
+            loader,
+            clock: Instant::now(),
+            shown,
+            metrics,
+            snapshot: None,
+        }
     }
 
     /// Passes each metadata delta to `publish` until the quorum stops. Events that are queued together are
@@ -116,7 +127,10 @@ impl ImagePublisher {
     fn take(&mut self, event: &QuorumEvent, publish: &dyn Fn(Delta)) {
         match self.loader.handle(event, self.now_ms()) {
             Ok(deltas) => self.publish(deltas, publish),
-            Err(error) => self.replicas.fail(&error.to_string()),
+            Err(error) => {
+                self.metrics.metadata_errors.add(1);
+                self.replicas.fail(&error.to_string());
+            }
         }
     }
 
@@ -155,9 +169,10 @@ impl ImagePublisher {
             ottla_quorum::snapshots::file_name(id)
         );
         self.loader.snapshot_begun(self.now_ms());
-        let quorum = self.quorum.clone();
+        let (quorum, metrics) = (self.quorum.clone(), self.metrics.clone());
         let started = std::thread::Builder::new().name("snapshot".into()).spawn(move || {
             if let Err(error) = write(&quorum, id, &image) {
+                metrics.metadata_errors.add(1);
                 error!(
                     "[SnapshotGenerator] failed to write snapshot {}: {error}",
                     ottla_quorum::snapshots::file_name(id)

@@ -81,7 +81,8 @@ impl ControllerHost {
         let (committed, publisher_inbox) = unbounded();
         let backlog = Arc::<Backlog>::default();
         let listener = listener(backlog.clone(), events.clone(), committed, lifecycle.clone());
-        let (wire, sender) = transport::channel(config, to_controllers.clone());
+        let metrics = Arc::<super::ControllerMetrics>::default();
+        let (wire, sender) = transport::channel(config, to_controllers.clone(), metrics.clone());
         let peers = sender.peers();
         let (driver, quorum) =
             Driver::start(DriverConfig::new(replica), listener, move |_| wire).map_err(|error| {
@@ -133,6 +134,7 @@ impl ControllerHost {
             channel.clone(),
             MetadataLoader::new(backlog, rules, 0),
             shown.clone(),
+            metrics.clone(),
         );
         let controller =
             Controller::new(settings(config, lifecycle.cluster_id()), Box::new(config_rules(replicas)));
@@ -146,7 +148,8 @@ impl ControllerHost {
             unclean_ms: config.replication.unclean_election_interval_ms,
         };
         let controller = QuorumController::new(controller, bootstrap, seed, periods);
-        let controller = ControllerThread::new(controller, quorum.clone(), events.clone(), lead.clone());
+        let controller =
+            ControllerThread::new(controller, quorum.clone(), events.clone(), lead.clone(), metrics.clone());
         let controller =
             spawn(("controller", "controller thread"), lifecycle, move || controller.run(&controller_inbox))?;
         Ok(ControllerHost {
@@ -156,6 +159,7 @@ impl ControllerHost {
             lead,
             shown,
             peers,
+            metrics,
             heartbeat_connections: Default::default(),
             controllers,
             replicas: replicas.clone(),

@@ -73,7 +73,8 @@ impl Host {
         let periods = Periods { no_op_ms, balance_ms: Some(1), unclean_ms: 1 };
         let lead = LeadershipWatch::default();
         let controller = QuorumController::new(controller, bootstrap, 7, periods);
-        let controller = ControllerThread::new(controller, quorum.clone(), events.clone(), lead.clone());
+        let controller =
+            ControllerThread::new(controller, quorum.clone(), events.clone(), lead.clone(), Arc::default());
         let controller = std::thread::spawn(move || controller.run(&inbox));
         assert!(lead.wait(TEST_TIMEOUT), "a lone voter leads");
         Host { quorum, driver, controller, events, committed, lead }
@@ -85,7 +86,7 @@ impl Host {
     ) -> Receiver<Committed<R>> {
         let (sender, receiver) = unbounded();
         let job: Job = Box::new(move |thread| thread.decide(decide, move |pending| _ = sender.send(pending)));
-        self.events.send(Event::Job(job)).expect("a running controller");
+        self.events.send(Event::job(job)).expect("a running controller");
         receiver
     }
 

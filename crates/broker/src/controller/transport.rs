@@ -13,16 +13,18 @@ use std::time::Duration;
 
 use ottla_client::{Backoff, CallError, Connection, Options, Peer, Peers, Security};
 use ottla_config::NodeConfig;
+use ottla_protocol::ApiKey;
 use ottla_protocol::messages::{
     AddRaftVoterRequest, BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest,
     RemoveRaftVoterRequest, UpdateRaftVoterRequest, VoteRequest,
 };
-use ottla_protocol::wire::Request as WireRequest;
+use ottla_protocol::wire::{Message, Request as WireRequest};
 use ottla_quorum::{Handle, Transport};
 use ottla_raft::{Destination, Fault, Request, Response};
 use tokio::sync::mpsc;
 use tracing::debug;
 
+use super::ControllerMetrics;
 use crate::config::connections;
 use crate::start_error::StartError;
 use peer_states::ConnectionLogger;
@@ -56,13 +58,18 @@ pub(super) struct Sender {
     options: Options,
     security: Security,
     logger: ConnectionLogger,
+    metrics: Arc<ControllerMetrics>,
 }
 
 /// Creates both ends of the request queue.
-pub(super) fn channel(config: &NodeConfig, security: Security) -> (Wire, Sender) {
+pub(super) fn channel(
+    config: &NodeConfig,
+    security: Security,
+    metrics: Arc<ControllerMetrics>,
+) -> (Wire, Sender) {
     let (outbox, inbox) = mpsc::unbounded_channel();
     let options = Options { max_frame_bytes: MAX_FRAME_BYTES, ..connections::voter(config) };
-    (Wire(outbox), Sender { inbox, options, security, logger: ConnectionLogger::new(config) })
+    (Wire(outbox), Sender { inbox, options, security, logger: ConnectionLogger::new(config), metrics })
 }
 
 impl Sender {
@@ -95,16 +102,23 @@ impl Sender {
     async fn run(mut self, quorum: Handle) {
         let logger = self.logger;
         let states = logger.peers();
+        let caller = Caller { timeout: self.options.request_timeout, metrics: self.metrics };
         let way = (self.options, self.security);
         let peers = Peers::secured(way, PAUSE, || 0, move |peer, event| logger.log(peer, event));
         let (peers, quorum) = (Arc::new(peers), Arc::new(quorum));
         while let Some(outbound) = self.inbox.recv().await {
-            tokio::spawn(deliver(peers.clone(), quorum.clone(), states.clone(), outbound));
+            tokio::spawn(deliver(peers.clone(), quorum.clone(), states.clone(), caller.clone(), outbound));
         }
     }
 }
 
-async fn deliver(peers: Arc<Peers>, quorum: Arc<Handle>, states: PeerStates, outbound: Outbound) {
+async fn deliver(
+    peers: Arc<Peers>,
+    quorum: Arc<Handle>,
+    states: PeerStates,
+    caller: Caller,
+    outbound: Outbound,
+) {
     let Outbound { to, correlation, request } = outbound;
     let peer = Peer { id: to.id, host: to.at.host, port: to.at.port };
     let connection = match peers.connection(&peer).await {
@@ -117,7 +131,7 @@ async fn deliver(peers: Arc<Peers>, quorum: Arc<Handle>, states: PeerStates, out
             return;
         }
     };
-    match exchange(&connection, request).await {
+    match exchange(&caller, &connection, request).await {
         Ok(response) => {
             if let Some(Response::Fetch(fetch)) = &response
                 && fetch.error.is_none()
@@ -150,49 +164,70 @@ async fn probe(peers: &Peers, quorum: &Handle, peer: &Peer) {
 }
 
 /// Sends one request. Returns `None` if the response lacks the metadata partition.
-async fn exchange(to: &Connection, request: Request) -> Result<Option<Response>, CallError> {
+async fn exchange(caller: &Caller, to: &Connection, request: Request) -> Result<Option<Response>, CallError> {
     Ok(match request {
         Request::Vote(vote) => {
             let version = to.version_of::<VoteRequest>()?;
             match wire::vote(&vote, version) {
-                Some(request) => wire::voted(to.call_at(version, &request).await?),
+                Some(request) => wire::voted(caller.call(to, version, &request).await?),
                 // The peer does not support pre-votes.
                 None => Some(Response::Refused(Fault::UnsupportedVersion)),
             }
         }
         Request::BeginQuorumEpoch(begin) => {
             let version = to.version_of::<BeginQuorumEpochRequest>()?;
-            wire::began(call(to, version, &wire::begin_epoch(&begin, version)).await?)
+            wire::began(caller.call(to, version, &wire::begin_epoch(&begin, version)).await?)
         }
         Request::EndQuorumEpoch(end) => {
             let version = to.version_of::<EndQuorumEpochRequest>()?;
-            wire::ended(call(to, version, &wire::end_epoch(&end, version)).await?)
+            wire::ended(caller.call(to, version, &wire::end_epoch(&end, version)).await?)
         }
         Request::Fetch(fetch) => {
             let version = to.version_of::<FetchRequest>()?;
-            wire::fetched(call(to, version, &wire::fetch(&fetch, version)).await?)
+            wire::fetched(caller.call(to, version, &wire::fetch(&fetch, version)).await?)
         }
         Request::FetchSnapshot(fetch) => {
             let version = to.version_of::<FetchSnapshotRequest>()?;
-            wire::fetched_snapshot(call(to, version, &wire::fetch_snapshot(&fetch, version)).await?)
+            wire::fetched_snapshot(caller.call(to, version, &wire::fetch_snapshot(&fetch, version)).await?)
         }
         Request::AddVoter(add) => {
             let version = to.version_of::<AddRaftVoterRequest>()?;
-            Some(wire::added(call(to, version, &wire::add_voter(&add, version)).await?))
+            Some(wire::added(caller.call(to, version, &wire::add_voter(&add, version)).await?))
         }
         Request::RemoveVoter(remove) => {
             let version = to.version_of::<RemoveRaftVoterRequest>()?;
-            Some(wire::removed(call(to, version, &wire::remove_voter(&remove)).await?))
+            Some(wire::removed(caller.call(to, version, &wire::remove_voter(&remove)).await?))
         }
         Request::UpdateVoter(update) => {
             let version = to.version_of::<UpdateRaftVoterRequest>()?;
-            Some(wire::updated(call(to, version, &wire::update_voter(&update)).await?))
+            Some(wire::updated(caller.call(to, version, &wire::update_voter(&update)).await?))
         }
         Request::ApiVersions => Some(wire::versions(&to.versions().answer)),
         Request::DescribeQuorum => unreachable!("RAFT-WIRE-1 raft serves DescribeQuorum, but never sends it"),
     })
 }
 
-async fn call<R: WireRequest>(to: &Connection, version: i16, request: &R) -> Result<R::Response, CallError> {
-    to.call_at(version, request).await
+/// Sends requests and counts them.
+#[derive(Clone)]
+struct Caller {
+    timeout: Duration,
+    metrics: Arc<ControllerMetrics>,
+}
+
+impl Caller {
+    async fn call<R: WireRequest>(
+        &self,
+        to: &Connection,
+        version: i16,
+        request: &R,
+    ) -> Result<R::Response, CallError> {
+        let api = ApiKey::from_i16(R::KEY).expect("RAFT-WIRE-2 every request has an API key");
+        let body = request.to_vec(version)?;
+        self.metrics.raft_requests.add(1);
+        self.metrics.raft_bytes_out.add(body.len() as u64);
+        let response = to.call_raw(api, version, body.into(), self.timeout).await?;
+        self.metrics.raft_responses.add(1);
+        self.metrics.raft_bytes_in.add(response.len() as u64);
+        Ok(R::Response::decode_sharing(&response, version)?)
+    }
 }

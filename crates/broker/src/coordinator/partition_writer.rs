@@ -56,6 +56,8 @@ impl CoordinatorLog for Partition {
         let guard = check.guard.map(VerificationGuard::from_number);
         let check = partition::TransactionCheck { guard, version: check.version };
         let appended = self.append_own(batch, Some(leader_epoch), now_ms, check)?;
+        self.traffic().messages_in.add((appended.next_offset - appended.base_offset).max(0) as u64);
+        self.traffic().bytes_in.add(batch.len() as u64);
         Ok((appended.base_offset, appended.next_offset))
     }
 

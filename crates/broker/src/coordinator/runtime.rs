@@ -196,6 +196,11 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         read(self.lock_for_request(&self.context(partition)).1.driver.shard())
     }
 
+    /// Reads from the shard of `partition`, unless it is busy.
+    pub(crate) fn try_read_shard<T>(&self, partition: i32, read: impl FnOnce(&S) -> T) -> Option<T> {
+        Some(read(self.context(partition).inner.try_lock()?.driver.shard()))
+    }
+
     /// Returns the configuration for new shards.
     pub(crate) fn config(&self) -> S::Config {
         self.config.read().clone()

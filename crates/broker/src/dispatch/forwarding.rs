@@ -47,7 +47,6 @@ pub(crate) fn serve(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 }
 
 fn route(call: &Call<'_>, handler: Handler) -> Result<Outcome, CloseReason> {
-    call.services().requests.record(call.api());
     match call.context.listener {
         Listener::Broker if is_forwarded_unchanged(call.api()) => {
             Ok(route_to_active_controller(call.to_owned_call(), handler))
@@ -133,7 +132,7 @@ fn framed(response: &[u8]) -> Result<Reply, CloseReason> {
     let mut bytes = Vec::with_capacity(LENGTH_BYTES + response.len());
     bytes.extend_from_slice(&length.to_be_bytes());
     bytes.extend_from_slice(response);
-    Ok(Reply { bytes, inserts: Vec::new(), last: false })
+    Ok(Reply { bytes, ..Reply::default() })
 }
 
 #[cfg(test)]

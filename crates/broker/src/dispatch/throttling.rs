@@ -15,18 +15,14 @@ use crate::reply::{CloseReason, Outcome, Pending, Reply, ReplyTo};
 use crate::request::thread::NetThread;
 use crate::request::{Call, RequestContext};
 
-/// Handles one request frame and applies the client's quotas to it.
-pub(crate) fn serve(
-    thread: &Arc<NetThread>,
-    context: &Arc<RequestContext>,
-    frame: &[u8],
-) -> Result<Outcome, CloseReason> {
-    let call = Call::read(thread, context, frame)?;
+/// Handles one request and applies the client's quotas to it.
+pub(crate) fn serve(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+    let (thread, context) = (call.thread, call.context);
     if thread.services.quotas.generation() == 0 {
-        return forwarding::serve(&call);
+        return forwarding::serve(call);
     }
     let started = Instant::now();
-    let outcome = forwarding::serve(&call)?;
+    let outcome = forwarding::serve(call)?;
     let thread_time = started.elapsed();
     let client_quotas = match context.listener {
         Listener::Broker => {
@@ -40,7 +36,7 @@ pub(crate) fn serve(
     }
     let (thread, context, to) = (thread.clone(), context.clone(), call.reply_to());
     let mut usage =
-        RequestUsage { thread, context, to, client_quotas, request_bytes: frame.len(), thread_time };
+        RequestUsage { thread, context, to, client_quotas, request_bytes: call.frame().len(), thread_time };
     Ok(match outcome {
         Outcome::Reply(reply) => Outcome::Reply(usage.throttle(reply)?),
         Outcome::Delayed(pending) => Outcome::Delayed(usage.throttle_when_ready(pending)),

@@ -42,6 +42,12 @@ thread_local! {
     static CURRENT: OnceCell<Arc<Shared>> = const { OnceCell::new() };
     /// The value of [`Shared::turn`] during this thread's current poll.
     static OWN_TURN: Cell<u64> = const { Cell::new(0) };
+    static WOKE_AT: Cell<Option<Instant>> = const { Cell::new(None) };
+}
+
+/// Returns when the calling thread's loop last checked its sockets, or `None` on other threads.
+pub(crate) fn woke_at() -> Option<Instant> {
+    WOKE_AT.get()
 }
 
 /// A handle to a running loop. Dropping it stops the loop without waiting.
@@ -131,6 +137,17 @@ impl EventLoop {
     /// Returns the total time that the loop has spent running tasks.
     pub(crate) fn busy_time(&self) -> Duration {
         Duration::from_nanos(self.shared.busy_ns.load(Ordering::Relaxed))
+    }
+
+    /// Returns a function that reads the loop's busy time and the number of its ready tasks, while the loop exists.
+    pub(crate) fn load_probe(&self) -> impl Fn() -> Option<(Duration, usize)> + Send + use<> {
+        let shared = Arc::downgrade(&self.shared);
+        move || {
+            let shared = shared.upgrade()?;
+            let queue = shared.queue.lock();
+            let busy = Duration::from_nanos(shared.busy_ns.load(Ordering::Relaxed));
+            (queue.stop != Stop::Now).then(|| (busy, queue.ready.len()))
+        }
     }
 
     /// Lets the loop stop by itself once its tasks have finished.
@@ -325,6 +342,7 @@ impl Shared {
                 false => runtime.block_on(poll_fn(|cx| self.poll_queue(cx.waker()))),
             }
             let woke = Instant::now();
+            WOKE_AT.set(Some(woke));
             let mut polls_left = POLLS_PER_CHECK;
             has_tasks = loop {
                 let mut queue = self.queue.lock();

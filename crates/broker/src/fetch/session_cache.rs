@@ -75,6 +75,7 @@ struct Sessions {
     young: BTreeSet<(i64, i32)>,
     /// The other sessions, by size.
     old: BTreeSet<(usize, i32)>,
+    evictions: u64,
 }
 
 /// A session with its keys in the indexes.
@@ -203,6 +204,12 @@ impl FetchSessionCache {
         Ok(FetchContext { session, next_epoch, partitions, is_full: false })
     }
 
+    /// Returns the number of cached sessions, and the number that were evicted.
+    pub(crate) fn usage(&self) -> (usize, u64) {
+        let sessions = self.sessions.lock();
+        (sessions.by_id.len(), sessions.evictions)
+    }
+
     fn find(&self, id: i32, last: &LastSession) -> Option<Arc<CacheEntry>> {
         let mut last = last.0.lock();
         last.upgrade().filter(|entry| entry.id == id && !entry.is_removed.load(Ordering::Acquire)).or_else(
@@ -231,6 +238,7 @@ impl FetchSessionCache {
                 .idle(before_ms)
                 .or_else(|| Some(sessions.smallest_old(before_ms).filter(is_smaller)?.1))?;
             sessions.remove(evicted);
+            sessions.evictions += 1;
         }
         let id = loop {
             let id = random() & i32::MAX;

@@ -108,6 +108,17 @@ impl ReplicaFetcherManager {
         }
     }
 
+    /// Returns the lowest fetch rate of any fetcher, or 0 if there is none.
+    pub(crate) fn min_fetch_rate(&self, now: std::time::Instant) -> f64 {
+        self.state
+            .lock()
+            .fetching
+            .values()
+            .map(|it| it.fetcher.fetch_rate(now))
+            .reduce(f64::min)
+            .unwrap_or(0.0)
+    }
+
     /// Redistributes the partitions if `num.replica.fetchers` has changed.
     pub(crate) fn resize(&self, replicas: &ReplicaManager) {
         let mut state = self.state.lock();

@@ -24,6 +24,7 @@ use uuid::Uuid;
 use super::fetch_session_handler::FetchSessionHandler;
 use super::partition_states::{FollowerPartition, Key, PartitionStates};
 use crate::config::connections;
+use crate::metrics::{Count, Window};
 use crate::partition::ReplicaManager;
 use crate::partition::{FollowerRequest, Partition};
 
@@ -55,6 +56,8 @@ pub(super) struct ReplicaFetcher {
     changed: Notify,
     /// Whether a change should interrupt the fetch in flight.
     is_urgent: AtomicBool,
+    fetches: Count,
+    window: Mutex<Window<u64>>,
 }
 
 impl ReplicaFetcher {
@@ -64,7 +67,14 @@ impl ReplicaFetcher {
             changes: Mutex::default(),
             changed: Notify::new(),
             is_urgent: AtomicBool::new(false),
+            fetches: Count::default(),
+            window: Mutex::new(Window::new(std::time::Instant::now())),
         }
+    }
+
+    /// Returns the recent Fetch responses per second.
+    pub(super) fn fetch_rate(&self, now: std::time::Instant) -> f64 {
+        self.window.lock().rate(self.fetches.get(), now)
     }
 
     /// Queues a change. Call [`ReplicaFetcher::wake`] after the last one.
@@ -214,6 +224,7 @@ async fn fetch_from(
         };
         match response {
             Ok(response) => {
+                fetcher.fetches.add(1);
                 if let Err(why) = handle_response(&mut session, states, response, max_backoff) {
                     debug!("[ReplicaFetcher leaderId={}] {why}", fetcher.leader);
                 }

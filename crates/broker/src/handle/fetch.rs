@@ -52,6 +52,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     }
     // A follower's cache is its connection's own, so it needs no shortcut.
     let unused = LastSession::default();
+    call.context.set_follower(params.replica().is_some());
     let (sessions, last) = match params.replica() {
         Some(replica) => {
             if !forgotten.is_empty() {

@@ -209,9 +209,11 @@ fn append_all(
         for (position, partition, bytes, result) in appended.await.map_err(|_| STOPPING)? {
             match result {
                 Ok(done) => results.succeed(position, (partition, done), bytes, acks),
-                Err(reason) => {
-                    results.fail(&owned.call(), position, PartitionError::from_append(&partition, reason))
-                }
+                Err(reason) => results.fail(
+                    &owned.call(),
+                    position,
+                    PartitionError::from_append(&partition, reason, bytes),
+                ),
             }
         }
         results.finish(&owned.call(), acks, timeout)?.reply(Ok(Reply::default())).await
@@ -312,6 +314,6 @@ fn append(
     let queue = || partition.queue_append(records, request.acks, guard).map(Attempted::Queued);
     match attempted.and_then(|appended| appended.map_or_else(queue, |done| Ok(Attempted::Appended(done)))) {
         Ok(attempted) => Ok((partition, attempted)),
-        Err(reason) => Err(PartitionError::from_append(&partition, reason)),
+        Err(reason) => Err(PartitionError::from_append(&partition, reason, records.len())),
     }
 }

@@ -2,15 +2,14 @@
 //! partition or to the thread.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
-use ottla_protocol::{APIS, ApiKey};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-/// The number of copies of the request counters.
+/// The number of counter shards.
 const STRIPES: usize = 128;
 
 /// Returns the calling thread's number, which selects its counter shard. Threads are numbered in the order of their first call.
@@ -43,6 +42,8 @@ pub(crate) struct TopicTraffic {
     pub(crate) messages_in: Count,
     pub(crate) bytes_in: Count,
     pub(crate) bytes_out: Count,
+    /// Bytes of batches that were too large.
+    pub(crate) bytes_rejected: Count,
     pub(crate) produce_requests: Count,
     pub(crate) fetch_requests: Count,
     pub(crate) failed_produce_requests: Count,
@@ -54,11 +55,12 @@ pub(crate) struct TopicTraffic {
 }
 
 impl TopicTraffic {
-    fn counts(&self) -> [&Count; 9] {
+    fn counts(&self) -> [&Count; 10] {
         [
             &self.messages_in,
             &self.bytes_in,
             &self.bytes_out,
+            &self.bytes_rejected,
             &self.produce_requests,
             &self.fetch_requests,
             &self.failed_produce_requests,
@@ -67,11 +69,23 @@ impl TopicTraffic {
             &self.replication_bytes_in,
         ]
     }
+}
 
-    /// Moves the counts of `other` into these counters.
-    pub(crate) fn absorb(&self, other: &TopicTraffic) {
-        for (own, other) in self.counts().into_iter().zip(other.counts()) {
-            own.add(other.0.swap(0, Ordering::Relaxed));
+/// The traffic of a topic, which also adds to that of the node.
+#[derive(Debug, Default)]
+pub(crate) struct TopicTotals {
+    pub(crate) topic: TopicTraffic,
+    node: Arc<TopicTraffic>,
+}
+
+impl TopicTotals {
+    /// Moves the counts of a partition into the totals.
+    pub(crate) fn absorb(&self, partition: &TopicTraffic) {
+        let totals = self.topic.counts().into_iter().zip(self.node.counts());
+        for ((topic, node), partition) in totals.zip(partition.counts()) {
+            let count = partition.0.swap(0, Ordering::Relaxed);
+            topic.add(count);
+            node.add(count);
         }
     }
 }
@@ -79,12 +93,16 @@ impl TopicTraffic {
 /// The traffic totals of all topics, which each scrape updates from the partitions. A topic's totals live as long as any of its partitions is on this
 /// node.
 #[derive(Debug, Default)]
-pub(crate) struct TopicTrafficRegistry(Mutex<HashMap<Uuid, Weak<TopicTraffic>, RandomState>>);
+pub(crate) struct TopicTrafficRegistry {
+    topics: Mutex<HashMap<Uuid, Weak<TopicTotals>, RandomState>>,
+    /// The node's totals, which include deleted topics.
+    pub(crate) node: Arc<TopicTraffic>,
+}
 
 impl TopicTrafficRegistry {
     /// Returns a topic's counters, creating them if necessary.
-    pub(crate) fn of(&self, topic_id: Uuid) -> Arc<TopicTraffic> {
-        let mut topics = self.0.lock();
+    pub(crate) fn of(&self, topic_id: Uuid) -> Arc<TopicTotals> {
+        let mut topics = self.topics.lock();
         if let Some(traffic) = topics.get(&topic_id).and_then(Weak::upgrade) {
             return traffic;
         }
@@ -92,39 +110,9 @@ impl TopicTrafficRegistry {
         if topics.len() == topics.capacity() {
             topics.retain(|_, traffic| traffic.strong_count() > 0);
         }
-        let traffic = Arc::new(TopicTraffic::default());
+        let traffic = Arc::new(TopicTotals { topic: TopicTraffic::default(), node: self.node.clone() });
         topics.insert(topic_id, Arc::downgrade(&traffic));
         traffic
-    }
-}
-
-/// Request counts by API.
-#[derive(Debug)]
-pub(crate) struct Requests(Box<[OnceLock<Box<[Count]>>]>);
-
-impl Default for Requests {
-    fn default() -> Requests {
-        Requests((0..STRIPES).map(|_| OnceLock::new()).collect())
-    }
-}
-
-impl Requests {
-    pub(crate) fn record(&self, api: ApiKey) {
-        let counts = self.0[thread_number()].get_or_init(|| {
-            let most = APIS.iter().map(|api| api.key as usize).max().unwrap_or(0);
-            (0..=most).map(|_| Count::default()).collect()
-        });
-        if let Some(count) = counts.get(api as usize) {
-            count.add(1);
-        }
-    }
-
-    /// Returns the name and count of each API that has been used.
-    pub(crate) fn seen(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let total = |api: ApiKey| {
-            self.0.iter().filter_map(|counts| counts.get()?.get(api as usize)).map(Count::get).sum()
-        };
-        APIS.iter().map(move |api| (api.name, total(api.key))).filter(|(_, count)| *count > 0)
     }
 }
 
@@ -136,13 +124,13 @@ mod tests {
     fn a_topic_counts_on_while_one_of_its_partitions_is_here() {
         let (topics, id) = (TopicTrafficRegistry::default(), Uuid::from_u128(1));
         let first = topics.of(id);
-        first.bytes_in.add(5);
+        first.topic.bytes_in.add(5);
         let second = topics.of(id);
         drop(first);
-        second.bytes_in.add(2);
-        assert_eq!(topics.of(id).bytes_in.get(), 7);
+        second.topic.bytes_in.add(2);
+        assert_eq!(topics.of(id).topic.bytes_in.get(), 7);
         drop(second);
-        assert_eq!(topics.of(id).bytes_in.get(), 0, "it was gone in between");
+        assert_eq!(topics.of(id).topic.bytes_in.get(), 0, "it was gone in between");
     }
 
     #[test]
@@ -151,15 +139,6 @@ mod tests {
         for id in 0..10_000 {
             drop(topics.of(Uuid::from_u128(id)));
         }
-        assert!(topics.0.lock().len() < 100, "{}", topics.0.lock().len());
-    }
-
-    #[test]
-    fn requests_are_counted_by_their_names() {
-        let requests = Requests::default();
-        requests.record(ApiKey::Fetch);
-        requests.record(ApiKey::Fetch);
-        requests.record(ApiKey::DescribeCluster);
-        assert_eq!(requests.seen().collect::<Vec<_>>(), [("Fetch", 2), ("DescribeCluster", 1)]);
+        assert!(topics.topics.lock().len() < 100, "{}", topics.topics.lock().len());
     }
 }

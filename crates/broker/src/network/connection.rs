@@ -21,12 +21,13 @@ use tracing::{debug, error, info};
 use crate::dispatch::throttling;
 use crate::network::ConnectionHandle;
 use crate::network::inbox::Inbox;
+use crate::network::request_timer::{RequestTimer, TimedRequest};
 use crate::network::transport::Transport;
 use crate::reply::outbox::{Outbox, SendError};
-use crate::reply::{CloseReason, Outcome, Pending};
-use crate::request::RequestContext;
+use crate::reply::{CloseReason, Outcome, Pending, Reply};
 use crate::request::memory::FREE_BYTES;
 use crate::request::thread::NetThread;
+use crate::request::{Call, RequestContext};
 
 /// The size of the buffer that a thread's connections take turns to read into.
 const SCRATCH_BYTES: usize = 256 * 1024;
@@ -51,8 +52,9 @@ pub(crate) struct Connection {
     handle: Arc<ConnectionHandle>,
     inbox: Inbox,
     outbox: Outbox,
+    timer: RequestTimer,
     /// The delayed responses, in request order.
-    delayed: VecDeque<Pending>,
+    delayed: VecDeque<(TimedRequest, Pending)>,
     /// Whether all delayed responses are for Produce requests.
     overlaps: bool,
     /// Whether the client has closed its side. Its earlier requests are still answered.
@@ -83,12 +85,14 @@ impl Connection {
         context: RequestContext,
         ahead: Vec<u8>,
     ) -> Connection {
+        let context = Arc::new(context);
         Connection {
+            timer: RequestTimer::new(thread.clone(), context.clone()),
             inbox: Inbox::new(thread.clone(), handle.clone(), ahead),
             thread,
             handle,
             stream,
-            context: Arc::new(context),
+            context,
             outbox: Outbox::default(),
             delayed: VecDeque::new(),
             overlaps: false,
@@ -142,6 +146,7 @@ impl Connection {
             // Sending and throttling can each take long.
             self.inbox.stop_waiting();
             self.stream.flush(&mut self.outbox, || self.handle.touch(&self.thread)).await?;
+            self.timer.sent();
             if self.turn_bytes >= YIELD_BYTES {
                 self.turn_bytes = 0;
                 tokio::task::yield_now().await;
@@ -188,24 +193,30 @@ impl Connection {
     /// socket.
     fn poll_next(&mut self, cx: &mut Context<'_>, may_read: bool) -> Poll<Result<Drained, ConnectionError>> {
         let mut has_response = false;
-        while let Some(first) = self.delayed.front_mut() {
+        while let Some((_, first)) = self.delayed.front_mut() {
             let Poll::Ready(reply) = first.as_mut().poll(cx) else { break };
-            self.delayed.pop_front();
-            let reply = reply?;
-            let last = reply.last;
-            self.outbox.push(reply);
-            if last {
-                return Poll::Ready(Ok(Drained::Ended));
+            let Some((mut request, _)) = self.delayed.pop_front() else { break };
+            self.timer.completed(&mut request);
+            if let Some(drained) = self.queue_response(request, reply?) {
+                return Poll::Ready(Ok(drained));
             }
             has_response = true;
-            if self.outbox.memory_bytes() > OUTBOX_BYTES {
-                return Poll::Ready(Ok(Drained::Full));
-            }
         }
         if has_response {
             return Poll::Ready(self.drain_held().map_err(ConnectionError::Closed));
         }
         if may_read { self.poll_read(cx) } else { Poll::Pending }
+    }
+
+    /// Queues a response for sending. Returns the reason if the queue must be sent before anything else is done.
+    fn queue_response(&mut self, request: TimedRequest, mut reply: Reply) -> Option<Drained> {
+        let last = reply.last;
+        self.timer.respond(request, &mut reply);
+        self.outbox.push(reply);
+        if last {
+            return Some(Drained::Ended);
+        }
+        (self.outbox.memory_bytes() > OUTBOX_BYTES || self.timer.is_full()).then_some(Drained::Full)
     }
 
     /// Reads from the socket and handles the complete frames. A short read means that the socket is drained;
@@ -281,28 +292,29 @@ impl Connection {
             if self.is_blocked(frame) {
                 return Ok((used, Drained::Blocked));
             }
+            if used == 0 {
+                self.timer.begin();
+            }
             used += 4 + size;
-            match throttling::serve(&self.thread, &self.context, frame)? {
+            let call = Call::read(&self.thread, &self.context, frame)?;
+            let outcome = throttling::serve(&call)?;
+            let request = self.timer.handled(&call);
+            match outcome {
                 Outcome::Reply(reply) if !self.delayed.is_empty() => {
-                    self.delayed.push_back(Box::pin(future::ready(Ok(reply))));
+                    self.delayed.push_back((request, Box::pin(future::ready(Ok(reply)))));
                 }
                 Outcome::Reply(reply) => {
-                    let last = reply.last;
-                    self.outbox.push(reply);
-                    if last {
-                        return Ok((used, Drained::Ended));
-                    }
-                    if self.outbox.memory_bytes() > OUTBOX_BYTES {
-                        return Ok((used, Drained::Full));
+                    if let Some(drained) = self.queue_response(request, reply) {
+                        return Ok((used, drained));
                     }
                 }
-                Outcome::NoResponse => {}
+                Outcome::NoResponse => self.timer.without_response(&request),
                 Outcome::Delayed(pending) => {
-                    self.delayed.push_back(pending);
+                    self.delayed.push_back((request, pending));
                     self.overlaps = is_produce(frame);
                 }
                 Outcome::Exclusive(pending) => {
-                    self.delayed.push_back(pending);
+                    self.delayed.push_back((request, pending));
                     self.overlaps = false;
                 }
             }

@@ -7,6 +7,9 @@ mod encrypted;
 mod handshake;
 mod inbox;
 pub(crate) mod listen;
+mod request_log;
+mod request_timer;
+mod schema_walk;
 pub(crate) mod threads;
 mod transport;
 
@@ -92,7 +95,14 @@ struct Entry {
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        self.connections.open.lock().remove(&self.number);
+        let Some(handle) = self.connections.open.lock().remove(&self.number) else { return };
+        self.connections
+            .thread
+            .metrics
+            .lock()
+            .connections
+            .entry(handle.listener_name.clone())
+            .or_default()[1] += 1;
     }
 }
 
@@ -137,6 +147,7 @@ impl Connections {
     fn adopt(self: &Arc<Self>, accepted: Accepted, unsent_bytes: usize, event_loop: &EventLoop) {
         let Accepted { stream, address, listener_name, listener, security, permit } = accepted;
         let (thread, context) = (self.thread.clone(), RequestContext::new(address, &listener_name, listener));
+        thread.metrics.lock().connections.entry(listener_name.clone()).or_default()[0] += 1;
         let active_ms = AtomicI64::new(thread.running_ms());
         let handle = Arc::new(ConnectionHandle {
             permit,

@@ -69,9 +69,10 @@ impl NetworkThreads {
     }
 
     fn start(&self, name: String, pools: &SharedPools, threads: usize) -> io::Result<NetworkThread> {
+        let thread = NetThread::new(self.services.clone(), pools.for_thread(threads), &name);
         let event_loop = EventLoop::start(name, &self.watchdog)?;
-        let connections =
-            Connections::start(NetThread::new(self.services.clone(), pools.for_thread(threads)), &event_loop);
+        thread.metrics.watch(Box::new(event_loop.load_probe()));
+        let connections = Connections::start(thread, &event_loop);
         Ok(NetworkThread { event_loop, connections, sampled: (Instant::now(), Duration::ZERO), load: 0 })
     }
 

@@ -18,7 +18,6 @@ use crate::lifecycle::supervise::{self, Supervised};
 use crate::log_manager::housekeeping;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata_publisher::{BrokerMetadataPublisher, Coordinators, DirQueues, LocalLogs};
-use crate::metrics::Requests;
 use crate::metrics::line_budget::LineBudget;
 use crate::network::listen::BoundListener;
 use crate::partition::ReplicaManager;
@@ -79,7 +78,8 @@ pub(super) fn services(
         telemetry: Arc::new(ClientTelemetry::new(file.settings().int("telemetry.max.bytes"), lines.clone())),
         secured: sockets.iter().filter_map(|socket| socket.security.clone()).collect(),
         lines,
-        requests: Requests::default(),
+        network: Default::default(),
+        windows: Default::default(),
         catching_up: Default::default(),
         controller: OnceLock::new(),
         replicas,
@@ -175,6 +175,8 @@ pub(super) fn run_broker(services: &Arc<Services>) {
         prefetcher.producer_ids.prepare(prefetcher.controller()).await;
     });
     supervise::spawn(lifecycle, "ISR task", alter_partition::run(replicas.clone(), controller.clone()));
+    let balancer = crate::balancer::run(replicas.clone(), controller.clone(), inter_broker.clone());
+    supervise::spawn(lifecycle, "balancer", balancer);
     supervise::spawn(lifecycle, "ISR watch", alter_partition::watch(replicas.clone()));
     supervise::spawn(lifecycle, "replica fetcher manager", services.fetchers.clone().run(replicas.clone()));
 }

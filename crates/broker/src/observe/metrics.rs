@@ -8,11 +8,10 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
-
-use ottla_metadata::Image;
+use std::time::Instant;
 
 use crate::lifecycle::clock::wall_ms;
-use crate::metrics::{Count, Family, MetricSink, TopicTraffic, bool_gauge, counter, gauge};
+use crate::metrics::{Count, Family, HistogramSink, MetricSink, TopicTraffic, bool_gauge, counter, gauge};
 use crate::partition::{LeaderMetrics, Partition, PartitionMetrics};
 use crate::services::Services;
 use crate::storage::dirs::Dir;
@@ -24,31 +23,46 @@ pub(super) const MAX_PARTITIONS: usize = 10_000;
 impl Services {
     /// Reports every metric of this node. The samples of a family are consecutive.
     pub(crate) fn measure(&self, sink: &mut MetricSink<'_>) {
-        let image = self.metadata.image();
+        let (image, now) = (self.metadata.image(), Instant::now());
         self.report_node(sink);
+        self.report_requests(now, sink);
+        self.report_network_threads(now, sink);
         self.report_disk_queues(sink);
         self.quotas.report(sink);
         if self.config.file().roles.broker {
             self.telemetry.report(wall_ms(), sink);
-            self.report_broker(sink);
+            self.report_broker(now, sink);
+            self.report_assigned_replicas(&image, sink);
+            self.report_groups(sink);
             self.report_shares(&image, sink);
         }
         if self.config.file().roles.controller {
-            self.report_controller(&image, sink);
+            self.report_controller(&image, now, sink);
         }
-        self.report_quorum(&image, sink);
+        self.report_quorum(&image, now, sink);
         self.report_cluster(&image, sink);
     }
 
-    pub(crate) fn histograms(&self, _: &mut crate::metrics::HistogramSink<'_>) {}
+    /// Reports every histogram of this node. The histograms of a family are consecutive.
+    pub(crate) fn histograms(&self, sink: &mut HistogramSink<'_>) {
+        const DISK: (&str, &str) = (
+            "ottla_log_directory_operation_duration_seconds",
+            "Time of file system calls in a log directory. Reads from the page cache are mostly not counted.",
+        );
+        self.request_histograms(sink);
+        for dir in self.replicas.dirs() {
+            let path = dir.path().display().to_string();
+            for (operation, histogram) in dir.io().activity.latencies() {
+                histogram.report(DISK, &[("directory", &path), ("operation", operation)], sink);
+            }
+        }
+    }
 
     fn report_node(&self, sink: &mut MetricSink<'_>) {
         const PHASE: Family = gauge(
             "kafka_server_kafkaserver_brokerstate",
             "State of the node: 1 starting, 2 recovering, 3 running, 6 and 7 stopping.",
         );
-        const REQUESTS: Family =
-            counter("kafka_network_requestmetrics_requests_total", "Requests received, by API.");
         const CONNECTIONS: Family = gauge(
             "kafka_server_socket_server_metrics_connection_count",
             "Connections that are open, by listener.",
@@ -56,9 +70,6 @@ impl Services {
         const OFFLINE: Family =
             gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that failed.");
         sink(&PHASE, &[], f64::from(self.lifecycle.phase() as u8));
-        for (api, count) in self.requests.seen() {
-            sink(&REQUESTS, &[("request", api)], count as f64);
-        }
         let mut open: BTreeMap<Arc<str>, usize> =
             self.lifecycle.bound().iter().map(|(name, _)| (name.as_str().into(), 0)).collect();
         open.extend(self.admission.open());
@@ -125,9 +136,20 @@ impl Services {
                 sink(family, &[("directory", &dir.path().display().to_string())], read(dir));
             }
         }
+        const DEPTH: Family =
+            gauge("ottla_log_directory_queue_depth", "Jobs that wait or run in a queue of a log directory.");
+        for dir in self.replicas.dirs() {
+            for (queue, depth) in dir.io().queue_depths() {
+                sink(
+                    &DEPTH,
+                    &[("directory", &dir.path().display().to_string()), ("queue", queue)],
+                    depth as f64,
+                );
+            }
+        }
     }
 
-    fn report_broker(&self, sink: &mut MetricSink<'_>) {
+    fn report_broker(&self, now: Instant, sink: &mut MetricSink<'_>) {
         let mut held: Vec<(Arc<Partition>, PartitionMetrics)> = self
             .replicas
             .partitions()
@@ -136,7 +158,8 @@ impl Services {
             .filter_map(|partition| partition.metrics().map(|metrics| (partition, metrics)))
             .collect();
         held.sort_by(|(a, _), (b, _)| (a.topic(), a.index()).cmp(&(b.topic(), b.index())));
-        report_traffic(&held, sink);
+        report_traffic(&held, &self.replicas.traffic().node, sink);
+        self.report_fetching(&held, now, sink);
         report_replicas(&held, sink);
         self.cleaners.report(&self.replicas, sink);
         const SHRINKS: Family = counter(
@@ -161,80 +184,12 @@ impl Services {
             report_leaders(&held, sink);
         }
     }
-
-    /// Reports the controller metrics. As in Kafka, every controller reports them, and
-    /// `activecontrollercount` sums to one.
-    fn report_controller(&self, image: &Image, sink: &mut MetricSink<'_>) {
-        let is_active = self.controller.get().is_some_and(|host| host.is_active());
-        let fenced = image.brokers.values().filter(|broker| broker.fenced).count();
-        let (mut offline, mut imbalanced) = (0_usize, 0_usize);
-        for (_, _, partition) in image.partitions() {
-            offline += usize::from(!partition.has_leader());
-            imbalanced += usize::from(!partition.has_preferred_leader());
-        }
-        const ACTIVE: Family = gauge(
-            "kafka_controller_kafkacontroller_activecontrollercount",
-            "1 on the active controller, else 0.",
-        );
-        const BROKERS: Family =
-            gauge("kafka_controller_kafkacontroller_activebrokercount", "Unfenced brokers.");
-        const FENCED: Family =
-            gauge("kafka_controller_kafkacontroller_fencedbrokercount", "Brokers that are fenced.");
-        const TOPICS: Family =
-            gauge("kafka_controller_kafkacontroller_globaltopiccount", "Topics of the cluster.");
-        const PARTITIONS: Family =
-            gauge("kafka_controller_kafkacontroller_globalpartitioncount", "Partitions of the cluster.");
-        const OFFLINE: Family =
-            gauge("kafka_controller_kafkacontroller_offlinepartitionscount", "Partitions without a leader.");
-        const IMBALANCED: Family = gauge(
-            "kafka_controller_kafkacontroller_preferredreplicaimbalancecount",
-            "Partitions whose leader is not the preferred replica.",
-        );
-        sink(&ACTIVE, &[], bool_gauge(is_active));
-        sink(&BROKERS, &[], (image.brokers.len() - fenced) as f64);
-        sink(&FENCED, &[], fenced as f64);
-        sink(&TOPICS, &[], image.topics.len() as f64);
-        sink(&PARTITIONS, &[], image.topics.partition_count() as f64);
-        sink(&OFFLINE, &[], offline as f64);
-        sink(&IMBALANCED, &[], imbalanced as f64);
-    }
-
-    fn report_quorum(&self, image: &Image, sink: &mut MetricSink<'_>) {
-        const STATE: Family = gauge(
-            "kafka_server_raftmetrics_current_state",
-            "1 for the state that this node has in the metadata quorum.",
-        );
-        const LEADER: Family =
-            gauge("kafka_server_raftmetrics_current_leader", "Node id of the quorum's leader; -1 for none.");
-        const EPOCH: Family = gauge("kafka_server_raftmetrics_current_epoch", "Epoch of the quorum.");
-        const WATERMARK: Family = gauge(
-            "kafka_server_raftmetrics_high_watermark",
-            "Offset below which the metadata is committed; -1 when not known.",
-        );
-        const END: Family =
-            gauge("kafka_server_raftmetrics_log_end_offset", "End of this node's metadata log.");
-        const VOTERS: Family =
-            gauge("kafka_server_raftmetrics_number_of_voters", "Voters of the metadata quorum.");
-        const APPLIED: Family = gauge(
-            "kafka_server_brokermetadatametrics_last_applied_record_offset",
-            "Last metadata offset that this node has applied.",
-        );
-        let Some(host) = self.controller.get() else { return };
-        let status = host.quorum().status();
-        sink(&STATE, &[("state", &status.role.to_lowercase())], 1.0);
-        sink(&LEADER, &[], f64::from(status.leader.unwrap_or(-1)));
-        sink(&EPOCH, &[], f64::from(status.epoch));
-        sink(&WATERMARK, &[], status.high_watermark as f64);
-        sink(&END, &[], status.log_end as f64);
-        sink(&VOTERS, &[], status.voters.len() as f64);
-        sink(&APPLIED, &[], image.provenance.offset as f64);
-    }
 }
 
-type LocalPartitions = [(Arc<Partition>, PartitionMetrics)];
+pub(super) type LocalPartitions = [(Arc<Partition>, PartitionMetrics)];
 
-/// Reports the per-topic traffic counters (Kafka's `BrokerTopicMetrics`).
-fn report_traffic(held: &LocalPartitions, sink: &mut MetricSink<'_>) {
+/// Reports the traffic counters of the node and of each topic (Kafka's `BrokerTopicMetrics`).
+fn report_traffic(held: &LocalPartitions, node: &TopicTraffic, sink: &mut MetricSink<'_>) {
     type Read = fn(&TopicTraffic) -> &Count;
     const FAMILIES: &[(Family, Read)] = &[
         (
@@ -248,6 +203,13 @@ fn report_traffic(held: &LocalPartitions, sink: &mut MetricSink<'_>) {
         (
             counter("kafka_server_brokertopicmetrics_bytesout_total", "Bytes that consumers read."),
             |traffic| &traffic.bytes_out,
+        ),
+        (
+            counter(
+                "kafka_server_brokertopicmetrics_bytesrejected_total",
+                "Bytes of batches that were too large.",
+            ),
+            |traffic| &traffic.bytes_rejected,
         ),
         (
             counter(
@@ -297,6 +259,7 @@ fn report_traffic(held: &LocalPartitions, sink: &mut MetricSink<'_>) {
     let mut met = HashSet::new();
     topics.retain(|(partition, _)| met.insert(partition.topic_id()));
     for (family, read) in FAMILIES {
+        sink(family, &[], read(node).get() as f64);
         for (partition, traffic) in &topics {
             sink(family, &[("topic", partition.topic())], read(traffic).get() as f64);
         }

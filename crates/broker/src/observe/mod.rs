@@ -6,7 +6,11 @@
 //! Only the ok-to-stop check ([`restart`]) contacts another node.
 
 mod exporter;
+mod fetching;
+mod groups;
 mod metrics;
+mod quorum;
+mod requests;
 mod restart;
 mod sasl_listeners;
 mod shares;

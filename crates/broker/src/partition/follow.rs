@@ -76,6 +76,9 @@ impl Partition {
         }
         let bytes = self.call(&mut state, |replica, host| replica.fetched(request, response, host));
         self.dispatch_effects(state);
+        if let Ok(fetched) = response {
+            self.summary.lock().leader_high_watermark = fetched.high_watermark;
+        }
         self.traffic.replication_bytes_in.add(bytes as u64);
     }
 

@@ -51,7 +51,7 @@ pub(crate) use replica_manager::ReplicaManager;
 pub(crate) use summary::{LeaderMetrics, PartitionMetrics, PendingResignation};
 pub(crate) use table::PartitionTable;
 
-use crate::metrics::TopicTraffic;
+use crate::metrics::{TopicTotals, TopicTraffic};
 use crate::partition::broker_registry::BrokerRegistry;
 use crate::partition::wait::Waiters;
 use crate::storage::dir_io::DirIo;
@@ -81,7 +81,7 @@ pub(crate) struct Partition {
     /// The traffic since it was last added to `topic_traffic`.
     traffic: TopicTraffic,
     /// The traffic totals, shared with the topic's other partitions.
-    topic_traffic: Arc<TopicTraffic>,
+    topic_traffic: Arc<TopicTotals>,
 }
 
 struct State {
@@ -130,11 +130,11 @@ impl Partition {
     /// Adds this partition's traffic to its topic's totals, and returns those.
     pub(crate) fn collect_traffic(&self) -> &TopicTraffic {
         self.topic_traffic.absorb(&self.traffic);
-        &self.topic_traffic
+        &self.topic_traffic.topic
     }
 
     /// Shares the topic's traffic totals with this partition.
-    pub(crate) fn set_topic_traffic(&mut self, traffic: Arc<TopicTraffic>) {
+    pub(crate) fn set_topic_traffic(&mut self, traffic: Arc<TopicTotals>) {
         self.topic_traffic = traffic;
     }
 

@@ -17,6 +17,8 @@ pub(crate) struct PartitionMetrics {
     pub(crate) high_watermark: i64,
     pub(crate) size_bytes: u64,
     pub(crate) segments: usize,
+    /// The records by which a follower is behind its leader's high watermark.
+    pub(crate) follower_lag: i64,
     /// Present if this node is the leader.
     pub(crate) leader: Option<LeaderMetrics>,
 }
@@ -55,6 +57,8 @@ pub(super) struct Summary {
     pub(super) log_end: i64,
     pub(super) high_watermark: i64,
     pub(super) last_stable_offset: i64,
+    /// The high watermark in the last Fetch response.
+    pub(super) leader_high_watermark: i64,
     /// The log's size and segment count and the leader's metrics, as of the last time that they were asked for.
     measured: (u64, usize, Option<LeaderMetrics>),
     /// The move to another log directory, if one is in progress. It changes only under the partition's lock.
@@ -128,6 +132,10 @@ impl Partition {
             high_watermark: summary.high_watermark,
             size_bytes,
             segments,
+            follower_lag: match summary.role {
+                Role::Follower { .. } => summary.leader_high_watermark.saturating_sub(summary.log_end).max(0),
+                _ => 0,
+            },
             leader: leader.filter(|_| !self.has_pending_resignation()),
         })
     }

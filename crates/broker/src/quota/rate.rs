@@ -62,7 +62,8 @@ impl Rate {
         let elapsed_ms = self.samples.front().map_or(0, |oldest| now_ms - oldest.began_ms);
         let missing = (windows.count - 1 - elapsed_ms / windows.size_ms).max(0);
         let elapsed_ms = (elapsed_ms + missing * windows.size_ms).max(1) as f64;
-        let sum: f64 = self.samples.iter().map(|sample| sample.sum).sum();
+        // `Iterator::sum` of no floats is -0.
+        let sum = self.samples.iter().fold(0.0, |sum, sample| sum + sample.sum);
         (sum / elapsed_ms * 1_000.0, elapsed_ms)
     }
 

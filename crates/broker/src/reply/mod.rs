@@ -9,7 +9,7 @@ use std::pin::Pin;
 
 use ottla_log::Slice;
 use ottla_protocol::frame::{LENGTH_BYTES, RequestHead, ResponseFrame};
-use ottla_protocol::wire::{EncodeError, Message, Records};
+use ottla_protocol::wire::{EncodeError, ErrorCounts, Message, Records};
 use ottla_protocol::{ApiKey, wire};
 use ottla_security::guard::GuardError;
 
@@ -24,6 +24,8 @@ pub(crate) struct Reply {
     pub(crate) inserts: Vec<Insert>,
     /// Whether to close the connection after this response.
     pub(crate) last: bool,
+    /// The response's error codes, unless it was framed from bytes that were already encoded.
+    pub(crate) errors: Option<ErrorCounts>,
 }
 
 impl Reply {
@@ -76,7 +78,7 @@ impl ReplyTo {
         let length = i32::try_from(bytes.len() - LENGTH_BYTES);
         let length = length.map_err(|_| CloseReason::Other("the response is larger than 2 GiB"))?;
         bytes[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
-        Ok(Reply { bytes, inserts: Vec::new(), last: false })
+        Ok(Reply { bytes, ..Reply::default() })
     }
 
     /// Encodes and frames `body`.
@@ -86,9 +88,14 @@ impl ReplyTo {
 
     /// Frames `body`, whose `Records::Elsewhere` tokens are indexes into `slices`.
     pub(crate) fn with_slices<M: Message>(self, body: &M, slices: Vec<Slice>) -> Result<Reply, CloseReason> {
-        let frame =
-            ResponseFrame::new(Vec::with_capacity(256), self.api, self.version, self.correlation_id, body)
-                .map_err(|error| CloseReason::Encode { api: self.api, version: self.version, error })?;
+        let (frame, errors) = ResponseFrame::with_error_counts(
+            Vec::with_capacity(256),
+            self.api,
+            self.version,
+            self.correlation_id,
+            body,
+        )
+        .map_err(|error| CloseReason::Encode { api: self.api, version: self.version, error })?;
         let mut slices: Vec<Option<Slice>> = slices.into_iter().map(Some).collect();
         let inserts = frame
             .gathered
@@ -103,7 +110,7 @@ impl ReplyTo {
                 },
             })
             .collect();
-        Ok(Reply { bytes: frame.bytes, inserts, last: false })
+        Ok(Reply { bytes: frame.bytes, inserts, last: false, errors: Some(errors) })
     }
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod session;
 pub(crate) mod thread;
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -47,6 +48,8 @@ pub(crate) struct RequestContext {
     pub(crate) session: Option<Session>,
     /// The fetch session of a follower on this connection.
     pub(crate) replica_session: FetchSessionCache,
+    /// Whether the last Fetch came from a follower.
+    is_follower: AtomicBool,
     /// The fetch session that a consumer last used on this connection.
     pub(crate) last_session: LastSession,
     /// Cached authorization results for Produce.
@@ -75,6 +78,7 @@ impl RequestContext {
             forwarded: false,
             session: None,
             replica_session: FetchSessionCache::for_follower(),
+            is_follower: AtomicBool::new(false),
             last_session: LastSession::default(),
             permits: Mutex::default(),
             channel: Channel::default(),
@@ -109,6 +113,15 @@ impl RequestContext {
     pub(crate) fn may_use_delegation_tokens(&self) -> bool {
         let identity = &self.principal;
         !identity.token_authenticated && (self.forwarded || identity.name != anonymous().name)
+    }
+
+    pub(crate) fn set_follower(&self, is_follower: bool) {
+        self.is_follower.store(is_follower, Ordering::Relaxed);
+    }
+
+    /// Returns whether the last Fetch on the connection came from a follower.
+    pub(crate) fn is_follower(&self) -> bool {
+        self.is_follower.load(Ordering::Relaxed)
     }
 
     /// Returns the principal as `Type:name`.

@@ -117,7 +117,7 @@ impl Session {
         let (mut state, rules, now_ms) =
             (self.state.lock(), self.listener.current.load_full(), call.now_ms());
         let (Some(login), Some(sasl)) = (&mut state.again, &rules.sasl) else { return Err(UNEXPECTED) };
-        let reply = |bytes| Reply { bytes, inserts: Vec::new(), last: false };
+        let reply = |bytes| Reply { bytes, ..Reply::default() };
         match sasl_step(login, call.frame(), (call.services(), now_ms), sasl, call.context) {
             SaslStep::Answer(response) => Ok(Outcome::Reply(reply(response))),
             SaslStep::Welcome { answer: response, mechanism, lifetime_ms, .. } => {

@@ -8,6 +8,7 @@ use ottla_config::NodeConfig;
 use super::memory::RequestMemory;
 use crate::fetch::FetchThread;
 use crate::lifecycle::clock::wall_ms;
+use crate::metrics::network::ThreadMetrics;
 use crate::services::Services;
 
 /// Socket settings.
@@ -45,14 +46,16 @@ pub(crate) struct NetThread {
     pub(crate) limits: Limits,
     pub(crate) memory: RequestMemory,
     pub(crate) fetch: Arc<FetchThread>,
+    pub(crate) metrics: Arc<ThreadMetrics>,
     started: Instant,
 }
 
 impl NetThread {
-    pub(crate) fn new(services: Arc<Services>, memory: RequestMemory) -> NetThread {
+    pub(crate) fn new(services: Arc<Services>, memory: RequestMemory, name: &str) -> NetThread {
         let (limits, fetch) =
             (Limits::of(&services.config.current()), FetchThread::new(services.replicas.clone()));
-        NetThread { services, limits, memory, fetch, started: Instant::now() }
+        let metrics = services.network.thread(name);
+        NetThread { services, limits, memory, fetch, metrics, started: Instant::now() }
     }
 
     pub(crate) fn now_ms(&self) -> i64 {

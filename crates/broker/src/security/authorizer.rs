@@ -10,7 +10,7 @@ use ottla_config::NodeConfig;
 use ottla_metadata::Image;
 use ottla_security::SuperUsers;
 use ottla_security::authorizer::{Acls, Audit, Authorizer, STANDARD_AUTHORIZER};
-use tracing::{Level, debug, enabled, info, warn};
+use tracing::{debug, info, warn};
 use uuid::Uuid;
 
 use crate::lifecycle::clock::wall_ms;
@@ -78,7 +78,7 @@ impl Authorization {
                     info!(target: LOGGER, "{line}");
                 }
             }),
-            audit_allowed: enabled!(target: LOGGER, Level::DEBUG).then_some(allowed),
+            audit_allowed: Some(allowed),
         };
         Ok(Some(Authorization {
             authorizer: Arc::new(authorizer),

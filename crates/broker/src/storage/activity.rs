@@ -4,9 +4,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crossbeam_utils::CachePadded;
+use parking_lot::Mutex;
 
 use crate::event_loop;
-use crate::metrics::thread_number;
+use crate::metrics::{Histogram, thread_number};
 
 /// The most calls that are tracked at once. When all slots are taken, the oldest calls are among them.
 const SLOTS: usize = 64;
@@ -32,12 +33,17 @@ pub(super) enum Call {
     Bulk = 3,
 }
 
+/// The durations of reads, writes and bulk calls.
+type Latencies = [Histogram; 3];
+
 /// The calls in progress in one log directory. Each thread writes to a cache line of its own.
 #[derive(Debug)]
 pub(crate) struct Activity {
     origin: Instant,
     /// Zero if free; otherwise the call's start time, shifted left by two bits, and its [`Call`].
     slots: Box<[CachePadded<AtomicU64>]>,
+    /// The durations of completed calls, by thread.
+    latencies: Box<[CachePadded<Mutex<Option<Box<Latencies>>>>]>,
     /// The time until which the directory counts as slow, or zero.
     slow_until_us: AtomicU64,
     /// `ottla.disk.stall.ms`
@@ -49,6 +55,7 @@ impl Default for Activity {
         Activity {
             origin: Instant::now(),
             slots: (0..SLOTS).map(|_| CachePadded::default()).collect(),
+            latencies: (0..SLOTS).map(|_| CachePadded::default()).collect(),
             slow_until_us: AtomicU64::new(0),
             stall_ms: AtomicU64::new(u64::MAX),
         }
@@ -70,13 +77,24 @@ impl Activity {
         let slot = (first..first + SLOTS).map(|at| &*self.slots[at % SLOTS]).find(claim);
         let result = call();
         slot.inspect(|slot| slot.store(0, Ordering::Relaxed));
-        if kind == Call::Write
-            && let now_us = self.now_us()
-            && now_us - started_us >= SLOW_WRITE_US
-        {
+        let now_us = self.now_us();
+        let took = Duration::from_micros(now_us - started_us);
+        self.latencies[first % SLOTS].lock().get_or_insert_default()[kind as usize - 1].record(took);
+        if kind == Call::Write && now_us - started_us >= SLOW_WRITE_US {
             self.slow_until_us.store(now_us + SLOW_FOR_US, Ordering::Relaxed);
         }
         result
+    }
+
+    /// Returns the durations of the completed calls, each kind with its label. Fsyncs dominate the bulk calls.
+    pub(crate) fn latencies(&self) -> impl Iterator<Item = (&'static str, Histogram)> {
+        let mut sums = Latencies::default();
+        for thread in &self.latencies {
+            sums.iter_mut()
+                .zip(thread.lock().iter().flat_map(|it| it.iter()))
+                .for_each(|(sum, own)| sum.add(own));
+        }
+        ["read", "write", "sync"].into_iter().zip(sums)
     }
 
     /// Returns for how long the oldest call of this kind has been in progress.

@@ -51,6 +51,19 @@ impl Default for DirIo {
 }
 
 impl DirIo {
+    /// Returns the name of each queue, and its jobs that are waiting or running.
+    pub(crate) fn queue_depths(&self) -> [(&'static str, usize); 5] {
+        let DirIo { reads, writes, maintenance, changes, writeback, .. } = self;
+        [
+            ("read", reads),
+            ("write", writes),
+            ("maintenance", maintenance),
+            ("metadata", changes),
+            ("writeback", writeback),
+        ]
+        .map(|(name, pool)| (name, pool.pending()))
+    }
+
     fn pools(&self) -> [&DiskPool; 5] {
         [&self.changes, &self.reads, &self.writes, &self.maintenance, &self.writeback]
     }

@@ -27,7 +27,7 @@ impl AddPartitionsToTxnResponse {
         let v = w.version();
         w.i32(self.throttle_time_ms);
         if v >= 4 {
-            w.i16(self.error_code);
+            w.error_code(self.error_code);
         }
         if v >= 4 {
             w.length(Some(self.results_by_transaction.len()))?;
@@ -192,7 +192,7 @@ impl AddPartitionsToTxnPartitionResult {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.partition_index);
-        w.i16(self.partition_error_code);
+        w.error_code(self.partition_error_code);
         if w.flexible() {
             w.uvarint(0);
         }

@@ -117,7 +117,7 @@ impl Default for EntryData {
 impl EntryData {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         w.length(Some(self.entity.len()))?;
         for e in &self.entity {

@@ -43,7 +43,7 @@ impl AlterPartitionReassignmentsResponse {
         if v >= 1 {
             w.bool(self.allow_replication_factor_change);
         }
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         w.length(Some(self.responses.len()))?;
         for e in &self.responses {
@@ -111,7 +111,7 @@ impl ReassignablePartitionResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.partition_index);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         if w.flexible() {
             w.uvarint(0);

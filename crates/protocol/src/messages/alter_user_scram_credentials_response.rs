@@ -79,7 +79,7 @@ impl AlterUserScramCredentialsResult {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.str(&self.user)?;
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         if w.flexible() {
             w.uvarint(0);

@@ -45,7 +45,7 @@ impl Default for ApiVersionsResponse {
 impl ApiVersionsResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.length(Some(self.api_keys.len()))?;
         for e in &self.api_keys {
             e.write_fields(w)?;

@@ -24,7 +24,7 @@ impl AssignReplicasToDirsResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.throttle_time_ms);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.length(Some(self.directories.len()))?;
         for e in &self.directories {
             e.write_fields(w)?;
@@ -71,7 +71,7 @@ impl PartitionData {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.partition_index);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         if w.flexible() {
             w.uvarint(0);
         }

@@ -30,7 +30,7 @@ impl BrokerRegistrationResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.throttle_time_ms);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.i64(self.broker_epoch);
         if w.flexible() {
             w.uvarint(0);

@@ -39,7 +39,7 @@ pub struct CreateDelegationTokenResponse {
 impl CreateDelegationTokenResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.str(&self.principal_type)?;
         w.str(&self.principal_name)?;
         if v >= 3 {

@@ -184,7 +184,7 @@ impl CreatableTopicResult {
         if v >= 7 {
             w.uuid(self.topic_id);
         }
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         if v >= 5 {
             w.i32(self.num_partitions);
@@ -206,7 +206,7 @@ impl CreatableTopicResult {
             w.uvarint(tags);
             if !(self.topic_config_error_code == 0) {
                 w.tagged(0, |w| {
-                    w.i16(self.topic_config_error_code);
+                    w.error_code(self.topic_config_error_code);
                     Ok(())
                 })?;
             }

@@ -96,7 +96,7 @@ impl Default for DeleteAclsMatchingAcl {
 impl DeleteAclsMatchingAcl {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         w.i8(self.resource_type);
         w.str(&self.resource_name)?;
@@ -169,7 +169,7 @@ impl Default for DeleteAclsFilterResult {
 impl DeleteAclsFilterResult {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         w.length(Some(self.matching_acls.len()))?;
         for e in &self.matching_acls {

@@ -69,7 +69,7 @@ impl DeletableGroupResult {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.str(&self.group_id)?;
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         if v >= 3 {
             w.nullable_str(self.error_message.as_deref())?;
         }

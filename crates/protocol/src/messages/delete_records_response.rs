@@ -70,7 +70,7 @@ impl DeleteRecordsPartitionResult {
         let v = w.version();
         w.i32(self.partition_index);
         w.i64(self.low_watermark);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         if w.flexible() {
             w.uvarint(0);
         }

@@ -26,7 +26,7 @@ impl DeleteShareGroupOffsetsResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.throttle_time_ms);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         w.length(Some(self.responses.len()))?;
         for e in &self.responses {
@@ -80,7 +80,7 @@ impl DeleteShareGroupOffsetsResponseTopic {
         let v = w.version();
         w.str(&self.topic_name)?;
         w.uuid(self.topic_id);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         if w.flexible() {
             w.uvarint(0);

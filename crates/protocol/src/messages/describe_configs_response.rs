@@ -223,7 +223,7 @@ impl Default for DescribeConfigsResult {
 impl DescribeConfigsResult {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         w.i8(self.resource_type);
         w.str(&self.resource_name)?;

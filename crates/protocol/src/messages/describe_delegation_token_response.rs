@@ -23,7 +23,7 @@ pub struct DescribeDelegationTokenResponse {
 impl DescribeDelegationTokenResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.length(Some(self.tokens.len()))?;
         for e in &self.tokens {
             e.write_fields(w)?;

@@ -157,7 +157,7 @@ impl Default for DescribedGroup {
 impl DescribedGroup {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         if v >= 6 {
             w.nullable_str(self.error_message.as_deref())?;
         } else {

@@ -25,7 +25,7 @@ impl DescribeLogDirsResponse {
         let v = w.version();
         w.i32(self.throttle_time_ms);
         if v >= 3 {
-            w.i16(self.error_code);
+            w.error_code(self.error_code);
         }
         w.length(Some(self.results.len()))?;
         for e in &self.results {
@@ -178,7 +178,7 @@ impl Default for DescribeLogDirsResult {
 impl DescribeLogDirsResult {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.str(&self.log_dir)?;
         w.length(Some(self.topics.len()))?;
         for e in &self.topics {

@@ -144,7 +144,7 @@ impl PartitionResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.partition_index);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         w.length(Some(self.active_producers.len()))?;
         for e in &self.active_producers {

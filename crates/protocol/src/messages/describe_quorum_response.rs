@@ -36,7 +36,7 @@ impl Default for DescribeQuorumResponse {
 impl DescribeQuorumResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         if v >= 2 {
             w.nullable_str(self.error_message.as_deref())?;
         }
@@ -124,7 +124,7 @@ impl PartitionData {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.partition_index);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         if v >= 2 {
             w.nullable_str(self.error_message.as_deref())?;
         }

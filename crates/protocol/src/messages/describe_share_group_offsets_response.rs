@@ -93,7 +93,7 @@ impl DescribeShareGroupOffsetsResponsePartition {
         if v >= 1 {
             w.i64(self.lag);
         }
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         if w.flexible() {
             w.uvarint(0);
@@ -194,7 +194,7 @@ impl DescribeShareGroupOffsetsResponseGroup {
         for e in &self.topics {
             e.write_fields(w)?;
         }
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         if w.flexible() {
             w.uvarint(0);

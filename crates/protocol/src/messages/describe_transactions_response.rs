@@ -118,7 +118,7 @@ pub struct TransactionState {
 impl TransactionState {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.str(&self.transactional_id)?;
         w.str(&self.transaction_state)?;
         w.i32(self.transaction_timeout_ms);

@@ -25,7 +25,7 @@ impl ElectLeadersResponse {
         let v = w.version();
         w.i32(self.throttle_time_ms);
         if v >= 1 {
-            w.i16(self.error_code);
+            w.error_code(self.error_code);
         } else {
             if !(self.error_code == 0) {
                 return Err(w.absent("ElectLeadersResponse.ErrorCode"));
@@ -85,7 +85,7 @@ impl PartitionResult {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.partition_id);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         if w.flexible() {
             w.uvarint(0);

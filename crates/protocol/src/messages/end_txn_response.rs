@@ -32,7 +32,7 @@ impl EndTxnResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.throttle_time_ms);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         if v >= 5 {
             w.i64(self.producer_id);
         }

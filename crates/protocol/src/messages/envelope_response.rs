@@ -22,7 +22,7 @@ impl EnvelopeResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.nullable_bytes(self.response_data.as_deref())?;
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         if w.flexible() {
             w.uvarint(0);
         }

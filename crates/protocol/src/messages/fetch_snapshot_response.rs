@@ -26,7 +26,7 @@ impl FetchSnapshotResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.throttle_time_ms);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.length(Some(self.topics.len()))?;
         for e in &self.topics {
             e.write_fields(w)?;
@@ -187,7 +187,7 @@ impl PartitionSnapshot {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.index);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         self.snapshot_id.write_fields(w)?;
         w.i64(self.size);
         w.i64(self.position);

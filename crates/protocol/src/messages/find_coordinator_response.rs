@@ -49,7 +49,7 @@ impl FindCoordinatorResponse {
             w.i32(self.throttle_time_ms);
         }
         if v <= 3 {
-            w.i16(self.error_code);
+            w.error_code(self.error_code);
         } else {
             if !(self.error_code == 0) {
                 return Err(w.absent("FindCoordinatorResponse.ErrorCode"));
@@ -192,7 +192,7 @@ impl Coordinator {
             }
         }
         if v >= 4 {
-            w.i16(self.error_code);
+            w.error_code(self.error_code);
         } else {
             if !(self.error_code == 0) {
                 return Err(w.absent("Coordinator.ErrorCode"));

@@ -24,7 +24,7 @@ impl HeartbeatResponse {
         if v >= 1 {
             w.i32(self.throttle_time_ms);
         }
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         if w.flexible() {
             w.uvarint(0);
         }

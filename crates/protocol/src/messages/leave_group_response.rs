@@ -26,7 +26,7 @@ impl LeaveGroupResponse {
         if v >= 1 {
             w.i32(self.throttle_time_ms);
         }
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         if v >= 3 {
             w.length(Some(self.members.len()))?;
             for e in &self.members {
@@ -101,7 +101,7 @@ impl MemberResponse {
             }
         }
         if v >= 3 {
-            w.i16(self.error_code);
+            w.error_code(self.error_code);
         } else {
             if !(self.error_code == 0) {
                 return Err(w.absent("MemberResponse.ErrorCode"));

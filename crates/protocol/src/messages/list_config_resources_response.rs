@@ -24,7 +24,7 @@ impl ListConfigResourcesResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.throttle_time_ms);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.length(Some(self.config_resources.len()))?;
         for e in &self.config_resources {
             e.write_fields(w)?;

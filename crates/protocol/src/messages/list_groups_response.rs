@@ -26,7 +26,7 @@ impl ListGroupsResponse {
         if v >= 1 {
             w.i32(self.throttle_time_ms);
         }
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.length(Some(self.groups.len()))?;
         for e in &self.groups {
             e.write_fields(w)?;

@@ -26,7 +26,7 @@ impl ListTransactionsResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.throttle_time_ms);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.length(Some(self.unknown_state_filters.len()))?;
         for e in &self.unknown_state_filters {
             w.str(e)?;

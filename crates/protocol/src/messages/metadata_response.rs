@@ -70,7 +70,7 @@ impl MetadataResponse {
             }
         }
         if v >= 13 {
-            w.i16(self.error_code);
+            w.error_code(self.error_code);
         }
         if w.flexible() {
             w.uvarint(0);
@@ -196,7 +196,7 @@ impl Default for MetadataResponsePartition {
 impl MetadataResponsePartition {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.i32(self.partition_index);
         w.i32(self.leader_id);
         if v >= 7 {
@@ -286,7 +286,7 @@ impl Default for MetadataResponseTopic {
 impl MetadataResponseTopic {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         if self.name.is_none() && !(v >= 12) {
             return Err(w.null("MetadataResponseTopic.Name"));
         }

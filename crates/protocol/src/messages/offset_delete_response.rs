@@ -23,7 +23,7 @@ pub struct OffsetDeleteResponse {
 impl OffsetDeleteResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.i32(self.throttle_time_ms);
         w.length(Some(self.topics.len()))?;
         for e in &self.topics {
@@ -67,7 +67,7 @@ impl OffsetDeleteResponsePartition {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.partition_index);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         Ok(())
     }
 

@@ -39,7 +39,7 @@ impl OffsetFetchResponse {
             }
         }
         if (2..=7).contains(&v) {
-            w.i16(self.error_code);
+            w.error_code(self.error_code);
         }
         if v >= 8 {
             w.length(Some(self.groups.len()))?;
@@ -136,7 +136,7 @@ impl OffsetFetchResponsePartition {
             }
         }
         if v <= 7 {
-            w.i16(self.error_code);
+            w.error_code(self.error_code);
         } else {
             if !(self.error_code == 0) {
                 return Err(w.absent("OffsetFetchResponsePartition.ErrorCode"));
@@ -281,7 +281,7 @@ impl OffsetFetchResponsePartitions {
             }
         }
         if v >= 8 {
-            w.i16(self.error_code);
+            w.error_code(self.error_code);
         } else {
             if !(self.error_code == 0) {
                 return Err(w.absent("OffsetFetchResponsePartitions.ErrorCode"));
@@ -406,7 +406,7 @@ impl OffsetFetchResponseGroup {
             }
         }
         if v >= 8 {
-            w.i16(self.error_code);
+            w.error_code(self.error_code);
         } else {
             if !(self.error_code == 0) {
                 return Err(w.absent("OffsetFetchResponseGroup.ErrorCode"));

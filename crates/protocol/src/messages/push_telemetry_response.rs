@@ -22,7 +22,7 @@ impl PushTelemetryResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.throttle_time_ms);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         if w.flexible() {
             w.uvarint(0);
         }

@@ -23,7 +23,7 @@ pub struct RenewDelegationTokenResponse {
 impl RenewDelegationTokenResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.i64(self.expiry_timestamp_ms);
         w.i32(self.throttle_time_ms);
         if w.flexible() {

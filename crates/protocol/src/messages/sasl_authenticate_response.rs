@@ -36,7 +36,7 @@ impl Default for SaslAuthenticateResponse {
 impl SaslAuthenticateResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         w.nullable_bytes(Some(&self.auth_bytes))?;
         if v >= 1 {

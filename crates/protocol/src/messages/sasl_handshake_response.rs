@@ -21,7 +21,7 @@ pub struct SaslHandshakeResponse {
 impl SaslHandshakeResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.length(Some(self.mechanisms.len()))?;
         for e in &self.mechanisms {
             w.str(e)?;

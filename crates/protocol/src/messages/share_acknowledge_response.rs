@@ -30,7 +30,7 @@ impl ShareAcknowledgeResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.throttle_time_ms);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         if v >= 2 {
             w.i32(self.acquisition_lock_timeout_ms);
@@ -136,7 +136,7 @@ impl PartitionData {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.partition_index);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         self.current_leader.write_fields(w)?;
         if w.flexible() {

@@ -30,7 +30,7 @@ impl ShareFetchResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.throttle_time_ms);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         w.i32(self.acquisition_lock_timeout_ms);
         w.length(Some(self.responses.len()))?;
@@ -183,9 +183,9 @@ impl PartitionData {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.partition_index);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
-        w.i16(self.acknowledge_error_code);
+        w.error_code(self.acknowledge_error_code);
         w.nullable_str(self.acknowledge_error_message.as_deref())?;
         self.current_leader.write_fields(w)?;
         w.records(Some(&self.records))?;

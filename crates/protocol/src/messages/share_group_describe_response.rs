@@ -164,7 +164,7 @@ impl Default for DescribedGroup {
 impl DescribedGroup {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         w.str(&self.group_id)?;
         w.str(&self.group_state)?;

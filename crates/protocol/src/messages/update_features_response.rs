@@ -37,7 +37,7 @@ impl UpdateFeaturesResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.throttle_time_ms);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         if v <= 1 {
             w.length(Some(self.results.len()))?;
@@ -96,7 +96,7 @@ impl UpdatableFeatureResult {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.str(&self.feature)?;
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.nullable_str(self.error_message.as_deref())?;
         if w.flexible() {
             w.uvarint(0);

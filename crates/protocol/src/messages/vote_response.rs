@@ -23,7 +23,7 @@ pub struct VoteResponse {
 impl VoteResponse {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.length(Some(self.topics.len()))?;
         for e in &self.topics {
             e.write_fields(w)?;
@@ -105,7 +105,7 @@ impl PartitionData {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.partition_index);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         w.i32(self.leader_id);
         w.i32(self.leader_epoch);
         w.bool(self.vote_granted);

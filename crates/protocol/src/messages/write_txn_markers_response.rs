@@ -63,7 +63,7 @@ impl WritableTxnMarkerPartitionResult {
     fn write_fields(&self, w: &mut Writer) -> Result<(), EncodeError> {
         let v = w.version();
         w.i32(self.partition_index);
-        w.i16(self.error_code);
+        w.error_code(self.error_code);
         if w.flexible() {
             w.uvarint(0);
         }

@@ -2,6 +2,7 @@
 //! [`Writer`] and [`Skip`] serve the generated code.
 
 mod error;
+mod error_counts;
 mod list;
 mod message;
 mod reader;
@@ -9,6 +10,7 @@ mod skip;
 mod writer;
 
 pub use error::{DecodeError, DecodeErrorKind, EncodeError};
+pub use error_counts::ErrorCounts;
 pub use list::{Element, Iter, List, Listed};
 pub use message::{Message, Request, View};
 pub use reader::{BUDGET_FLOOR_BYTES, Reader};

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use uuid::Uuid;
 
+use super::ErrorCounts;
 use super::error::EncodeError;
 
 /// Record data smaller than this is copied, which is cheaper than a separate I/O slice.
@@ -78,6 +79,7 @@ pub struct Writer {
     flexible: bool,
     gathered: Vec<Gathered>,
     gathered_bytes: usize,
+    errors: ErrorCounts,
 }
 
 type Result<T> = std::result::Result<T, EncodeError>;
@@ -85,13 +87,31 @@ type Result<T> = std::result::Result<T, EncodeError>;
 impl Writer {
     /// Creates a writer that appends to `buf`. `flexible` selects the compact encodings (KIP-482).
     pub fn new(buf: Vec<u8>, version: i16, flexible: bool) -> Writer {
-        Writer { buf, version, flexible, gathered: Vec::new(), gathered_bytes: 0 }
+        Writer {
+            buf,
+            version,
+            flexible,
+            gathered: Vec::new(),
+            gathered_bytes: 0,
+            errors: ErrorCounts::default(),
+        }
+    }
+
+    /// Writes an `i16` that is an error code, and counts it.
+    #[inline]
+    pub fn error_code(&mut self, code: i16) {
+        self.errors.record(code);
+        self.i16(code);
     }
 
     /// Switches the version for subsequent fields, such as between a header and a body.
     pub fn set_version(&mut self, version: i16, flexible: bool) {
         self.version = version;
         self.flexible = flexible;
+    }
+
+    pub(crate) fn take_error_counts(&mut self) -> ErrorCounts {
+        std::mem::take(&mut self.errors)
     }
 
     /// Returns the message version.

@@ -37,7 +37,19 @@ impl PartitionError {
     }
 
     /// Creates an error for a failed append and updates the partition's metrics.
-    pub(super) fn from_append(partition: &Partition, reason: AppendRejection) -> PartitionError {
+    pub(super) fn from_append(
+        partition: &Partition,
+        reason: AppendRejection,
+        bytes: usize,
+    ) -> PartitionError {
+        let error = match &reason {
+            AppendRejection::Rejected(rejected) => crate::handle::errors::of_rejected(rejected),
+            AppendRejection::Code(error) | AppendRejection::Sequence(error, _) => *error,
+            AppendRejection::Storage(_) | AppendRejection::Full(_) => ErrorCode::KafkaStorageError,
+        };
+        if error == ErrorCode::MessageTooLarge {
+            partition.traffic().bytes_rejected.add(bytes as u64);
+        }
         let mut log_start_offset = -1;
         if is_failure(&reason) {
             partition.traffic().failed_produce_requests.add(1);
