@@ -10,8 +10,10 @@
 //! * [`snapshot`]: conversion between an image and records, in Kafka's order.
 //! * [`decide`]: the request handlers.
 //! * [`controller`]: the active or standby controller.
+//! * [`balance`]: plans for moving replicas between brokers and disks.
 //! * [`features`]: the metadata versions and feature levels of Kafka 4.4.
 
+pub mod balance;
 pub mod controller;
 pub mod decide;
 pub mod delta;

@@ -349,7 +349,7 @@ fn check_resource(resource: &ConfigResource) -> Result<(), ApiError> {
     }
 }
 
-fn config_record(resource: &ConfigResource, (name, value): Change) -> Record {
+pub(super) fn config_record(resource: &ConfigResource, (name, value): Change) -> Record {
     let record =
         ConfigRecord { resource_type: resource.kind, resource_name: resource.name.to_string(), name, value };
     (MetadataRecord::ConfigRecord(record), 0)

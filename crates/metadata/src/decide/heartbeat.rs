@@ -11,9 +11,11 @@ use ottla_protocol::metadata_records::broker_registration_change_record::BrokerR
 use ottla_protocol::metadata_records::unregister_broker_record::UnregisterBrokerRecord;
 use uuid::Uuid;
 
+use super::configs::config_record;
 use super::elect::BrokerChange;
 use super::{ApiError, BrokerState, Decision, Record, Sessions, View};
-use crate::image::Broker;
+use crate::image::config::CORDONED_LOG_DIRS;
+use crate::image::{Broker, ConfigResource};
 
 /// Values of `BrokerRegistrationChangeRecord.Fenced`.
 const FENCE: i8 = 1;
@@ -137,7 +139,8 @@ impl View<'_> {
         Decision::of(records, true)
     }
 
-    /// Handles UnregisterBroker.
+    /// Handles UnregisterBroker. Unlike Apache Kafka, it also deletes the broker's cordon. Only the running broker could
+    /// do that otherwise, and a new broker with the same id would get no replicas.
     pub fn unregister_broker(&self, request: &UnregisterBrokerRequest) -> Decision<UnregisterBrokerResponse> {
         let id = request.broker_id;
         let Some(broker) = self.image.broker(id) else {
@@ -149,6 +152,10 @@ impl View<'_> {
         };
         let mut records = Vec::new();
         self.leave(broker, &mut records);
+        let resource = ConfigResource::broker(id);
+        if self.image.configs.get(&resource, CORDONED_LOG_DIRS).is_some() {
+            records.push(config_record(&resource, (CORDONED_LOG_DIRS.to_owned(), None)));
+        }
         let unregister = UnregisterBrokerRecord { broker_id: id, broker_epoch: broker.epoch };
         records.push((MetadataRecord::UnregisterBrokerRecord(unregister), 0));
         Decision::of(records, UnregisterBrokerResponse { error_message: None, ..Default::default() })

@@ -306,7 +306,8 @@ async fn set(cluster: &Cluster, resources: Vec<AlterConfigsResource>) -> Result<
     Ok(())
 }
 
-fn resource(
+/// Builds the changes to one resource. `None` deletes a key.
+pub(crate) fn resource(
     kind: i8,
     name: String,
     configs: impl Iterator<Item = (&'static str, Option<String>)>,

@@ -1,15 +1,21 @@
-//! `ottla node`: health checks of one node.
+//! `ottla node`: checks one node, and takes nodes out of the cluster.
 
 mod check;
+mod drain;
+mod members;
+mod remove;
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
+use super::rebalance::throttle;
 use super::{block_on, end, parse};
 
-/// Check one node, for probes and rolling restarts.
+/// Check a node, move its replicas away, or remove it from the cluster.
 #[derive(Debug, Parser)]
 #[command(after_help = EXAMPLES, disable_help_subcommand = true)]
 struct Arguments {
@@ -21,12 +27,78 @@ struct Arguments {
 enum Command {
     /// Run a health check on a node's operations port. Exits with 0 if it passes, otherwise with 1.
     Check(check::Arguments),
+    /// Cordon brokers and move their replicas to the others. Resumes an interrupted run.
+    Drain(Leaving),
+    /// Undo a drain: cancel its moves and uncordon the brokers. Replicas that have moved stay where they are.
+    Undrain(Nodes),
+    /// Drain nodes, remove them from the quorum, and unregister them once they have stopped. Resumes an interrupted run.
+    Remove {
+        #[command(flatten)]
+        leaving: Leaving,
+        /// Exit as soon as the nodes may be stopped. Run the command again afterwards.
+        #[arg(long)]
+        no_wait: bool,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct Nodes {
+    /// Node ids. Give all nodes that leave together, so that no replica moves twice.
+    #[arg(value_name = "ID", required = true, value_parser = clap::value_parser!(i32).range(0..))]
+    ids: Vec<i32>,
+    /// Bootstrap servers, as a comma-separated list of host:port.
+    #[arg(short, long, env = "OTTLA_BOOTSTRAP", default_value = "localhost:9092")]
+    bootstrap: String,
+}
+
+impl Nodes {
+    fn ids(&self) -> BTreeSet<i32> {
+        self.ids.iter().copied().collect()
+    }
+}
+
+#[derive(Debug, clap::Args)]
+struct Leaving {
+    #[command(flatten)]
+    nodes: Nodes,
+    /// Show the plan without changing anything.
+    #[arg(long, conflicts_with = "yes")]
+    plan: bool,
+    /// Do not ask for confirmation.
+    #[arg(short, long)]
+    yes: bool,
+    /// Limit copying from and to each broker to this many bytes per second.
+    #[arg(long, value_name = "BYTES", value_parser = throttle::rate, default_value = "50M")]
+    throttle: i64,
+    /// Accept that partitions span fewer racks afterwards.
+    #[arg(long)]
+    allow_fewer_racks: bool,
+}
+
+impl Leaving {
+    /// Returns whether to proceed with the plan that was just printed.
+    fn is_confirmed(&self) -> Result<bool, String> {
+        if self.plan || self.yes {
+            return Ok(self.yes);
+        }
+        let mut answer = String::new();
+        if io::stdin().is_terminal() {
+            eprint!("proceed? [y/N] ");
+            io::stdin().read_line(&mut answer).map_err(|error| error.to_string())?;
+        }
+        match answer.trim() {
+            "y" | "Y" | "yes" => Ok(true),
+            _ => Err("not confirmed, so nothing was changed\n    next: add --yes".to_owned()),
+        }
+    }
 }
 
 const EXAMPLES: &str = "\
 Examples:
   ottla node check ok-to-stop --wait 300
-  ottla node check in-sync --url http://kafka2:8781 --wait 600";
+  ottla node check in-sync --url http://kafka2:8781 --wait 600
+  ottla node drain 4 --plan
+  ottla node remove 4 5 --throttle 100M --yes";
 
 pub(super) fn run(args: &[OsString]) -> ExitCode {
     let arguments: Arguments = match parse("node", args) {
@@ -34,8 +106,23 @@ pub(super) fn run(args: &[OsString]) -> ExitCode {
         Err(code) => return code,
     };
     block_on(async {
-        end(match &arguments.command {
-            Command::Check(arguments) => check::run(arguments).await,
-        })
+        let done = match &arguments.command {
+            Command::Check(arguments) => return end(check::run(arguments).await),
+            Command::Drain(leaving) => drain::run(leaving).await,
+            Command::Undrain(nodes) => drain::undo(nodes).await,
+            Command::Remove { leaving, no_wait } => remove::run(leaving, *no_wait).await,
+        };
+        end(done.map(|()| ExitCode::SUCCESS))
     })
+}
+
+/// Formats ids as they are given on the command line.
+fn words<'a>(ids: impl IntoIterator<Item = &'a i32>) -> String {
+    ids.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+}
+
+/// Formats ids as `node 4` or `nodes 4, 5`.
+fn named<'a>(ids: impl IntoIterator<Item = &'a i32>) -> String {
+    let words = words(ids);
+    if words.contains(' ') { format!("nodes {}", words.replace(' ', ", ")) } else { format!("node {words}") }
 }

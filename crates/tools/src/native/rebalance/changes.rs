@@ -4,10 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use super::disks::within::{self, DirMove};
-use super::disks::{Disk, fills};
-use super::layout::Layout;
-use super::plan::{self, Broker, PartitionAssignment};
+use ottla_metadata::balance::{self, Broker, DirMove, Disk, Layout, PartitionAssignment, fills};
+
 use crate::native::status::table;
 use crate::reassign::plan::{ANY_LOG_DIR, ReassignedPartition, ReassignmentFile};
 
@@ -16,11 +14,11 @@ pub(super) const BALANCED: &str = "balanced: nothing to move";
 const MAX_PARTITIONS_PER_ROUND: usize = 1_000;
 
 /// The current and the target assignment.
-pub(super) struct Changes {
-    pub(super) brokers: Vec<Broker>,
-    pub(super) now: Vec<PartitionAssignment>,
-    pub(super) then: Vec<PartitionAssignment>,
-    pub(super) dirs: Vec<DirMove>,
+pub(in crate::native) struct Changes {
+    pub(in crate::native) brokers: Vec<Broker>,
+    pub(in crate::native) now: Vec<PartitionAssignment>,
+    pub(in crate::native) then: Vec<PartitionAssignment>,
+    pub(in crate::native) dirs: Vec<DirMove>,
 }
 
 /// A replica to be copied to another broker or directory.
@@ -36,14 +34,14 @@ pub(super) struct Arrival<'a> {
 
 impl Changes {
     pub(super) fn plan(layout: Layout) -> Changes {
-        let Layout { brokers, placed: now } = layout;
-        let then = plan::plan(&brokers, &now);
-        let dirs = within::spread(&brokers, &then);
+        let Layout { brokers, partitions: now, .. } = layout;
+        let then = balance::plan(&brokers, &now);
+        let dirs = balance::plan_dirs(&brokers, &then);
         Changes { brokers, now, then, dirs }
     }
 
     /// Returns the indexes of the partitions that change.
-    pub(super) fn partitions(&self) -> BTreeSet<usize> {
+    pub(in crate::native) fn partitions(&self) -> BTreeSet<usize> {
         let changed = (0..self.now.len()).filter(|at| self.now[*at] != self.then[*at]);
         changed.chain(self.dirs.iter().map(|into| into.at)).collect()
     }
@@ -81,7 +79,9 @@ impl Changes {
         let mut fits = |at: usize| {
             let mut taken = Vec::new();
             for arrival in self.arrivals(at) {
-                let Some(broker) = brokers.iter().find(|broker| broker.id == arrival.broker) else {
+                let Some(broker) =
+                    brokers.iter().find(|broker| broker.id == arrival.broker && !broker.is_fenced)
+                else {
                     return false;
                 };
                 let is_target = |disk: &&Disk| arrival.dir.map_or(disk.is_open, |dir| disk.dir == dir);
@@ -111,7 +111,7 @@ impl Changes {
     }
 
     /// Returns a one-line summary of the moves.
-    pub(super) fn summary(&self) -> String {
+    pub(in crate::native) fn summary(&self) -> String {
         let (replicas, partitions, within) = self.counts();
         let away = (partitions > 0).then(|| format!("{replicas} replicas of {partitions} partitions"));
         let within = (within > 0).then(|| format!("{within} replicas to another disk of their broker"));
@@ -133,7 +133,7 @@ impl Changes {
     }
 
     /// Formats the plan as text.
-    pub(super) fn shown(&self) -> String {
+    pub(in crate::native) fn shown(&self) -> String {
         let replicas = |placed: &[PartitionAssignment], id: i32| {
             placed.iter().filter(|p| p.replicas.contains(&id)).count().to_string()
         };
@@ -185,7 +185,6 @@ impl Changes {
             ]
         });
         table(&mut out, &["partition", "size", "current replicas", "target replicas"], rows.collect());
-        let _ = writeln!(out, "\nnext: ottla rebalance --execute");
         out
     }
 }
@@ -211,29 +210,24 @@ mod tests {
 
     fn changes(now: &[&[i32]], then: &[&[i32]], dirs: Vec<DirMove>) -> Changes {
         let placed = |all: &[&[i32]]| -> Vec<PartitionAssignment> {
-            let one = |(partition, replicas): (i32, &&[i32])| PartitionAssignment {
-                topic: "names".to_owned(),
-                partition,
-                replicas: replicas.to_vec(),
-                bytes: 10 * GB,
+            let one = |(partition, replicas): (i32, &&[i32])| {
+                let mut placed = PartitionAssignment::new("names", partition, replicas);
+                placed.bytes = 10 * GB;
+                placed
             };
             (0..).zip(all).map(one).collect()
         };
-        let disk = |dir: &str, free: u64, replica_sizes: BTreeMap<usize, u64>| Disk {
-            dir: dir.to_owned(),
-            total: 100 * GB,
-            free: free * GB,
-            held: (100 - free) * GB,
-            is_open: true,
-            replica_sizes,
+        let disk = |dir: &str, free: u64, replica_sizes: BTreeMap<usize, u64>| {
+            let mut disk = Disk::default();
+            (disk.dir, disk.is_open, disk.replica_sizes) = (dir.to_owned(), true, replica_sizes);
+            (disk.total, disk.free, disk.held) = (100 * GB, free * GB, (100 - free) * GB);
+            disk
         };
         let broker = |id, free| {
             let held = (0..now.len()).filter(|at| now[*at].contains(&id)).map(|at| (at, 10 * GB));
-            Broker {
-                id,
-                rack: None,
-                disks: vec![disk("/a", free, held.collect()), disk("/b", 90, BTreeMap::new())],
-            }
+            let mut broker = Broker::new(id, None, false);
+            broker.disks = vec![disk("/a", free, held.collect()), disk("/b", 90, BTreeMap::new())];
+            broker
         };
         let brokers = vec![broker(1, 50), broker(2, 50), broker(4, 18)];
         Changes { brokers, now: placed(now), then: placed(then), dirs }
@@ -254,7 +248,8 @@ mod tests {
 
     #[test]
     fn plan_includes_log_directories() {
-        let into = DirMove { at: 0, broker: 2, from: Some("/a".into()), to: "/b".into(), bytes: 10 * GB };
+        let mut into = DirMove::default();
+        (into.broker, into.from, into.to, into.bytes) = (2, Some("/a".into()), "/b".into(), 10 * GB);
         let plan = changes(&[&[1, 2]], &[&[1, 2]], vec![into]);
         assert_eq!(
             json_output::json(&plan.for_kafka()),

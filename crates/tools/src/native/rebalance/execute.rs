@@ -4,14 +4,15 @@
 //! remaining work.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_client::{Cluster, TopicPartition};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{ElectLeadersRequest, elect_leaders_request as elect};
 
-use super::changes::{Changes, bytes};
-use super::layout::{Layout, directories};
+use super::changes::Changes;
+use super::layout::{self, directories};
+use super::progress::Progress;
 use crate::native::outcomes::default_error_message;
 use crate::reassign::Failure;
 use crate::reassign::plan::{Ongoing, Replica};
@@ -22,11 +23,9 @@ const TIMEOUT_MS: i32 = 30_000;
 const PREFERRED: i8 = 0;
 /// How often to poll for ongoing moves.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
-/// How often to print progress when no partition has completed.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns the ongoing reassignments between brokers.
-pub(super) async fn ongoing(cluster: &Cluster) -> Result<Ongoing, String> {
+pub(in crate::native) async fn ongoing(cluster: &Cluster) -> Result<Ongoing, String> {
     server::ongoing(cluster).await.map_err(Failure::text)
 }
 
@@ -63,22 +62,30 @@ pub(super) async fn finish_earlier(cluster: &Cluster) -> Result<BTreeSet<TopicPa
     }
 }
 
-/// Executes all moves, in rounds that fit into the free disk space.
-pub(super) async fn run(cluster: &Cluster, changes: &Changes, topics: &[String]) -> Result<(), String> {
+/// Executes all moves, in rounds that fit into the free disk space. Without `may_change_factor`, the controller
+/// rejects a target of another size than the current one, which needs Kafka 4.1.
+pub(in crate::native) async fn run(
+    cluster: &Cluster,
+    changes: &Changes,
+    topics: &[String],
+    may_change_factor: bool,
+) -> Result<(), String> {
     let mut left = changes.partitions();
     let (mut done, mut failed) = (0, Vec::new());
+    let mut progress = Progress::new(left.len(), changes.bytes());
     while !left.is_empty() {
-        let brokers = Layout::fetch(cluster, topics).await?.brokers;
+        let brokers = layout::fetch(cluster, topics).await?.brokers;
         let round = changes.fitting(&left, &brokers);
         if round.is_empty() {
             return Err(format!(
-                "{} partitions were not moved: their target disks do not have enough free space\n    next: free \
-                 some space there, then run ottla rebalance --execute again",
+                "{} partitions were not moved: their target brokers are down or lack free disk space\n    next: \
+                 start them or free some space, then run the command again",
                 left.len()
             ));
         }
-        begin(cluster, changes, &round).await?;
-        failed.extend(finish(cluster, changes, &round, (left.len() - round.len(), done)).await?);
+        begin(cluster, changes, &round, may_change_factor).await?;
+        failed
+            .extend(finish(cluster, changes, &round, (left.len() - round.len(), done), &mut progress).await?);
         done += round.iter().flat_map(|at| changes.arrivals(*at)).map(|arrival| arrival.bytes).sum::<u64>();
         left.retain(|at| !round.contains(at));
     }
@@ -89,7 +96,12 @@ fn name(changes: &Changes, at: usize) -> TopicPartition {
     TopicPartition::new(changes.now[at].topic.as_str(), changes.now[at].partition)
 }
 
-async fn begin(cluster: &Cluster, changes: &Changes, round: &BTreeSet<usize>) -> Result<(), String> {
+async fn begin(
+    cluster: &Cluster,
+    changes: &Changes,
+    round: &BTreeSet<usize>,
+    may_change_factor: bool,
+) -> Result<(), String> {
     // Set the directories before reassigning, so that the new brokers create the replicas in the right place.
     let dirs: BTreeMap<Replica, String> = round
         .iter()
@@ -103,7 +115,7 @@ async fn begin(cluster: &Cluster, changes: &Changes, round: &BTreeSet<usize>) ->
     if replicas.is_empty() {
         return Ok(());
     }
-    let errors = server::alter(cluster, replicas, true).await.map_err(Failure::text)?;
+    let errors = server::alter(cluster, replicas, may_change_factor).await.map_err(Failure::text)?;
     let errors: Vec<String> = errors.into_iter().map(|(at, why)| format!("{at}: {why}")).collect();
     if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
 }
@@ -117,23 +129,16 @@ async fn finish(
     changes: &Changes,
     round: &BTreeSet<usize>,
     (later, done): (usize, u64),
+    progress: &mut Progress,
 ) -> Result<Vec<String>, String> {
-    let (mut last_count, mut last_printed) = (usize::MAX, Instant::now());
     loop {
         let moving = ongoing(cluster).await?;
         let Copies { bytes: copied, under_way, elsewhere } = copies(cluster, changes, round).await;
         let is_left = |at: &&usize| moving.contains_key(&name(changes, **at)) || under_way.contains(*at);
         let count = round.iter().filter(is_left).count();
+        progress.show(count + later, done + copied);
         if count == 0 {
             return Ok(elsewhere);
-        }
-        if count + later < last_count || last_printed.elapsed() >= PROGRESS_INTERVAL {
-            (last_count, last_printed) = (count + later, Instant::now());
-            println!(
-                "{last_count} partitions to go, {} of {} copied",
-                bytes(done + copied),
-                bytes(changes.bytes())
-            );
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

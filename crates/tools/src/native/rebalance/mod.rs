@@ -3,12 +3,12 @@
 //!
 //! It uses Kafka's partition reassignment, and its JSON plan is valid input for kafka-reassign-partitions.
 
-mod changes;
-mod disks;
-mod execute;
-mod layout;
-mod plan;
-mod throttle;
+mod balancer;
+pub(super) mod changes;
+pub(super) mod execute;
+pub(super) mod layout;
+mod progress;
+pub(super) mod throttle;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -19,7 +19,6 @@ use ottla_client::TopicPartition;
 use super::{Output, OutputFormat, block_on, end, join, parse};
 use crate::json_output;
 use changes::{BALANCED, Changes};
-use layout::Layout;
 
 /// Balance replicas, leaders and disk usage over the brokers, for example after adding a broker.
 #[derive(Debug, Parser)]
@@ -31,6 +30,9 @@ struct Arguments {
     /// Execute the plan, wait for it, and elect the preferred leaders. Resumes an interrupted run.
     #[arg(long)]
     execute: bool,
+    /// Show the moves of the continuous balancer (ottla.balancer.enable): those in progress, or the next ones.
+    #[arg(long, conflicts_with_all = ["execute", "topic", "output", "json"])]
+    balancer: bool,
     /// Limit copying from, to and within each broker to this many bytes per second, as in 50M.
     #[arg(long, value_name = "BYTES", value_parser = throttle::rate, requires = "execute")]
     throttle: Option<i64>,
@@ -49,6 +51,7 @@ const EXAMPLES: &str = "\
 Examples:
   ottla rebalance --plan
   ottla rebalance --execute --throttle 50M
+  ottla rebalance --balancer
   ottla rebalance --plan -o json > plan.json    for kafka-reassign-partitions";
 
 pub(super) fn run(args: &[OsString]) -> ExitCode {
@@ -62,6 +65,9 @@ pub(super) fn run(args: &[OsString]) -> ExitCode {
 async fn work(arguments: &Arguments) -> Result<(), String> {
     let cluster = join(&arguments.bootstrap).await?;
     cluster.describe(true, false).await.map_err(|error| error.to_string())?;
+    if arguments.balancer {
+        return balancer::show(&cluster).await;
+    }
     if !arguments.execute {
         let moving = execute::moving(&cluster).await?;
         if !moving.is_empty() {
@@ -71,10 +77,15 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
                 moving.len()
             ));
         }
-        let changes = Changes::plan(Layout::fetch(&cluster, &arguments.topic).await?);
+        let changes = Changes::plan(layout::fetch(&cluster, &arguments.topic).await?);
         match arguments.output.form() {
             OutputFormat::Json => println!("{}", json_output::json(&changes.for_kafka())),
-            OutputFormat::Text => print!("{}", changes.shown()),
+            OutputFormat::Text => {
+                print!("{}", changes.shown());
+                if !changes.partitions().is_empty() {
+                    println!("\nnext: ottla rebalance --execute");
+                }
+            }
         }
         return Ok(());
     }
@@ -85,7 +96,7 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
         }
     }
     let mut moved = execute::finish_earlier(&cluster).await?;
-    let changes = Changes::plan(Layout::fetch(&cluster, &arguments.topic).await?);
+    let changes = Changes::plan(layout::fetch(&cluster, &arguments.topic).await?);
     let partitions = changes.partitions();
     let mut executed = Ok(());
     if !partitions.is_empty() {
@@ -93,7 +104,7 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
             throttle::set(&cluster, &Default::default(), Some(&changes), rate).await?;
         }
         println!("moving {}", changes.summary());
-        executed = execute::run(&cluster, &changes, &arguments.topic).await;
+        executed = execute::run(&cluster, &changes, &arguments.topic, true).await;
         // Keep the throttles while any move is in progress.
         if executed.is_err() && !execute::moving(&cluster).await?.is_empty() {
             return executed;

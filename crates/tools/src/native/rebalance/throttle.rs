@@ -18,7 +18,7 @@ const TOPIC: i8 = 2;
 const LISTS: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
 /// Parses a rate in bytes per second: `50000000`, `50M` or `50MB`.
-pub(super) fn rate(text: &str) -> Result<i64, String> {
+pub(in crate::native) fn rate(text: &str) -> Result<i64, String> {
     let short = text.trim_end_matches(['B', 'b']);
     let number = short.trim_end_matches(['k', 'K', 'M', 'G']);
     let factor = match &short[number.len()..] {
@@ -35,7 +35,7 @@ pub(super) fn rate(text: &str) -> Result<i64, String> {
 }
 
 /// Throttles the ongoing moves and those in `changes`.
-pub(super) async fn set(
+pub(in crate::native) async fn set(
     cluster: &Cluster,
     ongoing: &Ongoing,
     changes: Option<&Changes>,
@@ -62,7 +62,7 @@ fn alive(cluster: &Cluster) -> BTreeSet<i32> {
 }
 
 /// Removes all throttles if a run has set any, and returns whether it had.
-pub(super) async fn clear(cluster: &Cluster) -> Result<bool, String> {
+pub(in crate::native) async fn clear(cluster: &Cluster) -> Result<bool, String> {
     let metadata = cluster.metadata(None).await.map_err(|error| error.to_string())?;
     let resources =
         metadata.topics.into_iter().filter_map(|topic| topic.name).map(|name| DescribeConfigsResource {

@@ -1,4 +1,4 @@
-//! The rebalance planner. It has no I/O and works in three steps:
+//! Balances the live brokers in three steps:
 //!
 //! 1. Move as few replicas as possible to equalize the replica counts of the live brokers.
 //! 2. Swap replicas to equalize disk usage.
@@ -8,108 +8,106 @@ use std::cmp::Reverse;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::disks::{Disk, between};
-
-/// A live broker.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Broker {
-    /// Node id.
-    pub id: i32,
-    /// `broker.rack`
-    pub rack: Option<String>,
-    /// Empty if the broker did not report its disks.
-    pub disks: Vec<Disk>,
-}
-
-impl Broker {
-    /// Returns whether the broker can accept replicas.
-    pub(super) fn accepts_replicas(&self) -> bool {
-        self.disks.is_empty() || self.disks.iter().any(Disk::accepts_replicas)
-    }
-}
-
-/// A partition and its replicas, the preferred leader first.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct PartitionAssignment {
-    /// The topic's name.
-    pub topic: String,
-    /// The partition's number.
-    pub partition: i32,
-    /// Node ids.
-    pub replicas: Vec<i32>,
-    /// The size of the largest replica.
-    pub bytes: u64,
-}
-
-impl PartitionAssignment {
-    /// Returns the replica list with `from` replaced by `to`, or `None` if that would span fewer brokers or
-    /// racks.
-    pub(super) fn moved(&self, from: i32, to: i32, brokers: &[Broker]) -> Option<Vec<i32>> {
-        if !self.replicas.contains(&from) || self.replicas.contains(&to) {
-            return None;
-        }
-        let rack = |id: &i32| brokers.iter().find(|broker| broker.id == *id).and_then(|b| b.rack.as_deref());
-        let racks = |replicas: &[i32]| replicas.iter().map(rack).collect::<BTreeSet<_>>().len();
-        let moved: Vec<i32> = self.replicas.iter().map(|id| if *id == from { to } else { *id }).collect();
-        (racks(&moved) >= racks(&self.replicas)).then_some(moved)
-    }
-}
+use super::disks::{Room, between};
+use super::{Broker, PartitionAssignment};
 
 /// Replica or leader counts per broker, in total and by topic.
 #[derive(Default)]
-struct Load {
+pub(super) struct Load {
     all: BTreeMap<i32, i64>,
     of_topic: BTreeMap<(String, i32), i64>,
 }
 
 impl Load {
-    fn add(&mut self, topic: &str, broker: i32, by: i64) {
+    /// Counts the replicas.
+    pub(super) fn of_replicas(placed: &[PartitionAssignment]) -> Load {
+        let mut load = Load::default();
+        for partition in placed {
+            for id in &partition.replicas {
+                load.add(&partition.topic, *id, 1);
+            }
+        }
+        load
+    }
+
+    pub(super) fn add(&mut self, topic: &str, broker: i32, by: i64) {
         *self.all.entry(broker).or_default() += by;
         *self.of_topic.entry((topic.to_owned(), broker)).or_default() += by;
     }
 
-    fn of(&self, broker: i32) -> i64 {
+    pub(super) fn of(&self, broker: i32) -> i64 {
         self.all.get(&broker).copied().unwrap_or(0)
+    }
+
+    pub(super) fn of_topic(&self, topic: &str, broker: i32) -> i64 {
+        self.of_topic.get(&(topic.to_owned(), broker)).copied().unwrap_or(0)
     }
 
     /// Returns how many more of this topic `from` has than `to`.
     fn surplus(&self, topic: &str, (from, to): (i32, i32)) -> i64 {
-        let of = |broker| self.of_topic.get(&(topic.to_owned(), broker)).copied().unwrap_or(0);
-        of(from) - of(to)
+        self.of_topic(topic, from) - self.of_topic(topic, to)
     }
+}
+
+/// The point at which a step stops.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Limits {
+    /// The most changes.
+    pub(super) changes: usize,
+    /// Counts may differ by this percentage of the average, and always by one.
+    pub(super) imbalance_percent: u32,
+}
+
+impl Limits {
+    const NONE: Limits = Limits { changes: usize::MAX, imbalance_percent: 0 };
+
+    /// Returns the tolerated difference between the counts of two of the brokers `ids`.
+    fn tolerance(self, load: &Load, ids: &[i32]) -> i64 {
+        let total: i64 = ids.iter().map(|id| load.of(*id)).sum();
+        (total * i64::from(self.imbalance_percent) / 100 / ids.len().max(1) as i64).max(1)
+    }
+}
+
+fn live_ids(brokers: &[Broker]) -> Vec<i32> {
+    brokers.iter().filter(|broker| !broker.is_fenced).map(|broker| broker.id).collect()
 }
 
 /// Returns the target assignment, in the order of `now`. Replicas on brokers that are down are not moved.
-pub(super) fn plan(brokers: &[Broker], now: &[PartitionAssignment]) -> Vec<PartitionAssignment> {
+pub fn plan(brokers: &[Broker], now: &[PartitionAssignment]) -> Vec<PartitionAssignment> {
     let mut then = now.to_vec();
-    spread_replicas(brokers, &mut then);
-    between::spread(brokers, now, &mut then);
-    spread_leaders(brokers, &mut then);
+    spread_replicas(brokers, &mut then, Limits::NONE, None);
+    between::spread(brokers, now, &mut then, usize::MAX);
+    spread_leaders(brokers, &mut then, Limits::NONE);
     then
 }
 
-/// Moves a replica from a broker with more to one with fewer until no two differ by more than one.
-fn spread_replicas(brokers: &[Broker], placed: &mut [PartitionAssignment]) {
-    let mut load = Load::default();
-    for partition in placed.iter() {
-        for id in &partition.replicas {
-            load.add(&partition.topic, *id, 1);
-        }
-    }
-    let mut ids: Vec<i32> = brokers.iter().map(|broker| broker.id).collect();
+/// Moves a replica from a broker with more to one with fewer until their counts are within the limits. With
+/// `room`, all new replicas must fit on the disks at the same time.
+pub(super) fn spread_replicas(
+    brokers: &[Broker],
+    placed: &mut [PartitionAssignment],
+    limits: Limits,
+    mut room: Option<Room>,
+) {
+    let mut load = Load::of_replicas(placed);
+    let mut ids = live_ids(brokers);
+    let tolerance = limits.tolerance(&load, &ids);
     let accepts_replicas: BTreeSet<i32> =
         brokers.iter().filter(|broker| broker.accepts_replicas()).map(|broker| broker.id).collect();
-    loop {
+    for _ in 0..limits.changes {
         ids.sort_by_key(|id| (load.of(*id), *id));
         // Move from the most loaded broker to the least loaded one that can take one of its replicas.
         let pairs = ids.iter().rev().flat_map(|from| ids.iter().map(move |to| (*from, *to)));
         let found = pairs
-            .take_while(|(from, _)| load.of(*from) - load.of(ids[0]) > 1)
-            .filter(|(from, to)| load.of(*from) - load.of(*to) > 1 && accepts_replicas.contains(to))
-            .find_map(|pair| Some((pair, best(placed, pair, &load, brokers)?)));
+            .take_while(|(from, _)| load.of(*from) - load.of(ids[0]) > tolerance)
+            .filter(|(from, to)| load.of(*from) - load.of(*to) > tolerance && accepts_replicas.contains(to))
+            .find_map(|pair| Some((pair, best(placed, pair, &load, brokers, room.as_ref())?)));
         let Some(((from, to), (at, replicas))) = found else { return };
         let partition = &mut placed[at];
         partition.replicas = replicas;
+        if let Some(room) = &mut room {
+            room.take(to, partition.bytes);
+        }
         load.add(&partition.topic, from, -1);
         load.add(&partition.topic, to, 1);
     }
@@ -122,11 +120,15 @@ fn best(
     (from, to): (i32, i32),
     load: &Load,
     brokers: &[Broker],
+    room: Option<&Room>,
 ) -> Option<(usize, Vec<i32>)> {
     let usual = placed.iter().map(|partition| partition.bytes).sum::<u64>() / placed.len().max(1) as u64;
     let may_move =
         |(at, partition): (usize, &PartitionAssignment)| Some((at, partition.moved(from, to, brokers)?));
-    placed.iter().enumerate().filter_map(may_move).max_by_key(|(at, _)| {
+    let fits = |(_, partition): &(usize, &PartitionAssignment)| {
+        room.is_none_or(|room| room.may_balance(from, to, partition.bytes))
+    };
+    placed.iter().enumerate().filter(fits).filter_map(may_move).max_by_key(|(at, _)| {
         let partition = &placed[*at];
         let is_follower = partition.replicas.first() != Some(&from);
         let unusual = partition.bytes.abs_diff(usual);
@@ -134,20 +136,23 @@ fn best(
     })
 }
 
-/// Reorders replicas until the preferred leader counts differ by at most one, as far as the assignment
+/// Reorders replicas until the preferred leader counts are within the limits, as far as the assignment
 /// allows. A surplus may be passed along a chain of brokers.
-fn spread_leaders(brokers: &[Broker], placed: &mut [PartitionAssignment]) {
-    let alive: BTreeSet<i32> = brokers.iter().map(|broker| broker.id).collect();
+pub(super) fn spread_leaders(brokers: &[Broker], placed: &mut [PartitionAssignment], limits: Limits) {
+    let mut ids = live_ids(brokers);
+    let alive: BTreeSet<i32> = ids.iter().copied().collect();
     let mut load = Load::default();
     for partition in placed.iter() {
         if let Some(first) = partition.replicas.first() {
             load.add(&partition.topic, *first, 1);
         }
     }
-    let mut ids: Vec<i32> = alive.iter().copied().collect();
-    loop {
+    let tolerance = limits.tolerance(&load, &ids);
+    for _ in 0..limits.changes {
         ids.sort_by_key(|id| (Reverse(load.of(*id)), *id));
-        let Some(path) = ids.iter().find_map(|from| path(placed, *from, &alive, &load)) else { return };
+        let Some(path) = ids.iter().find_map(|from| path(placed, *from, &alive, &load, tolerance)) else {
+            return;
+        };
         for (at, to) in path {
             let partition = &mut placed[at];
             let place = partition
@@ -163,19 +168,20 @@ fn spread_leaders(brokers: &[Broker], placed: &mut [PartitionAssignment]) {
     }
 }
 
-/// Finds the shortest chain of leader changes from `from` to a broker with at least two fewer leaders. Each
-/// step is a partition index and its new leader.
+/// Finds the shortest chain of leader changes from `from` to a broker with over `tolerance` fewer leaders.
+/// Each step is a partition index and its new leader.
 fn path(
     placed: &[PartitionAssignment],
     from: i32,
     alive: &BTreeSet<i32>,
     load: &Load,
+    tolerance: i64,
 ) -> Option<Vec<(usize, i32)>> {
     // Breadth-first search. Maps each broker to the partition and broker through which it was reached.
     let mut reached: BTreeMap<i32, Option<(usize, i32)>> = BTreeMap::from([(from, None)]);
     let mut queue = VecDeque::from([from]);
     while let Some(here) = queue.pop_front() {
-        if load.of(from) - load.of(here) > 1 {
+        if load.of(from) - load.of(here) > tolerance {
             let mut steps = Vec::new();
             let mut at = here;
             while let Some(Some((partition, before))) = reached.get(&at) {
@@ -186,7 +192,9 @@ fn path(
             return Some(steps);
         }
         let mut ways: Vec<(i64, i32, usize)> = Vec::new();
-        for (at, partition) in placed.iter().enumerate().filter(|(_, p)| p.replicas.first() == Some(&here)) {
+        for (at, partition) in
+            placed.iter().enumerate().filter(|(_, p)| !p.is_pinned && p.replicas.first() == Some(&here))
+        {
             for to in partition.replicas.iter().skip(1).filter(|to| alive.contains(to)) {
                 ways.push((-load.surplus(&partition.topic, (here, *to)), *to, at));
             }
@@ -208,19 +216,12 @@ mod tests {
 
     fn brokers(ids: &[(i32, &str)]) -> Vec<Broker> {
         let rack = |rack: &str| (!rack.is_empty()).then(|| rack.to_owned());
-        ids.iter().map(|(id, name)| Broker { id: *id, rack: rack(name), disks: Vec::new() }).collect()
+        ids.iter().map(|(id, name)| Broker::new(*id, rack(name), false)).collect()
     }
 
     fn topic(name: &str, partitions: &[&[i32]]) -> Vec<PartitionAssignment> {
         let placed = partitions.iter().zip(0..);
-        placed
-            .map(|(replicas, partition)| PartitionAssignment {
-                topic: name.into(),
-                partition,
-                replicas: replicas.to_vec(),
-                bytes: 0,
-            })
-            .collect()
+        placed.map(|(replicas, partition)| PartitionAssignment::new(name, partition, replicas)).collect()
     }
 
     fn count(
@@ -294,7 +295,7 @@ mod tests {
         // No partition led by broker 1 has a replica on broker 3.
         let now = topic("t", &[&[1, 2], &[1, 2], &[1, 2], &[2, 3], &[2, 3], &[3, 2]]);
         let mut then = now.clone();
-        spread_leaders(&three, &mut then);
+        spread_leaders(&three, &mut then, Limits::NONE);
         assert_eq!(leaders(&then, &[1, 2, 3]), [2, 2, 2], "{then:?}");
         assert_eq!(moved(&now, &then), 0, "the order changes, no replica moves");
     }

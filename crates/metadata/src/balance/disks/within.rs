@@ -2,24 +2,27 @@
 
 use std::collections::BTreeMap;
 
-use super::super::plan::{Broker, PartitionAssignment};
+use super::super::{Broker, PartitionAssignment};
 use super::{Disk, DiskUsage, is_worth_it};
 
 /// A replica to be moved to, or created in, a log directory.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(in super::super) struct DirMove {
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DirMove {
     /// The partition's index in the plan.
     pub at: usize,
+    /// The broker that has the directories.
     pub broker: i32,
     /// The current directory, or `None` if the replica is new on this broker.
     pub from: Option<String>,
+    /// The target directory.
     pub to: String,
     /// The replica's size.
     pub bytes: u64,
 }
 
 /// Plans the directory moves for the target assignment `then`. Brokers with a single disk are skipped.
-pub(in super::super) fn spread(brokers: &[Broker], then: &[PartitionAssignment]) -> Vec<DirMove> {
+pub fn plan_dirs(brokers: &[Broker], then: &[PartitionAssignment]) -> Vec<DirMove> {
     brokers.iter().flat_map(|broker| of_one(broker, then)).collect()
 }
 
@@ -120,16 +123,14 @@ mod tests {
 
     fn placed(sizes: &[u64]) -> Vec<PartitionAssignment> {
         let one = |(partition, gb): (i32, &u64)| PartitionAssignment {
-            topic: "t".into(),
-            partition,
-            replicas: vec![1],
             bytes: gb * GB,
+            ..PartitionAssignment::new("t", partition, &[1])
         };
         (0..).zip(sizes).map(one).collect()
     }
 
     fn plan(disks: Vec<Disk>, then: &[PartitionAssignment]) -> Vec<(usize, Option<String>, String)> {
-        let moves = spread(&[Broker { id: 1, rack: None, disks }], then);
+        let moves = plan_dirs(&[Broker { disks, ..Broker::new(1, None, false) }], then);
         moves.into_iter().map(|into| (into.at, into.from, into.to)).collect()
     }
 

@@ -3,18 +3,19 @@
 
 use std::collections::BTreeMap;
 
-use super::super::plan::{Broker, PartitionAssignment};
+use super::super::{Broker, PartitionAssignment};
 use super::{DiskUsage, is_worth_it};
 
-/// Swaps replicas until disk usage is about equal or no swap improves it.
+/// Swaps replicas until disk usage is about equal or no swap improves it, at most `limit` times.
 pub(in super::super) fn spread(
     brokers: &[Broker],
     now: &[PartitionAssignment],
     then: &mut [PartitionAssignment],
+    limit: usize,
 ) {
     let mut loads = loads(brokers, now, then);
     // Every swap reduces the imbalance, so the loop terminates. The limit cuts off a long tail of tiny gains.
-    for _ in 0..then.len().min(10_000) {
+    for _ in 0..then.len().min(10_000).min(limit) {
         let mut ids: Vec<i32> = loads.keys().copied().collect();
         ids.sort_by(|a, b| loads[b].fill.share().total_cmp(&loads[a].fill.share()));
         let pairs = ids.iter().flat_map(|from| ids.iter().rev().map(move |to| (*from, *to)));
@@ -124,15 +125,13 @@ mod tests {
             is_open: true,
             replica_sizes: BTreeMap::new(),
         };
-        Broker { id, rack: None, disks: vec![disk] }
+        Broker { disks: vec![disk], ..Broker::new(id, None, false) }
     }
 
     fn placed(sizes: &[(u64, &[i32])]) -> Vec<PartitionAssignment> {
         let one = |(partition, (gb, replicas)): (i32, &(u64, &[i32]))| PartitionAssignment {
-            topic: "t".into(),
-            partition,
-            replicas: replicas.to_vec(),
             bytes: gb * GB,
+            ..PartitionAssignment::new("t", partition, replicas)
         };
         (0..).zip(sizes).map(one).collect()
     }
@@ -146,10 +145,10 @@ mod tests {
         let now = placed(&[(30, &[1]), (30, &[1]), (2, &[2]), (1, &[2])]);
         let brokers = [broker(1, 40), broker(2, 97)];
         let mut then = now.clone();
-        spread(&brokers, &now, &mut then);
+        spread(&brokers, &now, &mut then, usize::MAX);
         assert_eq!((bytes(&then, 1), bytes(&then, 2)), (32, 31), "{then:?}");
         let before = then.clone();
-        spread(&[broker(1, 68), broker(2, 69)], &before, &mut then);
+        spread(&[broker(1, 68), broker(2, 69)], &before, &mut then, usize::MAX);
         assert_eq!(then, before, "balanced disks need no moves");
     }
 
@@ -159,7 +158,7 @@ mod tests {
         let mut brokers = [broker(1, 40), broker(2, 98)];
         brokers[1].disks[0].is_open = false;
         let mut then = now.clone();
-        spread(&brokers, &now, &mut then);
+        spread(&brokers, &now, &mut then, usize::MAX);
         assert_eq!(then, now);
     }
 
@@ -172,7 +171,7 @@ mod tests {
             (0..8).map(|_| (10, &[1][..])).chain((0..8).map(|_| (1, &[2][..]))).collect();
         let now = placed(&sizes);
         let mut then = now.clone();
-        spread(&brokers, &now, &mut then);
+        spread(&brokers, &now, &mut then, usize::MAX);
         let (one, other) = (bytes(&then, 1), bytes(&then, 2) + 2);
         assert!(one.abs_diff(other / 3) <= 6, "{one} of 100, {other} of 300");
     }

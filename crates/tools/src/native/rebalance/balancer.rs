@@ -1,0 +1,78 @@
+//! `ottla rebalance --balancer`: shows the continuous balancer's moves in progress, or computes its next batch.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client::Cluster;
+use ottla_config::key::Fallback;
+use ottla_config::keys::node_key;
+use ottla_metadata::balance::continuous::{Move, STATE_KEY, Settings, State, next_batch};
+use ottla_metadata::image::config::BROKER;
+use ottla_protocol::messages::DescribeConfigsRequest;
+use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
+
+use super::{execute, layout};
+use crate::native::outcomes::default_error_message;
+
+pub(super) async fn show(cluster: &Cluster) -> Result<(), String> {
+    let layout = layout::fetch(cluster, &[]).await?;
+    let host = *layout.live_brokers().first().ok_or("no broker is running")?;
+    let configs = configs(cluster, host).await?;
+    let default = |key: &str| match node_key(key)?.fallback {
+        Fallback::Text(text) => Some(text.to_owned()),
+        _ => None,
+    };
+    let settings = Settings::read(|key| configs.get(key).cloned().or_else(|| default(key)));
+    match settings.is_enabled {
+        true => println!("the balancer runs on broker {host}"),
+        false => println!("the balancer is off (ottla.balancer.enable); this is what it would do"),
+    }
+    let ongoing = execute::ongoing(cluster).await?;
+    let mut own = configs.get(STATE_KEY).map(|text| State::parse(text).moves).unwrap_or_default();
+    own.retain(|one| {
+        ongoing.contains_key(&ottla_client::TopicPartition::new(one.topic.as_str(), one.partition))
+    });
+    if !own.is_empty() {
+        println!("in progress:");
+        list(&own);
+    } else if !ongoing.is_empty() {
+        println!("waiting for {} reassignments that it did not start", ongoing.len());
+    } else {
+        let down =
+            layout.brokers.iter().filter(|broker| broker.is_fenced && settings.rebuild_delay_ms.is_some());
+        let down: BTreeSet<i32> = down.map(|broker| broker.id).collect();
+        for id in &down {
+            let seconds = settings.rebuild_delay_ms.unwrap_or(0) / 1_000;
+            println!("broker {id} is down; this plan applies once it has been down for {seconds} s");
+        }
+        let batch = next_batch(&settings, layout, &down);
+        batch.warnings().for_each(|line| println!("{line}"));
+        println!("next batch: {}", batch.goal);
+        list(&batch.moves);
+    }
+    Ok(())
+}
+
+fn list(moves: &[Move]) {
+    for one in moves {
+        println!("  {one}");
+    }
+}
+
+/// Returns a broker's configuration. It has the balancer's keys only if they are set.
+async fn configs(cluster: &Cluster, broker: i32) -> Result<BTreeMap<String, String>, String> {
+    let resource = DescribeConfigsResource {
+        resource_type: BROKER,
+        resource_name: broker.to_string(),
+        configuration_keys: None,
+    };
+    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    let response = cluster.node(broker, &request).await.map_err(|error| error.to_string())?;
+    if let Some(failed) = response.results.iter().find(|result| result.error_code != 0) {
+        return Err(format!(
+            "DescribeConfigs failed on broker {broker}: {}",
+            default_error_message(failed.error_code)
+        ));
+    }
+    let configs = response.results.into_iter().flat_map(|result| result.configs);
+    Ok(configs.filter_map(|config| Some((config.name, config.value?))).collect())
+}
