@@ -34,6 +34,7 @@ const BROKER: &[Module] = &[
     ("fetcher", &["config", "lifecycle", "partition"]),
     ("movers", &["controller", "lifecycle", "log_manager", "partition"]),
     ("coordinator", &["config", "event_loop", "lifecycle", "metadata", "metrics", "partition", "storage"]),
+    ("balancer", &["controller", "coordinator", "partition"]),
     ("reply", &["controller", "storage"]),
     ("fetch", &["event_loop", "partition", "quota", "reply", "storage"]),
     (
@@ -141,6 +142,7 @@ const PARTS: &[&str] = &[
 ];
 
 const ALL_BUT_NODE: &[&str] = &[
+    "balancer",
     "config",
     "controller",
     "coordinator",

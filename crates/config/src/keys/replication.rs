@@ -20,6 +20,22 @@ keys! {
         "Send limit in bytes per second for the replicas in leader.replication.throttled.replicas.";
     Int "num.replica.fetchers" = "1", AtLeast(1.0), High, ClusterWide, Served,
         "Number of replica fetchers per source broker.";
+    Boolean internal "ottla.balancer.enable" = "false", Any, Medium, ClusterWide, Served,
+        "Not in Kafka. Continuously fills new brokers and rebuilds the replicas of dead ones. The live broker with the lowest id does the work.";
+    List internal "ottla.balancer.exclude.topics" = "", ANY_LIST, Low, ClusterWide, Served,
+        "Not in Kafka. Topics whose replicas the balancer never moves.";
+    Int internal "ottla.balancer.imbalance.percent" = "10", Between(0.0, 100.0), Low, ClusterWide, Served,
+        "Not in Kafka. The balancer tolerates brokers whose replica or leader counts differ by this percentage of the average.";
+    Long internal "ottla.balancer.interval.ms" = "60000", AtLeast(100.0), Low, ClusterWide, Served,
+        "Not in Kafka. Interval in ms between the balancer's checks. It also waits this long after a reassignment that it did not start.";
+    Int internal "ottla.balancer.max.moves" = "10", Between(2.0, 50.0), Low, ClusterWide, Served,
+        "Not in Kafka. The most partitions that the balancer moves concurrently.";
+    Long internal "ottla.balancer.rebuild.delay.ms" = "1800000", AtLeast(-1.0), Low, ClusterWide, Served,
+        "Not in Kafka. The balancer rebuilds a broker's replicas on other brokers once it has been fenced for this many ms. -1 means never.";
+    String internal "ottla.balancer.state" = null, Any, Low, ClusterWide, Served,
+        "Not in Kafka. Written by the balancer: its moves in progress, so that another broker can take over. Do not set it.";
+    Long internal "ottla.balancer.throttle.bytes" = "50000000", AtLeast(1.0), Low, ClusterWide, Served,
+        "Not in Kafka. Limit in bytes per second on the balancer's copying from and to each broker.";
     Long "replica.alter.log.dirs.io.max.bytes.per.second" =
         "9223372036854775807", AtLeast(0.0), Medium, ClusterWide,
         Served,
