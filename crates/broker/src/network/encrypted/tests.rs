@@ -101,7 +101,7 @@ async fn at_most_one_chunk_is_buffered_for_a_slow_client() {
         let (mut ours, mut theirs) = pair(protocol).await;
         let mut outbox = Outbox::default();
         for part in sent.chunks(300_001) {
-            outbox.push(Reply { bytes: part.to_vec(), inserts: Vec::new(), last: false });
+            outbox.push(Reply { bytes: part.to_vec(), ..Reply::default() });
         }
         let send = poll_fn(|cx| {
             let sent = ours.poll_send(cx, &mut outbox, &|| ());
