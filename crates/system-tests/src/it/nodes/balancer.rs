@@ -48,6 +48,14 @@ pub(super) fn fills_and_rebuilds() -> Result<()> {
     );
 
     rig.configure(&format!("ottla.balancer.enable=true,ottla.balancer.throttle.bytes={CRAWL}"))?;
+    until("moves have started", LIMIT, || {
+        Ok(rig.run("rebalance --balancer")?.contains("in progress:\n  bulk-"))
+    })?;
+    rig.configure("ottla.balancer.enable=false")?;
+    rig.await_no_config("throttled")?;
+    ensure!(rig.moving()? == 0 && rig.replicas_on(4)? == 0, "disabling it has not cancelled its moves");
+
+    rig.configure("ottla.balancer.enable=true")?;
     until("moves are in progress", LIMIT, || {
         Ok(rig.run("rebalance --balancer")?.contains("in progress:\n  bulk-"))
     })?;

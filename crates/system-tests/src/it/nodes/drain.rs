@@ -5,6 +5,7 @@ use anyhow::{Context, Result, ensure};
 use super::{BULK, CRAWL, LIMIT, LOAD, Rig, fails};
 use crate::cluster::ledger::Ledger;
 use crate::cluster::nodes::{Shape, Voters};
+use crate::process;
 use crate::programs::until;
 
 fn is_voter(rig: &Rig, id: i32) -> Result<bool> {
@@ -49,7 +50,12 @@ pub(super) fn interrupted() -> Result<()> {
         "{configs}"
     );
 
+    // A broker that is only receiving replicas stays in sync, so its readiness probe does not fail.
+    (1..=3).try_for_each(|id| process::checked(&mut rig.check_command(id, "in-sync")?, LIMIT).map(drop))?;
+
+    let mut running = rig.spawn(&slow, "partitions to go")?;
     rig.run("node undrain 4")?;
+    ensure!(running.wait(LIMIT)?.is_some_and(|status| status.code() == Some(1)), "the drain continues");
     ensure!(rig.moving()? == 0);
     rig.await_no_config("cordoned")?;
     rig.await_no_config("throttled")?;
@@ -66,6 +72,9 @@ pub(super) fn interrupted() -> Result<()> {
         ensure!(kept && now.len() == before[&name].len() && !now.contains(&4), "{name:?}: {now:?}");
         ensure!(now.contains(&2), "{name:?} has left rack b: {now:?}");
     }
+    rig.nodes.stop(4)?;
+    rig.start(&[4])?;
+    ensure!(rig.configs()?.contains("cordoned.log.dirs=*"), "a restart has lifted the cordon");
     rig.run("topic create later -p 8 -r 3")?;
     ensure!(rig.replicas_on(4)? == 0, "a new topic uses the drained broker");
 

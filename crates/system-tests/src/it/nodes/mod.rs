@@ -17,10 +17,9 @@ use crate::batch;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::machine::Need;
 use crate::peers::HEAP_OF_SERVER;
-use crate::ports::free_ports;
 use crate::process;
 use crate::programs::until;
-use crate::server::System;
+use crate::server::{System, free_ports};
 use crate::tally::Tally;
 
 pub const NEEDS: &[Need] = &[Need::Kcat];

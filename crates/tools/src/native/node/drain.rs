@@ -163,18 +163,28 @@ impl Plan {
 /// Cordons the leaving brokers and moves replicas until they have none.
 pub(super) async fn empty(cluster: &Cluster, arguments: &Leaving) -> Result<(), String> {
     let ids = arguments.nodes.ids();
-    let mut cordoned = BTreeSet::new();
+    // Whether the cordon of each broker has been in place.
+    let mut cordons = BTreeMap::new();
     loop {
         let members = Members::fetch_settled(cluster).await?;
         let plan = Plan::fetch(cluster, &members, arguments).await?;
         let mut settled_at = tokio::time::Instant::now();
         let mut is_done = plan.cancel.is_empty() && plan.changes.partitions().is_empty();
-        for broker in
-            plan.changes.brokers.iter().filter(|b| ids.contains(&b.id) && !b.is_fenced && !b.is_cordoned())
-        {
-            if cordoned.insert(broker.id) {
-                set_cordon(cluster, broker.id, true).await?;
-                (settled_at, is_done) = (tokio::time::Instant::now() + CORDON_DELAY, false);
+        for broker in plan.changes.brokers.iter().filter(|b| ids.contains(&b.id) && !b.is_fenced) {
+            let id = broker.id;
+            match cordons.get(&id) {
+                _ if broker.is_cordoned() => _ = cordons.insert(id, true),
+                Some(true) if !broker.disks.is_empty() => {
+                    return Err(format!(
+                        "stopped, because broker {id} was uncordoned during the drain\n    next: run this command \
+                         again to drain it after all"
+                    ));
+                }
+                Some(_) => {}
+                None => {
+                    cordons.insert(id, set_cordon(cluster, id, true).await?);
+                    (settled_at, is_done) = (tokio::time::Instant::now() + CORDON_DELAY, false);
+                }
             }
         }
         if is_done {
@@ -191,7 +201,8 @@ pub(super) async fn empty(cluster: &Cluster, arguments: &Leaving) -> Result<(), 
     }
 }
 
-async fn set_cordon(cluster: &Cluster, id: i32, is_cordoned: bool) -> Result<(), String> {
+/// Returns false if the metadata version has no cordons.
+async fn set_cordon(cluster: &Cluster, id: i32, is_cordoned: bool) -> Result<bool, String> {
     let value = is_cordoned.then(|| "*".to_owned());
     let resource = server::resource(BROKER, id.to_string(), [(CORDONED_LOG_DIRS, value)].into_iter());
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
@@ -199,7 +210,7 @@ async fn set_cordon(cluster: &Cluster, id: i32, is_cordoned: bool) -> Result<(),
     let response = cluster.node(id, &request).await.map_err(|error| failed(&error.to_string()))?;
     let Some(error) = response.responses.iter().find(|resource| resource.error_code != 0) else {
         println!("{} broker {id}", if is_cordoned { "cordoned" } else { "uncordoned" });
-        return Ok(());
+        return Ok(true);
     };
     let why = error.error_message.as_deref().unwrap_or(default_error_message(error.error_code));
     if error.error_code != ErrorCode::InvalidConfig.code() || !why.contains("metadata.version") {
@@ -210,7 +221,7 @@ async fn set_cordon(cluster: &Cluster, id: i32, is_cordoned: bool) -> Result<(),
             "warning: cordons need metadata.version 4.3, so new topics and the balancer can still use broker {id}"
         );
     }
-    Ok(())
+    Ok(false)
 }
 
 async fn cancel(cluster: &Cluster, partitions: &BTreeSet<TopicPartition>) -> Result<(), String> {
@@ -305,12 +316,13 @@ pub(super) async fn undo(arguments: &Nodes) -> Result<(), String> {
             "cannot undrain broker {id}: it is not running\n    next: start it, and run this command again"
         ));
     }
-    let mut ongoing = execute::ongoing(&cluster).await?;
-    ongoing.retain(|_, of| of.removing_replicas.iter().any(|id| ids.contains(id)));
-    cancel(&cluster, &ongoing.into_keys().collect()).await?;
+    // The cordon goes first, so that a drain that is still running stops instead of moving the replicas again.
     for id in &members.live_brokers() & &ids {
         set_cordon(&cluster, id, false).await?;
     }
+    let mut ongoing = execute::ongoing(&cluster).await?;
+    ongoing.retain(|_, of| of.removing_replicas.iter().any(|id| ids.contains(id)));
+    cancel(&cluster, &ongoing.into_keys().collect()).await?;
     clear_throttles(&cluster).await?;
     println!("undrained {}\n    next: ottla rebalance --plan", named(&ids));
     Ok(())
