@@ -14,6 +14,9 @@ pub const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLogi
 /// The module of OAUTHBEARER.
 pub const OAUTHBEARER_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
 
+/// The option names that an error may quote.
+const KNOWN_OPTIONS: [&str; 6] = ["username", "password", "user", "tokenauth", "clientId", "clientSecret"];
+
 /// A login module and its options. Option values are secret, and never appear in errors or `Debug` output.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Entry {
@@ -197,7 +200,9 @@ impl Entry {
                 _ => return Err(JaasError::Semicolon),
             };
             let (Some(Token::Sign('=')), Some(Token::Word(value))) = (tokens.next(), tokens.next()) else {
-                return Err(JaasError::Value(key));
+                // After a stray quote or space, the key is a piece of a password.
+                let is_known = KNOWN_OPTIONS.contains(&key.as_str()) || key.starts_with("user_");
+                return Err(JaasError::Value(if is_known { key } else { "[hidden]".to_owned() }));
             };
             options.retain(|(known, _)| *known != key);
             options.push((key, value));
@@ -347,6 +352,7 @@ mod tests {
         assert_eq!(Entry::parse(" "), Err(JaasError::Module));
         assert_eq!(Entry::parse("a.B username=x;"), Err(JaasError::Flag));
         assert_eq!(entry("password=1abc;"), Err(JaasError::Value("password".into())));
+        assert_eq!(entry(r#"password="ab"cd;"#), Err(JaasError::Value("[hidden]".into())));
         assert_eq!(entry("password;"), Err(JaasError::Value("password".into())));
         assert_eq!(entry("user@x=y;"), Err(JaasError::Value("user".into())));
         assert_eq!(entry("password=\"x\""), Err(JaasError::Semicolon));
