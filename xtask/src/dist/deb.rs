@@ -3,6 +3,7 @@
 //! `ottla`.
 
 use std::fs;
+use std::num::NonZeroU32;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -18,7 +19,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const DATA: &str = "/var/lib/ottla/data";
 
 /// Packages the release tree, which must already exist, and returns the package's path.
-pub fn build() -> Result<PathBuf> {
+pub fn build(revision: Option<NonZeroU32>) -> Result<PathBuf> {
+    let version = version()? + &revision.map(|number| format!("-{number}")).unwrap_or_default();
     let dist = ottla_harness::dist::directory();
     let (stage, architecture) = (dist.join("deb"), architecture()?);
     if stage.exists() {
@@ -27,11 +29,11 @@ pub fn build() -> Result<PathBuf> {
     let (data, control) = (stage.join("data"), stage.join("control"));
     fs::create_dir_all(&control)?;
     lay_out(&data)?;
-    describe(&data, &control, architecture)?;
+    describe(&data, &control, architecture, &version)?;
     for part in [&data, &control] {
         pack(part)?;
     }
-    let package = dist.join(format!("ottla_{}_{architecture}.deb", version()?));
+    let package = dist.join(format!("ottla_{version}_{architecture}.deb"));
     let members = [
         ("debian-binary", b"2.0\n".to_vec()),
         ("control.tar.gz", fs::read(stage.join("control.tar.gz"))?),
@@ -43,7 +45,7 @@ pub fn build() -> Result<PathBuf> {
 }
 
 /// Creates the files that the package installs.
-fn lay_out(data: &Path) -> Result<()> {
+pub(super) fn lay_out(data: &Path) -> Result<()> {
     let packaging = process::root().join("packaging");
     let home = data.join("opt/ottla");
     fs::create_dir_all(&home)?;
@@ -81,7 +83,7 @@ fn lay_out(data: &Path) -> Result<()> {
 }
 
 /// Writes the package's control file, maintainer scripts and checksums.
-fn describe(data: &Path, control: &Path, architecture: &str) -> Result<()> {
+fn describe(data: &Path, control: &Path, architecture: &str, version: &str) -> Result<()> {
     let packaging = process::root().join("packaging/debian");
     for script in ["postinst", "prerm", "postrm"] {
         copy(&packaging.join(script), &control.join(script), 0o755)?;
@@ -96,13 +98,12 @@ fn describe(data: &Path, control: &Path, architecture: &str) -> Result<()> {
     fs::write(
         control.join("control"),
         format!(
-            "Package: ottla\nVersion: {}\nArchitecture: {architecture}\nMaintainer: The Ottla project \
+            "Package: ottla\nVersion: {version}\nArchitecture: {architecture}\nMaintainer: The Ottla project \
              <ottla@localhost>\nSection: net\nPriority: optional\nInstalled-Size: {kib}\n{libraries}\
              Conflicts: confluent-kafka, confluent-server\n\
              Description: Kafka-compatible, KRaft-native cluster in one small binary\n \
              Brokers and controllers that speak Kafka's protocol and keep Kafka's files, with every\n \
-             command of Kafka's bin directory. The tree of the release lies in /opt/ottla.\n",
-            version()?
+             command of Kafka's bin directory. The tree of the release lies in /opt/ottla.\n"
         ),
     )?;
     let mut find = Command::new("sh");

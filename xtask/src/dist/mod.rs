@@ -1,15 +1,17 @@
 //! `cargo xtask dist`: creates the release tree, with Kafka's layout, in `target/dist/ottla/`, and a
 //! reproducible `.tgz` of it with checksums.
 //!
-//! Options add a Debian package, signatures and the test fixtures for other languages. Releases are linked
+//! Options add a Debian package, an RPM, signatures and the test fixtures for other languages. Releases are linked
 //! statically (`--static`), so that they run on any Linux of the same architecture.
 
 pub mod deb;
 mod linked;
 pub mod reproducible;
+mod rpm;
 mod signed;
 
 use std::fs;
+use std::num::NonZeroU32;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -22,10 +24,13 @@ use ottla_harness::{build, fixtures, machine, process};
 use signed::Signer;
 
 pub const USAGE: &str = "\
-usage: cargo xtask dist [--static] [--deb] [--fixtures] [--sign KEY] | --tree
+usage: cargo xtask dist [--static] [--deb] [--rpm] [--revision N] [--fixtures] [--sign KEY] | --tree
 
   --static    link statically with musl, so that the binary runs on any Linux of this architecture; releases do this
   --deb       also build a Debian package
+  --rpm       also build an RPM package; needs rpmbuild
+  --revision N
+              number the Debian and RPM packages as the Nth packaging of this version, which upgrades the earlier ones
   --fixtures  also build the test fixtures, which contain the binary: a wheel, an npm package and a jar
   --sign KEY  write an ASCII-armored signature beside each file, with this GnuPG key
   --tree      only lay out the release tree
@@ -37,6 +42,8 @@ usage: cargo xtask dist [--static] [--deb] [--fixtures] [--sign KEY] | --tree
 struct Release {
     is_static: bool,
     debian: bool,
+    rpm: bool,
+    revision: Option<NonZeroU32>,
     fixtures: bool,
     signer: Option<Signer>,
 }
@@ -51,6 +58,11 @@ impl Release {
                 "--static" => release.is_static = true,
                 "--ordered" => eprintln!("warning: --ordered is deprecated and has no effect"),
                 "--deb" => release.debian = true,
+                "--rpm" => release.rpm = true,
+                "--revision" => {
+                    let number = words.next().and_then(|word| word.parse().ok());
+                    release.revision = Some(number.context("--revision needs a positive number")?);
+                }
                 "--fixtures" => release.fixtures = true,
                 "--sign" => release.signer = Some(Signer::of(words.next().context(USAGE)?)),
                 other => bail!("unknown option '{other}'\n\n{USAGE}"),
@@ -68,7 +80,10 @@ fn run(release: &Release) -> Result<()> {
     clear()?;
     let mut packages = vec![pack()?];
     if release.debian {
-        packages.push(deb::build()?);
+        packages.push(deb::build(release.revision)?);
+    }
+    if release.rpm {
+        packages.push(rpm::build(release.revision.map_or(1, NonZeroU32::get))?);
     }
     if release.fixtures {
         packages.extend(fixtures_for(release.is_static)?);
@@ -142,6 +157,12 @@ fn lay_out_with(program: &Path) -> Result<()> {
     link_without_suffix(&tree.join("bin"))?;
     copy_dir(&root.join("config"), &tree.join("config"), 0o644)?;
     copy_dir(&root.join("packaging/container"), &tree.join("container"), 0o755)?;
+    copy(&root.join("packaging/compose.yaml"), &tree.join("container/compose.yaml"), 0o644)?;
+    copy_dir(&root.join("packaging/strimzi"), &tree.join("strimzi"), 0o755)?;
+    let monitoring = root.join("packaging/monitoring");
+    if monitoring.is_dir() {
+        copy_dir(&monitoring, &tree.join("monitoring"), 0o644)?;
+    }
     fs::create_dir_all(tree.join("systemd"))?;
     for unit in ["ottla.service", "ottla@.service"] {
         copy(&root.join("packaging").join(unit), &tree.join("systemd").join(unit), 0o644)?;
