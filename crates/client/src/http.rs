@@ -1,4 +1,4 @@
-//! Outgoing HTTP requests, sent with `reqwest`: to token issuers, and to the operations port of a node.
+//! Outgoing HTTP requests, sent with `reqwest`: to token issuers, the Kubernetes API, and the operations port of a node.
 //!
 //! Every request has a deadline and a limit on the size of its response. Errors never quote a query, a header or a response
 //! body, because these may hold secrets.
@@ -97,7 +97,15 @@ impl HttpEndpoint {
     /// # Errors
     /// The request failed or timed out, or the response is too large or not a success.
     pub async fn fetch(&self) -> Result<String, HttpError> {
-        self.request(None).await.map_err(HttpError::Request)
+        self.request(None, None).await.map_err(HttpError::Request)
+    }
+
+    /// Like [`HttpEndpoint::fetch`], with the value of an `Authorization` header.
+    ///
+    /// # Errors
+    /// As [`HttpEndpoint::fetch`].
+    pub async fn fetch_authorized(&self, authorization: &str) -> Result<String, HttpError> {
+        self.request(Some(authorization), None).await.map_err(HttpError::Request)
     }
 
     /// Posts a form, with the value of an `Authorization` header.
@@ -105,11 +113,11 @@ impl HttpEndpoint {
     /// # Errors
     /// As [`HttpEndpoint::fetch`].
     pub async fn post_form(&self, authorization: &str, form: &str) -> Result<String, HttpError> {
-        self.request(Some((authorization, form))).await.map_err(HttpError::Request)
+        self.request(Some(authorization), Some(form)).await.map_err(HttpError::Request)
     }
 
-    async fn request(&self, post: Option<(&str, &str)>) -> Result<String, String> {
-        let outcome = timeout(REQUEST_TIMEOUT, self.follow(post)).await;
+    async fn request(&self, authorization: Option<&str>, form: Option<&str>) -> Result<String, String> {
+        let outcome = timeout(REQUEST_TIMEOUT, self.follow(authorization, form)).await;
         let outcome =
             outcome.unwrap_or_else(|_| Err(format!("no response within {} s", REQUEST_TIMEOUT.as_secs())));
         outcome.map_err(|why| match self.proxies.for_url(&self.url) {
@@ -119,18 +127,20 @@ impl HttpEndpoint {
     }
 
     /// Sends one request for each redirect, so that each is checked and gets the credentials of its own proxy.
-    async fn follow(&self, post: Option<(&str, &str)>) -> Result<String, String> {
+    async fn follow(&self, authorization: Option<&str>, form: Option<&str>) -> Result<String, String> {
         let mut url = self.url.clone();
         for _ in 0..=MAX_REDIRECTS {
-            let request = match post {
+            let mut request = match form {
                 None => self.client.get(url.clone()),
-                Some((authorization, form)) => self
+                Some(form) => self
                     .client
                     .post(url.clone())
-                    .header(AUTHORIZATION, authorization)
                     .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
                     .body(form.to_owned()),
             };
+            if let Some(authorization) = authorization {
+                request = request.header(AUTHORIZATION, authorization);
+            }
             let response = request.header(ACCEPT, "application/json").send().await.map_err(causes)?;
             let status = response.status();
             if status.is_success() {
@@ -140,7 +150,7 @@ impl HttpEndpoint {
             let Some(location) = location.filter(|_| status.is_redirection()) else {
                 return Err(format!("the server responded with {status}"));
             };
-            url = redirect(&url, location, post.is_some())?;
+            url = redirect(&url, location, authorization.is_some())?;
         }
         Err(format!("more than {MAX_REDIRECTS} redirects"))
     }

@@ -1,7 +1,10 @@
 //! Config providers: resolves `${file:path:key}`, `${dir:path:key}` and `${env:NAME}` like Kafka's
-//! `ConfigTransformer` and its three built-in providers. The caller supplies file and environment access
-//! through [`ProviderEnvironment`].
+//! `ConfigTransformer` and its three built-in providers, and references to Kubernetes Secrets like Strimzi's
+//! provider. The caller supplies the I/O through [`ProviderEnvironment`].
 
+mod secret;
+
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -23,6 +26,35 @@ pub trait ProviderEnvironment {
 
     /// An environment variable.
     fn variable(&self, name: &str) -> Option<String>;
+
+    /// Returns the decoded entries of a Kubernetes Secret. `None` selects the pod's own namespace.
+    ///
+    /// # Errors
+    /// The Secret cannot be read. By default, none can.
+    fn kubernetes_secret(
+        &self,
+        _namespace: Option<&str>,
+        _name: &str,
+    ) -> io::Result<BTreeMap<String, Vec<u8>>> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "this program has no access to the Kubernetes API"))
+    }
+}
+
+/// A reference that cannot be resolved. It never contains a resolved value.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum ResolveError {
+    /// One of Kafka's providers failed.
+    #[error(transparent)]
+    Provider(#[from] ProviderError),
+    /// A Kubernetes Secret cannot be read, or lacks the key.
+    #[error("cannot read the Kubernetes Secret {path}: {why}")]
+    Secret {
+        /// `NAMESPACE/NAME`, or only the name.
+        path: String,
+        /// The cause.
+        why: String,
+    },
 }
 
 /// An invalid provider declaration or an unresolvable reference. It never contains a resolved value.
@@ -30,7 +62,7 @@ pub trait ProviderEnvironment {
 pub enum ProviderError {
     /// A custom provider class, which cannot be loaded.
     #[error(
-        "{key}={class} is a Java class, which cannot run here: FileConfigProvider, DirectoryConfigProvider and EnvVarConfigProvider of org.apache.kafka.common.config.provider are known"
+        "{key}={class} is a Java class, which cannot run here: FileConfigProvider, DirectoryConfigProvider and EnvVarConfigProvider of org.apache.kafka.common.config.provider are known, and io.strimzi.kafka.KubernetesSecretConfigProvider"
     )]
     Class {
         /// The key that names it.
@@ -87,13 +119,15 @@ enum Kind {
     File,
     Directory,
     Environment,
+    KubernetesSecret,
 }
 
 /// The providers by the names of their classes.
-const CLASSES: [(&str, Kind); 3] = [
+const CLASSES: [(&str, Kind); 4] = [
     ("org.apache.kafka.common.config.provider.FileConfigProvider", Kind::File),
     ("org.apache.kafka.common.config.provider.DirectoryConfigProvider", Kind::Directory),
     ("org.apache.kafka.common.config.provider.EnvVarConfigProvider", Kind::Environment),
+    ("io.strimzi.kafka.KubernetesSecretConfigProvider", Kind::KubernetesSecret),
 ];
 
 struct Provider {
@@ -103,6 +137,8 @@ struct Provider {
     paths: Vec<String>,
     /// `allowlist.pattern`: the environment variables that may be read.
     variables: Option<JavaPattern>,
+    /// `separator`: the text between the values of a Secret whose keys match one pattern.
+    separator: String,
 }
 
 /// The providers that a configuration declares in `config.providers`.
@@ -139,7 +175,7 @@ impl Providers {
     /// Reads the provider declarations under `config.providers`.
     ///
     /// # Errors
-    /// [`ProviderError`] for a class that is not one of Kafka's built-in providers, or an invalid pattern.
+    /// [`ProviderError`] for a class that is not one of the built-in providers, or an invalid pattern.
     pub fn declared<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Result<Providers, ProviderError> {
         let mut all = Vec::new();
         for name in get("config.providers").map(split_list).unwrap_or_default() {
@@ -158,7 +194,8 @@ impl Providers {
                     why: error.to_string(),
                 })?),
             };
-            all.push(Provider { name, kind: *kind, paths, variables });
+            let separator = get(&parameter("separator")).unwrap_or("\n").to_owned();
+            all.push(Provider { name, kind: *kind, paths, variables, separator });
         }
         Ok(Providers(all))
     }
@@ -175,16 +212,34 @@ impl Providers {
         self.0.iter().any(|provider| provider.name == name)
     }
 
-    /// Returns `value` with its references replaced, or `None` if none was resolved. Unknown references stay
-    /// as written, and replacement is not recursive.
+    /// Like [`Self::substitute`], but never reads a Secret.
+    ///
+    /// Dynamic values are resolved with this. Otherwise a client that may alter them could use the pod's service account,
+    /// and applying the metadata log would wait for the Kubernetes API.
     ///
     /// # Errors
-    /// [`ProviderError`] if a file cannot be read.
+    /// [`ProviderError`] if a file cannot be read, or the value refers to a Secret.
     pub fn resolve(
         &self,
         value: &str,
         outside: &dyn ProviderEnvironment,
     ) -> Result<Option<String>, ProviderError> {
+        self.substitute(value, &secret::WithoutSecrets(outside)).map_err(|error| match error {
+            ResolveError::Provider(error) => error,
+            ResolveError::Secret { path, why } => ProviderError::File { path: format!("secret:{path}"), why },
+        })
+    }
+
+    /// Returns `value` with its references replaced, or `None` if none was resolved. Unknown references stay
+    /// as written, and replacement is not recursive.
+    ///
+    /// # Errors
+    /// [`ResolveError`] if a file or a Secret cannot be read.
+    pub fn substitute(
+        &self,
+        value: &str,
+        outside: &dyn ProviderEnvironment,
+    ) -> Result<Option<String>, ResolveError> {
         let (mut out, mut rest, mut changed) = (String::new(), value, false);
         for reference in references(value) {
             let Some(provider) = self.0.iter().find(|provider| provider.name == reference.provider) else {
@@ -207,10 +262,14 @@ impl Provider {
         path: &str,
         key: &str,
         outside: &dyn ProviderEnvironment,
-    ) -> Result<Option<String>, ProviderError> {
-        let unreadable = |path: &str, why: String| ProviderError::File { path: path.to_owned(), why };
+    ) -> Result<Option<String>, ResolveError> {
+        let unreadable =
+            |path: &str, why: String| ResolveError::from(ProviderError::File { path: path.to_owned(), why });
         match self.kind {
-            Kind::Environment if !path.is_empty() => Err(ProviderError::Path(path.to_owned())),
+            Kind::KubernetesSecret => secret::value(path, key, &self.separator, outside)
+                .map(Some)
+                .map_err(|why| ResolveError::Secret { path: path.to_owned(), why }),
+            Kind::Environment if !path.is_empty() => Err(ProviderError::Path(path.to_owned()).into()),
             Kind::Environment => {
                 let is_allowed =
                     self.variables.as_ref().is_none_or(|pattern| pattern.matches(key) == Ok(true));

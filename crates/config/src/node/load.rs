@@ -207,7 +207,7 @@ fn provide(settings: &mut Settings, outside: &dyn ProviderEnvironment) -> Result
     }
     let mut found = Vec::new();
     for (key, setting) in settings.iter().filter(|(key, _)| !key.starts_with(PROVIDERS)) {
-        match providers.resolve(&setting.value, outside) {
+        match providers.substitute(&setting.value, outside) {
             Ok(None) => {}
             Ok(Some(value)) => found.push((key.to_owned(), value)),
             Err(error) => return Err(Box::new(settings.problem(key, format!("{key}: {error}")))),

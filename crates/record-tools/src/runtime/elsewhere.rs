@@ -1,7 +1,7 @@
 //! Configuration from outside the properties file: files and environment variables for config providers, and
 //! the JAAS file named in `KAFKA_OPTS`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use ottla_client::Properties;
@@ -12,7 +12,7 @@ use ottla_config::value::split_list;
 use ottla_security::jaas::{self, OAUTHBEARER_MODULE, PLAIN_MODULE, SCRAM_MODULE};
 use ottla_security::jvm::SystemProperties;
 
-/// The files and the environment of this process.
+/// The files and the environment of this process, and the Kubernetes Secrets that its pod may read.
 #[derive(Debug, Clone, Copy)]
 pub struct ProcessEnvironment;
 
@@ -23,6 +23,14 @@ impl Outside for ProcessEnvironment {
 
     fn variable(&self, name: &str) -> Option<String> {
         std::env::var(name).ok()
+    }
+
+    fn kubernetes_secret(
+        &self,
+        namespace: Option<&str>,
+        name: &str,
+    ) -> io::Result<BTreeMap<String, Vec<u8>>> {
+        super::kubernetes::secret(namespace, name)
     }
 }
 

@@ -8,6 +8,7 @@ pub mod elsewhere;
 mod exception;
 mod explain;
 pub mod java;
+mod kubernetes;
 mod lines;
 mod out;
 mod starting;

@@ -1,0 +1,77 @@
+//! Reads Secrets from the Kubernetes API with the service account of the pod that this process runs in.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use ottla_client::HttpEndpoint;
+use serde_json::Value;
+
+/// The directory in which Kubernetes mounts the service account.
+const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+
+/// Returns the decoded entries of a Secret. Errors never quote the token or a value.
+pub(super) fn secret(namespace: Option<&str>, name: &str) -> io::Result<BTreeMap<String, Vec<u8>>> {
+    let variable = |name: &str| {
+        std::env::var(name)
+            .map_err(|_| io::Error::other(format!("{name} is not set, so this is not a Kubernetes pod")))
+    };
+    let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
+    let host = if host.contains(':') { format!("[{host}]") } else { host };
+    let namespace =
+        namespace.map_or_else(|| account_file("namespace"), |namespace| Ok(namespace.to_owned()))?;
+    // The kubelet renews the token, so it is read for every request.
+    let authorization = format!("Bearer {}", account_file("token")?);
+    let trust = |key: &str| match key {
+        "ssl.truststore.type" => Some("PEM".to_owned()),
+        "ssl.truststore.location" => Some(format!("{ACCOUNT}/ca.crt")),
+        _ => None,
+    };
+    let url = format!("https://{host}:{port}/api/v1/namespaces/{namespace}/secrets/{name}");
+    let endpoint = HttpEndpoint::new(&url, &trust).map_err(io::Error::other)?;
+    let fetch = move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(endpoint.fetch_authorized(&authorization)).map_err(|error| {
+            io::Error::other(format!(
+                "{error}\n    next: check that the Secret exists and that the pod's service account may get it"
+            ))
+        })
+    };
+    // The caller may be on a runtime's thread, where another runtime cannot block.
+    let fetched = std::thread::Builder::new().name("kubernetes".into()).spawn(fetch)?.join();
+    entries(&fetched.map_err(|_| io::Error::other("the request's thread panicked"))??)
+}
+
+fn account_file(name: &str) -> io::Result<String> {
+    let text = std::fs::read_to_string(format!("{ACCOUNT}/{name}")).map_err(|error| {
+        io::Error::other(format!(
+            "{ACCOUNT}/{name}: {error}\n    next: set automountServiceAccountToken for the pod"
+        ))
+    })?;
+    Ok(text.trim().to_owned())
+}
+
+fn entries(body: &str) -> io::Result<BTreeMap<String, Vec<u8>>> {
+    let invalid = || io::Error::new(io::ErrorKind::InvalidData, "the API server's response is not a Secret");
+    let secret = serde_json::from_str::<Value>(body).ok().filter(|object| object["kind"] == "Secret");
+    let secret = secret.ok_or_else(invalid)?;
+    // An empty Secret has no `data`.
+    let data = secret["data"].as_object().into_iter().flatten();
+    let decoded = data.map(|(key, value)| Some((key.clone(), STANDARD.decode(value.as_str()?).ok()?)));
+    decoded.collect::<Option<_>>().ok_or_else(invalid)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_well_formed_secret_is_accepted() {
+        assert_eq!(entries(r#"{"kind":"Secret","data":{"a":"aGk="}}"#).unwrap()["a"], b"hi");
+        assert!(entries(r#"{"kind":"Secret"}"#).unwrap().is_empty());
+        for body in ["", "[]", r#"{"kind":"Status"}"#, r#"{"kind":"Secret","data":{"a":"not base64"}}"#] {
+            assert!(entries(body).is_err(), "{body}");
+        }
+    }
+}
