@@ -12,6 +12,7 @@ mod process;
 mod signals;
 mod start;
 mod startup_state;
+mod strimzi;
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
@@ -34,6 +35,7 @@ usage: ottla COMMAND [ARGUMENTS]
   topic list | describe | create | delete | grow | set | set-rf
   group list | describe | members | reset | delete
   rebalance --plan | --execute                      balance replicas and leaders across the brokers
+  node check | drain | undrain | remove             check one node; move its replicas away; remove it from the cluster
   produce, consume -t TOPIC                         produce from stdin, consume to stdout (kcat's options)
   config init | check | explain | migrate           create, validate, explain and migrate configuration files
   completion bash | zsh | fish, man [NAME]          print shell completions and manual pages
@@ -70,6 +72,7 @@ fn run(name: &str, args: &[OsString]) -> Option<ExitCode> {
     Some(match name.strip_suffix(".sh").unwrap_or(name) {
         "dev" => dev::run(args),
         "kafka-server-start" | "server-start" | "kafka.Kafka" => start::run(args),
+        "strimzi-start" => strimzi::run(args),
         "version" | "--version" | "-V" => {
             println!("ottla {} (serves Apache Kafka 4.3.1)", env!("CARGO_PKG_VERSION"));
             ExitCode::SUCCESS
