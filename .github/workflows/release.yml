@@ -26,25 +26,58 @@ jobs:
       - name: Check that the tag is the workspace's version
         if: github.ref_type == 'tag'
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - run: cargo xtask dist --static --deb --fixtures
+      - run: cargo xtask dist --static --deb --rpm --fixtures
       - name: Add the architecture to the file names that lack it
         env:
           ARCH: ${{ matrix.arch }}
         run: |
           mkdir packages
-          cp target/dist/*.deb target/dist/*.whl packages/
+          cp target/dist/*.deb target/dist/*.rpm target/dist/*.whl packages/
           for file in target/dist/*.tgz target/dist/*.jar; do
             name=$(basename "$file")
             cp "$file" "packages/${name%.*}-linux-$ARCH.${name##*.}"
+          done
+      - name: Build the images, start the Compose file, and save the images for `docker load`
+        env:
+          ARCH: ${{ matrix.arch }}
+        run: |
+          set -o pipefail
+          version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
+          docker build --tag "ottla:$version" --file packaging/container/Dockerfile target/dist
+          docker build --tag "ottla-strimzi:$version" --file packaging/strimzi/Dockerfile target/dist
+          export OTTLA_IMAGE="ottla:$version" COMPOSE_FILE=packaging/compose.yaml
+          docker compose up --wait
+          seq 1000 | target/dist/ottla/bin/ottla produce -t smoke
+          target/dist/ottla/bin/ottla consume -t smoke -e -q | sort -n | diff - <(seq 1000)
+          docker compose down --volumes --timeout 20
+          for image in ottla ottla-strimzi; do
+            docker save "$image:$version" | gzip > "packages/$image-image-$version-linux-$ARCH.tar.gz"
           done
       - uses: actions/upload-artifact@v4
         with:
           name: packages-${{ matrix.arch }}
           path: packages
 
+  chart:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v4
+      - uses: azure/setup-helm@v4
+      - name: Package the Helm chart with the workspace's version
+        run: |
+          version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
+          helm lint --strict packaging/helm/ottla
+          helm package packaging/helm/ottla --version "$version" --app-version "$version"
+          mv "ottla-$version.tgz" "ottla-chart-$version.tgz"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: chart
+          path: ottla-chart-*.tgz
+
   publish:
     if: github.ref_type == 'tag'
-    needs: build
+    needs: [build, chart]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

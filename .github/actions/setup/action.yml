@@ -34,7 +34,17 @@ runs:
     - shell: bash
       run: |
         sudo apt-get update -q
-        sudo apt-get install -y -q kcat musl-tools librdkafka-dev libssl-dev libcurl4-openssl-dev libzstd-dev
+        sudo apt-get install -y -q kcat musl-tools rpm librdkafka-dev libssl-dev libcurl4-openssl-dev libzstd-dev
+    # For the tests of the packages, the images, the Helm chart and the alert rules, and for the guides that use them.
+    - if: contains(fromJSON('["docs", "it-features", "it-long"]'), inputs.stage)
+      shell: bash
+      run: |
+        sudo apt-get install -y -q --no-install-recommends buildah debian-archive-keyring mmdebstrap prometheus
+        sudo systemctl disable --now prometheus
+    - uses: mamba-org/setup-micromamba@v2
+      if: contains(fromJSON('["docs", "it-features", "it-long"]'), inputs.stage)
+      with:
+        init-shell: none
     - uses: taiki-e/install-action@v2
       if: inputs.stage == 'deny'
       with:
