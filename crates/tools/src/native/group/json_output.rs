@@ -5,7 +5,7 @@ use ottla_client::in_flight::Records;
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 use serde::Serialize;
 
-use super::show::{GroupDescription, Members, lag};
+use super::show::{GroupDescription, Members};
 use crate::json_output::json;
 
 #[derive(Serialize)]
@@ -131,13 +131,14 @@ fn known(text: &str) -> Option<&str> {
 }
 
 pub(super) fn describe(all: &[GroupDescription]) -> String {
-    let groups = all.iter().map(|GroupDescription { group, rows, in_flight, .. }| {
+    let groups = all.iter().map(|described| {
+        let GroupDescription { group, rows, in_flight, .. } = described;
         let partitions = rows.iter().map(|row| OffsetsJson {
             topic: &row.topic,
             partition: row.partition,
             committed: row.offset,
             end: row.end,
-            lag: row.lag(),
+            lag: described.lag(row),
             member: known(&row.member),
             host: known(&row.host),
             client: known(&row.client),
@@ -153,7 +154,7 @@ pub(super) fn describe(all: &[GroupDescription]) -> String {
             epoch: group.epoch,
             coordinator: group.coordinator.id,
             members: group.members.len(),
-            lag: lag(rows).0,
+            lag: described.total_lag().0,
             share: in_flight.as_ref().map(|all| ShareJson {
                 in_flight: all.all().map(|records| records.count),
                 waiting: all.waiting().count,

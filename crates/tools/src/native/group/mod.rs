@@ -2,6 +2,7 @@
 
 mod json_output;
 mod reset;
+mod share_offsets;
 mod show;
 #[cfg(test)]
 mod tests;
@@ -230,11 +231,17 @@ async fn find_group(cluster: &Cluster, name: &str) -> Result<ExistingGroup, Stri
 
 async fn describe_one(cluster: &Cluster, name: &str) -> Result<GroupDescription, String> {
     let found = find_group(cluster, name).await?;
-    let committed = found.offsets(cluster).await?;
+    let (committed, share_lags) = match found.is_share_group {
+        true => share_offsets::fetch(cluster, name)
+            .await
+            .map(|(starts, lags)| (starts, Some(lags)))
+            .map_err(error_text)?,
+        false => (found.offsets(cluster).await?, None),
+    };
     let all = describe::partitions_of(&found.group, &committed);
     let in_flight = found.in_flight(cluster, all.iter().copied().cloned().collect()).await?;
     let (led, gone) = describe::led(cluster, &all).await.map_err(error_text)?;
     let ends = server::offsets(cluster, led, OffsetSpec::Latest).await.map_err(error_text)?;
     let rows = describe::table(&found.group, &committed, &ends);
-    Ok(GroupDescription { group: found.group, rows, gone, in_flight })
+    Ok(GroupDescription { group: found.group, rows, gone, in_flight, share_lags })
 }

@@ -21,6 +21,26 @@ pub(super) struct GroupDescription {
     pub(super) gone: Vec<String>,
     /// A share group's in-flight records.
     pub(super) in_flight: Option<InFlight>,
+    /// A share group's lag. Records after the start offset may be completed too, so only the broker knows it.
+    pub(super) share_lags: Option<BTreeMap<TopicPartition, i64>>,
+}
+
+impl GroupDescription {
+    pub(super) fn lag(&self, row: &OffsetRow) -> Option<i64> {
+        match &self.share_lags {
+            Some(lags) => lags.get(&TopicPartition::new(row.topic.as_str(), row.partition)).copied(),
+            None => row.lag(),
+        }
+    }
+
+    /// Returns the total known lag, the number of partitions with unknown lag, and the partition count. A
+    /// partition shared by several members counts once.
+    pub(super) fn total_lag(&self) -> (i64, usize, usize) {
+        let each: BTreeMap<_, _> =
+            self.rows.iter().map(|row| ((&row.topic, row.partition), self.lag(row))).collect();
+        let known = each.values().flatten();
+        (known.clone().sum(), each.len() - known.count(), each.len())
+    }
 }
 
 /// A group with its members.
@@ -48,14 +68,6 @@ pub(super) fn list(groups: &[ListedGroup], form: OutputFormat) -> String {
     let mut out = String::new();
     table(&mut out, &["group", "type", "protocol", "state"], rows.collect());
     out
-}
-
-/// Returns the total known lag, the number of partitions with unknown lag, and the partition count. A
-/// partition shared by several members counts once.
-pub(super) fn lag(rows: &[OffsetRow]) -> (i64, usize, usize) {
-    let each: BTreeMap<_, _> = rows.iter().map(|row| ((&row.topic, row.partition), row.lag())).collect();
-    let known = each.values().flatten();
-    (known.clone().sum(), each.len() - known.count(), each.len())
 }
 
 /// Formats a duration in seconds or minutes.
@@ -87,11 +99,12 @@ pub(super) fn describe(all: &[GroupDescription], form: OutputFormat) -> String {
         return json_output::describe(all) + "\n";
     }
     let mut out = String::new();
-    for (n, GroupDescription { group, rows, gone, in_flight }) in all.iter().enumerate() {
+    for (n, described) in all.iter().enumerate() {
+        let GroupDescription { group, rows, gone, in_flight, .. } = described;
         if n > 0 {
             out.push('\n');
         }
-        let (behind, unknown, partitions) = lag(rows);
+        let (behind, unknown, partitions) = described.total_lag();
         let _ = write!(out, "{}: {}, lag {behind}", heading(group), count(partitions, "partition"));
         if unknown > 0 {
             let _ = write!(out, " (unknown for {unknown})");
@@ -130,7 +143,7 @@ pub(super) fn describe(all: &[GroupDescription], form: OutputFormat) -> String {
                     row.partition.to_string(),
                     number(row.offset),
                     number(row.end),
-                    number(row.lag()),
+                    number(described.lag(row)),
                     row.client.clone(),
                     row.host.trim_start_matches('/').to_owned(),
                 ]

@@ -63,7 +63,7 @@ fn described() -> GroupDescription {
         ..OffsetRow::default()
     };
     let rows = vec![row(0, Some(5), Some(12), "c"), row(1, None, Some(3), "-")];
-    GroupDescription { group, rows, gone: vec!["old".into()], in_flight: None }
+    GroupDescription { group, rows, gone: vec!["old".into()], in_flight: None, share_lags: None }
 }
 
 #[test]
@@ -101,6 +101,8 @@ fn shared() -> GroupDescription {
     let held = vec![held(Some("c-1"), 3, 12_345, 2), held(None, 4, 0, 5)];
     let silent = vec!["failed to query the in-flight records on broker 3: why".to_owned()];
     shared.in_flight = Some(InFlight { held, known: [at].into(), silent });
+    // One of the seven records after the start offset is already acknowledged.
+    shared.share_lags = Some([(TopicPartition::new("t", 0), 6)].into());
     shared.gone.clear();
     shared
 }
@@ -109,17 +111,17 @@ fn shared() -> GroupDescription {
 fn a_share_group_shows_what_is_in_flight() {
     assert_eq!(
         show::describe(&[shared()], OutputFormat::Text),
-        "group g: stable, 2 members, assignor range, coordinator 2: 2 partitions, lag 7 (unknown for 1), in flight at least 3\n\
+        "group g: stable, 2 members, assignor range, coordinator 2: 2 partitions, lag 6 (unknown for 1), in flight at least 3\n\
          \x20 awaiting redelivery: 4, delivered up to 5 times\n\
          \x20 failed to query the in-flight records on broker 3: why\n\
          \x20 topic partition committed end lag in flight held deliveries client host\n\
-         \x20 t             0 5          12 7   3         12 s 2          c      10.0.0.1\n\
-         \x20 t             0 5          12 7   0         -    -          \u{fffd}[2J   10.0.0.1\n\
+         \x20 t             0 5          12 6   3         12 s 2          c      10.0.0.1\n\
+         \x20 t             0 5          12 6   0         -    -          \u{fffd}[2J   10.0.0.1\n\
          \x20 t             1 -           3 -   -         -    -          -      10.0.0.1\n"
     );
     let json = |text: String| serde_json::from_str::<serde_json::Value>(&text).expect("JSON");
     let parsed = &json(show::describe(&[shared()], OutputFormat::Json))[0];
-    assert_eq!((&parsed["lag"], &parsed["in_flight"], &parsed["waiting"]), (&7.into(), &3.into(), &4.into()));
+    assert_eq!((&parsed["lag"], &parsed["in_flight"], &parsed["waiting"]), (&6.into(), &3.into(), &4.into()));
     assert_eq!(parsed["notices"].as_array().map(Vec::len), Some(1));
     assert_eq!(
         (&parsed["partitions"][0]["held_ms"], &parsed["partitions"][0]["deliveries"]),
