@@ -120,6 +120,8 @@ pub(crate) enum AuthError {
     TlsRequired,
     /// ACLs restrict the user by host, and brokers would see the node's address instead of the client's.
     RestrictedHost(IpAddr),
+    /// The node requires no authentication, and serves only its own machine (`ottla.ops.anonymous`).
+    LocalOnly,
     /// The credentials could not be checked because the cluster is unavailable.
     ClusterUnavailable(String),
 }
@@ -144,6 +146,9 @@ impl fmt::Display for AuthError {
             AuthError::RestrictedHost(address) => write!(
                 f,
                 "access from {address} is denied: ACLs restrict this user by host, and this port cannot apply them per request. Use a host that all of the user's ACLs allow, or a Kafka client"
+            ),
+            AuthError::LocalOnly => f.write_str(
+                "this node has no authentication, so the console and the API are served only to its own machine: enable SASL, or set ottla.ops.anonymous=all",
             ),
             AuthError::ClusterUnavailable(why) => f.write_str(why),
         }
@@ -201,6 +206,9 @@ impl Sessions {
         // A client on the node's own machine has the address that brokers see.
         if !is_local(head, from) && self.node.restricts_host(caller.user.as_deref(), from.address) {
             return Err(AuthError::RestrictedHost(from.address));
+        }
+        if caller.user.is_none() && !self.node.allows_remote_anonymous() && !is_local(head, from) {
+            return Err(AuthError::LocalOnly);
         }
         Ok(caller)
     }

@@ -99,7 +99,9 @@ async fn admit(shared: &Shared, head: &Parts, from: Peer) -> Result<Arc<ConsoleU
         match auth_error {
             AuthError::MissingCredentials | AuthError::InvalidCredentials => Status::unauthenticated(why),
             AuthError::RateLimited(_) => Status::resource_exhausted(why),
-            AuthError::TlsRequired | AuthError::RestrictedHost(_) => Status::permission_denied(why),
+            AuthError::TlsRequired | AuthError::RestrictedHost(_) | AuthError::LocalOnly => {
+                Status::permission_denied(why)
+            }
             AuthError::NoSaslListener | AuthError::NotStarted | AuthError::ClusterUnavailable(_) => {
                 Status::unavailable(why)
             }

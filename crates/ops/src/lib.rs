@@ -12,7 +12,7 @@
 //! | `login_throttle` | rate limiting of failed logins |
 //! | `route` | HTTP routing and response headers |
 //! | `health` | `/livez`, `/readyz`, `/insync`, `/ok-to-stop`, `/healthz`, `/v1/broker-state` |
-//! | `metrics` | the Prometheus and OpenMetrics text formats |
+//! | `metrics` | the Prometheus and OpenMetrics text formats, and the spellings of metric names |
 //! | `offset_metrics` | cluster-wide offset and consumer lag metrics |
 //! | `watch` | the stream of cluster changes |
 //! | `grpc` | the gRPC watch, health and reflection services; the generated code is in `messages/` |

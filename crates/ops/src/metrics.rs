@@ -3,13 +3,21 @@
 //! No metrics library is used: values are read from their source on each scrape, so there is no registry, and
 //! both formats keep the names that Apache Kafka dashboards expect.
 
+mod names;
+mod page;
+#[cfg(test)]
+mod tests;
+
 use std::collections::HashSet;
-use std::fmt::Write as _;
+use std::sync::{Mutex, PoisonError};
 
 use hyper::header::{ACCEPT, HeaderMap};
+use tokio::time::Instant;
 
-use crate::observed::{MetricSample, MetricType, MonitoredNode};
+use crate::observed::{HistogramSample, MetricSample, MetricType, MonitoredNode};
 use crate::offset_metrics::OffsetSnapshot;
+use names::{Conversion, Derived, Spelling, snake_case};
+use page::{Page, PageBody, PageBuilder, PendingPages, PieceId};
 
 /// The sums that clients push. As an OpenMetrics counter, this family would have the same name as the gauge `ottla_client_metric`,
 /// and could not have the negative values that a client may send.
@@ -62,202 +70,187 @@ impl MetricScope {
         }
     }
 
-    /// Returns whether a family is in this scope. Cluster families have kafka_exporter's names, except the
-    /// one that counts omitted groups.
+    /// Returns whether a family is in this scope. Cluster families have kafka_exporter's names, except Ottla's
+    /// own about groups.
     fn has(self, family: &str) -> bool {
         let of_cluster = family == "kafka_brokers"
-            || ["kafka_broker_", "kafka_topic_", "kafka_consumergroup_", "ottla_metrics_groups_"]
-                .iter()
-                .any(|start| family.starts_with(start));
+            || [
+                "kafka_broker_",
+                "kafka_topic_",
+                "kafka_consumergroup_",
+                "ottla_consumergroup_",
+                "ottla_metrics_groups_",
+            ]
+            .iter()
+            .any(|start| family.starts_with(start));
         self == MetricScope::All || of_cluster == (self == MetricScope::Cluster)
     }
 }
 
-/// Renders the node's metrics and the cluster's offset metrics. If `visible_topics` is set, the node's
-/// metrics of other topics are omitted.
-pub(crate) fn text(
-    node: &dyn MonitoredNode,
-    survey: Option<&OffsetSnapshot>,
-    (scope, visible_topics): (MetricScope, Option<&HashSet<String>>),
-    format: Format,
-) -> String {
-    let mut page = Page::new(format);
-    let is_visible = |sample: &MetricSample<'_>| {
-        let topic = sample.labels.iter().find(|(key, _)| *key == "topic").map(|(_, topic)| *topic);
-        visible_topics.is_none_or(|visible_topics| topic.is_none_or(|topic| visible_topics.contains(topic)))
+/// What one scrape asks for and may see.
+#[derive(Clone, Copy)]
+pub(crate) struct Scrape<'a> {
+    pub(crate) format: Format,
+    pub(crate) scope: MetricScope,
+    /// The cluster's offsets and groups, as the scraper's user sees them.
+    pub(crate) offsets: Option<&'a OffsetSnapshot>,
+    /// If set, the node's metrics of other topics are omitted.
+    pub(crate) visible_topics: Option<&'a HashSet<String>>,
+}
+
+impl Scrape<'_> {
+    fn may_see(&self, labels: &[(&str, &str)]) -> bool {
+        self.visible_topics.is_none_or(|visible| {
+            labels.iter().all(|(key, topic)| *key != "topic" || visible.contains(*topic))
+        })
+    }
+}
+
+/// The state that the scrapes of a node share.
+#[derive(Default)]
+pub(crate) struct Exporter(Mutex<(Derived, PendingPages)>);
+
+impl Exporter {
+    /// Reads the node's metrics and returns the response body.
+    pub(crate) fn scrape(&self, node: &dyn MonitoredNode, scrape: Scrape<'_>) -> PageBody {
+        let (derived, pending) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        pending.send(capture(node, scrape, derived))
+    }
+}
+
+fn capture(node: &dyn MonitoredNode, scrape: Scrape<'_>, derived: &mut Derived) -> Page {
+    let mut writer = Writer {
+        page: PageBuilder::default(),
+        scrape,
+        spelling: Spelling::of(node.metric_names()),
+        derived,
+        source: "",
+        target: Target::Omitted,
     };
+    let is_replaced = |family| scrape.offsets.is_some_and(|offsets| offsets.replaces(family));
     node.measure(&mut |sample| {
-        if is_visible(&sample)
-            && scope.has(sample.name)
-            && !survey.is_some_and(|survey| survey.replaces(sample.name))
-        {
-            page.add(&sample);
+        if scrape.may_see(sample.labels) && !is_replaced(sample.name) {
+            writer.sample(&sample);
         }
     });
-    if let Some(survey) = survey {
-        survey.emit(&mut |sample| {
-            if scope.has(sample.name) {
-                page.add(&sample);
+    node.histograms(&mut |histogram| {
+        if scrape.may_see(histogram.labels) && scrape.scope.has(histogram.name) {
+            writer.histogram(&histogram);
+        }
+    });
+    if let Some(offsets) = scrape.offsets {
+        offsets.emit(&mut |sample| writer.sample(&sample));
+    }
+    writer.page.finish(if scrape.format == Format::OpenMetrics { "# EOF\n" } else { "" })
+}
+
+/// Where the samples of a family go.
+enum Target {
+    /// The family is outside the scrape's scope.
+    Omitted,
+    /// Labels and values are unchanged.
+    Family(usize, PieceId),
+    /// Each sample must be converted for this alias.
+    Converted(String, Conversion),
+}
+
+/// Adds samples to a page, in the scrape's format and the node's spelling.
+struct Writer<'a> {
+    page: PageBuilder,
+    scrape: Scrape<'a>,
+    spelling: Spelling,
+    derived: &'a mut Derived,
+    /// The family of the previous sample, and its target.
+    source: &'static str,
+    target: Target,
+}
+
+impl Writer<'_> {
+    fn sample(&mut self, sample: &MetricSample<'_>) {
+        if self.source != sample.name {
+            self.source = sample.name;
+            self.target = self.target_of(sample);
+        }
+        match &self.target {
+            Target::Omitted => {}
+            Target::Family(family, name) => self.page.add(*family, *name, sample.labels, sample.value),
+            Target::Converted(alias, conversion) => self.convert(sample, alias.clone(), *conversion),
+        }
+    }
+
+    fn target_of(&mut self, sample: &MetricSample<'_>) -> Target {
+        if !self.scrape.scope.has(sample.name) {
+            return Target::Omitted;
+        }
+        match self.spelling.alias(sample.name).unwrap_or((sample.name.to_owned(), Conversion::None)) {
+            (name, Conversion::None) => {
+                let (family, name) = self.family(&name, sample.help, sample.kind);
+                Target::Family(family, name)
             }
+            (alias, conversion) => Target::Converted(alias, conversion),
+        }
+    }
+
+    fn convert(&mut self, sample: &MetricSample<'_>, mut alias: String, conversion: Conversion) {
+        let mut labels = Vec::new();
+        for (key, value) in sample.labels {
+            match (conversion, *key) {
+                (Conversion::ByResource, "resource") => alias = alias.replace('#', &snake_case(value)),
+                _ => labels.push((snake_case(key), *value)),
+            }
+        }
+        let (series, now) = (|| format!("{alias}{labels:?}"), Instant::now());
+        let (help, kind, value) = match conversion {
+            Conversion::Rate => {
+                ("Events per second.", MetricType::Gauge, self.derived.rate(series(), now, sample.value))
+            }
+            Conversion::IdleNanoseconds => (
+                "Nanoseconds that the average thread was idle.",
+                MetricType::Counter,
+                self.derived.nanoseconds(series(), now, sample.value),
+            ),
+            _ => (sample.help, sample.kind, sample.value),
+        };
+        let (family, name) = self.family(&alias, help, kind);
+        let labels: Vec<_> = labels.iter().map(|(key, value)| (key.as_str(), *value)).collect();
+        self.page.add(family, name, &labels, value);
+    }
+
+    /// Declares a family unless the page has it, and returns it with its name.
+    fn family(&mut self, name: &str, help: &str, kind: MetricType) -> (usize, PieceId) {
+        let (declared, kind) = match (kind, self.scrape.format, name.strip_suffix("_total")) {
+            (MetricType::Gauge, ..) => (name, "gauge"),
+            // Only a name that ends with `_total` may be declared as a counter.
+            (MetricType::Counter, Format::Text, None) => (name, "untyped"),
+            (MetricType::Counter, Format::Text, Some(_)) => (name, "counter"),
+            // In OpenMetrics a counter's family is named without the suffix of its samples.
+            (MetricType::Counter, Format::OpenMetrics, Some(stem)) if name != CLIENT_TOTALS => {
+                (stem, "counter")
+            }
+            (MetricType::Counter, Format::OpenMetrics, _) => (name, "unknown"),
+        };
+        let name = self.page.name(name);
+        (self.page.family(name, || head(declared, help, kind)), name)
+    }
+
+    fn histogram(&mut self, histogram: &HistogramSample<'_>) {
+        let [name, bucket, count, sum] = ["", "_bucket", "_count", "_sum"]
+            .map(|suffix| self.page.name(&format!("{}{suffix}", histogram.name)));
+        let family = self.page.family(name, || head(histogram.name, histogram.help, "histogram"));
+        // OpenMetrics asks for `1.0`, not `1`. Both formats use it, so that a series keeps its labels.
+        let bounds = histogram.buckets.iter().map(|(bound, values)| match bound.fract() == 0.0 {
+            true => (format!("{bound:.1}"), *values),
+            false => (bound.to_string(), *values),
         });
-    }
-    page.end()
-}
-
-struct Page {
-    out: String,
-    family: &'static str,
-    format: Format,
-}
-
-impl Page {
-    fn new(format: Format) -> Page {
-        Page { out: String::with_capacity(8 * 1024), family: "", format }
-    }
-
-    fn add(&mut self, sample: &MetricSample<'_>) {
-        if self.family != sample.name {
-            self.family = sample.name;
-            let (name, kind) = match (self.format, sample.kind) {
-                (_, MetricType::Gauge) => (sample.name, "gauge"),
-                (Format::Text, MetricType::Counter) => (sample.name, "counter"),
-                (Format::OpenMetrics, MetricType::Counter) if sample.name == CLIENT_TOTALS => {
-                    (sample.name, "unknown")
-                }
-                // In OpenMetrics a counter's family is named without the suffix of its samples.
-                (Format::OpenMetrics, MetricType::Counter) => {
-                    (sample.name.strip_suffix("_total").unwrap_or(sample.name), "counter")
-                }
-            };
-            let _ = writeln!(self.out, "# HELP {name} {}", sample.help);
-            let _ = writeln!(self.out, "# TYPE {name} {kind}");
+        for (bound, values) in bounds.chain([("+Inf".to_owned(), histogram.count)]) {
+            let labels = [histogram.labels, &[("le", &bound)]].concat();
+            self.page.add(family, bucket, &labels, values as f64);
         }
-        self.out.push_str(sample.name);
-        for (at, (key, value)) in sample.labels.iter().enumerate() {
-            self.out.push(if at == 0 { '{' } else { ',' });
-            self.out.push_str(key);
-            self.out.push_str("=\"");
-            escape(value, &mut self.out);
-            self.out.push('"');
-        }
-        if !sample.labels.is_empty() {
-            self.out.push('}');
-        }
-        let _ = match sample.value {
-            f64::INFINITY => writeln!(self.out, " +Inf"),
-            f64::NEG_INFINITY => writeln!(self.out, " -Inf"),
-            value => writeln!(self.out, " {value}"),
-        };
-    }
-
-    fn end(mut self) -> String {
-        if self.format == Format::OpenMetrics {
-            self.out.push_str("# EOF\n");
-        }
-        self.out
+        self.page.add(family, count, histogram.labels, histogram.count as f64);
+        self.page.add(family, sum, histogram.labels, histogram.sum);
     }
 }
 
-/// Escapes a label value.
-fn escape(value: &str, out: &mut String) {
-    for c in value.chars() {
-        match c {
-            '\\' => out.push_str("\\\\"),
-            '"' => out.push_str("\\\""),
-            '\n' => out.push_str("\\n"),
-            c => out.push(c),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn page(format: Format) -> String {
-        let mut page = Page::new(format);
-        let mut add = |name, kind, labels: &[(&str, &str)], value| {
-            page.add(&MetricSample { name, help: "What it is.", kind, labels, value });
-        };
-        add("in_total", MetricType::Counter, &[("topic", "a\"b\\c\nd")], 3.0);
-        add("in_total", MetricType::Counter, &[("topic", "e"), ("partition", "0")], 0.0);
-        add("led", MetricType::Gauge, &[], 2.5);
-        add("end", MetricType::Gauge, &[], 1e15);
-        page.end()
-    }
-
-    #[test]
-    fn the_text_format_names_a_family_once() {
-        assert_eq!(
-            page(Format::Text),
-            "# HELP in_total What it is.\n# TYPE in_total counter\nin_total{topic=\"a\\\"b\\\\c\\nd\"} 3\n\
-             in_total{topic=\"e\",partition=\"0\"} 0\n# HELP led What it is.\n# TYPE led gauge\nled 2.5\n\
-             # HELP end What it is.\n# TYPE end gauge\nend 1000000000000000\n"
-        );
-    }
-
-    #[test]
-    fn open_metrics_ends_with_eof_and_family_names_have_no_suffix() {
-        let text = page(Format::OpenMetrics);
-        assert!(text.contains("# TYPE in counter\nin_total{"), "{text}");
-        assert!(text.ends_with("\n# EOF\n"), "{text}");
-    }
-
-    #[test]
-    fn the_sums_and_gauges_of_clients_are_different_families() {
-        let mut page = Page::new(Format::OpenMetrics);
-        for (name, kind) in [(CLIENT_TOTALS, MetricType::Counter), ("ottla_client_metric", MetricType::Gauge)]
-        {
-            page.add(&MetricSample { name, help: "Help.", kind, labels: &[], value: f64::NEG_INFINITY });
-        }
-        let text = page.end();
-        assert!(
-            text.contains("# TYPE ottla_client_metric_total unknown\nottla_client_metric_total -Inf\n"),
-            "{text}"
-        );
-        assert!(text.contains("# TYPE ottla_client_metric gauge\n"), "{text}");
-    }
-
-    #[test]
-    fn offset_metrics_are_not_duplicated() {
-        struct Leads;
-        impl MonitoredNode for Leads {
-            fn standing(&self) -> crate::observed::NodeStatus {
-                crate::health::tests::standing()
-            }
-            fn measure(&self, emit: &mut dyn FnMut(MetricSample<'_>)) {
-                let name = "kafka_topic_partition_current_offset";
-                let labels = &[("topic", "t"), ("partition", "1")];
-                emit(MetricSample { name, help: "Here.", kind: MetricType::Gauge, labels, value: 1.0 });
-            }
-            fn way_in(&self) -> Option<crate::observed::LocalEndpoint> {
-                None
-            }
-        }
-        let survey = crate::offset_metrics::tests::survey();
-        let all = text(&Leads, Some(&survey), (MetricScope::All, None), Format::Text);
-        assert_eq!(all.matches("# TYPE kafka_topic_partition_current_offset gauge").count(), 1, "{all}");
-        assert!(all.contains("current_offset{topic=\"t\",partition=\"1\"} 2\n"), "{all}");
-        assert!(text(&Leads, None, (MetricScope::All, None), Format::Text).contains("partition=\"1\"} 1\n"));
-        assert_eq!(text(&Leads, Some(&survey), (MetricScope::Node, None), Format::Text), "");
-        let others = HashSet::from(["u".to_owned()]);
-        assert_eq!(
-            text(&Leads, None, (MetricScope::All, Some(&others)), Format::Text),
-            "",
-            "of topics that are not seen"
-        );
-    }
-
-    #[test]
-    fn scraper_gets_the_requested_format() {
-        let wanted = |accept: &str| {
-            let mut headers = HeaderMap::new();
-            headers.insert(ACCEPT, accept.parse().expect("a value"));
-            Format::wanted(&headers)
-        };
-        let prometheus = "application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.4";
-        assert_eq!(wanted(prometheus), Format::OpenMetrics);
-        assert_eq!(wanted("*/*"), Format::Text);
-        assert_eq!(Format::wanted(&HeaderMap::new()), Format::Text);
-    }
+fn head(name: &str, help: &str, kind: &str) -> String {
+    format!("# HELP {name} {help}\n# TYPE {name} {kind}\n")
 }

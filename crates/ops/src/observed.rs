@@ -215,6 +215,12 @@ pub trait MonitoredNode: Send + Sync + 'static {
         false
     }
 
+    /// Returns whether other hosts may use the console and the API if no authentication is required. Probes and
+    /// metrics are served to them either way.
+    fn allows_remote_anonymous(&self) -> bool {
+        true
+    }
+
     /// Returns the information that is available without a login.
     fn open(&self) -> PublicEndpoints {
         PublicEndpoints { health: true, metrics: true }

@@ -60,12 +60,19 @@ pub(crate) struct Shared {
     pub(crate) node: Arc<dyn MonitoredNode>,
     pub(crate) sessions: Sessions,
     watch_permits: Arc<Semaphore>,
+    exporter: metrics::Exporter,
 }
 
 impl Shared {
     pub(crate) fn new(names: Names, node: Arc<dyn MonitoredNode>) -> Arc<Shared> {
         let watch_permits = Arc::new(Semaphore::new(WATCHERS));
-        Arc::new(Shared { names, sessions: Sessions::new(node.clone()), node, watch_permits })
+        Arc::new(Shared {
+            names,
+            sessions: Sessions::new(node.clone()),
+            node,
+            watch_permits,
+            exporter: metrics::Exporter::default(),
+        })
     }
 
     /// Acquires a permit for a watch stream, or fails with 429.
@@ -179,6 +186,11 @@ impl RequestContext<'_> {
             Ok(scope) => scope,
             Err(why) => return Ok(with(StatusCode::BAD_REQUEST, TEXT, why)),
         };
+        let respond = |offsets, visible_topics| {
+            let scrape = metrics::Scrape { format, scope, offsets, visible_topics };
+            let page = self.shared.exporter.scrape(&**node, scrape);
+            with_body(StatusCode::OK, format.content_type(), Body::new(page))
+        };
         let caller = match self.caller().await {
             // The node's own metrics are public here.
             Err(AuthError::MissingCredentials | AuthError::NoSaslListener | AuthError::NotStarted)
@@ -188,9 +200,9 @@ impl RequestContext<'_> {
             }
             // The node's own metrics are open there; those of the cluster would be read with the node's address.
             Err(AuthError::RestrictedHost(_)) if !node.asks() || node.open().metrics => {
-                let text = metrics::text(&**node, None, (scope, None), format);
-                return Ok(with(StatusCode::OK, format.content_type(), text));
+                return Ok(respond(None, None));
             }
+            Err(AuthError::LocalOnly) => self.shared.sessions.anonymous().clone(),
             caller => caller?,
         };
         let survey = match scope {
@@ -202,8 +214,7 @@ impl RequestContext<'_> {
             Ok(seen) => seen,
             Err(api_error) => return Ok(with(api_error.status, TEXT, api_error.why + "\n")),
         };
-        let text = metrics::text(&**node, survey.as_deref(), (scope, seen.as_ref()), format);
-        Ok(with(StatusCode::OK, format.content_type(), text))
+        Ok(respond(survey.as_deref(), seen.as_ref()))
     }
 
     /// Streams cluster changes, one JSON object per line.
@@ -255,7 +266,7 @@ fn auth_error_response(sessions: &Sessions, head: &Parts, auth_error: &AuthError
     let status = match auth_error {
         AuthError::MissingCredentials | AuthError::InvalidCredentials => StatusCode::UNAUTHORIZED,
         AuthError::RateLimited(_) => StatusCode::TOO_MANY_REQUESTS,
-        AuthError::TlsRequired | AuthError::RestrictedHost(_) => StatusCode::FORBIDDEN,
+        AuthError::TlsRequired | AuthError::RestrictedHost(_) | AuthError::LocalOnly => StatusCode::FORBIDDEN,
         AuthError::NoSaslListener | AuthError::NotStarted => StatusCode::SERVICE_UNAVAILABLE,
         AuthError::ClusterUnavailable(_) => StatusCode::BAD_GATEWAY,
     };

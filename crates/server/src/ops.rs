@@ -24,6 +24,7 @@ struct NodeAdapter {
     /// Whether any listener uses SASL or TLS according to the configuration. Only used until the node exists.
     requires_authentication: bool,
     open: PublicEndpoints,
+    allows_remote_anonymous: bool,
     metric_names: String,
 }
 
@@ -90,6 +91,10 @@ impl Port {
             before: before(config),
             requires_authentication,
             open,
+            allows_remote_anonymous: config
+                .settings()
+                .text("ottla.ops.anonymous")
+                .is_some_and(|it| it == "all"),
             metric_names,
         };
         Ok(Port { bound, names, view: Arc::new(view) })
@@ -231,6 +236,10 @@ impl MonitoredNode for NodeAdapter {
 
     fn asks(&self) -> bool {
         self.node().map_or(self.requires_authentication, |node| node.requires_authentication())
+    }
+
+    fn allows_remote_anonymous(&self) -> bool {
+        self.allows_remote_anonymous
     }
 
     fn open(&self) -> PublicEndpoints {

@@ -61,6 +61,12 @@ fn group(bootstrap: &str, words: &[&str]) -> Result<Value> {
 
 /// Sends a request to a node's operations port and returns the JSON response.
 fn api(cluster: &Cluster, id: i32, request: &str) -> Result<Value> {
+    let body = http(cluster, id, request)?;
+    serde_json::from_str(&body).with_context(|| body.clone())
+}
+
+/// Sends a request to a node's operations port and returns the response body.
+fn http(cluster: &Cluster, id: i32, request: &str) -> Result<String> {
     let log = cluster.node(id).log();
     let at = log.rsplit_once("metrics and health at http://").context("a port")?.1;
     let at = at.split('/').next().context("an address")?;
@@ -69,8 +75,19 @@ fn api(cluster: &Cluster, id: i32, request: &str) -> Result<Value> {
     write!(stream, "{request} HTTP/1.1\r\nHost: {at}\r\nX-Ottla-Console: 1\r\nConnection: close\r\n\r\n")?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
-    let (_, body) = response.split_once("\r\n\r\n").context("a body")?;
-    serde_json::from_str(body).with_context(|| response.clone())
+    Ok(response.split_once("\r\n\r\n").context("a body")?.1.to_owned())
+}
+
+/// Polls `/metrics` until it has a line that starts with each of `lines`. A line without a value must not be 0.
+fn until_exported(cluster: &Cluster, lines: &[String]) -> Result<()> {
+    let start = Instant::now();
+    loop {
+        let text = http(cluster, 1, "GET /metrics?only=cluster")?;
+        let has = |line| text.contains(&format!("\n{line}")) && !text.contains(&format!("\n{line}0\n"));
+        let Some(missing) = lines.iter().find(|line| !has(*line)) else { return Ok(()) };
+        ensure!(start.elapsed() < LIMIT, "no {missing} in\n{text}");
+        std::thread::sleep(Duration::from_millis(200));
+    }
 }
 
 fn run<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
@@ -200,6 +217,51 @@ fn share_members_get_records_once_and_in_order_without_releases() -> Result<()> 
     Ok(())
 }
 
+#[test]
+fn acknowledged_records_are_no_lag_of_a_share_group() -> Result<()> {
+    let cluster = cluster(1)?;
+    let bootstrap = cluster.bootstrap();
+    earliest(&bootstrap, "workers")?;
+    // Releasing each partition's first record keeps the start offset at 0.
+    run(async {
+        let properties = Properties::new().with("group.id", "workers");
+        let client = ottla_client::Cluster::connect(&bootstrap, &properties).await?;
+        let mut member = ShareConsumer::new(client, &properties)?;
+        member.subscribe(&[TOPIC]);
+        let (mut held, mut count) = (Vec::new(), 0);
+        while count < RECORDS {
+            let mut records = member.poll(LIMIT).await?.context("no records")?;
+            let outcome = records.for_each(|record, _| {
+                count += 1;
+                Ok::<_, ()>(if record.record.offset == 0 {
+                    AcknowledgeType::Release
+                } else {
+                    AcknowledgeType::Accept
+                })
+            });
+            outcome?.map_err(|()| anyhow::anyhow!("no errors"))?;
+            held.push(records);
+        }
+        held.into_iter().for_each(|records| member.acknowledge(records));
+        member.commit().await?;
+        Ok(member.close().await?)
+    })?;
+    let sum = r#"kafka_consumergroup_lag_sum{consumergroup="workers",topic="orders"} 3"#;
+    until_exported(&cluster, &[format!("{sum}\n")])?;
+    let (described, page) =
+        (group(&bootstrap, &["describe", "workers"])?, api(&cluster, 1, "GET /api/groups/workers")?);
+    for response in [&described, &page] {
+        let rows = response["partitions"].as_array().context("partitions")?;
+        ensure!(
+            rows.len() == 3 && rows.iter().all(|row| row["committed"] == 0 && row["lag"] == 1),
+            "{response}"
+        );
+    }
+    let listed = api(&cluster, 1, "GET /api/groups")?;
+    ensure!(described["lag"] == 3 && listed["groups"][0]["lag"] == 3, "{described} {listed}");
+    Ok(())
+}
+
 /// Creates a group of each newer type, by joining and leaving with one member.
 async fn make_groups(bootstrap: &str) -> Result<()> {
     let cluster = ottla_client::Cluster::connect(bootstrap, &Properties::new()).await?;
@@ -260,6 +322,14 @@ fn offsets_of_each_kind_of_group_are_reset() -> Result<()> {
         let response = group(&bootstrap, &["reset", kind, "--to", "7", "-t", TOPIC])?;
         ensure!(response["done"] == true, "{kind}: {response}");
         ensure!(committed()? == [7, 7, 7], "{kind}: {:?}", committed()?);
+        let labels = format!(r#"consumergroup="{kind}",topic="orders",partition="2""#);
+        let lines = [
+            format!("kafka_consumergroup_lag{{{labels}}} 3\n"),
+            format!("ottla_consumergroup_lag_seconds{{{labels}}} "),
+            format!("kafka_consumergroup_members{{consumergroup=\"{kind}\"}} 0\n"),
+            format!("ottla_consumergroup_info{{consumergroup=\"{kind}\",type=\"{kind}\"}} 1\n"),
+        ];
+        until_exported(&cluster, &lines)?;
         group(&bootstrap, &["reset", kind, "--to", "-2", "--dry-run"])?;
         ensure!(committed()? == [7, 7, 7], "{kind}: a dry run moves nothing");
         group(&bootstrap, &["reset", kind, "--to", "-2", "-t", "orders:1"])?;

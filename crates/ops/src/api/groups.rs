@@ -24,7 +24,7 @@ use described::{GroupPage, InFlightRecords, Partition, described};
 pub(super) use reset::reset;
 
 /// The group type of share groups.
-const SHARE: &str = "share";
+pub(crate) const SHARE: &str = "share";
 
 /// One page of the group list.
 #[derive(Debug, Serialize)]
@@ -71,23 +71,20 @@ pub(super) async fn list(cluster: &Cluster, target: &Target) -> Result<Groups, A
     let known = TopicIndex::of(&cluster.metadata(None).await?);
     let mut committed = BTreeMap::new();
     for (_, group) in &rows {
-        let offsets = match group.group_type == SHARE {
-            true => shared::starts(cluster, &group.group_id).await?,
-            false => offsets(cluster, &group.group_id, &known).await?,
-        };
-        committed.insert(group.group_id.clone(), offsets);
+        let progress = progress(cluster, group.group_type == SHARE, &group.group_id, &known).await?;
+        committed.insert(group.group_id.clone(), progress);
     }
-    let ends = ends(cluster, committed.values().flat_map(BTreeMap::keys), &known).await?;
+    let ends = ends(cluster, committed.values().flat_map(|it| it.offsets.keys()), &known).await?;
     let shown = rows.iter().map(|(coordinator, group)| {
-        let offsets = &committed[&group.group_id];
-        let lags = offsets.iter().filter_map(|(at, offset)| lag(ends.get(at), *offset));
+        let progress = &committed[&group.group_id];
+        let lags = progress.offsets.keys().filter_map(|at| progress.lag(at, ends.get(at)));
         Group {
             name: group.group_id.clone(),
             state: group.group_state.clone(),
             r#type: group.group_type.clone(),
             protocol: group.protocol_type.clone(),
             coordinator: *coordinator,
-            topics: offsets.keys().map(|at| at.topic.to_string()).collect(),
+            topics: progress.offsets.keys().map(|at| at.topic.to_string()).collect(),
             lag: lags.clone().sum(),
             most_lag: lags.max(),
         }
@@ -100,14 +97,15 @@ pub(super) async fn one(cluster: &Cluster, name: &str) -> Result<GroupPage, ApiE
         return Err(ApiError::not_found(format!("there is no group {name}")));
     };
     let known = TopicIndex::of(&cluster.metadata(None).await?);
-    let committed = group_offsets(cluster, &group.page, name, &known).await?;
+    let progress = progress(cluster, group.page.is_of(SHARE), name, &known).await?;
+    let committed = &progress.offsets;
     let owners = std::mem::take(&mut group.owners);
     let all: BTreeSet<&TopicPartition> = committed.keys().chain(owners.keys()).collect();
     let ends = ends(cluster, all.iter().copied(), &known).await?;
     let in_flight = match group.page.is_of(SHARE) {
         true => {
             let led: Vec<TopicPartition> =
-                all.iter().copied().filter(|at| known.led.contains(at)).cloned().collect();
+                all.iter().copied().filter(|at| known.led.contains_key(at)).cloned().collect();
             Some(InFlight::fetch(cluster, name, &led).await?)
         }
         false => None,
@@ -119,7 +117,7 @@ pub(super) async fn one(cluster: &Cluster, name: &str) -> Result<GroupPage, ApiE
             partition: at.partition,
             committed: offset.copied(),
             next_offset: end.copied(),
-            lag: offset.and_then(|offset| lag(end, *offset)),
+            lag: progress.lag(at, end),
             member: owners.get(*at).cloned(),
             held: in_flight.as_ref().and_then(|result| result.of_partition(at)).map(InFlightRecords::from),
         }
@@ -134,16 +132,32 @@ pub(super) async fn one(cluster: &Cluster, name: &str) -> Result<GroupPage, ApiE
     Ok(group.page)
 }
 
-/// Returns a group's committed offsets, or a share group's start offsets.
-async fn group_offsets(
+/// How far a group has consumed its partitions.
+struct Progress {
+    /// The committed offsets, or a share group's start offsets.
+    offsets: BTreeMap<TopicPartition, i64>,
+    /// A share group's lag. Records after the start offset may be completed too, so only the broker knows it.
+    share_lags: Option<BTreeMap<TopicPartition, i64>>,
+}
+
+impl Progress {
+    fn lag(&self, at: &TopicPartition, end: Option<&i64>) -> Option<i64> {
+        match &self.share_lags {
+            Some(lags) => lags.get(at).copied(),
+            None => lag(end, *self.offsets.get(at)?),
+        }
+    }
+}
+
+async fn progress(
     cluster: &Cluster,
-    page: &GroupPage,
+    is_share_group: bool,
     name: &str,
     known: &TopicIndex,
-) -> Result<BTreeMap<TopicPartition, i64>, ApiError> {
-    match page.is_of(SHARE) {
-        true => shared::starts(cluster, name).await,
-        false => offsets(cluster, name, known).await,
+) -> Result<Progress, ApiError> {
+    match is_share_group {
+        true => shared::progress(cluster, name).await,
+        false => Ok(Progress { offsets: offsets(cluster, name, known).await?, share_lags: None }),
     }
 }
 
@@ -152,19 +166,21 @@ pub(crate) fn lag(end: Option<&i64>, committed: i64) -> Option<i64> {
     end.map(|end| (end - committed).max(0))
 }
 
-/// Topic names by ID, and the partitions that have a leader.
+/// Topic names by ID, and the leader of each partition that has one.
 pub(crate) struct TopicIndex {
     names: BTreeMap<Uuid, Arc<str>>,
-    pub(crate) led: BTreeSet<TopicPartition>,
+    pub(crate) led: BTreeMap<TopicPartition, i32>,
 }
 
 impl TopicIndex {
     pub(crate) fn of(metadata: &MetadataResponse) -> TopicIndex {
-        let (mut names, mut led) = (BTreeMap::new(), BTreeSet::new());
+        let (mut names, mut led) = (BTreeMap::new(), BTreeMap::new());
         for topic in &metadata.topics {
             let name: Arc<str> = topic.name.as_deref().unwrap_or_default().into();
             let leaders = topic.partitions.iter().filter(|partition| partition.leader_id >= 0);
-            led.extend(leaders.map(|at| TopicPartition::new(name.clone(), at.partition_index)));
+            led.extend(
+                leaders.map(|at| (TopicPartition::new(name.clone(), at.partition_index), at.leader_id)),
+            );
             names.insert(topic.topic_id, name);
         }
         TopicIndex { names, led }
@@ -225,7 +241,7 @@ async fn ends<'a>(
     partitions: impl Iterator<Item = &'a TopicPartition>,
     known: &TopicIndex,
 ) -> Result<BTreeMap<TopicPartition, i64>, ApiError> {
-    let all: BTreeSet<&TopicPartition> = partitions.filter(|at| known.led.contains(at)).collect();
+    let all: BTreeSet<&TopicPartition> = partitions.filter(|at| known.led.contains_key(at)).collect();
     if all.is_empty() {
         return Ok(BTreeMap::new());
     }
@@ -254,7 +270,7 @@ mod tests {
             ..Default::default()
         };
         let known = TopicIndex::of(&MetadataResponse { topics: vec![topic], ..Default::default() });
-        assert_eq!(known.led, BTreeSet::from([TopicPartition::new("t", 0)]));
+        assert_eq!(known.led, BTreeMap::from([(TopicPartition::new("t", 0), 1)]));
         assert_eq!(known.names[&id], "t".into());
     }
 

@@ -99,7 +99,9 @@ struct UnhealthyPartition {
 pub(super) async fn get(shared: &Shared, caller: &ConsoleUser) -> Overview {
     let mut sums = vec![0.0; TRAFFIC.len()];
     shared.node.measure(&mut |sample| {
-        if let Some(at) = TRAFFIC.iter().position(|(_, name)| *name == sample.name) {
+        if let Some(at) = TRAFFIC.iter().position(|(_, name)| *name == sample.name)
+            && !is_counted_elsewhere(&sample)
+        {
             sums[at] += sample.value;
         }
     });
@@ -109,6 +111,13 @@ pub(super) async fn get(shared: &Shared, caller: &ConsoleUser) -> Overview {
         Err(api_error) => (None, Some(api_error.why)),
     };
     Overview { user: caller.user.clone(), node: shared.node.standing().into(), traffic, cluster, error }
+}
+
+/// Returns whether other samples of the family count the same events: the broker's total repeats its topics,
+/// and `Fetch` includes both kinds of fetch.
+fn is_counted_elsewhere(sample: &crate::MetricSample<'_>) -> bool {
+    sample.labels.is_empty()
+        || sample.labels.iter().any(|label| matches!(label, ("request", "FetchConsumer" | "FetchFollower")))
 }
 
 /// Queries the cluster. A request to a quorum that has just been lost blocks later requests on its

@@ -37,6 +37,10 @@ impl MonitoredNode for Node {
         self.asks
     }
 
+    fn allows_remote_anonymous(&self) -> bool {
+        false
+    }
+
     fn doors(&self, _: &str) -> Vec<SaslListener> {
         vec![SaslListener {
             address: String::new(),
@@ -79,4 +83,23 @@ async fn cluster_watch_requires_authentication() {
         let refused = client.watch(WatchRequest {}).await.expect_err("no cluster is there");
         assert_eq!(refused.code(), code, "{refused}");
     }
+}
+
+#[tokio::test]
+async fn a_local_only_node_serves_only_health_to_other_hosts() {
+    fn proxied<T>(message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        request.metadata_mut().insert("x-forwarded-for", "10.0.0.9".parse().expect("a value"));
+        request
+    }
+    let (ops, _) = served(false);
+    let (channel, origin) = connection(ops.address()).await;
+    let rejected = ClusterClient::with_origin(channel, origin).watch(proxied(WatchRequest {})).await;
+    let rejected = rejected.expect_err("the caller is remote");
+    assert_eq!(rejected.code(), Code::PermissionDenied, "{rejected}");
+    assert!(rejected.message().contains("ottla.ops.anonymous"), "{rejected}");
+    let (channel, origin) = connection(ops.address()).await;
+    let health =
+        HealthClient::with_origin(channel, origin).check(proxied(HealthCheckRequest::default())).await;
+    assert_eq!(health.expect("a response").into_inner().status(), ServingStatus::Serving);
 }

@@ -12,6 +12,7 @@ use crate::observed::{
 use listener::Listener;
 
 mod listener;
+mod monitoring;
 
 /// A node with no reachable cluster.
 struct UnsecuredNode(NodeStatus);

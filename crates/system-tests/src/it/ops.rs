@@ -103,10 +103,25 @@ fn health(port: u16) -> Result<()> {
     Ok(())
 }
 
-/// Returns the value of a metric. `name` includes the labels exactly as printed.
-pub(super) fn metric(text: &str, name: &str) -> Result<f64> {
-    let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    line.with_context(|| format!("no {name} in\n{text}"))?.parse().with_context(|| name.to_owned())
+/// Sums the series that have at least the labels in `selector`, such as `name{topic="t"}`. Without labels, it
+/// selects only the series that has none.
+pub(super) fn metric(text: &str, selector: &str) -> Result<f64> {
+    fn parts(series: &str) -> (&str, Vec<&str>) {
+        let (name, labels) = series.split_once('{').unwrap_or((series, ""));
+        (name, labels.trim_end_matches('}').split_terminator(',').collect())
+    }
+    let (name, wanted) = parts(selector);
+    let mut sum = None;
+    for (series, value) in text.lines().filter_map(|line| line.rsplit_once(' ')) {
+        let (found, labels) = parts(series);
+        if found == name
+            && labels.is_empty() == wanted.is_empty()
+            && wanted.iter().all(|it| labels.contains(it))
+        {
+            *sum.get_or_insert(0.0) += value.parse::<f64>().with_context(|| series.to_owned())?;
+        }
+    }
+    sum.with_context(|| format!("no {selector} in\n{text}"))
 }
 
 fn metrics(port: u16) -> Result<()> {

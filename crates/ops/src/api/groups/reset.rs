@@ -15,7 +15,7 @@ use ottla_protocol::messages::{AlterShareGroupOffsetsRequest, OffsetCommitReques
 use serde::Serialize;
 
 use super::described::described;
-use super::{SHARE, TopicIndex, group_offsets};
+use super::{SHARE, TopicIndex, progress};
 use crate::api::messages::Origin;
 use crate::api::{ApiError, offset_ranges};
 use crate::query::Target;
@@ -53,7 +53,7 @@ pub(in crate::api) async fn reset(cluster: &Cluster, name: &str, target: &Target
         return Err(ApiError::new(StatusCode::CONFLICT, format!("{name} has members: stop them first")));
     }
     let known = TopicIndex::of(&cluster.metadata(None).await?);
-    let mut committed = group_offsets(cluster, &group.page, name, &known).await?;
+    let mut committed = progress(cluster, group.page.is_of(SHARE), name, &known).await?.offsets;
     let topic = target.text("topic");
     committed.retain(|at, _| topic.is_none_or(|topic| *topic == *at.topic));
     if committed.is_empty() {
@@ -62,7 +62,8 @@ pub(in crate::api) async fn reset(cluster: &Cluster, name: &str, target: &Target
             "{name} has no offsets{in_topic}: set them with ottla group reset"
         )));
     }
-    let led: Vec<TopicPartition> = committed.keys().filter(|at| known.led.contains(at)).cloned().collect();
+    let led: Vec<TopicPartition> =
+        committed.keys().filter(|at| known.led.contains_key(at)).cloned().collect();
     let to = offsets(cluster, to, &led).await?;
     let done = !target.has("dry_run");
     if done && !to.is_empty() {

@@ -1,0 +1,242 @@
+//! The requests behind a snapshot. Each broker is queried on its own, so one that is slow costs only its part.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use ottla_client::{Cluster, TopicPartition};
+use ottla_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::messages::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, DescribeShareGroupOffsetsRequest, ListGroupsRequest,
+    ListOffsetsRequest, MetadataResponse, OffsetFetchRequest, ShareGroupDescribeRequest,
+    StreamsGroupDescribeRequest,
+};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use super::snapshot::{GroupReport, Listing, OffsetSnapshot, Position};
+use crate::api::ApiError;
+use crate::api::groups::{SHARE, TopicIndex, all_offsets_request, committed};
+use crate::cluster_client::ClusterClient;
+
+/// The timeout of one request to a broker.
+const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
+/// In a cluster with more partitions, only the offsets of those that groups consume are fetched.
+const MAX_PARTITIONS: usize = 10_000;
+/// The maximum number of groups per coordinator.
+const MAX_GROUPS: usize = 1_000;
+/// The longest group id that has metrics. Any client chooses its group's id, which is repeated for each partition.
+const MAX_GROUP_ID_BYTES: usize = 1_024;
+/// The limits on a collection's lookups by timestamp, which may read the disk. The next collection continues.
+const LOOKUP_ROUNDS: usize = 10;
+const LOOKUPS_PER_ROUND: usize = 1_000;
+const LOOKUP_TIME: Duration = Duration::from_secs(1);
+
+/// The ListOffsets timestamps for the end and the start of a log.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+
+/// Queries the cluster and returns the successor of `previous`.
+pub(super) async fn collect(
+    client: &ClusterClient,
+    previous: Option<Arc<OffsetSnapshot>>,
+) -> Result<OffsetSnapshot, ApiError> {
+    let cluster = client.brokers().await?;
+    let metadata = cluster.metadata(None).await?;
+    let (known, leaderless) = (Arc::new(TopicIndex::of(&metadata)), leaderless(&metadata));
+    drop(metadata);
+    let mut listing = list_groups(&cluster, &known).await;
+    listing.is_complete &= !leaderless.iter().any(|at| &*at.topic == "__consumer_offsets");
+    let mut snapshot = previous.map_or_else(|| OffsetSnapshot::new(Instant::now()), Arc::unwrap_or_clone);
+    snapshot.update_groups(listing, Instant::now());
+
+    // The end offsets are read after the groups' offsets, so that no group appears to be ahead.
+    let is_small = known.led.len() + leaderless.len() <= MAX_PARTITIONS;
+    let wanted: BTreeSet<TopicPartition> = match is_small {
+        true => known.led.keys().cloned().chain(leaderless).collect(),
+        false => (snapshot.consumed().into_iter())
+            .filter(|at| known.led.contains_key(at) || leaderless.contains(at))
+            .collect(),
+    };
+    let offsets = async |timestamp| -> BTreeMap<TopicPartition, i64> {
+        let queries = wanted.iter().map(|at| (at.clone(), timestamp)).collect();
+        let found = list_offsets(&cluster, &known, &queries).await;
+        found.into_iter().filter_map(|(at, found)| Some((at, found?.0))).collect()
+    };
+    let starts = async { if is_small { Some(offsets(EARLIEST).await) } else { None } };
+    let found = tokio::join!(starts, offsets(LATEST));
+    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as i64);
+    snapshot.update_partitions(&wanted, found, (Instant::now(), now_ms));
+
+    for _ in 0..LOOKUP_ROUNDS {
+        let lookups = snapshot.wanted_lookups(LOOKUPS_PER_ROUND);
+        if lookups.is_empty() || snapshot.at.elapsed() > LOOKUP_TIME {
+            break;
+        }
+        for (at, found) in list_offsets(&cluster, &known, &lookups).await {
+            if let Some(time_ms) = lookups.get(&at) {
+                snapshot.looked_up(&at, *time_ms, found);
+            }
+        }
+    }
+    Ok(snapshot)
+}
+
+fn leaderless(metadata: &MetadataResponse) -> BTreeSet<TopicPartition> {
+    let all = metadata.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+    all.filter(|(_, partition)| partition.leader_id < 0)
+        .map(|(topic, it)| TopicPartition::new(topic.name.as_deref().unwrap_or_default(), it.partition_index))
+        .collect()
+}
+
+/// Returns the response, or `None` if the request fails or times out.
+async fn response<T, E>(request: impl Future<Output = Result<T, E>>) -> Option<T> {
+    timeout(BROKER_TIMEOUT, request).await.ok()?.ok()
+}
+
+/// Sends one ListOffsets request to each leader, without retries. Returns the offset and timestamp that was
+/// found in each partition, if any. Partitions that fail are omitted.
+async fn list_offsets(
+    cluster: &Cluster,
+    known: &TopicIndex,
+    timestamps: &BTreeMap<TopicPartition, i64>,
+) -> Vec<(TopicPartition, Option<(i64, i64)>)> {
+    let mut by_leader: BTreeMap<i32, Vec<ListOffsetsTopic>> = BTreeMap::new();
+    for (at, timestamp) in timestamps {
+        let Some(leader) = known.led.get(at) else { continue };
+        let partition = ListOffsetsPartition {
+            partition_index: at.partition,
+            current_leader_epoch: -1,
+            timestamp: *timestamp,
+        };
+        let topics = by_leader.entry(*leader).or_default();
+        match topics.last_mut() {
+            Some(topic) if *topic.name == *at.topic => topic.partitions.push(partition),
+            _ => topics.push(ListOffsetsTopic { name: at.topic.to_string(), partitions: vec![partition] }),
+        }
+    }
+    let mut requests = JoinSet::new();
+    for (leader, topics) in by_leader {
+        let (cluster, request) =
+            (cluster.clone(), ListOffsetsRequest { replica_id: -1, topics, ..Default::default() });
+        requests
+            .spawn(async move { response(response(cluster.connection(leader)).await?.call(&request)).await });
+    }
+    let mut found = Vec::new();
+    for topic in requests.join_all().await.into_iter().flatten().flat_map(|response| response.topics) {
+        let name: Arc<str> = topic.name.into();
+        found.extend(topic.partitions.iter().filter(|it| it.error_code == 0).map(|it| {
+            let at = TopicPartition::new(name.clone(), it.partition_index);
+            (at, (it.offset >= 0).then_some((it.offset, it.timestamp)))
+        }));
+    }
+    found
+}
+
+/// Fetches the groups of all coordinators concurrently.
+async fn list_groups(cluster: &Cluster, known: &Arc<TopicIndex>) -> Listing {
+    let mut tasks = JoinSet::new();
+    for node in cluster.nodes().into_iter().filter(|node| !node.fenced) {
+        let (cluster, known) = (cluster.clone(), known.clone());
+        tasks.spawn(async move { coordinated(&cluster, node.id, &known).await });
+    }
+    let mut all = Listing { is_complete: true, ..Listing::default() };
+    for listing in tasks.join_all().await {
+        all.groups.extend(listing.groups);
+        all.is_complete &= listing.is_complete;
+        all.left_out += listing.left_out;
+    }
+    all
+}
+
+/// Fetches the groups that one broker coordinates.
+async fn coordinated(cluster: &Cluster, node: i32, known: &TopicIndex) -> Listing {
+    let Some(listed) = response(cluster.node(node, &ListGroupsRequest::default())).await else {
+        return Listing::default();
+    };
+    let (count, is_complete, mut listed) = (listed.groups.len(), listed.error_code == 0, listed.groups);
+    listed.retain(|group| group.group_id.len() <= MAX_GROUP_ID_BYTES);
+    // Sorted, so that the same groups are omitted each time.
+    listed.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+    listed.truncate(MAX_GROUPS);
+    let report = |group_type| GroupReport { group_type, ..GroupReport::default() };
+    let mut groups: Groups = listed.into_iter().map(|it| (it.group_id, report(it.group_type))).collect();
+    let (positions, members) =
+        tokio::join!(positions(cluster, node, &groups, known), members(cluster, node, &groups));
+    for (id, positions) in positions {
+        groups.entry(id).and_modify(|group| group.positions = Some(positions));
+    }
+    for (id, members) in members {
+        groups.entry(id).and_modify(|group| group.members = Some(members));
+    }
+    Listing { left_out: count - groups.len(), groups, is_complete }
+}
+
+type Groups = BTreeMap<String, GroupReport>;
+
+/// Returns the ids of the groups whose type is wanted, or `None` if there is no such group.
+fn ids(groups: &Groups, is_wanted: impl Fn(&str) -> bool) -> Option<Vec<String>> {
+    let wanted = groups.iter().filter(|(_, group)| is_wanted(&group.group_type));
+    Some(wanted.map(|(id, _)| id.clone()).collect::<Vec<_>>()).filter(|ids| !ids.is_empty())
+}
+
+/// Fetches the groups' positions. Groups that fail are omitted.
+async fn positions(
+    cluster: &Cluster,
+    node: i32,
+    groups: &Groups,
+    known: &TopicIndex,
+) -> Vec<(String, BTreeMap<TopicPartition, Option<Position>>)> {
+    let mut found = Vec::new();
+    if let Some(ids) = ids(groups, |group_type| group_type != SHARE) {
+        let groups = ids.iter().map(|id| all_offsets_request(id)).collect();
+        let request = OffsetFetchRequest { groups, ..OffsetFetchRequest::default() };
+        let groups = response(cluster.node(node, &request)).await.into_iter().flat_map(|it| it.groups);
+        found.extend(groups.filter(|group| group.error_code == 0).map(|group| {
+            let (id, offsets) = (group.group_id.clone(), committed(group, known).into_iter());
+            (id, offsets.map(|(at, offset)| (at, Some(Position::Committed(offset)))).collect())
+        }));
+    }
+    if let Some(ids) = ids(groups, |group_type| group_type == SHARE) {
+        let groups =
+            ids.into_iter().map(|group_id| DescribeShareGroupOffsetsRequestGroup { group_id, topics: None });
+        let request = DescribeShareGroupOffsetsRequest { groups: groups.collect() };
+        let groups = response(cluster.node(node, &request)).await.into_iter().flat_map(|it| it.groups);
+        for group in groups.filter(|group| group.error_code == 0) {
+            let mut positions = BTreeMap::new();
+            for topic in group.topics {
+                let name: Arc<str> = topic.topic_name.into();
+                positions.extend(topic.partitions.iter().map(|it| {
+                    let is_known = it.error_code == 0 && it.start_offset >= 0 && it.lag >= 0;
+                    let position = Position::Share { start: it.start_offset, lag: it.lag };
+                    (TopicPartition::new(name.clone(), it.partition_index), is_known.then_some(position))
+                }));
+            }
+            found.push((group.group_id, positions));
+        }
+    }
+    found
+}
+
+/// Counts the groups' members. Groups that fail are omitted.
+async fn members(cluster: &Cluster, node: i32, groups: &Groups) -> Vec<(String, usize)> {
+    let mut found = Vec::new();
+    // The four responses have these fields in common, but no trait.
+    macro_rules! describe {
+        ($group_type:expr, $request:ident, $field:ident) => {
+            if let Some(ids) = ids(groups, |group_type| group_type == $group_type) {
+                let request = $request { $field: ids, ..Default::default() };
+                let groups =
+                    response(cluster.node(node, &request)).await.into_iter().flat_map(|it| it.groups);
+                found
+                    .extend(groups.filter(|it| it.error_code == 0).map(|it| (it.group_id, it.members.len())));
+            }
+        };
+    }
+    describe!("classic", DescribeGroupsRequest, groups);
+    describe!("consumer", ConsumerGroupDescribeRequest, group_ids);
+    describe!("streams", StreamsGroupDescribeRequest, group_ids);
+    describe!(SHARE, ShareGroupDescribeRequest, group_ids);
+    found
+}
