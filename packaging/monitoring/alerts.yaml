@@ -104,8 +104,9 @@ groups:
         annotations:
           summary: "{{ $value }} partitions on {{ $labels.instance }} cannot be compacted."
           runbook_url: docs/guides/troubleshooting.md#compaction-fails
+      # A node stops accepting client connections at 75%, and keeps the rest for its logs.
       - alert: OttlaOpenFilesHigh
-        expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) ottla_build_info
+        expr: process_open_fds / process_max_fds > 0.65 and on (job, instance) ottla_build_info
         for: 5m
         labels:
           severity: warning

@@ -1,0 +1,138 @@
+# Prometheus alert rules for Ottla. They expect one scrape job per cluster for the nodes' metrics, and work with
+# every value of ottla.metrics.names. Each runbook_url is a section of Ottla's troubleshooting guide.
+groups:
+  - name: ottla-availability
+    rules:
+      - alert: OttlaNodeDown
+        expr: up == 0 and on (job, instance) last_over_time(ottla_build_info[1d])
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Prometheus cannot scrape the node {{ $labels.instance }}."
+          runbook_url: docs/guides/troubleshooting.md#a-node-crashed-or-was-killed
+      - alert: OttlaBrokerFenced
+        expr: max by (namespace, job) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} registered brokers of {{ $labels.job }} are not serving."
+          runbook_url: docs/guides/troubleshooting.md#a-broker-is-fenced
+      - alert: OttlaNoActiveController
+        expr: max by (namespace, job) (kafka_controller_kafkacontroller_activecontrollercount) == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has no active controller, so it cannot elect partition leaders."
+          runbook_url: docs/guides/troubleshooting.md#no-active-controller
+      - alert: OttlaOfflinePartitions
+        expr: max by (namespace, job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} have no leader."
+          runbook_url: docs/guides/troubleshooting.md#partitions-are-offline
+  - name: ottla-replication
+    rules:
+      - alert: OttlaUnderMinIsrPartitions
+        expr: sum by (namespace, job) (kafka_server_replicamanager_underminisrpartitioncount) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} reject acks=all writes."
+          runbook_url: docs/guides/troubleshooting.md#producing-fails-with-not_enough_replicas
+      - alert: OttlaUnderReplicatedPartitions
+        expr: sum by (namespace, job) (kafka_server_replicamanager_underreplicatedpartitions) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} have replicas outside the ISR."
+          runbook_url: docs/guides/troubleshooting.md#partitions-are-under-replicated
+      - alert: OttlaUncleanLeaderElection
+        expr: >-
+          sum by (namespace, job)
+          (increase({__name__=~"kafka_controller_controllerstats_uncleanleaderelections(persec)?(_total)?"}[15m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "An out-of-sync replica became a leader in {{ $labels.job }}. Records may be lost."
+          runbook_url: docs/guides/troubleshooting.md#an-unclean-leader-election-happened
+  - name: ottla-resources
+    rules:
+      - alert: OttlaLogDirectoryOffline
+        expr: kafka_log_logmanager_offlinelogdirectorycount > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} log directories of {{ $labels.instance }} have failed."
+          runbook_url: docs/guides/troubleshooting.md#a-log-directory-is-offline
+      - alert: OttlaLogDirectoryStalled
+        expr: ottla_log_directory_stalled == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.directory }} on {{ $labels.instance }} does not respond."
+          runbook_url: docs/guides/troubleshooting.md#a-log-directory-is-stalled
+      - alert: OttlaDiskSpaceLow
+        expr: ottla_log_directory_full_level == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disk of {{ $labels.directory }} on {{ $labels.instance }} is nearly full."
+          runbook_url: docs/guides/troubleshooting.md#a-disk-is-full
+      - alert: OttlaDiskFull
+        expr: ottla_log_directory_full_level >= 2
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.directory }} on {{ $labels.instance }} is full and rejects records."
+          runbook_url: docs/guides/troubleshooting.md#a-disk-is-full
+      - alert: OttlaCompactionFailing
+        expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} partitions on {{ $labels.instance }} cannot be compacted."
+          runbook_url: docs/guides/troubleshooting.md#compaction-fails
+      # A node stops accepting client connections at 75%, and keeps the rest for its logs.
+      - alert: OttlaOpenFilesHigh
+        expr: process_open_fds / process_max_fds > 0.65 and on (job, instance) ottla_build_info
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its open file limit."
+          runbook_url: docs/guides/troubleshooting.md#a-node-is-running-out-of-file-descriptors
+  - name: ottla-clients
+    rules:
+      - alert: OttlaProduceLatencyHigh
+        expr: >-
+          histogram_quantile(0.99, sum by (namespace, job, instance, le)
+          (rate(ottla_request_duration_seconds_bucket{request="Produce",phase="total"}[5m]))) > 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The 99th percentile of Produce on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+          runbook_url: docs/guides/troubleshooting.md#produce-requests-are-slow
+      # A lag of one record is ignored: it is usually a transaction marker, which no consumer receives.
+      - alert: OttlaConsumerLagHigh
+        expr: >-
+          max by (namespace, job, consumergroup, topic)
+          (ottla_consumergroup_lag_seconds and kafka_consumergroup_lag > 1) > 600
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}."
+          runbook_url: docs/guides/troubleshooting.md#consumer-lag-is-high
