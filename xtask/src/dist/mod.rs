@@ -159,10 +159,7 @@ fn lay_out_with(program: &Path) -> Result<()> {
     copy_dir(&root.join("packaging/container"), &tree.join("container"), 0o755)?;
     copy(&root.join("packaging/compose.yaml"), &tree.join("container/compose.yaml"), 0o644)?;
     copy_dir(&root.join("packaging/strimzi"), &tree.join("strimzi"), 0o755)?;
-    let monitoring = root.join("packaging/monitoring");
-    if monitoring.is_dir() {
-        copy_dir(&monitoring, &tree.join("monitoring"), 0o644)?;
-    }
+    copy_dir(&root.join("packaging/monitoring"), &tree.join("monitoring"), 0o644)?;
     fs::create_dir_all(tree.join("systemd"))?;
     for unit in ["ottla.service", "ottla@.service"] {
         copy(&root.join("packaging").join(unit), &tree.join("systemd").join(unit), 0o644)?;
