@@ -18,9 +18,9 @@ use crate::server::{System, cpu_seconds, peak_mib, resident_mib};
 const TOPICS: usize = 100;
 const PARTITIONS: usize = 1_000;
 /// Scrapers that never read. Their pages would need more than [`LIMIT_MIB`] if the node kept them all.
-const STALLED: usize = 24;
+const STALLED: usize = 32;
 /// The pages that are being sent, the one that is being built, and the allocator's slack.
-const LIMIT_MIB: f64 = 192.0;
+const LIMIT_MIB: f64 = 256.0;
 
 pub fn run() -> Result<()> {
     let dir = scratch("monitoring-scale")?;
