@@ -7,6 +7,7 @@ pub(crate) mod issuer;
 mod jwks;
 pub(crate) mod key_stores;
 pub(crate) mod principal;
+pub(crate) mod provided;
 pub(crate) mod tokens;
 
 use std::collections::HashMap;
@@ -164,6 +165,7 @@ impl<'a> ListenerConfig<'a> {
     }
 
     fn invalid(&self, key: &str, why: impl std::fmt::Display) -> StartError {
+        let why = provided::hide_provided(self.config, why);
         StartError::setting(format!("listener {}: {key}: {why}", self.listener))
     }
 }

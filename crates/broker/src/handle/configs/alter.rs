@@ -28,6 +28,7 @@ use crate::controller::Unavailable;
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 use crate::security::ListenerSecurity;
+use crate::security::provided::hide_provided;
 use crate::services::Services;
 
 /// The controller timeout. These requests have none of their own.
@@ -289,9 +290,9 @@ fn check_broker(services: &Services, image: &Image, name: &str, wanted: &Values)
         check_listeners_stay(&services.config.file().listeners.bound, &next.listeners.bound)?;
         let open = &services.config.current().listeners.bound;
         for added in next.listeners.bound.iter().filter(|listener| !open.contains(listener)) {
-            // The reason is only logged, because it could reveal the contents of a file that a config provider read.
+            // The reason is only logged, because it could reveal something about a file that a config provider read.
             if let Err(error) = ListenerSecurity::of(&next, added) {
-                warn!("rejected the new listener {added}: {error}");
+                warn!("rejected the new listener {added}: {}", hide_provided(&next, error));
                 return Err(invalid(format!(
                     "The security settings of listener {added} are invalid; see the node's log for details"
                 )));
@@ -308,10 +309,10 @@ fn check_broker(services: &Services, image: &Image, name: &str, wanted: &Values)
     // Reject an unreadable key store now, not at the next restart.
     let broken = services.secured.iter().find_map(|listener| listener.check(&next).err());
     broken.map_or(Ok(()), |error| {
-        // The error could reveal the contents of a file that a config provider read, so it is only logged.
+        // The error could reveal something about a file that a config provider read, so it is only logged.
         let refers = after.values().any(|value| !references(value).is_empty());
         let why = if refers {
-            warn!("rejected a dynamic configuration change: {error}");
+            warn!("rejected a dynamic configuration change: {}", hide_provided(&next, error));
             "a value resolved by a config provider is invalid; see the node's log for details".to_owned()
         } else {
             error.to_string()
