@@ -36,6 +36,9 @@ pub(super) enum Call {
 /// The durations of reads, writes and bulk calls.
 type Latencies = [Histogram; 3];
 
+/// The durations of one thread, allocated at its first call.
+type ThreadLatencies = CachePadded<Mutex<Option<Box<Latencies>>>>;
+
 /// The calls in progress in one log directory. Each thread writes to a cache line of its own.
 #[derive(Debug)]
 pub(crate) struct Activity {
@@ -43,7 +46,7 @@ pub(crate) struct Activity {
     /// Zero if free; otherwise the call's start time, shifted left by two bits, and its [`Call`].
     slots: Box<[CachePadded<AtomicU64>]>,
     /// The durations of completed calls, by thread.
-    latencies: Box<[CachePadded<Mutex<Option<Box<Latencies>>>>]>,
+    latencies: Box<[ThreadLatencies]>,
     /// The time until which the directory counts as slow, or zero.
     slow_until_us: AtomicU64,
     /// `ottla.disk.stall.ms`

@@ -224,8 +224,7 @@ fn connections_are_counted_by_client_software() {
     let server = Server::start();
     let mut client = server.client();
     let (client_software_name, client_software_version) = ("mine".to_owned(), "1.2".to_owned());
-    client
-        .call(3, &ApiVersionsRequest { client_software_name, client_software_version, ..Default::default() });
+    client.call(3, &ApiVersionsRequest { client_software_name, client_software_version });
     let count = |name: &str| sum(&metrics(&server), &format!("kafka_server_socket_server_metrics_{name}"));
     let software = "connections_software{clientSoftwareName=\"mine\",clientSoftwareVersion=\"1.2\"";
     assert_eq!(
