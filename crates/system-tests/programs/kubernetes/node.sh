@@ -172,7 +172,9 @@ start_control_plane
 start_containerd
 start_kubelet
 touch hosts
-start dnsmasq --no-daemon --conf-file=/dev/null --no-resolv --no-hosts --addn-hosts /mnt/hosts --local /#/ \
+libraries=(/mnt/tools/debian/{,usr/}lib/*-linux-gnu)
+LD_LIBRARY_PATH=$(IFS=: && echo "${libraries[*]}") \
+  start dnsmasq --no-daemon --conf-file=/dev/null --no-resolv --no-hosts --addn-hosts /mnt/hosts --local /#/ \
   --listen-address "$ADDRESS" --bind-interfaces
 dns=$!
 on_change endpointslices publish_names >logs/dns.log 2>&1 &

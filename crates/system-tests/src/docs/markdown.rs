@@ -16,6 +16,7 @@
 //! | `docs: provide apache` | put the tests' own installation where the guide expects it |
 //! | `docs: fresh` | start over with new directories and processes |
 //! | `docs: in an empty directory` | the guide does not use a release tree |
+//! | `docs: tested by: COMMAND` | before the first block: that command runs this guide instead |
 //! | `docs: run [on HOST]`, then lines | a block that is hidden from the reader |
 //!
 //! A `text` block shows the output of the block before it.
@@ -55,6 +56,7 @@ pub enum Step {
     Provide { line: usize, what: String },
     Fresh,
     EmptyDirectory,
+    TestedBy(String),
 }
 
 /// Every fence with its language and text, as a reader sees them.
@@ -175,6 +177,8 @@ fn take(line: usize, mark: &str, marks: &mut Marks, steps: &mut Vec<Step>) -> Re
         steps.push(Step::Hosts(words(hosts)));
     } else if let Some(what) = mark.strip_prefix("provide ") {
         steps.push(Step::Provide { line, what: what.trim().to_owned() });
+    } else if let Some(command) = mark.strip_prefix("tested by:") {
+        steps.push(Step::TestedBy(command.trim().to_owned()));
     } else if let Some(seconds) = mark.strip_prefix("within ") {
         let seconds = seconds.strip_suffix(" s").context("`within N s`")?;
         marks.within = Some(seconds.trim().parse()?);

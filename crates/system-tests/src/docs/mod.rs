@@ -3,8 +3,8 @@
 //! also checks links, and that each translation has the same blocks. Skipped blocks are listed with the
 //! reason.
 
-mod compare;
-mod markdown;
+pub(crate) mod compare;
+pub(crate) mod markdown;
 mod provide;
 mod session;
 
@@ -214,6 +214,14 @@ impl<'a> Walk<'a> {
         println!("-- {}", self.guide.path);
         for step in &self.guide.steps {
             match step {
+                Step::TestedBy(command) => {
+                    for block in self.guide.blocks() {
+                        let reason =
+                            block.marks.not_run.clone().unwrap_or_else(|| format!("`{command}` runs it"));
+                        self.left.push((self.guide.place(block.line), reason));
+                    }
+                    return;
+                }
                 Step::Fresh => {
                     self.sessions.clear();
                     self.lan = None;
@@ -416,7 +424,7 @@ fn once(session: &mut Session, block: &Block, script: &str) -> Result<()> {
 
 /// Returns the block as a shell script. A block in another language is saved to the file that its first line
 /// names, and then run with the command given there.
-fn script(block: &Block) -> Result<String> {
+pub(crate) fn script(block: &Block) -> Result<String> {
     if block.language == "sh" {
         return Ok(block.typed());
     }

@@ -13,9 +13,14 @@ mod directories;
 mod fixtures;
 mod frames;
 mod grpc;
+mod images;
 mod isolation;
+mod kubernetes;
 mod logins;
+mod logs;
 mod misuse;
+mod monitoring;
+mod nodes;
 mod ops;
 mod packages;
 mod quotas;
@@ -114,6 +119,11 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("cluster-standalone", cluster::standalone::run, cluster::standalone::NEEDS),
     group("cluster-coordinator", cluster::coordinator::run, cluster::coordinator::NEEDS),
     group("cluster-tools", cluster::tools::run, cluster::tools::NEEDS),
+    group("images", images::run, images::NEEDS),
+    group("kubernetes", kubernetes::run, kubernetes::NEEDS),
+    group("logs", logs::run, logs::NEEDS),
+    group("monitoring", monitoring::run, monitoring::NEEDS),
+    group("nodes", nodes::run, nodes::NEEDS),
     group("seeds", seeds::run, seeds::NEEDS),
 ];
 
@@ -152,6 +162,8 @@ const SETS: &[(&str, &[&str])] = &[
             "fixtures",
             "streams-groups",
             "telemetry",
+            "logs",
+            "monitoring",
         ],
     ),
     (
@@ -166,6 +178,7 @@ const SETS: &[(&str, &[&str])] = &[
             "cluster-disks",
             "cluster-transactions",
             "isolation",
+            "nodes",
         ],
     ),
     (
@@ -179,6 +192,8 @@ const SETS: &[(&str, &[&str])] = &[
             "cluster-standalone",
             "cluster-coordinator",
             "cluster-tools",
+            "images",
+            "kubernetes",
         ],
     ),
     ("tutorials", &["seeds"]),

@@ -1,5 +1,7 @@
-//! The release artifacts: checksums, the Debian package, the systemd units and their readiness notification,
-//! and the container image's entry script (run without a container).
+//! The release artifacts: checksums, the Debian and RPM packages, the systemd units and their readiness
+//! notification, and the container image's entry script (run without a container).
+
+mod lifecycle;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,6 +24,7 @@ use crate::{dist, frame, machine, process};
 pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("dist --deb: every package matches its checksums", sums);
     tally.check("the Debian package has the right fields, files and checksums, and its programs run", debian);
+    lifecycle::run(tally);
     tally.check("completions in bash, zsh and fish", completions::offered);
     if !machine::skip_unless("the systemd units", &[Need::SystemdAnalyze]) {
         tally.check("the systemd units pass systemd-analyze verify", units);

@@ -66,8 +66,9 @@ check_rollback() {
     read -r _ names < <(getent hosts "$address") || continue
     for name in $names; do
       if [[ $name == *".$NODES_DOMAIN" && " $PODS " != *" ${name%%.*} "* ]]; then
-        fail "this rollback would stop ${name%%.*} without moving its replicas. Nothing was changed." \
-          "Scale down with helm upgrade and removeNodes first."
+        fail "this rollback would stop ${name%%.*} without moving its replicas. No node was changed." \
+          "Helm blocks upgrades until you roll back to the revision that helm history shows as deployed." \
+          "Do that, then scale down with helm upgrade and removeNodes."
       fi
     done
   done < <(getent ahosts "$NODES_DOMAIN." | grep STREAM)

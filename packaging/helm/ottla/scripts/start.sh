@@ -44,12 +44,17 @@ write_config() {
   } >"$CONFIG"
 }
 
+# Prints a private key in the PKCS #8 format, which a key store needs. cert-manager's default is PKCS #1.
+pkcs8() {
+  if grep -qE 'BEGIN (RSA|EC) PRIVATE KEY' "$1"; then openssl pkey -in "$1"; else awk 1 "$1"; fi
+}
+
 # A PEM key store is one file, but a TLS Secret has two. The server reloads the file when it changes.
 update_key_store() {
   local version
   # The kubelet switches this link atomically, so that the key and the certificate belong together.
   version=$(readlink -f /etc/ottla/tls/..data)
-  (umask 077 && awk 1 "$version/tls.key" "$version/tls.crt" >/tmp/keystore.new) || return
+  (umask 077 && { pkcs8 "$version/tls.key" && cat "$version/tls.crt"; } >/tmp/keystore.new) || return
   cmp -s /tmp/keystore.new /tmp/keystore.pem || mv /tmp/keystore.new /tmp/keystore.pem
 }
 

@@ -46,8 +46,8 @@ pub const ENTRIES: &[Expected] = &[
     server(
         "kafka-configs",
         "*--broker-logger*",
-        What::Lines(&["-out|   *=* sensitive=false synonyms={}"]),
-        "the node has no log4j loggers whose levels could be shown or changed",
+        What::Lines(&["-out|   *=* sensitive=false synonyms={}", "+out|   *=* sensitive=false synonyms={}"]),
+        "Apache Kafka has a logger for each Java class, and Ottla one for each component",
     ),
     server(
         "kafka-configs",
