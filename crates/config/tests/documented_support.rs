@@ -14,7 +14,7 @@ mod keys_doc;
 ///
 /// Before adding one, check that the value is read from the current configuration on each use, or is passed on by
 /// `reconfigure_broker` in the broker's metadata publisher.
-const RELOADED: [&str; 20] = [
+const RELOADED: [&str; 22] = [
     "cordoned.log.dirs",
     "errors.deadletterqueue.",
     "follower.replication.throttled.rate",
@@ -28,7 +28,9 @@ const RELOADED: [&str; 20] = [
     "num.io.threads",
     "num.network.threads",
     "num.replica.fetchers",
+    "ottla.balancer.",
     "ottla.disk.",
+    "ottla.slow.request.ms",
     "ottla.topics.max.bytes",
     "replica.alter.log.dirs.io.max.bytes.per.second",
     "sasl.enabled.mechanisms",
