@@ -12,6 +12,7 @@ pub mod compat;
 pub mod docs;
 pub mod frame;
 pub mod fuzz;
+mod guide;
 pub mod issuer;
 pub mod it;
 pub mod librdkafka;

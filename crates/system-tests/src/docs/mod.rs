@@ -3,8 +3,6 @@
 //! also checks links, and that each translation has the same blocks. Skipped blocks are listed with the
 //! reason.
 
-pub(crate) mod compare;
-pub(crate) mod markdown;
 mod provide;
 mod session;
 
@@ -18,10 +16,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 
+use crate::guide::markdown::{self, Block, Step};
+use crate::guide::{compare, script};
 use crate::machine::Need;
 use crate::tally::Tally;
 use crate::{dist, machine, process};
-use markdown::{Block, Step};
 use session::{How, Lan, Session};
 
 /// The programs that the guides need besides cargo. Blocks with a missing prerequisite are listed as not run.
@@ -420,23 +419,4 @@ fn once(session: &mut Session, block: &Block, script: &str) -> Result<()> {
         bail!("{what}; it printed\n{}", ran.printed);
     }
     block.shown.as_deref().map_or(Ok(()), |shown| compare::output(shown, &ran.printed))
-}
-
-/// Returns the block as a shell script. A block in another language is saved to the file that its first line
-/// names, and then run with the command given there.
-pub(crate) fn script(block: &Block) -> Result<String> {
-    if block.language == "sh" {
-        return Ok(block.typed());
-    }
-    ensure!(
-        matches!(block.language.as_str(), "python" | "java" | "js" | "go" | "c" | "properties" | "yaml"),
-        "a block of '{}' is not run: mark it, with a reason",
-        block.language
-    );
-    let (file, command) = block.file()?;
-    Ok(format!(
-        "cat >{file} <<'END OF BLOCK'\n{}END OF BLOCK\n{}\n",
-        block.typed(),
-        command.unwrap_or_default()
-    ))
 }

@@ -14,11 +14,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow, bail, ensure};
 
 use super::images;
-use crate::docs::markdown::{self, Block, Step};
+use crate::guide::markdown::{self, Block, Step};
 use crate::machine::Need;
 use crate::server::System;
 use crate::tally::Tally;
-use crate::{dist, docs, process};
+use crate::{dist, guide, process};
 use sandbox::Sandbox;
 
 pub const NEEDS: &[Need] = &[
@@ -144,7 +144,7 @@ fn guide() -> Result<Vec<Check>> {
 
 /// Runs a block of the guide in a new shell, and checks its status and output.
 fn run_block(sandbox: &Sandbox, block: &Block) -> Result<()> {
-    let text = docs::script(block)?;
+    let text = guide::script(block)?;
     let deadline = Instant::now() + Duration::from_secs(block.marks.within.unwrap_or(0));
     let attempt = || {
         let output = sandbox.run(&text)?;
@@ -154,7 +154,7 @@ fn run_block(sandbox: &Sandbox, block: &Block) -> Result<()> {
             output.status,
             output.tail()
         );
-        block.shown.as_deref().map_or(Ok(()), |shown| docs::compare::output(shown, &output.stdout))
+        block.shown.as_deref().map_or(Ok(()), |shown| guide::compare::output(shown, &output.stdout))
     };
     loop {
         match attempt() {
