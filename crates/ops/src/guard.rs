@@ -10,11 +10,15 @@ use hyper::header::{CONTENT_LENGTH, HOST, HeaderMap, ORIGIN, TRANSFER_ENCODING};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 
+use crate::api;
 use crate::auth::Peer;
 use crate::query::Target;
 
-/// Probe and scrape paths, which are exempt from the Host and Origin checks. They expose no record data, and
-/// monitoring systems may use any host name.
+/// Headers that mark a request as a browser's. Browsers add Accept-Language to every request: a page can change its
+/// value, but cannot remove it. Probes and scrapers send none of these.
+const BROWSER_HEADERS: [&str; 3] = ["accept-language", "origin", "sec-fetch-site"];
+
+/// Probe and scrape paths. Monitoring systems may use any host name, so only browsers get the Host and Origin checks.
 const PROBE_PATHS: [&str; 5] = ["/insync", "/livez", "/metrics", "/ok-to-stop", "/readyz"];
 
 /// The header that marks the console's own requests. A cross-origin page cannot set it without a CORS
@@ -29,18 +33,33 @@ pub(crate) enum RouteKind {
     Read,
     /// Login or logout.
     Session,
-    /// A route that changes the cluster: resetting a group's offsets.
+    /// A POST that changes nothing.
+    Query,
+    /// A POST that changes the cluster.
     Change,
 }
 
 impl RouteKind {
-    pub(crate) fn of(path: &str) -> RouteKind {
+    /// Returns `None` if the path does not accept the method.
+    fn of(method: &Method, path: &str) -> Option<RouteKind> {
         let parts = Target::read(path, None).map(|target| target.path).unwrap_or_default();
-        match parts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["login" | "logout"] => RouteKind::Session,
-            ["api", "groups", _, "offsets"] => RouteKind::Change,
-            _ => RouteKind::Read,
+        if matches!(&parts[..], [only] if only == "login" || only == "logout") {
+            return (method == Method::POST).then_some(RouteKind::Session);
         }
+        match api::find(method, &parts) {
+            Some(route) => Some(route.kind),
+            None if api::find(&Method::POST, &parts).is_some() => None,
+            None => matches!(*method, Method::GET | Method::HEAD).then_some(RouteKind::Read),
+        }
+    }
+}
+
+/// Returns the value of a path's Allow header.
+pub(crate) fn allowed_methods(path: &str) -> &'static str {
+    match [Method::GET, Method::POST].map(|method| RouteKind::of(&method, path).is_some()) {
+        [true, true] => "GET, HEAD, POST",
+        [false, true] => "POST",
+        [_, false] => "GET, HEAD",
     }
 }
 
@@ -91,27 +110,23 @@ fn reject(status: StatusCode, why: impl Into<String>) -> Result<(), Rejection> {
 
 /// Checks a request's method, body, CSRF header, Host and Origin.
 pub(crate) fn check(head: &Parts, names: &Names) -> Result<(), Rejection> {
-    let route_kind = RouteKind::of(head.uri.path());
-    if route_kind != RouteKind::Read && head.method != Method::POST {
-        return reject(StatusCode::METHOD_NOT_ALLOWED, "this route accepts only POST");
-    }
-    if route_kind == RouteKind::Read && !matches!(head.method, Method::GET | Method::HEAD) {
-        return reject(
-            StatusCode::METHOD_NOT_ALLOWED,
-            "this route is read-only and accepts only GET and HEAD",
-        );
-    }
+    let path = head.uri.path();
+    let Some(route_kind) = RouteKind::of(&head.method, path) else {
+        let why = format!("this route accepts only {}", allowed_methods(path));
+        return reject(StatusCode::METHOD_NOT_ALLOWED, why);
+    };
+    let is_api_post = matches!(route_kind, RouteKind::Query | RouteKind::Change);
     let has_body = head.headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0");
-    if has_body || head.headers.contains_key(TRANSFER_ENCODING) {
-        return reject(StatusCode::PAYLOAD_TOO_LARGE, "requests to this port must not have a body");
+    if !is_api_post && (has_body || head.headers.contains_key(TRANSFER_ENCODING)) {
+        return reject(StatusCode::PAYLOAD_TOO_LARGE, "requests to this route must not have a body");
     }
-    if PROBE_PATHS.contains(&head.uri.path()) {
+    if PROBE_PATHS.contains(&path) && !BROWSER_HEADERS.iter().any(|name| head.headers.contains_key(*name)) {
         return Ok(());
     }
-    if route_kind == RouteKind::Change && !head.headers.contains_key(CONSOLE_HEADER) {
+    if is_api_post && !head.headers.contains_key(CONSOLE_HEADER) {
         return reject(
             StatusCode::FORBIDDEN,
-            "requests that change the cluster require the header x-ottla-console: 1",
+            "POST requests to the API require the header x-ottla-console: 1",
         );
     }
     check_host(head, names)
@@ -122,7 +137,7 @@ pub(crate) fn check_host(head: &Parts, names: &Names) -> Result<(), Rejection> {
     let host = requested_host(head)?;
     if !names.has(name_of(&host)) {
         let why = format!(
-            "{} is not a host name of this node: use an IP address, localhost, or a name in ottla.ops.listener or advertised.listeners",
+            "{} is not a host name of this node: use an IP address, localhost, or a name in ottla.ops.listener, ottla.ops.hosts or advertised.listeners",
             name_of(&host)
         );
         return reject(StatusCode::MISDIRECTED_REQUEST, why);
@@ -233,6 +248,17 @@ mod tests {
         }
         assert_eq!(check_request("GET", "/healthz", &[("host", "kafka-0.kafka.svc:8781")]), Err(421));
         assert_eq!(check_request("GET", "/metrics/", &[("host", "evil.example")]), Err(421));
+    }
+
+    #[test]
+    fn a_rebound_page_cannot_read_metrics_or_probes() {
+        for path in PROBE_PATHS {
+            for language in ["en-US", ""] {
+                let from =
+                    |host| check_request("GET", path, &[("host", host), ("accept-language", language)]);
+                assert_eq!((from("evil.example:8781"), from("localhost:8781")), (Err(421), Ok(())), "{path}");
+            }
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 
 use hyper::StatusCode;
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::observed::NodeStatus;
@@ -28,7 +29,7 @@ pub(crate) fn check_response(state: &str, obstacles: &[String], notices: &[Strin
 }
 
 /// The node's detailed status, as returned by `/api/node`.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Node {
     node_id: i32,
     cluster_id: String,
@@ -44,7 +45,7 @@ pub(crate) struct Node {
 }
 
 /// This node's view of the metadata quorum.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct Quorum {
     leader: Option<i32>,
     epoch: i32,

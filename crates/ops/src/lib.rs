@@ -44,13 +44,15 @@ mod observed;
 mod offset_metrics;
 mod port;
 mod query;
+mod response;
 mod route;
+mod schemas;
 mod watch;
 
 pub use collector::Collector;
 pub use observed::{
-    HistogramSample, LocalEndpoint, MetricSample, MetricType, MonitoredNode, NodeStatus, PublicEndpoints,
-    RestartCheck, SaslListener, State,
+    ConsoleSettings, HistogramSample, LocalEndpoint, MetricSample, MetricType, MonitoredNode, NodeStatus,
+    PublicEndpoints, RestartCheck, SaslListener, State,
 };
 pub use port::{Bound, Ops};
 

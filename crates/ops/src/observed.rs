@@ -177,6 +177,24 @@ pub struct PublicEndpoints {
     pub metrics: bool,
 }
 
+/// The console's configuration.
+#[derive(Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConsoleSettings {
+    /// Whether every change is rejected (`ottla.ops.read.only`).
+    pub read_only: bool,
+    /// The address of a schema registry with Confluent's API (`ottla.ops.schema.registry.url`).
+    pub schema_registry_url: Option<String>,
+    /// The registry's `user:password` (`ottla.ops.schema.registry.user.info`).
+    pub schema_registry_user_info: Option<String>,
+}
+
+impl std::fmt::Debug for ConsoleSettings {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ConsoleSettings").field("read_only", &self.read_only).finish_non_exhaustive()
+    }
+}
+
 /// A node, as seen by its operations port. All methods are called on the port's single thread and must not
 /// block.
 pub trait MonitoredNode: Send + Sync + 'static {
@@ -219,6 +237,11 @@ pub trait MonitoredNode: Send + Sync + 'static {
     /// metrics are served to them either way.
     fn allows_remote_anonymous(&self) -> bool {
         true
+    }
+
+    /// Returns the console's configuration. It is read once, when the port starts.
+    fn console(&self) -> ConsoleSettings {
+        ConsoleSettings::default()
     }
 
     /// Returns the information that is available without a login.

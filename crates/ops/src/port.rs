@@ -9,6 +9,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use http_body_util::BodyExt as _;
+use hyper::header::CONTENT_TYPE;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -25,6 +26,7 @@ use crate::connections::{Activity, Connections};
 use crate::grpc;
 use crate::guard::Names;
 use crate::observed::MonitoredNode;
+use crate::response::JSON_LINES;
 use crate::route::{self, Shared};
 
 /// The most open connections. One more closes the least important of them.
@@ -43,6 +45,8 @@ const HTTP2: &[u8] = b"h2";
 const MAX_CONNECTION_AGE: Duration = Duration::from_secs(120);
 /// The extra time allowed for a response in progress when that lifetime ends.
 const GRACE: Duration = Duration::from_secs(30);
+/// The most threads for name lookups and record scans. They start on demand and end when idle.
+const BLOCKING_THREADS: usize = 4;
 /// The backoff after a failed `accept`.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -99,7 +103,7 @@ impl Ops {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
             .enable_time()
-            .max_blocking_threads(1)
+            .max_blocking_threads(BLOCKING_THREADS)
             .build()?;
         let shared = Shared::new(Names::new(names), node);
         let (stop, stopped) = oneshot::channel();
@@ -218,13 +222,15 @@ where
     let service = service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
         let (shared, mut in_progress) = (shared.clone(), requests.begin_request());
         async move {
-            let is_watch = request.uri().path().to_ascii_lowercase().ends_with("/watch");
+            let is_grpc_watch = request.uri().path().ends_with("/Watch");
             let response = if grpc::is_grpc(&request) {
                 grpc::handle(&shared, request, from).await
             } else {
-                route::handle(&shared, &request.into_parts().0, from).await
+                let (head, body) = request.into_parts();
+                route::handle(&shared, &head, Body::new(body), from).await
             };
-            if is_watch && response.status().is_success() {
+            let is_stream = response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == JSON_LINES);
+            if is_stream || is_grpc_watch && response.status().is_success() {
                 in_progress.become_watch();
             }
             // The request is in progress until its body is dropped. Unlike `map_frame`, `map_err` keeps the body's length.

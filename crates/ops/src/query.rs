@@ -21,6 +21,12 @@ impl Target {
         Some(Target { path: parts.collect::<Option<_>>()?, pairs: pairs.collect::<Option<_>>()? })
     }
 
+    /// Returns the query parameters that have a value, in order.
+    pub(crate) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        let pairs = self.pairs.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+        pairs.filter(|(_, value)| !value.is_empty())
+    }
+
     /// Returns the first value of `key`, unless it is empty.
     pub(crate) fn text(&self, key: &str) -> Option<&str> {
         let found = self.pairs.iter().find(|(known, _)| known == key);

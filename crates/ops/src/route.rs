@@ -1,64 +1,52 @@
-//! HTTP routing and response headers.
+//! HTTP routing: the console's files, health checks, metrics, and admission to the API.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{Full, StreamBody};
-use hyper::body::Frame;
-use hyper::header::{
-    ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER,
-    SET_COOKIE, WWW_AUTHENTICATE,
-};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use hyper::StatusCode;
+use hyper::header::{ALLOW, HeaderValue, LOCATION, RETRY_AFTER, SET_COOKIE, WWW_AUTHENTICATE};
 use hyper::http::request::Parts;
-use hyper::{Response, StatusCode};
-use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tonic::body::Body;
 
-use crate::api::{self, ApiError};
+use crate::api::{self, ApiError, Call};
 use crate::auth::{AuthError, ConsoleUser, Peer, Sessions};
 use crate::guard::{self, CONSOLE_HEADER, Names, RouteKind};
-use crate::messages::WatchResponse;
-use crate::observed::MonitoredNode;
+use crate::observed::{ConsoleSettings, MonitoredNode};
 use crate::query::Target;
-use crate::watch::{self, Watches};
-use crate::{health, metrics};
-
-/// The timeout of an API request.
-const DEADLINE: Duration = Duration::from_secs(10);
+use crate::response::{ErrorBody, HttpResponse, TEXT, json, with, with_body};
+use crate::{health, metrics, schemas};
 
 /// The maximum number of concurrent watch streams.
 const WATCHERS: usize = 24;
+/// The maximum number of concurrent POST requests, which bounds the memory of their bodies.
+const POSTS: usize = 8;
+/// The time limit for receiving a request body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The error for a remote change request when authentication is disabled.
-const REMOTE_CHANGE_DENIED: &str = "this node has no authentication, so changes are accepted only from its own machine: use `ottla group reset` from other hosts";
-
-const TEXT: &str = "text/plain; charset=utf-8";
-const JSON: &str = "application/json";
+const REMOTE_CHANGE_DENIED: &str = "this node has no authentication, so changes are accepted only from its own machine: use the command-line tools from other hosts, or enable SASL";
+const READ_ONLY: &str =
+    "this console is read-only (ottla.ops.read.only=true): use the command-line tools to make changes";
 
 /// The console's static files, embedded in the binary.
 const PAGE: &[(&str, &str, &str)] = &[
     ("/", "text/html; charset=utf-8", include_str!("page/index.html")),
     ("/console.css", "text/css; charset=utf-8", include_str!("page/console.css")),
     ("/console.js", "text/javascript; charset=utf-8", include_str!("page/console.js")),
-    ("/views.js", "text/javascript; charset=utf-8", include_str!("page/views.js")),
-    ("/records.js", "text/javascript; charset=utf-8", include_str!("page/records.js")),
     ("/icon.svg", "image/svg+xml", include_str!("page/icon.svg")),
 ];
-
-/// The Content Security Policy: the page may load only its own files and call only its own origin, and may
-/// not be framed.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
-                      base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 /// The state shared by all connections.
 pub(crate) struct Shared {
     pub(crate) names: Names,
     pub(crate) node: Arc<dyn MonitoredNode>,
     pub(crate) sessions: Sessions,
+    pub(crate) settings: ConsoleSettings,
+    pub(crate) schemas: schemas::Registry,
+    post_permits: Semaphore,
     watch_permits: Arc<Semaphore>,
     exporter: metrics::Exporter,
 }
@@ -66,8 +54,12 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(names: Names, node: Arc<dyn MonitoredNode>) -> Arc<Shared> {
         let watch_permits = Arc::new(Semaphore::new(WATCHERS));
+        let settings = node.console();
         Arc::new(Shared {
             names,
+            schemas: schemas::Registry::new(&settings),
+            settings,
+            post_permits: Semaphore::new(POSTS),
             sessions: Sessions::new(node.clone()),
             node,
             watch_permits,
@@ -85,15 +77,12 @@ impl Shared {
     }
 }
 
-pub(crate) type HttpResponse = Response<Body>;
-
 /// Handles one HTTP request. Every failure, including a timeout, becomes a response.
-pub(crate) async fn handle(shared: &Shared, head: &Parts, from: Peer) -> HttpResponse {
+pub(crate) async fn handle(shared: &Arc<Shared>, head: &Parts, body: Body, from: Peer) -> HttpResponse {
     if let Err(rejection) = guard::check(head, &shared.names) {
         let mut response = with(rejection.status, TEXT, rejection.why + "\n");
         if rejection.status == StatusCode::METHOD_NOT_ALLOWED {
-            let allowed =
-                if RouteKind::of(head.uri.path()) == RouteKind::Read { "GET, HEAD" } else { "POST" };
+            let allowed = guard::allowed_methods(head.uri.path());
             response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
         }
         return response;
@@ -121,8 +110,13 @@ pub(crate) async fn handle(shared: &Shared, head: &Parts, from: Peer) -> HttpRes
         ["insync"] => Ok(context.restart_check("in sync", &shared.node.in_sync())),
         ["ok-to-stop"] => Ok(context.restart_check("ok to stop", &shared.node.ok_to_stop().await)),
         ["metrics"] => context.metrics().await,
-        ["api", "watch"] => context.watch().await,
-        ["api", ref rest @ ..] => context.api(rest).await,
+        ["api", ..] => context.api(body).await,
+        // Released addresses of scripts that are now parts of the bundle.
+        ["views.js" | "records.js"] => {
+            let mut response = with(StatusCode::PERMANENT_REDIRECT, TEXT, "");
+            response.headers_mut().insert(LOCATION, HeaderValue::from_static("/console.js"));
+            Ok(response)
+        }
         _ => return with(StatusCode::NOT_FOUND, TEXT, "not found; the console is at /\n"),
     };
     result.unwrap_or_else(|auth_error| auth_error_response(&shared.sessions, head, &auth_error))
@@ -130,7 +124,7 @@ pub(crate) async fn handle(shared: &Shared, head: &Parts, from: Peer) -> HttpRes
 
 /// The context of one HTTP request.
 struct RequestContext<'a> {
-    shared: &'a Shared,
+    shared: &'a Arc<Shared>,
     head: &'a Parts,
     from: Peer,
     target: &'a Target,
@@ -217,39 +211,58 @@ impl RequestContext<'_> {
         Ok(respond(survey.as_deref(), seen.as_ref()))
     }
 
-    /// Streams cluster changes, one JSON object per line.
-    async fn watch(&self) -> Result<HttpResponse, AuthError> {
+    async fn api(&self, body: Body) -> Result<HttpResponse, AuthError> {
+        let failure = |error: ApiError| json(error.status, &ErrorBody { error: error.why });
         let caller = self.caller().await?;
-        let permit = match self.shared.permit() {
-            Ok(permit) => Watches::join(&self.shared.node, &caller).await.map(|seen| (seen, permit)),
-            Err(api_error) => Err(api_error),
+        let Some(route) = api::find(&self.head.method, &self.target.path) else {
+            return Ok(failure(ApiError::not_found("unknown API route; GET /api lists the routes")));
         };
-        Ok(match permit {
-            Ok((seen, permit)) => {
-                let lines = StreamBody::new(watch::stream_changes(seen, permit, line));
-                with_body(StatusCode::OK, "application/x-ndjson", Body::new(lines))
+        let change_denied = self.change_denied(&caller);
+        if route.kind == RouteKind::Change {
+            if let Some(why) = change_denied {
+                return Ok(failure(ApiError::new(StatusCode::FORBIDDEN, why)));
             }
-            Err(api_error) => json(api_error.status, &ErrorBody { error: api_error.why }),
-        })
-    }
-
-    async fn api(&self, rest: &[&str]) -> Result<HttpResponse, AuthError> {
-        let caller = self.caller().await?;
-        // Without authentication, more hosts may reach this port than can reach the brokers, so only local
-        // clients may make changes.
-        let is_change = RouteKind::of(self.head.uri.path()) == RouteKind::Change;
-        if is_change && caller.user.is_none() && !guard::is_local(self.head, self.from) {
-            return Ok(json(StatusCode::FORBIDDEN, &ErrorBody { error: REMOTE_CHANGE_DENIED.to_owned() }));
-        }
-        if is_change {
             self.shared.sessions.confirm(&caller).await?;
         }
-        let late = || Err(ApiError::new(StatusCode::GATEWAY_TIMEOUT, "timed out waiting for the cluster"));
-        let response = timeout(DEADLINE, api::handle(self.shared, &caller, rest, self.target)).await;
-        Ok(match response.unwrap_or_else(|_| late()) {
-            Ok(value) => json(StatusCode::OK, &value),
-            Err(api_error) => json(api_error.status, &ErrorBody { error: api_error.why }),
-        })
+        let (body, _permit) = match route.kind {
+            RouteKind::Read => (Bytes::new(), None),
+            _ => {
+                let Ok(permit) = self.shared.post_permits.try_acquire() else {
+                    let why = format!("this node is already handling {POSTS} changes: try again");
+                    return Ok(failure(ApiError::new(StatusCode::TOO_MANY_REQUESTS, why)));
+                };
+                match read_body(body, route.body_limit).await {
+                    Ok(body) => (body, Some(permit)),
+                    Err(error) => return Ok(failure(error)),
+                }
+            }
+        };
+        let (shared, target) = (self.shared.clone(), self.target.clone());
+        let call = Call { shared, caller, dry_run: target.has("dry_run"), target, change_denied };
+        Ok(api::handle(route, call, body).await.unwrap_or_else(failure))
+    }
+
+    /// Returns the reason why this client may not change the cluster, if there is one.
+    fn change_denied(&self, caller: &ConsoleUser) -> Option<&'static str> {
+        if self.shared.settings.read_only {
+            return Some(READ_ONLY);
+        }
+        // Without authentication, more hosts may reach this port than can reach the brokers.
+        (caller.user.is_none() && !guard::is_local(self.head, self.from)).then_some(REMOTE_CHANGE_DENIED)
+    }
+}
+
+async fn read_body(body: Body, limit: usize) -> Result<Bytes, ApiError> {
+    match timeout(BODY_TIMEOUT, Limited::new(body, limit).collect()).await {
+        Ok(Ok(body)) => Ok(body.to_bytes()),
+        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(ApiError::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            format!(
+                "the request is larger than this route's limit of {limit} bytes: use the command-line tools"
+            ),
+        )),
+        Ok(Err(error)) => Err(ApiError::bad_request(format!("failed to read the request body: {error}"))),
+        Err(_) => Err(ApiError::new(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body")),
     }
 }
 
@@ -281,45 +294,6 @@ fn auth_error_response(sessions: &Sessions, head: &Parts, auth_error: &AuthError
     }
     if let AuthError::RateLimited(wait) = auth_error {
         headers.insert(RETRY_AFTER, HeaderValue::from(wait.as_secs() + 1));
-    }
-    response
-}
-
-/// The JSON body of an error response.
-#[derive(Serialize)]
-struct ErrorBody {
-    error: String,
-}
-
-fn json(status: StatusCode, value: &impl Serialize) -> HttpResponse {
-    let text = serde_json::to_string(value).expect("strings as keys, numbers that are finite");
-    with(status, JSON, text + "\n")
-}
-
-fn line(message: WatchResponse) -> Result<Frame<Bytes>, Infallible> {
-    let text = serde_json::to_string(&message).expect("strings as keys, numbers that are finite");
-    Ok(Frame::data((text + "\n").into()))
-}
-
-fn with(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> HttpResponse {
-    with_body(status, kind, Body::new(Full::new(body.into())))
-}
-
-fn with_body(status: StatusCode, kind: &'static str, body: Body) -> HttpResponse {
-    let mut response = Response::new(body);
-    *response.status_mut() = status;
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
-    // Data is valid only momentarily, and the console's files change with each release.
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    for (name, value) in [
-        ("x-content-type-options", "nosniff"),
-        ("x-frame-options", "DENY"),
-        ("referrer-policy", "no-referrer"),
-        ("cross-origin-resource-policy", "same-origin"),
-    ] {
-        headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
     }
     response
 }

@@ -8,8 +8,8 @@ use ottla_broker::{Node, Phase};
 use ottla_config::NodeConfig;
 use ottla_config::node::OpsListener;
 use ottla_ops::{
-    Bound, HistogramSample, LocalEndpoint, MetricSample, MetricType, MonitoredNode, NodeStatus, Ops,
-    PublicEndpoints, RestartCheck, SaslListener, State,
+    Bound, ConsoleSettings, HistogramSample, LocalEndpoint, MetricSample, MetricType, MonitoredNode,
+    NodeStatus, Ops, PublicEndpoints, RestartCheck, SaslListener, State,
 };
 use tokio_rustls::rustls::ServerConfig;
 use tracing::{info, warn};
@@ -26,6 +26,7 @@ struct NodeAdapter {
     open: PublicEndpoints,
     allows_remote_anonymous: bool,
     metric_names: String,
+    console: ConsoleSettings,
 }
 
 /// The operations port, bound but not serving yet.
@@ -96,6 +97,7 @@ impl Port {
                 .text("ottla.ops.anonymous")
                 .is_some_and(|it| it == "all"),
             metric_names,
+            console: console_settings(config),
         };
         Ok(Port { bound, names, view: Arc::new(view) })
     }
@@ -134,6 +136,14 @@ fn write_address_file(address: SocketAddr) {
     {
         warn!("cannot write the address of the console to {}: {error}", file.display());
     }
+}
+
+fn console_settings(config: &NodeConfig) -> ConsoleSettings {
+    let (settings, mut console) = (config.settings(), ConsoleSettings::default());
+    console.read_only = settings.boolean("ottla.ops.read.only");
+    console.schema_registry_url = settings.text("ottla.ops.schema.registry.url");
+    console.schema_registry_user_info = settings.text("ottla.ops.schema.registry.user.info");
+    console
 }
 
 fn before(config: &NodeConfig) -> NodeStatus {
@@ -240,6 +250,10 @@ impl MonitoredNode for NodeAdapter {
 
     fn allows_remote_anonymous(&self) -> bool {
         self.allows_remote_anonymous
+    }
+
+    fn console(&self) -> ConsoleSettings {
+        self.console.clone()
     }
 
     fn open(&self) -> PublicEndpoints {

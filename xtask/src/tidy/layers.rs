@@ -77,7 +77,7 @@ const RULES: &[CrateRule] = &[
         ]),
     ),
     rule("ottla-tools", 4, None),
-    rule("ottla-ops", 4, Some(&["ottla-client", "ottla-protocol", "ottla-records"])),
+    rule("ottla-ops", 4, Some(&["ottla-client", "ottla-protocol", "ottla-records", "ottla-security"])),
     rule("ottla-server", 5, None),
     rule("ottla-testing", 5, None),
 ];

@@ -39,6 +39,12 @@ keys! {
         "Not in Kafka. host:port for the node's console, JSON API, /metrics, /livez and /readyz; off disables it. Defaults to 127.0.0.1 and port 8780 plus the last two digits of node.id, or the next free port up to 8879.";
     List internal "ottla.ops.open" = "health", Entries { empty: true, null: false, of: &["health", "metrics"] }, Low, ReadOnly, Served,
         "Not in Kafka. Data that the operations port serves without authentication when clients must authenticate: health (why the node is not ready) and metrics (this node's own metrics).";
+    Boolean internal "ottla.ops.read.only" = "false", Any, Low, ReadOnly, Served,
+        "Not in Kafka. Whether the console and its API reject every change.";
+    String internal "ottla.ops.schema.registry.url" = null, NonEmpty, Low, ReadOnly, Served,
+        "Not in Kafka. The address of a schema registry with Confluent's API. The console uses it to show and produce Avro, Protobuf and JSON Schema records.";
+    Password internal "ottla.ops.schema.registry.user.info" = null, Any, Low, ReadOnly, Served,
+        "Not in Kafka. user:password for the schema registry, if it requires basic authentication.";
     Long internal "ottla.slow.request.ms" = "5000", AtLeast(0.0), Low, ClusterWide, Served,
         "Not in Kafka. Requests that take longer than this many ms, not counting the time that a fetch or a group join waits on purpose, are logged with the time of each phase. 0 disables the log.";
     String internal "ottla.telemetry.collector" = null, NonEmpty, Low, ReadOnly, Served,

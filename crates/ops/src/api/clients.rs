@@ -3,11 +3,37 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{ApiError, page};
 use crate::observed::{MetricSample, MonitoredNode};
 use crate::query::Target;
+
+pub(super) fn routes() -> Vec<super::Route> {
+    use super::{Call, Route};
+    vec![
+        Route::get(
+            "/api/clients",
+            "clients that push their metrics to this node",
+            |call: Call, _: super::Empty| async move {
+                list(&*call.shared.node, call.caller.visible_topics().await?.as_ref(), &call.target)
+            },
+        ),
+        Route::get(
+            "/api/clients/{client}",
+            "the metrics that a client last pushed",
+            |call: Call, at: ClientPath| async move {
+                one(&*call.shared.node, call.caller.visible_topics().await?.as_ref(), &at.client)
+            },
+        ),
+    ]
+}
+
+#[derive(serde::Deserialize, schemars::JsonSchema)]
+struct ClientPath {
+    client: String,
+}
 
 /// The metric that has one sample per client, with the client's attributes as labels.
 const CLIENT: &str = "ottla_client_info";
@@ -18,13 +44,13 @@ const ID: &str = "client_instance_id";
 const TOPIC: &str = "topic";
 
 /// One page of the client list.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Clients {
     all: usize,
     clients: Vec<Client>,
 }
 
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default, Serialize, JsonSchema)]
 struct Client {
     id: String,
     /// `client.id`
@@ -37,13 +63,13 @@ struct Client {
 }
 
 /// A client and its most recently pushed metrics.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct ClientPage {
     client: Client,
     metrics: Vec<Metric>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct Metric {
     name: String,
     labels: BTreeMap<String, String>,

@@ -5,16 +5,43 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::ApiError;
 use super::topics::found;
 
+pub(super) fn routes() -> Vec<super::Route> {
+    use super::{Call, Route};
+    vec![
+        Route::get(
+            "/api/topics/{topic}/configs",
+            "the configuration of a topic",
+            |call: Call, at: TopicPath| async move { of_topic(&call.brokers().await?, &at.topic).await },
+        ),
+        Route::get(
+            "/api/nodes/{node}/configs",
+            "the configuration of a node",
+            |call: Call, at: NodePath| async move { of_node(&call.brokers().await?, &at.node).await },
+        ),
+    ]
+}
+
+#[derive(serde::Deserialize, schemars::JsonSchema)]
+struct TopicPath {
+    topic: String,
+}
+
+#[derive(serde::Deserialize, schemars::JsonSchema)]
+struct NodePath {
+    node: String,
+}
+
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
 /// A config entry with its effective value.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Config {
     name: String,
     /// Null for a sensitive value.

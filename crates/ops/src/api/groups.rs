@@ -15,6 +15,7 @@ use ottla_protocol::messages::list_groups_response::ListedGroup;
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use ottla_protocol::messages::{ListGroupsRequest, MetadataResponse, OffsetFetchRequest};
+use schemars::JsonSchema;
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -23,11 +24,38 @@ use crate::query::Target;
 use described::{GroupPage, InFlightRecords, Partition, described};
 pub(super) use reset::reset;
 
+pub(super) fn routes() -> Vec<super::Route> {
+    use super::{Call, Route};
+    vec![
+        Route::get("/api/groups", "groups with their lag", |call: Call, _: super::Empty| async move {
+            list(&call.brokers().await?, &call.target).await
+        }),
+        Route::get(
+            "/api/groups/{group}",
+            "members of a group, its lag by partition, and what a share group has in flight",
+            |call: Call, at: GroupPath| async move { one(&call.brokers().await?, &at.group).await },
+        ),
+        Route::change(
+            "/api/groups/{group}/offsets",
+            "resets the offsets of an empty group",
+            |call: Call, at: GroupPath, _: super::Empty| async move {
+                let done = reset(&call.brokers().await?, &at.group, &call.target).await?;
+                Ok(call.change(call.command("ottla group reset").await?.argument(&at.group), done))
+            },
+        ),
+    ]
+}
+
+#[derive(serde::Deserialize, schemars::JsonSchema)]
+struct GroupPath {
+    group: String,
+}
+
 /// The group type of share groups.
 pub(crate) const SHARE: &str = "share";
 
 /// One page of the group list.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Groups {
     all: usize,
     groups: Vec<Group>,
@@ -35,7 +63,7 @@ pub(super) struct Groups {
     notices: Vec<String>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct Group {
     name: String,
     state: String,

@@ -18,6 +18,22 @@ use super::{ApiError, offset_ranges};
 use crate::cluster_client::{ClusterClient, properties};
 use crate::query::Target;
 
+pub(super) fn routes() -> Vec<super::Route> {
+    use super::{Call, Route};
+    vec![Route::get(
+        "/api/topics/{topic}/messages",
+        "records of a topic, the newest first",
+        |call: Call, at: TopicPath| async move {
+            browse(&call.caller.client_handle, &at.topic, &call.target).await
+        },
+    )]
+}
+
+#[derive(serde::Deserialize, schemars::JsonSchema)]
+struct TopicPath {
+    topic: String,
+}
+
 /// The time limit for reading. Records found by then are returned.
 const READ_TIMEOUT: Duration = Duration::from_secs(4);
 /// The limit on fetched bytes per request.

@@ -1,22 +1,53 @@
 //! The JSON API, with one module per resource. The console gets all its data from here.
 
+mod call;
 mod clients;
+mod command;
 mod configs;
 pub(crate) mod groups;
+mod history;
 mod messages;
+mod nodes;
+mod openapi;
 mod overview;
+mod router;
+mod schemas;
+mod security;
+mod session;
 mod topics;
 
-use hyper::StatusCode;
-use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition};
-use serde::Serialize;
-use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
-use crate::auth::ConsoleUser;
-use crate::health::Node;
+use bytes::Bytes;
+use hyper::{Method, StatusCode};
+use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition};
+use tokio::time::timeout;
+
+use crate::guard::RouteKind;
 use crate::query::Target;
-use crate::route::Shared;
+use crate::response::HttpResponse;
+pub(crate) use call::{Call, Change};
+pub(crate) use command::Command;
+use router::Input;
+pub(crate) use router::{Empty, Route};
+
+static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
+    let resources = [
+        session::routes,
+        overview::routes,
+        history::routes,
+        topics::routes,
+        messages::routes,
+        configs::routes,
+        schemas::routes,
+        groups::routes,
+        nodes::routes,
+        clients::routes,
+        security::routes,
+    ];
+    resources.into_iter().flat_map(|routes| routes()).collect()
+});
 
 /// A failed API request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,80 +62,43 @@ impl ApiError {
         ApiError { status, why: why.into() }
     }
 
-    fn bad_request(why: impl Into<String>) -> ApiError {
+    pub(crate) fn bad_request(why: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::BAD_REQUEST, why)
     }
 
-    fn not_found(why: impl Into<String>) -> ApiError {
+    pub(crate) fn not_found(why: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::NOT_FOUND, why)
     }
 }
 
-/// An entry of the API index.
-#[derive(Serialize)]
-struct RouteInfo {
-    path: &'static str,
-    what: &'static str,
+/// Finds the route for a method and a percent-decoded path.
+pub(crate) fn find(method: &Method, path: &[String]) -> Option<&'static Route> {
+    let path = match path {
+        [first, ..] if first != "api" => return None,
+        [_, last] if last.is_empty() => &path[..1],
+        _ => path,
+    };
+    let method = if method == Method::HEAD { &Method::GET } else { method };
+    ROUTES.iter().find(|route| route.method() == *method && route.matches(path))
 }
 
-/// The routes listed by `GET /api`.
-const INDEX: &[(&str, &str)] = &[
-    ("/api/node", "this node's readiness, with the reasons if it is not ready"),
-    ("/api/overview", "cluster health, brokers, quorum and unhealthy partitions; this node's traffic"),
-    ("/api/watch", "a stream of changes to brokers, leaders, ISRs and lag, one JSON object per line"),
-    ("/api/topics?search=&sort=name&offset=0&limit=50", "topics"),
-    ("/api/topics/NAME?offset=0&limit=200", "partitions of a topic: leader, replicas, ISR, offsets"),
-    ("/api/topics/NAME/configs", "the configuration of a topic"),
-    (
-        "/api/topics/NAME/messages?partition=&from=latest|earliest|OFFSET|@MILLISECONDS&contains=&limit=50",
-        "records of a topic, the newest first",
-    ),
-    ("/api/nodes/ID/configs", "the configuration of a node"),
-    ("/api/groups?search=&offset=0&limit=50", "groups with their lag"),
-    ("/api/clients?search=&offset=0&limit=50", "clients that push their metrics to this node"),
-    ("/api/clients/ID", "the metrics that a client last pushed"),
-    ("/api/groups/NAME", "members of a group, its lag by partition, and what a share group has in flight"),
-    (
-        "POST /api/groups/NAME/offsets?to=earliest|latest|OFFSET|@MILLISECONDS&topic=&dry_run",
-        "resets the offsets of an empty group; requires a login or, without authentication, a request from the node's own machine",
-    ),
-];
-
-/// Handles an API request. `path` holds the segments after `/api/`.
-pub(crate) async fn handle(
-    shared: &Shared,
-    caller: &ConsoleUser,
-    path: &[&str],
-    target: &Target,
-) -> Result<Value, ApiError> {
-    let client_handle = &caller.client_handle;
-    match *path {
-        [] | [""] => to_json(INDEX.iter().map(|(path, what)| RouteInfo { path, what }).collect::<Vec<_>>()),
-        ["node"] => to_json(Node::from(shared.node.standing())),
-        ["overview"] => to_json(overview::get(shared, caller).await),
-        ["topics"] => to_json(topics::list(&client_handle.brokers().await?, target).await?),
-        ["topics", name] => to_json(topics::one(&client_handle.brokers().await?, name, target).await?),
-        ["topics", name, "configs"] => {
-            to_json(configs::of_topic(&client_handle.brokers().await?, name).await?)
+/// Runs a route's handler within its time limit.
+pub(crate) async fn handle(route: &Route, call: Call, body: Bytes) -> Result<HttpResponse, ApiError> {
+    let parameters = {
+        // The first value of a name counts, so the query cannot override the path.
+        let mut seen = BTreeSet::new();
+        let in_path = route.path_parameters().map(|(name, index)| (name, call.target.path[index].as_str()));
+        let pairs = in_path.chain(call.target.pairs()).filter(|(name, _)| seen.insert(*name));
+        form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
+    };
+    let late = match route.kind == RouteKind::Change && !call.dry_run {
+        true => {
+            "timed out waiting for the cluster; the change may still take effect, so check before you try again"
         }
-        ["topics", name, "messages"] => to_json(messages::browse(client_handle, name, target).await?),
-        ["nodes", id, "configs"] => to_json(configs::of_node(&client_handle.brokers().await?, id).await?),
-        ["clients"] => {
-            to_json(clients::list(&*shared.node, caller.visible_topics().await?.as_ref(), target)?)
-        }
-        ["clients", id] => to_json(clients::one(&*shared.node, caller.visible_topics().await?.as_ref(), id)?),
-        ["groups"] => to_json(groups::list(&client_handle.brokers().await?, target).await?),
-        ["groups", name, "offsets"] => {
-            to_json(groups::reset(&client_handle.brokers().await?, name, target).await?)
-        }
-        ["groups", name] => to_json(groups::one(&client_handle.brokers().await?, name).await?),
-        _ => Err(ApiError::not_found("unknown API route; GET /api lists the routes")),
-    }
-}
-
-fn to_json(value: impl Serialize) -> Result<Value, ApiError> {
-    serde_json::to_value(value)
-        .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
+        false => "timed out waiting for the cluster",
+    };
+    let response = timeout(route.timeout, (route.handler)(call, Input { parameters, body })?).await;
+    response.unwrap_or_else(|_| Err(ApiError::new(StatusCode::GATEWAY_TIMEOUT, late)))
 }
 
 /// Applies the request's `offset` and `limit` to a list. Returns the total count and the page.

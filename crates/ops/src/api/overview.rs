@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use ottla_client::overview::{self, PartitionHealth, Survey};
+use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -13,6 +14,15 @@ use crate::auth::ConsoleUser;
 use crate::cluster_client::ClusterClient;
 use crate::health::Node;
 use crate::route::Shared;
+
+pub(super) fn routes() -> Vec<super::Route> {
+    use super::{Call, Route};
+    vec![Route::get(
+        "/api/overview",
+        "cluster health, brokers, quorum and unhealthy partitions; this node's traffic",
+        |call: Call, _: super::Empty| async move { Ok(get(&call.shared, &call.caller).await) },
+    )]
+}
 
 /// The time limit for querying the cluster. It is short because the view refreshes periodically.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
@@ -29,7 +39,7 @@ const TRAFFIC: &[(&str, &str)] = &[
 ];
 
 /// The node's status and traffic, and the cluster's health.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Overview {
     /// The logged-in user. Null if authentication is disabled.
     user: Option<String>,
@@ -42,7 +52,7 @@ pub(super) struct Overview {
 
 /// The cluster's health. On a controller-only node, which has no partition data, the fields that need it are
 /// null.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct ClusterView {
     id: String,
     health: Option<&'static str>,
@@ -57,7 +67,7 @@ struct ClusterView {
     troubles: Vec<UnhealthyPartition>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct Broker {
     id: i32,
     address: String,
@@ -68,7 +78,7 @@ struct Broker {
     behind: usize,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct Quorum {
     leader: i32,
     epoch: i32,
@@ -78,7 +88,7 @@ struct Quorum {
     members: Vec<Member>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct Member {
     id: i32,
     votes: bool,
@@ -87,7 +97,7 @@ struct Member {
     leads: bool,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct UnhealthyPartition {
     topic: String,
     partition: i32,

@@ -5,11 +5,31 @@ use std::time::Duration;
 use ottla_client::{Cluster, TopicPartition};
 use ottla_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use ottla_records::uuid_text;
+use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::timeout;
 
 use super::{ApiError, offset_ranges, page};
 use crate::query::Target;
+
+pub(super) fn routes() -> Vec<super::Route> {
+    use super::{Call, Route};
+    vec![
+        Route::get("/api/topics", "topics", |call: Call, _: super::Empty| async move {
+            list(&call.brokers().await?, &call.target).await
+        }),
+        Route::get(
+            "/api/topics/{topic}",
+            "partitions of a topic: leader, replicas, ISR, offsets",
+            |call: Call, at: TopicPath| async move { one(&call.brokers().await?, &at.topic, &call.target).await },
+        ),
+    ]
+}
+
+#[derive(serde::Deserialize, schemars::JsonSchema)]
+struct TopicPath {
+    topic: String,
+}
 
 /// How long the topic list waits for record counts.
 const COUNT_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -17,13 +37,13 @@ const COUNT_TIMEOUT: Duration = Duration::from_millis(1_500);
 const MAX_COUNTED_PARTITIONS: usize = 2_000;
 
 /// One page of the topic list.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Topics {
     all: usize,
     topics: Vec<Topic>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct Topic {
     name: String,
     is_internal: bool,
@@ -36,7 +56,7 @@ struct Topic {
 }
 
 /// A topic and one page of its partitions.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct TopicPage {
     name: String,
     id: String,
@@ -46,7 +66,7 @@ pub(super) struct TopicPage {
     partitions: Vec<Partition>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct Partition {
     partition: i32,
     leader: i32,

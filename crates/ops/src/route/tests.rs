@@ -1,7 +1,8 @@
 //! Routing and access control tests, against stub nodes.
 
-use http_body_util::BodyExt;
-use hyper::Request;
+use http_body_util::Full;
+use hyper::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
+use hyper::{Request, Response};
 use serde_json::{Value, json};
 
 use super::*;
@@ -73,6 +74,11 @@ impl MonitoredNode for UnsecuredNode {
     fn way_in(&self) -> Option<LocalEndpoint> {
         Some(LocalEndpoint { address: ([127, 0, 0, 1], 1).into(), is_controller: false })
     }
+}
+
+/// Handles a request without a body.
+async fn handle(shared: &Arc<Shared>, head: &Parts, from: Peer) -> HttpResponse {
+    super::handle(shared, head, Body::empty(), from).await
 }
 
 fn starting() -> NodeStatus {

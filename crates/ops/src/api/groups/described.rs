@@ -11,12 +11,13 @@ use ottla_protocol::messages::{
     describe_groups_response as classic, share_group_describe_response as shares,
     streams_group_describe_response as tasks,
 };
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::api::ApiError;
 
 /// A group's members, and every partition that is assigned or has a committed offset.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(in crate::api) struct GroupPage {
     name: String,
     state: String,
@@ -33,7 +34,7 @@ pub(in crate::api) struct GroupPage {
 
 /// The unacknowledged records of a share group: their count, how long the oldest has been held, and the
 /// highest delivery count.
-#[derive(Debug, Clone, Copy, Serialize)]
+#[derive(Debug, Clone, Copy, Serialize, JsonSchema)]
 pub(super) struct InFlightRecords {
     in_flight: i64,
     held_ms: i64,
@@ -47,7 +48,7 @@ impl From<Records> for InFlightRecords {
     }
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Member {
     pub(super) id: String,
     instance: Option<String>,
@@ -60,7 +61,7 @@ pub(super) struct Member {
     pub(super) held: Option<InFlightRecords>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Partition {
     pub(super) topic: String,
     pub(super) partition: i32,

@@ -12,6 +12,7 @@ use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use ottla_protocol::messages::{AlterShareGroupOffsetsRequest, OffsetCommitRequest};
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::described::described;
@@ -21,7 +22,7 @@ use crate::api::{ApiError, offset_ranges};
 use crate::query::Target;
 
 /// The result of an offset reset, or of its dry run.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(in crate::api) struct Reset {
     done: bool,
     partitions: Vec<Move>,
@@ -29,7 +30,7 @@ pub(in crate::api) struct Reset {
     left_out: Vec<String>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct Move {
     topic: String,
     partition: i32,

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use ottla_client::ConsumerRecord;
+use schemars::JsonSchema;
 use serde::Serialize;
 
 /// The display limit of one key or value.
@@ -14,7 +15,7 @@ const MAX_RESPONSE_BYTES: usize = 2 << 20;
 const HEADERS: usize = 64;
 
 /// The response to a browse request.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(in crate::api) struct Messages {
     messages: Vec<DisplayRecord>,
     scanned: u64,
@@ -44,7 +45,7 @@ pub(super) struct Results {
 
 /// A record formatted for display. Sorted by timestamp, partition and offset. This is only a display order:
 /// Kafka orders records only within a partition.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 pub(super) struct DisplayRecord {
     timestamp: i64,
     partition: i32,
@@ -55,13 +56,13 @@ pub(super) struct DisplayRecord {
     headers: Vec<Header>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 struct Header {
     key: String,
     value: Option<Text>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 enum Encoding {
     #[serde(rename = "utf-8")]
     Utf8,
@@ -70,7 +71,7 @@ enum Encoding {
 }
 
 /// Bytes formatted for display.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 pub(super) struct Text {
     text: String,
     encoding: Encoding,

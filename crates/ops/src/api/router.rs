@@ -1,0 +1,251 @@
+//! The table of API routes. One entry gives a route its method, its access rule, its typed handler and its OpenAPI
+//! description, so they cannot disagree.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use hyper::{Method, StatusCode};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
+use tokio_stream::StreamExt as _;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::body::Body;
+
+use super::{ApiError, Call, Change};
+use crate::guard::RouteKind;
+use crate::response::{HttpResponse, JSON, JSON_LINES, json, with_body};
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+const DEFAULT_BODY_LIMIT: usize = 1 << 20;
+
+/// No parameters, no request body, or no details of a change.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Empty {}
+
+type Pending = Pin<Box<dyn Future<Output = Result<HttpResponse, ApiError>> + Send>>;
+type Handler = Box<dyn Fn(Call, Input) -> Result<Pending, ApiError> + Send + Sync>;
+type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
+
+/// The undecoded arguments of a handler.
+pub(super) struct Input {
+    /// The path and query parameters, in query syntax.
+    pub(super) parameters: String,
+    pub(super) body: Bytes,
+}
+
+impl Input {
+    fn parameters<P: DeserializeOwned>(&self) -> Result<P, ApiError> {
+        let pairs = form_urlencoded::parse(self.parameters.as_bytes());
+        serde_path_to_error::deserialize(serde_urlencoded::Deserializer::new(pairs))
+            .map_err(|error| ApiError::bad_request(format!("invalid parameter: {error}")))
+    }
+
+    /// A missing body is an empty object.
+    fn body<B: DeserializeOwned>(&self) -> Result<B, ApiError> {
+        let invalid = |why: String| ApiError::bad_request(format!("invalid request body: {why}"));
+        let text = if self.body.is_empty() { &b"{}"[..] } else { &self.body };
+        let mut reader = serde_json::Deserializer::from_slice(text);
+        let body =
+            serde_path_to_error::deserialize(&mut reader).map_err(|error| invalid(error.to_string()))?;
+        reader.end().map_err(|error| invalid(error.to_string()))?;
+        Ok(body)
+    }
+}
+
+/// One method of one path.
+pub(crate) struct Route {
+    /// The path, with parameters in braces.
+    pub(super) path: &'static str,
+    pub(super) summary: &'static str,
+    pub(crate) kind: RouteKind,
+    pub(crate) timeout: Duration,
+    pub(crate) body_limit: usize,
+    pub(super) content_type: &'static str,
+    pub(super) parameters: SchemaOf,
+    pub(super) request: Option<SchemaOf>,
+    pub(super) response: Option<SchemaOf>,
+    pub(super) handler: Handler,
+}
+
+impl Route {
+    /// A GET route that returns JSON.
+    pub(super) fn get<P, R, F>(path: &'static str, summary: &'static str, handler: fn(Call, P) -> F) -> Route
+    where
+        P: DeserializeOwned + JsonSchema + 'static,
+        R: Serialize + JsonSchema,
+        F: Future<Output = Result<R, ApiError>> + Send + 'static,
+    {
+        let handler: Handler = Box::new(move |call, input| {
+            let result = handler(call, input.parameters()?);
+            Ok(Box::pin(async move { Ok(json(StatusCode::OK, &result.await?)) }))
+        });
+        Route::new::<P>(path, summary, handler).returning::<R>(JSON)
+    }
+
+    /// A POST route that takes and returns JSON, and changes nothing.
+    pub(super) fn query<P, B, R, F>(
+        path: &'static str,
+        summary: &'static str,
+        handler: fn(Call, P, B) -> F,
+    ) -> Route
+    where
+        P: DeserializeOwned + JsonSchema + 'static,
+        B: DeserializeOwned + JsonSchema + 'static,
+        R: Serialize + JsonSchema,
+        F: Future<Output = Result<R, ApiError>> + Send + 'static,
+    {
+        let handler: Handler = Box::new(move |call, input| {
+            let result = handler(call, input.parameters()?, input.body()?);
+            Ok(Box::pin(async move { Ok(json(StatusCode::OK, &result.await?)) }))
+        });
+        Route {
+            kind: RouteKind::Query,
+            body_limit: DEFAULT_BODY_LIMIT,
+            request: Some(SchemaGenerator::subschema_for::<B>),
+            ..Route::new::<P>(path, summary, handler).returning::<R>(JSON)
+        }
+    }
+
+    /// A POST route that changes the cluster. Its handler must change nothing if [`Call::dry_run`] is set.
+    pub(super) fn change<P, B, R, F>(
+        path: &'static str,
+        summary: &'static str,
+        handler: fn(Call, P, B) -> F,
+    ) -> Route
+    where
+        P: DeserializeOwned + JsonSchema + 'static,
+        B: DeserializeOwned + JsonSchema + 'static,
+        R: Serialize + JsonSchema,
+        F: Future<Output = Result<Change<R>, ApiError>> + Send + 'static,
+    {
+        Route { kind: RouteKind::Change, ..Route::query(path, summary, handler) }
+    }
+
+    /// A GET route that streams JSON Lines. The receiver is dropped when the client disconnects.
+    pub(super) fn stream<P, E, F>(
+        path: &'static str,
+        summary: &'static str,
+        handler: fn(Call, P) -> F,
+    ) -> Route
+    where
+        P: DeserializeOwned + JsonSchema + 'static,
+        E: Serialize + JsonSchema + Send + 'static,
+        F: Future<Output = Result<mpsc::Receiver<E>, ApiError>> + Send + 'static,
+    {
+        let handler: Handler = Box::new(move |call, input| {
+            let events = handler(call, input.parameters()?);
+            Ok(Box::pin(async move {
+                let lines = ReceiverStream::new(events.await?).map(json_line);
+                Ok(with_body(StatusCode::OK, JSON_LINES, Body::new(StreamBody::new(lines))))
+            }))
+        });
+        Route::new::<P>(path, summary, handler).returning::<E>(JSON_LINES)
+    }
+
+    /// A GET route that builds its own response.
+    pub(super) fn raw<P, F>(
+        path: &'static str,
+        summary: &'static str,
+        content_type: &'static str,
+        handler: fn(Call, P) -> F,
+    ) -> Route
+    where
+        P: DeserializeOwned + JsonSchema + 'static,
+        F: Future<Output = Result<HttpResponse, ApiError>> + Send + 'static,
+    {
+        let handler: Handler = Box::new(move |call, input| Ok(Box::pin(handler(call, input.parameters()?))));
+        Route { content_type, ..Route::new::<P>(path, summary, handler) }
+    }
+
+    fn new<P: JsonSchema>(path: &'static str, summary: &'static str, handler: Handler) -> Route {
+        Route {
+            path,
+            summary,
+            kind: RouteKind::Read,
+            timeout: DEFAULT_TIMEOUT,
+            body_limit: 0,
+            content_type: JSON,
+            parameters: P::json_schema,
+            request: None,
+            response: None,
+            handler,
+        }
+    }
+
+    fn returning<R: JsonSchema>(self, content_type: &'static str) -> Route {
+        Route { content_type, response: Some(SchemaGenerator::subschema_for::<R>), ..self }
+    }
+
+    /// Sets the time within which the response must begin.
+    pub(super) fn timeout(self, timeout: Duration) -> Route {
+        Route { timeout, ..self }
+    }
+
+    /// Sets the largest request body, in bytes.
+    pub(super) fn body_limit(self, body_limit: usize) -> Route {
+        Route { body_limit, ..self }
+    }
+
+    pub(crate) fn method(&self) -> Method {
+        if self.kind == RouteKind::Read { Method::GET } else { Method::POST }
+    }
+
+    fn segments(&self) -> impl Iterator<Item = &'static str> + use<> {
+        self.path.split('/').skip(1)
+    }
+
+    /// Returns whether this route serves a percent-decoded path.
+    pub(super) fn matches(&self, path: &[String]) -> bool {
+        self.segments().count() == path.len()
+            && self.segments().zip(path).all(|(own, given)| parameter_name(own).is_some() || own == given)
+    }
+
+    /// Returns the names of the path parameters, each with the index of its segment.
+    pub(super) fn path_parameters(&self) -> impl Iterator<Item = (&'static str, usize)> + use<> {
+        self.segments().enumerate().filter_map(|(index, segment)| Some((parameter_name(segment)?, index)))
+    }
+}
+
+fn parameter_name(segment: &str) -> Option<&str> {
+    segment.strip_prefix('{')?.strip_suffix('}')
+}
+
+pub(super) fn json_line(event: impl Serialize) -> Result<Frame<Bytes>, Infallible> {
+    Ok(Frame::data(crate::response::json_text(&event).into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Sample {
+        limit: Option<u32>,
+    }
+
+    fn input(parameters: &str, body: &'static str) -> Input {
+        Input { parameters: parameters.to_owned(), body: body.into() }
+    }
+
+    #[test]
+    fn invalid_arguments_are_named() {
+        assert_eq!(input("limit=3", "").parameters(), Ok(Sample { limit: Some(3) }));
+        assert_eq!(input("", "").body(), Ok(Sample { limit: None }));
+        for (result, cause) in [
+            (input("limit=x", "").parameters::<Sample>(), "limit"),
+            (input("", r#"{"limit": -1}"#).body(), "limit"),
+            (input("", r#"{"limt": 1}"#).body(), "limt"),
+            (input("", "{} {}").body(), "trailing"),
+        ] {
+            let error = result.expect_err(cause);
+            assert!(error.status == 400 && error.why.contains(cause), "{error:?}");
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! The `/api/schemas` routes.
+
+use super::Route;
+
+pub(super) fn routes() -> Vec<Route> {
+    Vec::new()
+}
