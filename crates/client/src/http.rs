@@ -1,4 +1,5 @@
-//! Outgoing HTTP requests, sent with `reqwest`: to token issuers, the Kubernetes API, and the operations port of a node.
+//! Outgoing HTTP requests, sent with `reqwest`: to token issuers, schema registries, the Kubernetes API, and the operations
+//! port of a node.
 //!
 //! Every request has a deadline and a limit on the size of its response. Errors never quote a query, a header or a response
 //! body, because these may hold secrets.
@@ -17,7 +18,7 @@ use ottla_security::stores::Settings;
 use ottla_security::tls;
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION};
 use reqwest::redirect::Policy;
-use reqwest::{Client, ClientBuilder, Proxy, Response, Url};
+use reqwest::{Client, ClientBuilder, Method, Proxy, Response, Url};
 use tokio::time::timeout;
 use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
@@ -43,7 +44,7 @@ pub enum HttpError {
     Request(String),
 }
 
-/// An HTTP endpoint of a token issuer. `Debug` shows its URL without the query.
+/// An HTTP endpoint, such as a token issuer's. `Debug` shows its URL without the query.
 ///
 /// Requests use the proxy that Java's properties (`-Dhttps.proxyHost` in `KAFKA_OPTS`) or the variables `https_proxy`,
 /// `http_proxy` and `no_proxy` name. Redirects are followed, but never from `https` to `http`, and a request with credentials
@@ -114,6 +115,42 @@ impl HttpEndpoint {
     /// As [`HttpEndpoint::fetch`].
     pub async fn post_form(&self, authorization: &str, form: &str) -> Result<String, HttpError> {
         self.request(Some(authorization), Some(form)).await.map_err(HttpError::Request)
+    }
+
+    /// Calls a JSON API below this URL, and returns the status and the body of the response, whatever the status. `target`
+    /// is a percent-encoded path that starts with a slash, with an optional query. Redirects are not followed.
+    ///
+    /// # Errors
+    /// The request failed or took longer than `deadline`, or the body is longer than `max_bytes` or not UTF-8.
+    pub async fn call_json(
+        &self,
+        method: &str,
+        target: &str,
+        authorization: Option<&str>,
+        body: Option<String>,
+        max_bytes: usize,
+        deadline: Duration,
+    ) -> Result<(u16, String), HttpError> {
+        let method = Method::from_bytes(method.as_bytes());
+        let method = method.map_err(|error| HttpError::InvalidConfig(error.to_string()))?;
+        let (path, query) = target.split_once('?').map_or((target, None), |parts| (parts.0, Some(parts.1)));
+        let mut url = self.url.clone();
+        url.set_path(&format!("{}{path}", self.url.path().trim_end_matches('/')));
+        url.set_query(query);
+        let mut request = self.client.request(method, url).header(ACCEPT, "application/json");
+        if let Some(authorization) = authorization {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        if let Some(body) = body {
+            request = request.header(CONTENT_TYPE, "application/json").body(body);
+        }
+        let exchange = async {
+            let response = request.send().await.map_err(causes)?;
+            Ok((response.status().as_u16(), text(response, max_bytes).await?))
+        };
+        let outcome = timeout(deadline, exchange).await;
+        let outcome = outcome.unwrap_or_else(|_| Err(format!("no response within {} s", deadline.as_secs())));
+        outcome.map_err(HttpError::Request)
     }
 
     async fn request(&self, authorization: Option<&str>, form: Option<&str>) -> Result<String, String> {
