@@ -383,6 +383,16 @@ impl Node {
         self.services.restricts_host(user, address)
     }
 
+    /// Returns the authorizer's configuration, or `None` if `authorizer.class.name` is not set.
+    pub fn authorizer(&self) -> Option<Arc<ottla_security::authorizer::Authorizer>> {
+        self.services.authorization.as_ref().map(|authorization| authorization.authorizer.clone())
+    }
+
+    /// Returns the names of the SASL mechanisms that the client listeners accept, sorted.
+    pub fn sasl_mechanisms(&self) -> Vec<&'static str> {
+        self.services.sasl_mechanisms()
+    }
+
     /// Returns the TLS configuration for the console's HTTPS port, from the first listener that has a
     /// certificate.
     pub fn console_tls_config(&self) -> Option<Arc<ServerConfig>> {

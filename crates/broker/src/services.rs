@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
+
 use crate::config::dynamic::DynamicConfig;
 use crate::controller::producer_ids::ProducerIdManager;
 use crate::controller::{ControllerHost, InternalTopics, full_disks};
@@ -14,6 +16,7 @@ use crate::log_manager::housekeeping;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::topic_names;
 use crate::metrics::Windows;
+use crate::metrics::history::NodeHistory;
 use crate::metrics::line_budget::LineBudget;
 use crate::metrics::network::NetworkMetrics;
 use crate::movers::LogDirMover;
@@ -62,6 +65,8 @@ pub(crate) struct Services {
     pub(crate) network: NetworkMetrics,
     /// The state that scrapes keep between them.
     pub(crate) windows: Windows,
+    /// The last hour of traffic, latency and disk usage.
+    pub(crate) history: Mutex<NodeHistory>,
     pub(crate) catching_up: CatchingUp,
     /// The ACL authorizer, or `None` if every request is allowed.
     pub(crate) authorization: Option<Arc<Authorization>>,

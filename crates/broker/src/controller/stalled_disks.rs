@@ -14,11 +14,12 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a follower in a cordoned directory may lack records without fetching them.
 const FOLLOWER_GRACE_MS: i64 = 2_000;
 
-/// Checks the directories until the node stops.
-pub(crate) async fn watch(controller: Arc<ControllerHost>) {
+/// Checks the directories until the node stops. Calls `on_tick` at the start, and then once a second.
+pub(crate) async fn watch(controller: Arc<ControllerHost>, on_tick: impl Fn()) {
     let replicas = &controller.replicas;
     let mut were_stalled = vec![false; replicas.dirs().len()];
     loop {
+        on_tick();
         tokio::time::sleep(CHECK_INTERVAL).await;
         for (dir, was_stalled) in replicas.dirs().iter().zip(&mut were_stalled) {
             let (path, is_stalled) = (dir.path().display(), dir.is_stalled());

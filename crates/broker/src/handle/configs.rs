@@ -7,6 +7,7 @@ mod alter;
 mod describe;
 mod in_flight;
 mod loggers;
+mod node_report;
 
 pub(crate) use alter::{alter, alter_incremental};
 pub(crate) use describe::{describe, list_resources};

@@ -83,14 +83,17 @@ impl TopicTotals {
     pub(crate) fn absorb(&self, partition: &TopicTraffic) {
         let totals = self.topic.counts().into_iter().zip(self.node.counts());
         for ((topic, node), partition) in totals.zip(partition.counts()) {
-            let count = partition.0.swap(0, Ordering::Relaxed);
-            topic.add(count);
-            node.add(count);
+            // Most counters of most partitions are idle, and reading them is much cheaper than writing.
+            if partition.get() > 0 {
+                let count = partition.0.swap(0, Ordering::Relaxed);
+                topic.add(count);
+                node.add(count);
+            }
         }
     }
 }
 
-/// The traffic totals of all topics, which each scrape updates from the partitions. A topic's totals live as long as any of its partitions is on this
+/// The traffic totals of all topics, which each scrape and each history sample updates from the partitions. A topic's totals live as long as any of its partitions is on this
 /// node.
 #[derive(Debug, Default)]
 pub(crate) struct TopicTrafficRegistry {

@@ -78,7 +78,7 @@ impl Histogram {
     }
 
     /// Returns the values that were recorded after `earlier` was copied from this histogram.
-    fn since(&self, earlier: &Histogram) -> Histogram {
+    pub(crate) fn since(&self, earlier: &Histogram) -> Histogram {
         let counts = std::array::from_fn(|at| self.counts[at].saturating_sub(earlier.counts[at]));
         Histogram { sum_ns: self.sum_ns.wrapping_sub(earlier.sum_ns), counts }
     }
@@ -93,7 +93,7 @@ impl Histogram {
     }
 
     /// Returns a quantile in milliseconds, interpolated within its bucket, or 0 without values.
-    fn quantile_ms(&self, quantile: f64) -> f64 {
+    pub(crate) fn quantile_ms(&self, quantile: f64) -> f64 {
         let mut rank = quantile * self.count() as f64;
         for (at, &count) in self.counts.iter().enumerate().filter(|(_, count)| **count > 0) {
             if rank <= count as f64 {

@@ -1,8 +1,10 @@
 //! Metric counters and types, and rate limiting of log lines.
 
+pub(crate) mod clients;
 mod count;
 mod family;
 mod histogram;
+pub(crate) mod history;
 pub(crate) mod line_budget;
 pub(crate) mod network;
 mod windows;

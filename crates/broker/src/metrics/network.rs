@@ -9,6 +9,7 @@ use ottla_protocol::ApiKey;
 use ottla_protocol::wire::ErrorCounts;
 use parking_lot::{Mutex, MutexGuard};
 
+use super::clients::ClientCounts;
 use super::line_budget::LineBudget;
 use super::{Histogram, Window};
 
@@ -74,6 +75,8 @@ pub(crate) struct ThreadStats {
     pub(crate) connections: BTreeMap<Arc<str>, [u64; 2]>,
     /// The open connections by client software.
     pub(crate) software: BTreeMap<Software, usize>,
+    /// The open connections by client.
+    pub(crate) clients: ClientCounts,
 }
 
 impl ThreadStats {
@@ -165,6 +168,17 @@ impl NetworkMetrics {
 
     pub(crate) fn threads(&self) -> BTreeMap<String, Arc<ThreadMetrics>> {
         self.threads.lock().clone()
+    }
+
+    /// Returns the total times of an API's requests on all threads, without followers' fetches.
+    pub(crate) fn total_times(&self, api: ApiKey) -> Histogram {
+        let (index, mut sum) = (RequestKind { api, is_follower_fetch: false }.index(), Histogram::default());
+        for thread in self.threads.lock().values() {
+            if let Some(Some((_, stats))) = thread.lock().requests.get(index) {
+                sum.add(&stats.phases[0]);
+            }
+        }
+        sum
     }
 
     /// Returns the sums over all threads, by [`RequestKind::name`].

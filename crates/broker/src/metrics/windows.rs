@@ -13,7 +13,7 @@ type Key = (&'static str, &'static str);
 /// The windows of a node's quantiles and rates.
 #[derive(Debug)]
 pub(crate) struct Windows {
-    started: Instant,
+    pub(crate) started: Instant,
     histograms: Mutex<HashMap<Key, Window<Histogram>>>,
     counters: Mutex<HashMap<Key, Window<u64>>>,
     /// The last known number of classic groups, by shard and state.

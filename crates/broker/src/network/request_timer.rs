@@ -16,6 +16,7 @@ use ottla_protocol::{ApiKey, Listener};
 use super::request_log::{self, LoggedBodies};
 use super::schema_walk;
 use crate::event_loop;
+use crate::metrics::clients::ClientKey;
 use crate::metrics::network::{PhaseTimes, RequestKind, Software};
 use crate::reply::{Reply, ReplyTo};
 use crate::request::thread::NetThread;
@@ -64,6 +65,8 @@ pub(super) struct RequestTimer {
     /// The client id of the latest request. Clients do not change it.
     client_id: String,
     software: Software,
+    /// The key under which the connection is counted by client.
+    client: Option<Arc<ClientKey>>,
 }
 
 impl RequestTimer {
@@ -72,7 +75,20 @@ impl RequestTimer {
         let software = thread.metrics.lock().add_software(&context.listener_name, &name, &version);
         let now = Instant::now();
         let (unsent, client_id) = (Vec::new(), String::new());
-        RequestTimer { thread, context, unsent, logged_bytes: 0, queued: now, last: now, client_id, software }
+        let mut timer = RequestTimer { thread, context, unsent, logged_bytes: 0, queued: now, last: now, client_id, software, client: None };
+        timer.identify();
+        timer
+    }
+
+    /// Counts the connection under its current client id and software.
+    #[cold]
+    fn identify(&mut self) {
+        let (context, (listener, name, version)) = (&self.context, &self.software);
+        let (principal, host) = (context.principal_text(), context.address.ip());
+        let key = ClientKey::new(&self.client_id, (name.as_str(), version.as_str()), &principal, host, listener);
+        let clients = &mut self.thread.metrics.lock().clients;
+        clients.remove(self.client.take());
+        self.client = clients.add(key);
     }
 
     /// Call this before handling the requests of one read.
@@ -96,8 +112,9 @@ impl RequestTimer {
         }
         drop(stats);
         let client_id = call.head.client_id.unwrap_or_default();
-        if self.client_id != client_id {
+        if self.client_id != client_id || api == ApiKey::ApiVersions {
             client_id.clone_into(&mut self.client_id);
+            self.identify();
         }
         let bodies = request_log::is_enabled().then(|| Box::new(LoggedBodies::of_request(call)));
         let handled = Instant::now();
@@ -170,6 +187,7 @@ impl Drop for RequestTimer {
         let mut stats = self.thread.metrics.lock();
         stats.unsent_responses -= self.unsent.len();
         stats.remove_software(&self.software);
+        stats.clients.remove(self.client.take());
     }
 }
 

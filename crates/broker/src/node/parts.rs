@@ -80,6 +80,7 @@ pub(super) fn services(
         lines,
         network: Default::default(),
         windows: Default::default(),
+        history: Default::default(),
         catching_up: Default::default(),
         controller: OnceLock::new(),
         replicas,
@@ -169,7 +170,10 @@ pub(super) fn run_broker(services: &Arc<Services>) {
         let _supervised = supervised;
         heartbeater.run_heartbeats().await;
     });
-    supervise::spawn(lifecycle, "stalled disk watch", stalled_disks::watch(controller.clone()));
+    // The history shares this task's timer, so that it adds no wake-up.
+    let sampled = services.clone();
+    let disks = stalled_disks::watch(controller.clone(), move || sampled.sample_history_if_due());
+    supervise::spawn(lifecycle, "stalled disk watch", disks);
     let prefetcher = services.clone();
     supervise::spawn(lifecycle, "producer id task", async move {
         prefetcher.producer_ids.prepare(prefetcher.controller()).await;

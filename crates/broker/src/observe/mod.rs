@@ -10,6 +10,7 @@ mod fetching;
 mod groups;
 mod metrics;
 mod quorum;
+pub(crate) mod report;
 mod requests;
 mod restart;
 mod sasl_listeners;
@@ -83,15 +84,18 @@ impl Services {
         seen.notices.extend(fault_tolerance(seen.voters.len()));
         let offline = self.offline_dirs();
         seen.notices.extend(offline.map(|path| format!("the log directory {} is offline", path.display())));
-        let stalled = self.replicas.dirs().iter().filter(|dir| dir.is_stalled());
-        seen.notices.extend(stalled.map(|dir| {
-            format!("the log directory {} is stalled: its disk is not responding", dir.path().display())
+        seen.notices.extend(self.stalled_dirs().map(|path| {
+            format!("the log directory {} is stalled: its disk is not responding", path.display())
         }));
         seen.notices.extend(self.cleaners.warnings());
         let is_fenced = image.broker(seen.node_id).is_some_and(|broker| broker.fenced);
         seen.notices.extend(self.volumes.status().iter().filter_map(|disk| disk.notice()));
         check_readiness(&mut seen, quorum, is_fenced);
         seen
+    }
+
+    fn stalled_dirs(&self) -> impl Iterator<Item = &Path> {
+        self.replicas.dirs().iter().filter(|dir| dir.is_stalled()).map(|dir| dir.path())
     }
 
     /// Returns the log directories that failed at startup or since.

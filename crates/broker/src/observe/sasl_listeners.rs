@@ -86,6 +86,19 @@ impl Services {
         if known.is_empty() { other.into_iter().collect() } else { known }
     }
 
+    /// Returns the names of the SASL mechanisms that the client listeners accept, sorted.
+    pub(crate) fn sasl_mechanisms(&self) -> Vec<&'static str> {
+        let mut names = Vec::new();
+        for listener in self.secured_listeners() {
+            if let Some(sasl) = &listener.current.load().sasl {
+                names.extend(sasl.mechanisms.iter().map(|(mechanism, _)| mechanism.name()));
+            }
+        }
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+
     /// Returns the listeners that accept signed OAUTHBEARER tokens.
     pub(crate) fn token_listeners(&self) -> Vec<SaslListener> {
         let sasl_listeners = self.secured_listeners().filter_map(|listener| {

@@ -31,10 +31,7 @@ pub(crate) fn named(principal: &Principal) -> Arc<DefaultPrincipalData> {
 /// Formats an address as Java does, for comparison with ACL hosts: IPv6 uncompressed, and IPv4-mapped
 /// addresses as IPv4.
 pub(crate) fn java_address(address: IpAddr) -> String {
-    match address.to_canonical() {
-        IpAddr::V4(address) => address.to_string(),
-        IpAddr::V6(address) => address.segments().map(|part| format!("{part:x}")).join(":"),
-    }
+    ottla_security::authorizer::acl_host(address)
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ use crate::storage::watched_disk::{OpenFiles, WatchedDisk};
 use copies::Copies;
 use ensemble::Ensemble;
 pub(crate) use placement::place;
-pub(crate) use volumes::{DiskEvents, DiskMonitor};
+pub(crate) use volumes::{DiskEvents, DiskMonitor, VolumeStatus};
 
 /// The [delay](super::activity::Activity::delay) from which a directory is unresponsive.
 const UNRESPONSIVE: Duration = Duration::from_millis(500);

@@ -6,6 +6,7 @@ mod acls;
 pub use acls::Acls;
 
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use ottla_protocol::ApiKey;
@@ -118,7 +119,8 @@ impl<'a> Resource<'a> {
     }
 
     /// Returns the operations that apply to this resource type.
-    fn operations(self) -> &'static [Operation] {
+    #[must_use]
+    pub fn operations(self) -> &'static [Operation] {
         use Operation::*;
         match self {
             Resource::Topic(_) => {
@@ -191,6 +193,16 @@ impl fmt::Display for Rule<'_> {
     }
 }
 
+/// Formats a client's address as Java does, for comparison with ACL hosts: IPv6 uncompressed, and IPv4-mapped
+/// addresses as IPv4.
+#[must_use]
+pub fn acl_host(address: IpAddr) -> String {
+    match address.to_canonical() {
+        IpAddr::V4(address) => address.to_string(),
+        IpAddr::V6(address) => address.segments().map(|part| format!("{part:x}")).join(":"),
+    }
+}
+
 /// A callback that writes one line to the authorizer log.
 pub type Audit = Box<dyn Fn(fmt::Arguments<'_>) + Send + Sync>;
 
@@ -229,7 +241,9 @@ impl Access {
         self.authorizer.super_users.contains(&self.principal)
     }
 
-    fn rule<'a>(&'a self, operation: Operation, on: Resource<'a>) -> Rule<'a> {
+    /// Returns the rule that decides the operation. Nothing is logged.
+    #[must_use]
+    pub fn rule<'a>(&'a self, operation: Operation, on: Resource<'a>) -> Rule<'a> {
         if self.is_super() {
             return Rule::SuperUser;
         }

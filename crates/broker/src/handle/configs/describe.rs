@@ -15,7 +15,7 @@ use ottla_protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
 
-use super::{in_flight, invalid, loggers, values};
+use super::{in_flight, invalid, loggers, node_report, values};
 use crate::metadata::topic_names;
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
@@ -37,7 +37,13 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         documentation: call.version() >= 3 && request.include_documentation,
     };
     let requested: Vec<bool> = request.resources.iter().map(in_flight::is_requested).collect();
+    let report = node_report::requested(&request.resources);
     let mut results = describer.describe_all(request.resources);
+    if let Some((at, parts)) = report
+        && let Some(result) = results.get_mut(at).filter(|result| result.error_code == 0)
+    {
+        result.configs.extend(parts.into_iter().flat_map(|part| node_report::config_entries(call, part)));
+    }
     for (result, _) in
         results.iter_mut().zip(requested).filter(|(result, requested)| *requested && result.error_code == 0)
     {
