@@ -77,9 +77,21 @@ const RULES: &[CrateRule] = &[
         ]),
     ),
     rule("ottla-tools", 4, None),
-    rule("ottla-ops", 4, Some(&["ottla-client", "ottla-protocol", "ottla-records", "ottla-security"])),
-    rule("ottla-server", 5, None),
-    rule("ottla-testing", 5, None),
+    // The console rebalances and drains with the code of the commands.
+    rule(
+        "ottla-ops",
+        5,
+        Some(&[
+            "ottla-client",
+            "ottla-metadata",
+            "ottla-protocol",
+            "ottla-records",
+            "ottla-security",
+            "ottla-tools",
+        ]),
+    ),
+    rule("ottla-server", 6, None),
+    rule("ottla-testing", 6, None),
 ];
 
 /// Packages outside the layers. Except for [`LOCAL_CLUSTER`], no layered crate may depend on them.

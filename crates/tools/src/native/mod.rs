@@ -9,6 +9,7 @@ mod debug;
 mod doctor;
 mod group;
 mod handbook;
+pub mod moves;
 mod node;
 mod notices;
 mod outcomes;

@@ -14,8 +14,10 @@ use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use super::members::{Members, POLL_INTERVAL, SETTLE_TIMEOUT};
 use super::{Leaving, Nodes, named, words};
 use crate::native::join;
+use crate::native::moves::{Observer, check_stop};
 use crate::native::outcomes::default_error_message;
 use crate::native::rebalance::changes::Changes;
+use crate::native::rebalance::progress::Terminal;
 use crate::native::rebalance::{execute, layout, throttle};
 use crate::reassign::plan::Ongoing;
 use crate::reassign::{Failure, server};
@@ -23,33 +25,42 @@ use crate::reassign::{Failure, server};
 /// The controller learns of a cordon with the broker's next heartbeat, by default within two seconds.
 const CORDON_DELAY: Duration = Duration::from_secs(3);
 
+/// The brokers to empty.
+pub(in crate::native) struct Drain {
+    pub(in crate::native) ids: BTreeSet<i32>,
+    pub(in crate::native) allow_fewer_racks: bool,
+}
+
 /// The remaining work of a drain.
-pub(super) struct Plan {
-    pub(super) changes: Changes,
+pub(in crate::native) struct Plan {
+    pub(in crate::native) changes: Changes,
     /// The ongoing reassignments that would never finish, or would put a replica on a leaving broker.
-    cancel: BTreeSet<TopicPartition>,
+    pub(in crate::native) cancel: BTreeSet<TopicPartition>,
     /// The other ongoing reassignments.
-    ongoing: Ongoing,
+    pub(in crate::native) ongoing: Ongoing,
 }
 
 pub(super) async fn run(arguments: &Leaving) -> Result<(), String> {
     let cluster = join(&arguments.nodes.bootstrap).await?;
-    let (members, ids) = (Members::fetch_settled(&cluster).await?, arguments.nodes.ids());
-    let plan = Plan::fetch(&cluster, &members, arguments).await?;
-    let unknown: Vec<i32> = ids.difference(&plan.known_ids(&members)).copied().collect();
-    if !unknown.is_empty() {
-        return Err(not_found(&unknown, &members));
-    }
-    plan.print(arguments);
+    let drain = arguments.drain();
+    plan(&cluster, &drain, &mut Terminal::default()).await?.print(arguments);
     if arguments.is_confirmed()? {
-        empty(&cluster, arguments).await?;
+        empty(&cluster, &drain, Some(arguments.throttle), None, &mut Terminal::default()).await?;
         println!(
             "drained {}\n    next: ottla node remove {1}, or ottla node undrain {1}",
-            named(&ids),
-            words(&ids)
+            named(&drain.ids),
+            words(&drain.ids)
         );
     }
     Ok(())
+}
+
+/// Plans a drain, or fails if a node is unknown or a replica has nowhere to go.
+pub(in crate::native) async fn plan(cluster: &Cluster, drain: &Drain, observer: &mut dyn Observer) -> Result<Plan, String> {
+    let members = Members::fetch_settled(cluster).await?;
+    let plan = Plan::fetch(cluster, &members, drain, observer).await?;
+    let unknown: Vec<i32> = drain.ids.difference(&plan.known_ids(&members)).copied().collect();
+    if unknown.is_empty() { Ok(plan) } else { Err(not_found(&unknown, &members)) }
 }
 
 fn not_found(ids: &[i32], members: &Members) -> String {
@@ -61,11 +72,12 @@ impl Plan {
     pub(super) async fn fetch(
         cluster: &Cluster,
         members: &Members,
-        arguments: &Leaving,
+        drain: &Drain,
+        observer: &mut dyn Observer,
     ) -> Result<Plan, String> {
         let ongoing = execute::ongoing(cluster).await?;
-        let layout = layout::fetch(cluster, &[]).await?;
-        Plan::new(layout, ongoing, members, &arguments.nodes.ids(), arguments.allow_fewer_racks)
+        let layout = layout::fetch(cluster, &[], observer).await?;
+        Plan::new(layout, ongoing, members, &drain.ids, drain.allow_fewer_racks)
     }
 
     fn new(
@@ -161,13 +173,26 @@ impl Plan {
 }
 
 /// Cordons the leaving brokers and moves replicas until they have none.
-pub(super) async fn empty(cluster: &Cluster, arguments: &Leaving) -> Result<(), String> {
-    let ids = arguments.nodes.ids();
+///
+/// With an `approved` plan, no other move is made, and the drain fails if that leaves replicas behind.
+pub(in crate::native) async fn empty(
+    cluster: &Cluster,
+    drain: &Drain,
+    rate: Option<i64>,
+    mut approved: Option<Plan>,
+    observer: &mut dyn Observer,
+) -> Result<(), String> {
+    let (ids, needs_approval) = (&drain.ids, approved.is_some());
     // Whether the cordon of each broker has been in place.
     let mut cordons = BTreeMap::new();
     loop {
         let members = Members::fetch_settled(cluster).await?;
-        let plan = Plan::fetch(cluster, &members, arguments).await?;
+        let is_approved = approved.is_some();
+        let plan = match approved.take() {
+            Some(plan) => plan,
+            None => Plan::fetch(cluster, &members, drain, observer).await?,
+        };
+        check_stop(observer)?;
         let mut settled_at = tokio::time::Instant::now();
         let mut is_done = plan.cancel.is_empty() && plan.changes.partitions().is_empty();
         for broker in plan.changes.brokers.iter().filter(|b| ids.contains(&b.id) && !b.is_fenced) {
@@ -182,19 +207,34 @@ pub(super) async fn empty(cluster: &Cluster, arguments: &Leaving) -> Result<(), 
                 }
                 Some(_) => {}
                 None => {
-                    cordons.insert(id, set_cordon(cluster, id, true).await?);
+                    cordons.insert(id, set_cordon(cluster, id, true, observer).await?);
                     (settled_at, is_done) = (tokio::time::Instant::now() + CORDON_DELAY, false);
                 }
             }
         }
         if is_done {
-            clear_throttles(cluster).await?;
-            return await_deletion(cluster, &members.live_brokers() & &ids).await;
+            clear_throttles(cluster, observer).await?;
+            return await_deletion(cluster, &members.live_brokers() & ids).await;
         }
-        cancel(cluster, &plan.cancel).await?;
-        if !plan.changes.partitions().is_empty() {
-            throttle::set(cluster, &plan.ongoing, Some(&plan.changes), arguments.throttle).await?;
-            execute::run(cluster, &plan.changes, &[], false).await?;
+        let partitions = plan.changes.partitions().len();
+        if needs_approval && !is_approved && (partitions > 0 || !plan.cancel.is_empty()) {
+            clear_throttles(cluster, observer).await?;
+            return Err(format!(
+                "stopped, because more partitions were assigned to {} after the plan was made\n    next: plan the \
+                 drain again",
+                named(ids)
+            ));
+        }
+        cancel(cluster, &plan.cancel, observer).await?;
+        if partitions > 0 {
+            if let Some(rate) = rate {
+                throttle::set(cluster, &plan.ongoing, Some(&plan.changes), rate).await?;
+            }
+            execute::run(cluster, &plan.changes, &[], false, observer).await?;
+            if is_approved && let Err(why) = execute::verify(cluster, &plan.changes).await {
+                clear_throttles(cluster, observer).await?;
+                return Err(why);
+            }
         }
         await_metadata(cluster, &plan).await?;
         tokio::time::sleep_until(settled_at).await;
@@ -202,14 +242,14 @@ pub(super) async fn empty(cluster: &Cluster, arguments: &Leaving) -> Result<(), 
 }
 
 /// Returns false if the metadata version has no cordons.
-async fn set_cordon(cluster: &Cluster, id: i32, is_cordoned: bool) -> Result<bool, String> {
+async fn set_cordon(cluster: &Cluster, id: i32, is_cordoned: bool, observer: &mut dyn Observer) -> Result<bool, String> {
     let value = is_cordoned.then(|| "*".to_owned());
     let resource = server::resource(BROKER, id.to_string(), [(CORDONED_LOG_DIRS, value)].into_iter());
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
     let failed = |why: &str| format!("failed to change {CORDONED_LOG_DIRS} of broker {id}: {why}");
     let response = cluster.node(id, &request).await.map_err(|error| failed(&error.to_string()))?;
     let Some(error) = response.responses.iter().find(|resource| resource.error_code != 0) else {
-        println!("{} broker {id}", if is_cordoned { "cordoned" } else { "uncordoned" });
+        observer.info(&format!("{} broker {id}", if is_cordoned { "cordoned" } else { "uncordoned" }));
         return Ok(true);
     };
     let why = error.error_message.as_deref().unwrap_or(default_error_message(error.error_code));
@@ -217,14 +257,15 @@ async fn set_cordon(cluster: &Cluster, id: i32, is_cordoned: bool) -> Result<boo
         return Err(failed(why));
     }
     if is_cordoned {
-        eprintln!(
-            "warning: cordons need metadata.version 4.3, so new topics and the balancer can still use broker {id}"
-        );
+        observer.warning(&format!(
+            "cordons need metadata.version 4.3, so new topics and the balancer can still use broker {id}"
+        ));
     }
     Ok(false)
 }
 
-async fn cancel(cluster: &Cluster, partitions: &BTreeSet<TopicPartition>) -> Result<(), String> {
+/// Cancels the reassignments of `partitions`.
+pub(in crate::native) async fn cancel(cluster: &Cluster, partitions: &BTreeSet<TopicPartition>, observer: &mut dyn Observer) -> Result<(), String> {
     if partitions.is_empty() {
         return Ok(());
     }
@@ -235,7 +276,7 @@ async fn cancel(cluster: &Cluster, partitions: &BTreeSet<TopicPartition>) -> Res
     if let Some((at, why)) = errors.iter().find(|(at, _)| ongoing.contains_key(*at)) {
         return Err(format!("failed to cancel the reassignment of {at}: {why}"));
     }
-    println!("cancelled {} reassignments", partitions.len() - errors.len());
+    observer.info(&format!("cancelled {} reassignments", partitions.len() - errors.len()));
     Ok(())
 }
 
@@ -292,21 +333,28 @@ async fn await_deletion(cluster: &Cluster, brokers: BTreeSet<i32>) -> Result<(),
 }
 
 /// Removes the throttles, unless other reassignments may rely on them.
-async fn clear_throttles(cluster: &Cluster) -> Result<(), String> {
+pub(in crate::native) async fn clear_throttles(cluster: &Cluster, observer: &mut dyn Observer) -> Result<(), String> {
     let others = execute::ongoing(cluster).await?.len();
     if others > 0 {
-        eprintln!(
-            "warning: throttles stay while {others} other partitions are moving; run this command again afterwards"
-        );
+        observer.warning(&format!(
+            "throttles stay while {others} other partitions are moving; run this command again afterwards"
+        ));
     } else if throttle::clear(cluster).await? {
-        println!("removed the replication throttle");
+        observer.info("removed the replication throttle");
     }
     Ok(())
 }
 
-pub(super) async fn undo(arguments: &Nodes) -> Result<(), String> {
-    let cluster = join(&arguments.bootstrap).await?;
-    let (members, ids) = (Members::fetch_settled(&cluster).await?, arguments.ids());
+pub(super) async fn run_undo(arguments: &Nodes) -> Result<(), String> {
+    let (cluster, ids) = (join(&arguments.bootstrap).await?, arguments.ids());
+    undo(&cluster, &ids, &mut Terminal::default()).await?;
+    println!("undrained {}\n    next: ottla rebalance --plan", named(&ids));
+    Ok(())
+}
+
+/// Uncordons the brokers, cancels the moves away from them, and removes the throttles.
+pub(in crate::native) async fn undo(cluster: &Cluster, ids: &BTreeSet<i32>, observer: &mut dyn Observer) -> Result<(), String> {
+    let members = Members::fetch_settled(cluster).await?;
     let unknown: Vec<i32> = ids.difference(&members.ids()).copied().collect();
     if !unknown.is_empty() {
         return Err(not_found(&unknown, &members));
@@ -317,15 +365,13 @@ pub(super) async fn undo(arguments: &Nodes) -> Result<(), String> {
         ));
     }
     // The cordon goes first, so that a drain that is still running stops instead of moving the replicas again.
-    for id in &members.live_brokers() & &ids {
-        set_cordon(&cluster, id, false).await?;
+    for id in &members.live_brokers() & ids {
+        set_cordon(cluster, id, false, observer).await?;
     }
-    let mut ongoing = execute::ongoing(&cluster).await?;
+    let mut ongoing = execute::ongoing(cluster).await?;
     ongoing.retain(|_, of| of.removing_replicas.iter().any(|id| ids.contains(id)));
-    cancel(&cluster, &ongoing.into_keys().collect()).await?;
-    clear_throttles(&cluster).await?;
-    println!("undrained {}\n    next: ottla rebalance --plan", named(&ids));
-    Ok(())
+    cancel(cluster, &ongoing.into_keys().collect(), observer).await?;
+    clear_throttles(cluster, observer).await
 }
 
 #[cfg(test)]

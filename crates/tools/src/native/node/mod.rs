@@ -1,7 +1,7 @@
 //! `ottla node`: checks one node, and takes nodes out of the cluster.
 
 mod check;
-mod drain;
+pub(super) mod drain;
 mod members;
 mod remove;
 
@@ -76,6 +76,10 @@ struct Leaving {
 }
 
 impl Leaving {
+    fn drain(&self) -> drain::Drain {
+        drain::Drain { ids: self.nodes.ids(), allow_fewer_racks: self.allow_fewer_racks }
+    }
+
     /// Returns whether to proceed with the plan that was just printed.
     fn is_confirmed(&self) -> Result<bool, String> {
         if self.plan || self.yes {
@@ -109,7 +113,7 @@ pub(super) fn run(args: &[OsString]) -> ExitCode {
         let done = match &arguments.command {
             Command::Check(arguments) => return end(check::run(arguments).await),
             Command::Drain(leaving) => drain::run(leaving).await,
-            Command::Undrain(nodes) => drain::undo(nodes).await,
+            Command::Undrain(nodes) => drain::run_undo(nodes).await,
             Command::Remove { leaving, no_wait } => remove::run(leaving, *no_wait).await,
         };
         end(done.map(|()| ExitCode::SUCCESS))

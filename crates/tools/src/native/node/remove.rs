@@ -17,6 +17,7 @@ use super::members::{Members, POLL_INTERVAL, SETTLE_TIMEOUT};
 use super::{Leaving, named, words};
 use crate::native::join;
 use crate::native::outcomes::default_error_message;
+use crate::native::rebalance::progress::Terminal;
 
 /// How long to watch whether a removed voter joins again (`controller.quorum.auto.join.enable`).
 const AUTO_JOIN_DELAY: Duration = Duration::from_secs(6);
@@ -25,9 +26,9 @@ const STOPPED_FOR: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(arguments: &Leaving, no_wait: bool) -> Result<(), String> {
     let cluster = join(&arguments.nodes.bootstrap).await?;
-    let ids = arguments.nodes.ids();
+    let (ids, leaving) = (arguments.nodes.ids(), arguments.drain());
     let members = Members::fetch_settled(&cluster).await?;
-    let plan = Plan::fetch(&cluster, &members, arguments).await?;
+    let plan = Plan::fetch(&cluster, &members, &leaving, &mut Terminal::default()).await?;
     let voters = removable_voters(&cluster, &ids).await?.1;
     let known = &plan.known_ids(&members) & &ids;
     for id in ids.difference(&known) {
@@ -45,13 +46,13 @@ pub(super) async fn run(arguments: &Leaving, no_wait: bool) -> Result<(), String
     if !arguments.is_confirmed()? {
         return Ok(());
     }
-    drain::empty(&cluster, arguments).await?;
+    drain::empty(&cluster, &leaving, Some(arguments.throttle), None, &mut Terminal::default()).await?;
     let removed = remove_voters(&cluster, &ids).await?;
     if !await_stop(&cluster, &ids, &removed, no_wait).await? {
         return Ok(());
     }
     // A topic may have been created on them since, or a voter may have joined again.
-    drain::empty(&cluster, arguments).await?;
+    drain::empty(&cluster, &leaving, Some(arguments.throttle), None, &mut Terminal::default()).await?;
     remove_voters(&cluster, &ids).await?;
     unregister(&cluster, &ids).await?;
     println!("removed {}", named(&known));

@@ -10,11 +10,12 @@ use ottla_metadata::image::config::BROKER;
 use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
+use super::progress::Terminal;
 use super::{execute, layout};
 use crate::native::outcomes::default_error_message;
 
 pub(super) async fn show(cluster: &Cluster) -> Result<(), String> {
-    let layout = layout::fetch(cluster, &[]).await?;
+    let layout = layout::fetch(cluster, &[], &mut Terminal::default()).await?;
     let host = *layout.live_brokers().first().ok_or("no broker is running")?;
     let configs = configs(cluster, host).await?;
     let default = |key: &str| match node_key(key)?.fallback {

@@ -22,22 +22,28 @@ pub(in crate::native) struct Changes {
 }
 
 /// A replica to be copied to another broker or directory.
-pub(super) struct Arrival<'a> {
+pub(in crate::native) struct Arrival<'a> {
     pub(super) at: usize,
-    pub(super) broker: i32,
+    pub(in crate::native) broker: i32,
     /// The target directory, or `None` if any will do.
-    pub(super) dir: Option<&'a str>,
+    pub(in crate::native) dir: Option<&'a str>,
     /// Whether the replica is already on this broker, in another directory.
     pub(super) is_there: bool,
-    pub(super) bytes: u64,
+    pub(in crate::native) bytes: u64,
 }
 
 impl Changes {
-    pub(super) fn plan(layout: Layout) -> Changes {
+    pub(in crate::native) fn plan(layout: Layout) -> Changes {
         let Layout { brokers, partitions: now, .. } = layout;
         let then = balance::plan(&brokers, &now);
         let dirs = balance::plan_dirs(&brokers, &then);
         Changes { brokers, now, then, dirs }
+    }
+
+    /// Returns the plan that changes nothing.
+    pub(in crate::native) fn none(layout: Layout) -> Changes {
+        let Layout { brokers, partitions: now, .. } = layout;
+        Changes { brokers, then: now.clone(), now, dirs: Vec::new() }
     }
 
     /// Returns the indexes of the partitions that change.
@@ -47,7 +53,7 @@ impl Changes {
     }
 
     /// Returns the copies to be made of partition `at`.
-    pub(super) fn arrivals(&self, at: usize) -> impl Iterator<Item = Arrival<'_>> {
+    pub(in crate::native) fn arrivals(&self, at: usize) -> impl Iterator<Item = Arrival<'_>> {
         let (now, then) = (&self.now[at], &self.then[at]);
         let into = move |broker: i32| self.dirs.iter().find(|into| into.at == at && into.broker == broker);
         then.replicas.iter().filter_map(move |&broker| {
@@ -120,7 +126,7 @@ impl Changes {
     }
 
     /// Returns the plan in the JSON format of kafka-reassign-partitions.
-    pub(super) fn for_kafka(&self) -> ReassignmentFile<'_> {
+    pub(in crate::native) fn for_kafka(&self) -> ReassignmentFile<'_> {
         let partitions = self.partitions().into_iter().map(|at| {
             let PartitionAssignment { topic, partition, replicas, .. } = &self.then[at];
             let dirs: BTreeMap<i32, &str> =

@@ -4,7 +4,7 @@
 //! remaining work.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ottla_client::{Cluster, TopicPartition};
 use ottla_protocol::ErrorCode;
@@ -12,7 +12,7 @@ use ottla_protocol::messages::{ElectLeadersRequest, elect_leaders_request as ele
 
 use super::changes::Changes;
 use super::layout::{self, directories};
-use super::progress::Progress;
+use crate::native::moves::{Observer, Progress, check_stop};
 use crate::native::outcomes::default_error_message;
 use crate::reassign::Failure;
 use crate::reassign::plan::{Ongoing, Replica};
@@ -23,6 +23,8 @@ const TIMEOUT_MS: i32 = 30_000;
 const PREFERRED: i8 = 0;
 /// How often to poll for ongoing moves.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// How long a broker's metadata may lag behind a completed reassignment.
+const METADATA_DELAY: Duration = Duration::from_secs(15);
 
 /// Returns the ongoing reassignments between brokers.
 pub(in crate::native) async fn ongoing(cluster: &Cluster) -> Result<Ongoing, String> {
@@ -30,7 +32,7 @@ pub(in crate::native) async fn ongoing(cluster: &Cluster) -> Result<Ongoing, Str
 }
 
 /// Returns the partitions that are moving between brokers or between log directories.
-pub(super) async fn moving(cluster: &Cluster) -> Result<BTreeSet<TopicPartition>, String> {
+pub(in crate::native) async fn moving(cluster: &Cluster) -> Result<BTreeSet<TopicPartition>, String> {
     let mut moving: BTreeSet<TopicPartition> = ongoing(cluster).await?.into_keys().collect();
     for node in cluster.nodes().into_iter().filter(|node| !node.fenced) {
         // An unresponsive broker is reported later, during planning.
@@ -46,15 +48,16 @@ pub(super) async fn moving(cluster: &Cluster) -> Result<BTreeSet<TopicPartition>
 
 /// Waits for moves that are already in progress, for example from an interrupted run, and returns their
 /// partitions.
-pub(super) async fn finish_earlier(cluster: &Cluster) -> Result<BTreeSet<TopicPartition>, String> {
+pub(super) async fn finish_earlier(cluster: &Cluster, observer: &mut dyn Observer) -> Result<BTreeSet<TopicPartition>, String> {
     let (mut all, mut last_count) = (BTreeSet::new(), usize::MAX);
     loop {
+        check_stop(observer)?;
         let left = moving(cluster).await?;
         if left.is_empty() {
             return Ok(all);
         }
         if left.len() != last_count {
-            println!("waiting for {} partitions that are already moving", left.len());
+            observer.info(&format!("waiting for {} partitions that are already moving", left.len()));
             last_count = left.len();
         }
         all.extend(left);
@@ -69,12 +72,15 @@ pub(in crate::native) async fn run(
     changes: &Changes,
     topics: &[String],
     may_change_factor: bool,
+    observer: &mut dyn Observer,
 ) -> Result<(), String> {
     let mut left = changes.partitions();
-    let (mut done, mut failed) = (0, Vec::new());
-    let mut progress = Progress::new(left.len(), changes.bytes());
+    let mut failed = Vec::new();
+    let mut progress =
+        Progress { partitions: left.len(), partitions_left: left.len(), bytes: changes.bytes(), bytes_copied: 0 };
     while !left.is_empty() {
-        let brokers = layout::fetch(cluster, topics).await?.brokers;
+        let brokers = layout::fetch(cluster, topics, observer).await?.brokers;
+        check_stop(observer)?;
         let round = changes.fitting(&left, &brokers);
         if round.is_empty() {
             return Err(format!(
@@ -84,9 +90,9 @@ pub(in crate::native) async fn run(
             ));
         }
         begin(cluster, changes, &round, may_change_factor).await?;
-        failed
-            .extend(finish(cluster, changes, &round, (left.len() - round.len(), done), &mut progress).await?);
-        done += round.iter().flat_map(|at| changes.arrivals(*at)).map(|arrival| arrival.bytes).sum::<u64>();
+        progress.partitions_left -= round.len();
+        failed.extend(finish(cluster, changes, &round, progress, observer).await?);
+        progress.bytes_copied += round.iter().flat_map(|at| changes.arrivals(*at)).map(|arrival| arrival.bytes).sum::<u64>();
         left.retain(|at| !round.contains(at));
     }
     if failed.is_empty() { Ok(()) } else { Err(failed.join("\n")) }
@@ -120,23 +126,28 @@ async fn begin(
     if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
 }
 
-/// Waits for this round's moves and prints progress. `later` is the number of partitions in later rounds, and
-/// `done` the bytes copied in earlier ones. Exiting the program does not cancel the moves.
+/// Waits for this round's moves and reports progress. `others` counts the partitions of later rounds and the
+/// bytes of earlier ones. Exiting the program does not cancel the moves.
 ///
 /// Returns a message for each replica that did not reach its directory.
 async fn finish(
     cluster: &Cluster,
     changes: &Changes,
     round: &BTreeSet<usize>,
-    (later, done): (usize, u64),
-    progress: &mut Progress,
+    others: Progress,
+    observer: &mut dyn Observer,
 ) -> Result<Vec<String>, String> {
     loop {
+        check_stop(observer)?;
         let moving = ongoing(cluster).await?;
         let Copies { bytes: copied, under_way, elsewhere } = copies(cluster, changes, round).await;
         let is_left = |at: &&usize| moving.contains_key(&name(changes, **at)) || under_way.contains(*at);
         let count = round.iter().filter(is_left).count();
-        progress.show(count + later, done + copied);
+        observer.progress(Progress {
+            partitions_left: others.partitions_left + count,
+            bytes_copied: others.bytes_copied + copied,
+            ..others
+        });
         if count == 0 {
             return Ok(elsewhere);
         }
@@ -200,10 +211,64 @@ async fn copies(cluster: &Cluster, changes: &Changes, round: &BTreeSet<usize>) -
     copies
 }
 
+/// Fails unless every partition reaches its target. A reassignment also ends when another client cancels it.
+pub(in crate::native) async fn verify(cluster: &Cluster, changes: &Changes) -> Result<(), String> {
+    let changed = changes.partitions().into_iter().map(|at| &changes.then[at]);
+    let targets: BTreeMap<_, _> = changed.map(|p| ((p.topic.as_str(), p.partition), &p.replicas)).collect();
+    let start = Instant::now();
+    loop {
+        let metadata = cluster.metadata(None).await.map_err(|error| error.to_string())?;
+        let mut missed = 0;
+        for topic in &metadata.topics {
+            for partition in &topic.partitions {
+                let target = targets.get(&(topic.name.as_deref().unwrap_or_default(), partition.partition_index));
+                missed += usize::from(target.is_some_and(|target| **target != partition.replica_nodes));
+            }
+        }
+        if missed == 0 {
+            return Ok(());
+        }
+        if start.elapsed() > METADATA_DELAY {
+            return Err(format!(
+                "{missed} partitions did not reach their target, because another client cancelled or changed their \
+                 reassignments\n    next: plan again"
+            ));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Cancels the moves of `partitions` between log directories, by moving each replica to the directory it is in.
+pub(in crate::native) async fn cancel_dir_moves(
+    cluster: &Cluster,
+    partitions: &BTreeSet<TopicPartition>,
+) -> Result<(), String> {
+    let (mut current, mut future) = (BTreeMap::new(), BTreeSet::new());
+    for node in cluster.nodes().into_iter().filter(|node| !node.fenced) {
+        // A broker that has just died must not keep the reassignments to it from being cancelled.
+        for dir in directories(cluster, node.id, None).await.unwrap_or_default() {
+            for topic in &dir.topics {
+                for partition in &topic.partitions {
+                    let at = TopicPartition::new(topic.name.as_str(), partition.partition_index);
+                    let replica = Replica { broker: node.id, at };
+                    if partition.is_future_key {
+                        future.insert(replica);
+                    } else if partitions.contains(&replica.at) {
+                        current.insert(replica, dir.log_dir.clone());
+                    }
+                }
+            }
+        }
+    }
+    current.retain(|replica, _| future.contains(replica));
+    server::alter_dirs(cluster, &current).await.map(drop).map_err(Failure::text)
+}
+
 /// Runs a preferred leader election for `partitions`, whose first replica may have changed.
 pub(super) async fn elect_preferred_leaders(
     cluster: &Cluster,
     partitions: BTreeSet<TopicPartition>,
+    observer: &mut dyn Observer,
 ) -> Result<(), String> {
     let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
     for at in partitions {
@@ -228,15 +293,15 @@ pub(super) async fn elect_preferred_leaders(
             match ErrorCode::from_i16(partition.error_code) {
                 Some(ErrorCode::None | ErrorCode::ElectionNotNeeded) => elected += 1,
                 // `auto.leader.rebalance.enable` retries the election later.
-                _ => println!(
+                _ => observer.info(&format!(
                     "{}-{} keeps its leader for now: {}",
                     topic.topic,
                     partition.partition_id,
                     partition.error_message.as_deref().unwrap_or(default_error_message(partition.error_code))
-                ),
+                )),
             }
         }
     }
-    println!("{elected} partitions are now led by their preferred leader");
+    observer.info(&format!("{elected} partitions are now led by their preferred leader"));
     Ok(())
 }

@@ -9,11 +9,12 @@ use ottla_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use ottla_protocol::messages::{DescribeLogDirsRequest, MetadataResponse};
 
+use crate::native::moves::Observer;
 use crate::native::outcomes::default_error_message;
 use crate::not_found;
 
 /// Fetches the layout of `topics`, or of all topics if it is empty.
-pub(in crate::native) async fn fetch(cluster: &Cluster, topics: &[String]) -> Result<Layout, String> {
+pub(in crate::native) async fn fetch(cluster: &Cluster, topics: &[String], observer: &mut dyn Observer) -> Result<Layout, String> {
     let to_message = |error: ClusterError| error.to_string();
     let registered = cluster.describe(true, false).await.map_err(to_message)?.brokers;
     let brokers =
@@ -28,7 +29,7 @@ pub(in crate::native) async fn fetch(cluster: &Cluster, topics: &[String]) -> Re
     for id in layout.live_brokers() {
         match directories(cluster, id, None).await {
             Ok(log_dirs) => layout.add_log_dirs(id, &log_dirs),
-            Err(why) => eprintln!("failed to get the disk usage of broker {id}: {why}"),
+            Err(why) => observer.warning(&format!("failed to get the disk usage of broker {id}: {why}")),
         }
     }
     Ok(layout)

@@ -7,18 +7,20 @@ mod balancer;
 pub(super) mod changes;
 pub(super) mod execute;
 pub(super) mod layout;
-mod progress;
+pub(super) mod progress;
 pub(super) mod throttle;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::Parser;
-use ottla_client::TopicPartition;
+use ottla_client::{Cluster, TopicPartition};
 
+use super::moves::Observer;
 use super::{Output, OutputFormat, block_on, end, join, parse};
 use crate::json_output;
 use changes::{BALANCED, Changes};
+use progress::Terminal;
 
 /// Balance replicas, leaders and disk usage over the brokers, for example after adding a broker.
 #[derive(Debug, Parser)]
@@ -77,7 +79,7 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
                 moving.len()
             ));
         }
-        let changes = Changes::plan(layout::fetch(&cluster, &arguments.topic).await?);
+        let changes = Changes::plan(layout::fetch(&cluster, &arguments.topic, &mut Terminal::default()).await?);
         match arguments.output.form() {
             OutputFormat::Json => println!("{}", json_output::json(&changes.for_kafka())),
             OutputFormat::Text => {
@@ -89,24 +91,43 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
         }
         return Ok(());
     }
-    if let Some(rate) = arguments.throttle {
-        let ongoing = execute::ongoing(&cluster).await?;
+    rebalance(&cluster, &arguments.topic, arguments.throttle, None, &mut Terminal::default()).await
+}
+
+/// Waits for the moves in progress, executes a plan, elects the preferred leaders and removes the throttles.
+///
+/// The plan is `approved` if given, and is otherwise computed once the earlier moves have finished.
+pub(super) async fn rebalance(
+    cluster: &Cluster,
+    topics: &[String],
+    rate: Option<i64>,
+    approved: Option<&Changes>,
+    observer: &mut dyn Observer,
+) -> Result<(), String> {
+    if let Some(rate) = rate {
+        let ongoing = execute::ongoing(cluster).await?;
         if !ongoing.is_empty() {
-            throttle::set(&cluster, &ongoing, None, rate).await?;
+            throttle::set(cluster, &ongoing, None, rate).await?;
         }
     }
-    let mut moved = execute::finish_earlier(&cluster).await?;
-    let changes = Changes::plan(layout::fetch(&cluster, &arguments.topic).await?);
+    let mut moved = execute::finish_earlier(cluster, observer).await?;
+    let changes = match approved {
+        Some(changes) => changes,
+        None => &Changes::plan(layout::fetch(cluster, topics, observer).await?),
+    };
     let partitions = changes.partitions();
     let mut executed = Ok(());
     if !partitions.is_empty() {
-        if let Some(rate) = arguments.throttle {
-            throttle::set(&cluster, &Default::default(), Some(&changes), rate).await?;
+        if let Some(rate) = rate {
+            throttle::set(cluster, &Default::default(), Some(changes), rate).await?;
         }
-        println!("moving {}", changes.summary());
-        executed = execute::run(&cluster, &changes, &arguments.topic, true).await;
+        observer.info(&format!("moving {}", changes.summary()));
+        executed = execute::run(cluster, changes, topics, true, observer).await;
+        if executed.is_ok() && approved.is_some() {
+            executed = execute::verify(cluster, changes).await;
+        }
         // Keep the throttles while any move is in progress.
-        if executed.is_err() && !execute::moving(&cluster).await?.is_empty() {
+        if executed.is_err() && !execute::moving(cluster).await?.is_empty() {
             return executed;
         }
     }
@@ -118,12 +139,12 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
         let placed = &changes.then[*at];
         TopicPartition::new(placed.topic.as_str(), placed.partition)
     }));
-    let is_balanced = partitions.is_empty() && moved.is_empty();
-    execute::elect_preferred_leaders(&cluster, moved).await?;
-    if throttle::clear(&cluster).await? {
-        println!("removed the replication throttle");
+    let is_balanced = approved.is_none() && partitions.is_empty() && moved.is_empty();
+    execute::elect_preferred_leaders(cluster, moved, observer).await?;
+    if throttle::clear(cluster).await? {
+        observer.info("removed the replication throttle");
     }
     executed?;
-    println!("{}", if is_balanced { BALANCED } else { "done" });
+    observer.info(if is_balanced { BALANCED } else { "done" });
     Ok(())
 }

@@ -4,12 +4,37 @@ use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
 use super::changes::bytes;
+use crate::native::moves::{Observer, Progress};
 
 /// How often to print a line when no partition has completed.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 const BAR_WIDTH: usize = 24;
 
-pub(super) struct Progress {
+/// Prints the messages and the progress of a rebalance or a drain. Drop it before printing anything else.
+#[derive(Default)]
+pub(in crate::native) struct Terminal(Option<Bar>);
+
+impl Observer for Terminal {
+    fn info(&mut self, message: &str) {
+        self.0 = None;
+        println!("{message}");
+    }
+
+    fn warning(&mut self, message: &str) {
+        self.0 = None;
+        eprintln!("warning: {message}");
+    }
+
+    fn progress(&mut self, progress: Progress) {
+        let bar = self.0.get_or_insert_with(|| Bar::new(progress.partitions, progress.bytes));
+        bar.show(progress.partitions_left, progress.bytes_copied);
+        if progress.partitions_left == 0 {
+            self.0 = None;
+        }
+    }
+}
+
+struct Bar {
     partitions: usize,
     bytes: u64,
     is_terminal: bool,
@@ -17,12 +42,12 @@ pub(super) struct Progress {
     shown: Option<(usize, Instant)>,
 }
 
-impl Progress {
-    pub(super) fn new(partitions: usize, bytes: u64) -> Progress {
-        Progress { partitions, bytes, is_terminal: io::stdout().is_terminal(), shown: None }
+impl Bar {
+    fn new(partitions: usize, bytes: u64) -> Bar {
+        Bar { partitions, bytes, is_terminal: io::stdout().is_terminal(), shown: None }
     }
 
-    pub(super) fn show(&mut self, left: usize, copied: u64) {
+    fn show(&mut self, left: usize, copied: u64) {
         let copied = if left == 0 { self.bytes } else { copied };
         let line = format!("{left} partitions to go, {} of {} copied", bytes(copied), bytes(self.bytes));
         if self.is_terminal {
@@ -47,7 +72,7 @@ impl Progress {
 }
 
 /// Ends the bar's line, also before an error message.
-impl Drop for Progress {
+impl Drop for Bar {
     fn drop(&mut self) {
         if self.is_terminal && self.shown.is_some() {
             println!();
@@ -61,9 +86,9 @@ mod tests {
 
     #[test]
     fn bar_is_full_only_when_no_partition_is_left() {
-        let progress = Progress::new(2, 1_000);
+        let progress = Bar::new(2, 1_000);
         assert_eq!(progress.bar(1, 500), "[############            ]  50%");
         assert!(progress.bar(1, 9_000).ends_with(" 99%") && progress.bar(0, 1_000).ends_with("#] 100%"));
-        assert!(Progress::new(4, 0).bar(3, 0).ends_with(" 25%"));
+        assert!(Bar::new(4, 0).bar(3, 0).ends_with(" 25%"));
     }
 }

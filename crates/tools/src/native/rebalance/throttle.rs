@@ -61,8 +61,8 @@ fn alive(cluster: &Cluster) -> BTreeSet<i32> {
     cluster.nodes().into_iter().filter(|node| !node.fenced).map(|node| node.id).collect()
 }
 
-/// Removes all throttles if a run has set any, and returns whether it had.
-pub(in crate::native) async fn clear(cluster: &Cluster) -> Result<bool, String> {
+/// Returns the topics that a run has throttled.
+pub(in crate::native) async fn throttled_topics(cluster: &Cluster) -> Result<BTreeSet<String>, String> {
     let metadata = cluster.metadata(None).await.map_err(|error| error.to_string())?;
     let resources =
         metadata.topics.into_iter().filter_map(|topic| topic.name).map(|name| DescribeConfigsResource {
@@ -74,7 +74,13 @@ pub(in crate::native) async fn clear(cluster: &Cluster) -> Result<bool, String> 
     let response = cluster.controller(&request).await.map_err(|error| error.to_string())?;
     let is_limited = |value: &Option<String>| value.as_deref().is_some_and(is_ours);
     let limited = response.results.iter().filter(|topic| topic.configs.iter().any(|c| is_limited(&c.value)));
-    let limited: BTreeSet<&str> = limited.map(|topic| topic.resource_name.as_str()).collect();
+    Ok(limited.map(|topic| topic.resource_name.clone()).collect())
+}
+
+/// Removes all throttles if a run has set any, and returns whether it had.
+pub(in crate::native) async fn clear(cluster: &Cluster) -> Result<bool, String> {
+    let limited = throttled_topics(cluster).await?;
+    let limited: BTreeSet<&str> = limited.iter().map(String::as_str).collect();
     if limited.is_empty() {
         return Ok(false);
     }
