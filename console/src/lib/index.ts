@@ -1,0 +1,4 @@
+// Text, formatting and addresses.
+export * from './format';
+export * from './router';
+export * from './text';
