@@ -4,35 +4,42 @@
 use std::collections::{BTreeMap, HashSet};
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::{ApiError, page};
+use super::{ApiError, Call, Route};
 use crate::observed::{MetricSample, MonitoredNode};
-use crate::query::Target;
 
-pub(super) fn routes() -> Vec<super::Route> {
-    use super::{Call, Route};
+pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::get(
-            "/api/clients",
-            "clients that push their metrics to this node",
-            |call: Call, _: super::Empty| async move {
-                list(&*call.shared.node, call.caller.visible_topics().await?.as_ref(), &call.target)
-            },
-        ),
-        Route::get(
-            "/api/clients/{client}",
-            "the metrics that a client last pushed",
-            |call: Call, at: ClientPath| async move {
-                one(&*call.shared.node, call.caller.visible_topics().await?.as_ref(), &at.client)
-            },
-        ),
+        Route::get("/api/clients", "clients that push their metrics to this node", get_clients),
+        Route::get("/api/clients/{client}", "the metrics that a client last pushed", get_client),
     ]
 }
 
-#[derive(serde::Deserialize, schemars::JsonSchema)]
+#[derive(Default, Deserialize, JsonSchema)]
+struct ClientQuery {
+    /// Text that the client's `client.id` must contain, ignoring case.
+    search: Option<String>,
+    /// The number of clients to skip.
+    offset: Option<i64>,
+    /// The page size: 50 by default, and at most 500.
+    limit: Option<i64>,
+}
+
+#[derive(Deserialize, JsonSchema)]
 struct ClientPath {
+    /// The client instance id.
     client: String,
+}
+
+async fn get_clients(call: Call, query: ClientQuery) -> Result<Clients, ApiError> {
+    let visible_topics = call.caller.visible_topics().await?;
+    Ok(list(&*call.shared.node, visible_topics.as_ref(), &query))
+}
+
+async fn get_client(call: Call, path: ClientPath) -> Result<ClientPage, ApiError> {
+    let visible_topics = call.caller.visible_topics().await?;
+    one(&*call.shared.node, visible_topics.as_ref(), &path.client)
 }
 
 /// The metric that has one sample per client, with the client's attributes as labels.
@@ -45,13 +52,14 @@ const TOPIC: &str = "topic";
 
 /// One page of the client list.
 #[derive(Debug, Serialize, JsonSchema)]
-pub(super) struct Clients {
+struct Clients {
     all: usize,
-    clients: Vec<Client>,
+    clients: Vec<TelemetryClient>,
 }
 
 #[derive(Debug, Default, Serialize, JsonSchema)]
-struct Client {
+struct TelemetryClient {
+    /// The client instance id.
     id: String,
     /// `client.id`
     name: String,
@@ -64,13 +72,13 @@ struct Client {
 
 /// A client and its most recently pushed metrics.
 #[derive(Debug, Serialize, JsonSchema)]
-pub(super) struct ClientPage {
-    client: Client,
-    metrics: Vec<Metric>,
+struct ClientPage {
+    client: TelemetryClient,
+    metrics: Vec<ClientMetric>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
-struct Metric {
+struct ClientMetric {
     name: String,
     labels: BTreeMap<String, String>,
     /// Whether the metric is a sum rather than a gauge.
@@ -78,20 +86,18 @@ struct Metric {
     value: f64,
 }
 
-pub(super) fn list(
-    node: &dyn MonitoredNode,
-    visible_topics: Option<&HashSet<String>>,
-    target: &Target,
-) -> Result<Clients, ApiError> {
-    let search = target.text("search").unwrap_or_default().to_lowercase();
+fn list(node: &dyn MonitoredNode, visible_topics: Option<&HashSet<String>>, query: &ClientQuery) -> Clients {
+    let search = query.search.as_deref().unwrap_or_default().to_lowercase();
     let rows = read(node, visible_topics, None).into_values().map(|page| page.client);
-    let mut rows: Vec<Client> = rows.filter(|client| client.name.to_lowercase().contains(&search)).collect();
+    let mut rows: Vec<TelemetryClient> =
+        rows.filter(|client| client.name.to_lowercase().contains(&search)).collect();
     rows.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
-    let (all, clients) = page(target, 500, 50, rows)?;
-    Ok(Clients { all, clients })
+    let skip = usize::try_from(query.offset.unwrap_or(0).max(0)).unwrap_or(usize::MAX);
+    let limit = usize::try_from(query.limit.unwrap_or(50).clamp(1, 500)).unwrap_or(1);
+    Clients { all: rows.len(), clients: rows.into_iter().skip(skip).take(limit).collect() }
 }
 
-pub(super) fn one(
+fn one(
     node: &dyn MonitoredNode,
     visible_topics: Option<&HashSet<String>>,
     id: &str,
@@ -113,12 +119,12 @@ fn read(
         let Some(id) = label(ID) else { return };
         if sample.name == CLIENT {
             let text = |name| label(name).unwrap_or_default().to_owned();
-            let client = Client {
+            let client = TelemetryClient {
                 id: id.to_owned(),
                 name: text("client_id"),
                 software: format!("{} {}", text("client_software_name"), text("client_software_version")),
                 address: text("client_source_address"),
-                ..Client::default()
+                ..TelemetryClient::default()
             };
             clients.insert(id.to_owned(), ClientPage { client, metrics: Vec::new() });
         }
@@ -141,13 +147,13 @@ fn read(
     clients
 }
 
-fn metric(sample: &MetricSample<'_>) -> Metric {
+fn metric(sample: &MetricSample<'_>) -> ClientMetric {
     let mut labels: BTreeMap<String, String> =
         sample.labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     let name = labels.remove("metric").unwrap_or_default();
     labels.remove(ID);
     labels.remove("client_id");
-    Metric { name, labels, is_total: sample.name == TOTAL, value: sample.value }
+    ClientMetric { name, labels, is_total: sample.name == TOTAL, value: sample.value }
 }
 
 #[cfg(test)]
@@ -184,9 +190,18 @@ mod tests {
     }
 
     #[test]
+    fn list_is_filtered_and_paged() {
+        let counts = |search: &str, offset| {
+            let query = ClientQuery { search: Some(search.to_owned()), offset: Some(offset), limit: Some(0) };
+            let page = list(&StubNode, None, &query);
+            (page.all, page.clients.len())
+        };
+        assert_eq!([counts("ORD", -1), counts("ord", 1), counts("payments", 0)], [(1, 1), (1, 0), (0, 0)]);
+    }
+
+    #[test]
     fn client_metrics_are_filtered_by_visible_topics() {
-        let target = Target::read("/", None).expect("a target");
-        let all = list(&StubNode, None, &target).expect("a page");
+        let all = list(&StubNode, None, &ClientQuery::default());
         let only = &all.clients[0];
         assert_eq!((all.all, only.name.as_str(), only.age_seconds, only.metrics), (1, "orders", 2.5, 2));
         let open = HashSet::from(["open".to_owned()]);

@@ -1,0 +1,46 @@
+// The text of the Clients pages.
+import { defineText } from '../../lib';
+
+export const t = defineText(
+  {
+    clients: 'Clients',
+    description: 'Clients that push their own metrics to this node (KIP-714). Each client pushes to one broker.',
+    filter: 'Filter by client ID',
+    client: 'Client ID',
+    instance: 'Instance ID',
+    software: 'Software',
+    address: 'Address',
+    lastPush: 'Last push',
+    metrics: 'Metrics',
+    metric: 'Metric',
+    labels: 'Labels',
+    type: 'Type',
+    total: 'Total',
+    gauge: 'Gauge',
+    filterMetrics: 'Filter metrics',
+    none: 'No client pushes metrics to this node',
+    subscribe: 'Clients push metrics once a subscription requests them. To subscribe to the metrics of all producers:',
+    noMetrics: 'No metrics received yet',
+  },
+  {
+    clients: '클라이언트',
+    description:
+      '이 노드로 자체 메트릭을 푸시하는 클라이언트입니다(KIP-714). 각 클라이언트는 브로커 하나에만 푸시합니다.',
+    filter: '클라이언트 ID로 필터',
+    client: '클라이언트 ID',
+    instance: '인스턴스 ID',
+    software: '소프트웨어',
+    address: '주소',
+    lastPush: '마지막 푸시',
+    metrics: '메트릭',
+    metric: '메트릭',
+    labels: '레이블',
+    type: '유형',
+    total: '누계',
+    gauge: '게이지',
+    filterMetrics: '메트릭 필터',
+    none: '이 노드로 메트릭을 푸시하는 클라이언트가 없습니다',
+    subscribe: '클라이언트는 구독이 있어야 메트릭을 푸시합니다. 모든 프로듀서의 메트릭을 구독하려면 다음을 실행하세요.',
+    noMetrics: '아직 받은 메트릭이 없습니다',
+  },
+);
