@@ -26,7 +26,7 @@ use crate::cluster_client::{
 use crate::guard::is_local;
 use crate::login_throttle::LoginThrottle;
 use crate::observed::{MonitoredNode, SaslListener, State};
-use crate::offset_metrics::OffsetCache;
+use crate::offset_metrics::{LagSampler, OffsetCache};
 use crate::watch::Watches;
 
 /// The maximum number of concurrent credential checks.
@@ -57,6 +57,8 @@ pub(crate) struct ConsoleUser {
     pub(crate) user: Option<String>,
     pub(crate) client_handle: Arc<ClusterClient>,
     pub(crate) offset_cache: OffsetCache,
+    pub(crate) lag_sampler: LagSampler,
+    pub(crate) overview_cache: crate::api::OverviewCache,
     pub(crate) watches: Watches,
     /// The time at which the credentials must be verified again.
     pub(crate) verified_until: Mutex<Instant>,
@@ -68,6 +70,8 @@ impl ConsoleUser {
             (Arc::new(client_handle), Mutex::new(Instant::now() + REVERIFY_INTERVAL));
         Arc::new(ConsoleUser {
             user,
+            lag_sampler: LagSampler::new(client_handle.clone()),
+            overview_cache: Default::default(),
             client_handle,
             offset_cache: OffsetCache::new(),
             watches: Watches::default(),

@@ -1,23 +1,29 @@
 //! Cluster-wide metrics for `/metrics`, with kafka_exporter's names: partition offsets and consumer lag.
 //!
 //! Collecting them takes a few requests to every broker, so one collection at a time runs in the background.
-//! A scrape waits for it briefly, and gets the previous snapshot if a broker is slow.
+//! A scrape waits for it briefly, and gets the previous snapshot if a broker is slow. The console has its own
+//! collection ([`LagSampler`]), which covers more groups and keeps their history.
 
 mod collect;
 mod history;
+mod lag_history;
+mod sampler;
 mod snapshot;
 #[cfg(test)]
 pub(crate) mod tests;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 
 use crate::cluster_client::ClusterClient;
-pub(crate) use snapshot::OffsetSnapshot;
+use collect::Purpose;
+pub(crate) use lag_history::{LagGrowth, LagPoint};
+pub(crate) use sampler::LagSampler;
 use snapshot::STALE;
+pub(crate) use snapshot::{GroupLag, OffsetSnapshot};
 
 /// A snapshot younger than this is reused.
 const FRESH: Duration = Duration::from_secs(2);
@@ -26,6 +32,11 @@ const SCRAPE_WAIT: Duration = Duration::from_millis(500);
 /// How long it waits if the previous snapshot is older than [`RECENT`], or there is none.
 const FIRST_SCRAPE_WAIT: Duration = Duration::from_secs(2);
 const RECENT: Duration = Duration::from_secs(2 * 60);
+
+/// Returns the milliseconds since the Unix epoch.
+pub(crate) fn wall_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as i64)
+}
 
 /// The latest snapshot, and a lock held during a refresh.
 pub(crate) struct OffsetCache {
@@ -69,7 +80,7 @@ impl OffsetCache {
             let (client_handle, last) = (client_handle.clone(), self.last.clone());
             tokio::spawn(async move {
                 let previous = last.borrow().clone();
-                let made = collect::collect(&client_handle, previous).await;
+                let made = collect::collect(&client_handle, previous, Purpose::Metrics).await;
                 last.send_modify(|last| {
                     if let Ok(made) = made {
                         *last = Some(Arc::new(made));

@@ -1,4 +1,11 @@
-//! The `/api/overview` route: a summary of cluster health.
+//! The summaries of cluster health: `/api/overview`, and the diagnosis in `/api/problems`.
+
+mod diagnosis;
+mod facts;
+mod problems;
+#[cfg(test)]
+mod tests;
+mod tolerance;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,11 +24,25 @@ use crate::route::Shared;
 
 pub(super) fn routes() -> Vec<super::Route> {
     use super::{Call, Route};
-    vec![Route::get(
-        "/api/overview",
-        "cluster health, brokers, quorum and unhealthy partitions; this node's traffic",
-        |call: Call, _: super::Empty| async move { Ok(get(&call.shared, &call.caller).await) },
-    )]
+    vec![
+        Route::get(
+            "/api/overview",
+            "cluster health, brokers, quorum and unhealthy partitions; this node's traffic",
+            |call: Call, _: super::Empty| async move { Ok(get(&call.shared, &call.caller).await) },
+        ),
+        Route::get(
+            "/api/problems",
+            "the cluster's problems, worst first; the failures that it survives; key figures",
+            diagnosis::get,
+        ),
+    ]
+}
+
+/// The data that a user's overview keeps between requests.
+#[derive(Default)]
+pub(crate) struct OverviewCache {
+    min_isr: tokio::sync::Mutex<facts::MinIsrCache>,
+    pub(super) histories: tokio::sync::Mutex<super::history::NodeHistories>,
 }
 
 /// The time limit for querying the cluster. It is short because the view refreshes periodically.
@@ -203,27 +224,5 @@ impl Quorum {
             survives,
             members: members.collect(),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn controller_reports_no_partition_health() {
-        let quorum = overview::Quorum { leader: 1, epoch: 1, high_watermark: 9, members: Vec::new() };
-        let view = Survey::from(overview::View {
-            cluster_id: "c".to_owned(),
-            brokers: Vec::new(),
-            quorum: Some(quorum),
-            no_quorum: None,
-            topics: 0,
-            partitions: 0,
-            troubles: Default::default(),
-        });
-        assert_eq!(ClusterView::of(&view, false).health, Some("healthy"));
-        let cluster_view = ClusterView::of(&view, true);
-        assert_eq!((cluster_view.health, cluster_view.partitions), (None, None));
     }
 }

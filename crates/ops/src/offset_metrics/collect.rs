@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use ottla_client::{Cluster, TopicPartition};
 use ottla_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
@@ -24,8 +24,9 @@ use crate::cluster_client::ClusterClient;
 const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 /// In a cluster with more partitions, only the offsets of those that groups consume are fetched.
 const MAX_PARTITIONS: usize = 10_000;
-/// The maximum number of groups per coordinator.
+/// The maximum number of groups per coordinator, in the metrics and in the console.
 const MAX_GROUPS: usize = 1_000;
+const MAX_CONSOLE_GROUPS: usize = 20_000;
 /// The longest group id that has metrics. Any client chooses its group's id, which is repeated for each partition.
 const MAX_GROUP_ID_BYTES: usize = 1_024;
 /// The limits on a collection's lookups by timestamp, which may read the disk. The next collection continues.
@@ -37,16 +38,24 @@ const LOOKUP_TIME: Duration = Duration::from_secs(1);
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
+/// The use of a snapshot. The console needs no start offsets, and creates no series per partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Metrics,
+    Console,
+}
+
 /// Queries the cluster and returns the successor of `previous`.
 pub(super) async fn collect(
     client: &ClusterClient,
     previous: Option<Arc<OffsetSnapshot>>,
+    purpose: Purpose,
 ) -> Result<OffsetSnapshot, ApiError> {
     let cluster = client.brokers().await?;
     let metadata = cluster.metadata(None).await?;
     let (known, leaderless) = (Arc::new(TopicIndex::of(&metadata)), leaderless(&metadata));
     drop(metadata);
-    let mut listing = list_groups(&cluster, &known).await;
+    let mut listing = list_groups(&cluster, &known, purpose).await;
     listing.is_complete &= !leaderless.iter().any(|at| &*at.topic == "__consumer_offsets");
     let mut snapshot = previous.map_or_else(|| OffsetSnapshot::new(Instant::now()), Arc::unwrap_or_clone);
     snapshot.update_groups(listing, Instant::now());
@@ -64,10 +73,10 @@ pub(super) async fn collect(
         let found = list_offsets(&cluster, &known, &queries).await;
         found.into_iter().filter_map(|(at, found)| Some((at, found?.0))).collect()
     };
-    let starts = async { if is_small { Some(offsets(EARLIEST).await) } else { None } };
+    let starts =
+        async { if is_small && purpose == Purpose::Metrics { Some(offsets(EARLIEST).await) } else { None } };
     let found = tokio::join!(starts, offsets(LATEST));
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as i64);
-    snapshot.update_partitions(&wanted, found, (Instant::now(), now_ms));
+    snapshot.update_partitions(&wanted, found, (Instant::now(), super::wall_ms()));
 
     for _ in 0..LOOKUP_ROUNDS {
         let lookups = snapshot.wanted_lookups(LOOKUPS_PER_ROUND);
@@ -135,11 +144,11 @@ async fn list_offsets(
 }
 
 /// Fetches the groups of all coordinators concurrently.
-async fn list_groups(cluster: &Cluster, known: &Arc<TopicIndex>) -> Listing {
+async fn list_groups(cluster: &Cluster, known: &Arc<TopicIndex>, purpose: Purpose) -> Listing {
     let mut tasks = JoinSet::new();
     for node in cluster.nodes().into_iter().filter(|node| !node.fenced) {
         let (cluster, known) = (cluster.clone(), known.clone());
-        tasks.spawn(async move { coordinated(&cluster, node.id, &known).await });
+        tasks.spawn(async move { coordinated(&cluster, node.id, &known, purpose).await });
     }
     let mut all = Listing { is_complete: true, ..Listing::default() };
     for listing in tasks.join_all().await {
@@ -151,7 +160,7 @@ async fn list_groups(cluster: &Cluster, known: &Arc<TopicIndex>) -> Listing {
 }
 
 /// Fetches the groups that one broker coordinates.
-async fn coordinated(cluster: &Cluster, node: i32, known: &TopicIndex) -> Listing {
+async fn coordinated(cluster: &Cluster, node: i32, known: &TopicIndex, purpose: Purpose) -> Listing {
     let Some(listed) = response(cluster.node(node, &ListGroupsRequest::default())).await else {
         return Listing::default();
     };
@@ -159,9 +168,14 @@ async fn coordinated(cluster: &Cluster, node: i32, known: &TopicIndex) -> Listin
     listed.retain(|group| group.group_id.len() <= MAX_GROUP_ID_BYTES);
     // Sorted, so that the same groups are omitted each time.
     listed.sort_by(|a, b| a.group_id.cmp(&b.group_id));
-    listed.truncate(MAX_GROUPS);
-    let report = |group_type| GroupReport { group_type, ..GroupReport::default() };
-    let mut groups: Groups = listed.into_iter().map(|it| (it.group_id, report(it.group_type))).collect();
+    listed.truncate(if purpose == Purpose::Metrics { MAX_GROUPS } else { MAX_CONSOLE_GROUPS });
+    let mut groups: Groups = (listed.into_iter())
+        .map(|it| {
+            // Most of a very large number of groups are empty, and need not be described.
+            let members = (purpose == Purpose::Console && it.group_state == "Empty").then_some(0);
+            (it.group_id, GroupReport { group_type: it.group_type, members, positions: None })
+        })
+        .collect();
     let (positions, members) =
         tokio::join!(positions(cluster, node, &groups, known), members(cluster, node, &groups));
     for (id, positions) in positions {
@@ -175,9 +189,9 @@ async fn coordinated(cluster: &Cluster, node: i32, known: &TopicIndex) -> Listin
 
 type Groups = BTreeMap<String, GroupReport>;
 
-/// Returns the ids of the groups whose type is wanted, or `None` if there is no such group.
-fn ids(groups: &Groups, is_wanted: impl Fn(&str) -> bool) -> Option<Vec<String>> {
-    let wanted = groups.iter().filter(|(_, group)| is_wanted(&group.group_type));
+/// Returns the ids of the groups that are wanted, or `None` if there is no such group.
+fn ids(groups: &Groups, is_wanted: impl Fn(&GroupReport) -> bool) -> Option<Vec<String>> {
+    let wanted = groups.iter().filter(|(_, group)| is_wanted(group));
     Some(wanted.map(|(id, _)| id.clone()).collect::<Vec<_>>()).filter(|ids| !ids.is_empty())
 }
 
@@ -189,7 +203,7 @@ async fn positions(
     known: &TopicIndex,
 ) -> Vec<(String, BTreeMap<TopicPartition, Option<Position>>)> {
     let mut found = Vec::new();
-    if let Some(ids) = ids(groups, |group_type| group_type != SHARE) {
+    if let Some(ids) = ids(groups, |group| group.group_type != SHARE) {
         let groups = ids.iter().map(|id| all_offsets_request(id)).collect();
         let request = OffsetFetchRequest { groups, ..OffsetFetchRequest::default() };
         let groups = response(cluster.node(node, &request)).await.into_iter().flat_map(|it| it.groups);
@@ -198,7 +212,7 @@ async fn positions(
             (id, offsets.map(|(at, offset)| (at, Some(Position::Committed(offset)))).collect())
         }));
     }
-    if let Some(ids) = ids(groups, |group_type| group_type == SHARE) {
+    if let Some(ids) = ids(groups, |group| group.group_type == SHARE) {
         let groups =
             ids.into_iter().map(|group_id| DescribeShareGroupOffsetsRequestGroup { group_id, topics: None });
         let request = DescribeShareGroupOffsetsRequest { groups: groups.collect() };
@@ -225,7 +239,8 @@ async fn members(cluster: &Cluster, node: i32, groups: &Groups) -> Vec<(String, 
     // The four responses have these fields in common, but no trait.
     macro_rules! describe {
         ($group_type:expr, $request:ident, $field:ident) => {
-            if let Some(ids) = ids(groups, |group_type| group_type == $group_type) {
+            if let Some(ids) = ids(groups, |group| group.group_type == $group_type && group.members.is_none())
+            {
                 let request = $request { $field: ids, ..Default::default() };
                 let groups =
                     response(cluster.node(node, &request)).await.into_iter().flat_map(|it| it.groups);

@@ -87,7 +87,18 @@ struct Partition {
     start: Option<i64>,
     end: i64,
     read: Instant,
+    /// Records per second between the last two readings.
+    rate: Option<f64>,
     history: History,
+}
+
+/// A group's lag in the partitions whose end offset is known.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct GroupLag {
+    pub(crate) records: i64,
+    /// The estimated age of the oldest unconsumed record.
+    pub(crate) seconds: i64,
+    pub(crate) members: Option<usize>,
 }
 
 /// The cluster's offsets and groups, as far as they are known.
@@ -95,7 +106,7 @@ struct Partition {
 pub(crate) struct OffsetSnapshot {
     pub(super) at: Instant,
     /// The wall-clock time at which the end offsets were read.
-    at_ms: i64,
+    pub(super) at_ms: i64,
     partitions: BTreeMap<TopicPartition, Partition>,
     /// Whether `partitions` covers the cluster, rather than only the partitions that groups consume.
     has_all_partitions: bool,
@@ -160,8 +171,11 @@ impl OffsetSnapshot {
         self.partitions.retain(|at, partition| wanted.contains(at) && now - partition.read < STALE);
         for (at, end) in ends {
             let start = starts.as_ref().and_then(|starts| starts.get(&at).copied());
-            let new = || Partition { start, end, read: now, history: History::default() };
+            let new = || Partition { start, end, read: now, rate: None, history: History::default() };
             let partition = self.partitions.entry(at).or_insert_with(new);
+            let (records, seconds) =
+                (end.saturating_sub(partition.end), (now - partition.read).as_secs_f64());
+            partition.rate = (seconds > 0.0).then(|| records.max(0) as f64 / seconds);
             (partition.start, partition.end, partition.read) = (start.or(partition.start), end, now);
             partition.history.observe(end, now_ms);
         }
@@ -219,6 +233,33 @@ impl OffsetSnapshot {
             lags
         };
         self.groups.iter().map(|(id, group)| (id.clone(), of(group))).collect()
+    }
+
+    /// Estimates the age of the record at an offset. It is 0 from the end offset on.
+    pub(crate) fn age_ms(&self, at: &TopicPartition, offset: i64) -> Option<i64> {
+        Some(self.partitions.get(at)?.history.age_ms(offset, self.at_ms))
+    }
+
+    /// Returns the lag of each group, by id.
+    pub(crate) fn group_lags(&self) -> impl Iterator<Item = (&str, GroupLag)> {
+        self.groups.iter().map(|(id, group)| {
+            let mut lag = GroupLag { members: group.members, ..GroupLag::default() };
+            for (at, (position, _)) in &group.positions {
+                let Some(end) = self.partitions.get(at).map(|partition| partition.end) else { continue };
+                lag.records = lag.records.saturating_add(position.lag(Some(end)).unwrap_or(0));
+                lag.seconds = lag.seconds.max(self.age_ms(at, position.next(end)).unwrap_or(0) / 1_000);
+            }
+            (id.as_str(), lag)
+        })
+    }
+
+    /// Returns the records per second of each topic whose end offsets have been read twice.
+    pub(crate) fn record_rates(&self) -> BTreeMap<String, f64> {
+        let mut rates = BTreeMap::new();
+        for (at, rate) in self.partitions.iter().filter_map(|(at, partition)| Some((at, partition.rate?))) {
+            *rates.entry(at.topic.to_string()).or_default() += rate;
+        }
+        rates
     }
 
     /// Emits every sample, grouped by family.

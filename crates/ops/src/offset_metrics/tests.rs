@@ -83,6 +83,18 @@ fn lag_in_seconds_is_the_age_of_the_oldest_unconsumed_record() {
 }
 
 #[test]
+fn the_console_gets_each_groups_lag_and_each_topics_rate() {
+    let mut snapshot = snapshot();
+    assert!(snapshot.record_rates().is_empty(), "one reading gives no rate");
+    advance(&mut snapshot, (30, START_MS + 30_000), groups(), &[40, 32]);
+    assert_eq!(snapshot.record_rates(), BTreeMap::from([("t".to_owned(), 2.0)]));
+    let lags: Vec<_> = snapshot.group_lags().map(|(id, lag)| (id, lag.records, lag.seconds)).collect();
+    assert_eq!(lags, [("g", 63, 30), ("s", 1, 0)]);
+    assert_eq!([24, 40].map(|offset| snapshot.age_ms(&at(0), offset)), [Some(15_000), Some(0)]);
+    assert_eq!(snapshot.age_ms(&at(2), 0), None);
+}
+
+#[test]
 fn series_outlast_failed_requests_until_they_are_stale() {
     let mut snapshot = snapshot();
     let before = samples(&snapshot);
