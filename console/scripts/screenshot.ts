@@ -10,9 +10,9 @@ const CITIES = ['Seoul', 'Berlin', 'Austin', 'Lisbon', 'Osaka'];
 
 /** `rate` is the average number of records per second. */
 const TOPICS = [
-  { name: 'orders', partitions: 6, rate: 60, group: 'fulfillment' },
-  { name: 'payments', partitions: 3, rate: 25, group: 'fraud-detection' },
-  { name: 'clickstream', partitions: 6, rate: 240, group: 'analytics' },
+  { name: 'orders', partitions: 6, rate: 60, groups: ['fulfillment', 'invoicing'] },
+  { name: 'payments', partitions: 3, rate: 25, groups: ['fraud-detection'] },
+  { name: 'clickstream', partitions: 6, rate: 240, groups: ['analytics', 'recommendations'] },
   { name: 'customers', partitions: 3, configs: { 'cleanup.policy': 'compact' } },
   { name: 'shipments', partitions: 3, configs: { 'retention.ms': 30 * 86_400_000 } },
 ];
@@ -44,15 +44,19 @@ test.use({ clusterOptions: { nodes: 3 } });
 
 test('screenshot', async ({ page, cluster }) => {
   const producers = [];
-  for (const { name, rate, group, ...options } of TOPICS) {
+  for (const { name, rate, groups = [], ...options } of TOPICS) {
     await cluster.createTopic(name, { replicas: 3, ...options });
     if (!rate) continue;
     producers.push(produce(cluster, name, rate));
-    cluster.spawn('kafka-console-consumer', ['--topic', name, '--group', group, '--from-beginning']);
+    for (const group of groups) {
+      cluster.spawn('kafka-console-consumer', ['--topic', name, '--group', group, '--from-beginning']);
+    }
   }
   await page.goto('/');
   await page.waitForTimeout(TRAFFIC_SECONDS * 1000);
   await expect(page.getByRole('banner')).toContainText('Healthy');
+  await page.setViewportSize({ width: 1440, height: 990 });
+  await page.waitForTimeout(1000);
   await page.screenshot({ path: PICTURE });
 
   const others = [

@@ -75,7 +75,7 @@ function options(props: () => ChartProps, element: HTMLElement, onHover: (index?
     height,
     ms: 1,
     tzDate: (ms) => uPlot.tzDate(new Date(ms), timeZone()),
-    padding: [10, 16, 0, 0],
+    padding: [10, 4, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false }, points: { size: 7 } },
     hooks: { setCursor: [(plot) => onHover(plot.cursor.idx ?? undefined)] },
@@ -84,13 +84,17 @@ function options(props: () => ChartProps, element: HTMLElement, onHover: (index?
       {
         ...axis,
         size: 26,
-        space: 76,
+        space: 64,
         grid: { show: false },
-        values: (_plot, ticks, _axis, _space, step) => ticks.map((ms) => clock(ms, step)),
+        // A label at the right edge would be cut off.
+        values: ({ scales }, ticks, _axis, space, step) =>
+          ticks.map((ms) =>
+            (((scales.x?.max ?? ms) - ms) / step) * space < (step < 60_000 ? 22 : 13) ? '' : clock(ms, step),
+          ),
       },
       {
         ...axis,
-        size: unit === 'count' || unit === 'percent' ? 48 : 72,
+        size: (_plot, labels) => 12 + 6.2 * Math.max(3, ...(labels ?? []).map((text) => text.length)),
         grid: { stroke: color('--line'), width: 1 },
         splits: (_plot, _axis, _min, max) => gridLines(max, unit),
         values: (_plot, ticks) => ticks.map((value) => (value === 0 ? '0' : UNITS[unit].format(value))),
@@ -100,7 +104,7 @@ function options(props: () => ChartProps, element: HTMLElement, onHover: (index?
       {},
       ...series.map((_, index) => ({
         stroke: color(colorOf(index)),
-        fill: series.length <= 2 ? `${color(colorOf(index))}18` : undefined,
+        fill: series.length <= 2 ? `${color(colorOf(index))}14` : undefined,
         dash: index >= COLORS ? [6, 4] : undefined,
         width: 1.5,
         // A sample between two gaps has no line, so it gets a point.
@@ -166,6 +170,7 @@ export function Chart(props: ChartProps) {
           role="img"
           aria-label={[label, ...(hasData ? summaries : [t.noSamples])].join('. ')}
         />
+        {hasData && hover !== undefined && <div class="chart-time">{formatTime(times[hover]).slice(11)}</div>}
         {!hasData && <div class="chart-empty">{t.noSamples}</div>}
       </div>
       <div class="legend">
@@ -176,7 +181,6 @@ export function Chart(props: ChartProps) {
             <b>{format(hover === undefined ? latestOf(it.values) : it.values[hover])}</b>
           </span>
         ))}
-        <span class="legend-time">{hasData && formatTime(times[hover ?? times.length - 1]).slice(11)}</span>
       </div>
     </div>
   );

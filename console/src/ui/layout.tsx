@@ -1,7 +1,7 @@
 // The structure of a page.
 import { ChevronRight } from 'lucide';
 import type { ComponentChildren } from 'preact';
-import { useLayoutEffect } from 'preact/hooks';
+import { useLayoutEffect, useRef } from 'preact/hooks';
 import { formatCount, href, type Parts, type QueryValues } from '../lib';
 import { type Children, classes, Icon, Link, type Tone } from './basics';
 import { t } from './text';
@@ -56,8 +56,14 @@ interface Tab {
 
 /** Tabs are links, so that each has an address. */
 export function Tabs({ label, current, tabs }: { label: string; current: string; tabs: readonly Tab[] }) {
+  const bar = useRef<HTMLElement>(null);
+  // On a phone, the current tab may be beyond the edge.
+  useLayoutEffect(() => {
+    const tab = bar.current?.querySelector<HTMLElement>('[aria-current]');
+    if (tab) bar.current?.scrollTo(tab.offsetLeft - bar.current.clientWidth / 2, 0);
+  }, [current]);
   return (
-    <nav class="tabs" aria-label={label}>
+    <nav ref={bar} class="tabs" aria-label={label}>
       {tabs.map((tab) => (
         <a key={tab.id} href={href(tab.to, tab.query)} aria-current={tab.id === current ? 'page' : undefined}>
           {tab.label}

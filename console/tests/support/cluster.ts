@@ -2,6 +2,7 @@
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { copyFileSync, cpSync, existsSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { delimiter, join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -17,6 +18,8 @@ export interface ClusterOptions {
   controllers?: number;
   /** TLS, SASL and ACLs, with the users admin, alice and bob. */
   secure?: boolean;
+  /** Keeps the console of a single node on its port across a restart. Otherwise each start picks a free one. */
+  fixedPort?: boolean;
   properties?: Record<string, string | number | boolean>;
 }
 
@@ -33,6 +36,14 @@ export interface ClusterNode {
 interface RunOptions {
   input?: string | Buffer;
   user?: string;
+}
+
+async function freePort(): Promise<number> {
+  const server = createServer();
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const { port } = server.address() as AddressInfo;
+  await once(server.close(), 'close');
+  return port;
 }
 
 /** A child process whose output is collected. */
@@ -80,6 +91,7 @@ export class Cluster {
   /** The data directory of `ottla dev`. */
   dataDir = '';
   private readonly ports = new Map<number, number>();
+  private readonly everUsedPorts = new Set<number>();
   private readonly dev: Child;
   private readonly lines: AsyncIterator<string>;
   private readonly children = new Set<Child>();
@@ -99,7 +111,8 @@ export class Cluster {
 
   static async start(options: ClusterOptions = {}): Promise<Cluster> {
     if (!existsSync(OTTLA)) throw new Error(`${OTTLA} does not exist: run cargo build, or set OTTLA to the binary`);
-    const cluster = new Cluster(options);
+    const listener = options.fixedPort && { 'ottla.ops.listener': `127.0.0.1:${await freePort()}` };
+    const cluster = new Cluster({ ...options, properties: { ...listener, ...options.properties } });
     try {
       await cluster.readState();
     } catch (error) {
@@ -119,6 +132,7 @@ export class Cluster {
     this.nodes = state.nodes;
     this.dataDir = state.dir;
     for (const node of this.nodes) if (node.operations_port) this.ports.set(node.id, node.operations_port);
+    for (const port of this.ports.values()) this.everUsedPorts.add(port);
   }
 
   private control(command: string, id: number) {
@@ -141,7 +155,7 @@ export class Cluster {
 
   /** Returns whether a URL belongs to the console of one of the nodes. */
   serves = ({ hostname, port }: URL) =>
-    ['localhost', '127.0.0.1'].includes(hostname) && [...this.ports.values()].includes(Number(port));
+    ['localhost', '127.0.0.1'].includes(hostname) && this.everUsedPorts.has(Number(port));
 
   /** The path of a file that `--secure` generates. */
   secret = (name: string) => join(this.dataDir, 'secrets', name);
