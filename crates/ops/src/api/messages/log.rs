@@ -1,0 +1,210 @@
+//! The Kafka requests of the record browser: Metadata, ListOffsets and Fetch, without a consumer group.
+//!
+//! Each request is sent once. A leader that is down makes its own partitions unavailable and does not hold up the
+//! others with retries.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use hyper::StatusCode;
+use ottla_client::{Cluster, exception};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest};
+use tokio::task::JoinSet;
+use uuid::Uuid;
+
+use super::batches::Chunk;
+use super::merge::{Extent, Plan};
+use crate::api::ApiError;
+
+/// The timestamps by which ListOffsets requests the two ends of a log.
+const EARLIEST: i64 = -2;
+const LATEST: i64 = -1;
+const LIST_OFFSETS_TIMEOUT_MS: i32 = 4_000;
+/// The first version of Fetch that identifies topics by ID.
+const TOPIC_IDS_FROM: i16 = 13;
+
+/// A result for each partition. The error is the reason why the partition is unavailable.
+pub(super) type ByPartition<T> = BTreeMap<i32, Result<T, String>>;
+
+/// The partitions of a topic that a request reads.
+pub(super) struct TopicLog {
+    cluster: Cluster,
+    name: String,
+    pub(super) id: Uuid,
+    /// The leader of each partition, or -1.
+    pub(super) leaders: BTreeMap<i32, i32>,
+}
+
+impl TopicLog {
+    /// Looks up a topic, or only one of its partitions.
+    pub(super) async fn find(cluster: Cluster, name: &str, only: Option<i32>) -> Result<TopicLog, ApiError> {
+        let topics = cluster.metadata(Some(&[name])).await?.topics;
+        let topic =
+            topics.into_iter().find(|topic| topic.name.as_deref() == Some(name) && topic.error_code == 0);
+        let topic = topic.ok_or_else(|| ApiError::not_found(format!("there is no topic {name}")))?;
+        let leaders: BTreeMap<i32, i32> = topic
+            .partitions
+            .iter()
+            .filter(|partition| only.is_none_or(|only| only == partition.partition_index))
+            .map(|partition| (partition.partition_index, partition.leader_id))
+            .collect();
+        if let (Some(only), true) = (only, leaders.is_empty()) {
+            let last = topic.partitions.len().saturating_sub(1);
+            return Err(ApiError::not_found(format!("{name} has no partition {only}: use 0 to {last}")));
+        }
+        Ok(TopicLog { cluster, name: name.to_owned(), id: topic.topic_id, leaders })
+    }
+
+    /// Returns the log start offset, last stable offset and high watermark of every partition.
+    pub(super) async fn extents(&self) -> ByPartition<Extent> {
+        let all = |timestamp: i64| -> Vec<_> {
+            self.leaders.keys().map(|partition| (*partition, timestamp)).collect()
+        };
+        let (first, mut stable, mut end) = tokio::join!(
+            self.offsets(all(EARLIEST), false),
+            self.offsets(all(LATEST), true),
+            self.offsets(all(LATEST), false)
+        );
+        let mut extent = |partition: i32, first: Result<i64, String>| -> Result<Extent, String> {
+            let take =
+                |from: &mut ByPartition<i64>| from.remove(&partition).unwrap_or_else(|| Err(no_response()));
+            let first = first?;
+            let end = take(&mut end)?.max(first);
+            Ok(Extent { first, stable: take(&mut stable)?.clamp(first, end), end })
+        };
+        first.into_iter().map(|(partition, first)| (partition, extent(partition, first))).collect()
+    }
+
+    /// Looks up a timestamp in each given partition. The offset is -1 if no record is that late.
+    pub(super) async fn offsets(&self, wanted: Vec<(i32, i64)>, is_committed: bool) -> ByPartition<i64> {
+        let mut found = ByPartition::new();
+        let mut by_leader: BTreeMap<i32, Vec<ListOffsetsPartition>> = BTreeMap::new();
+        for (partition_index, timestamp) in wanted {
+            let why = match self.leaders.get(&partition_index) {
+                Some(&leader) if leader >= 0 => {
+                    let query = ListOffsetsPartition { partition_index, current_leader_epoch: -1, timestamp };
+                    by_leader.entry(leader).or_default().push(query);
+                    no_response()
+                }
+                _ => "there is no leader".to_owned(),
+            };
+            found.insert(partition_index, Err(why));
+        }
+        let mut calls = JoinSet::new();
+        for (leader, partitions) in by_leader {
+            let indexes: Vec<i32> = partitions.iter().map(|query| query.partition_index).collect();
+            let request = ListOffsetsRequest {
+                replica_id: -1,
+                isolation_level: is_committed.into(),
+                timeout_ms: LIST_OFFSETS_TIMEOUT_MS,
+                topics: vec![ListOffsetsTopic { name: self.name.clone(), partitions }],
+            };
+            let cluster = self.cluster.clone();
+            calls.spawn(async move {
+                let response = match cluster.connection(leader).await {
+                    Ok(connection) => {
+                        connection.call(&request).await.map_err(|why| unreachable_leader(leader, why))
+                    }
+                    Err(why) => Err(unreachable_leader(leader, why)),
+                };
+                (indexes, response)
+            });
+        }
+        while let Some(done) = calls.join_next().await {
+            match done {
+                Ok((_, Ok(response))) => {
+                    for partition in response.topics.into_iter().flat_map(|topic| topic.partitions) {
+                        if let Some(slot) = found.get_mut(&partition.partition_index) {
+                            *slot = checked(partition.error_code).map(|()| partition.offset);
+                        }
+                    }
+                }
+                Ok((indexes, Err(why))) => {
+                    found.extend(indexes.into_iter().map(|index| (index, Err(why.clone()))))
+                }
+                Err(_) => {}
+            }
+        }
+        found
+    }
+
+    /// Sends one Fetch. A partition is missing from the result if a quota throttled the response.
+    pub(super) async fn fetch(&self, plan: &Plan) -> Result<ByPartition<Chunk>, ApiError> {
+        let partitions: Vec<FetchPartition> = plan
+            .reads
+            .iter()
+            .map(|read| FetchPartition {
+                partition: read.partition,
+                fetch_offset: read.from,
+                partition_max_bytes: read.max_bytes,
+                ..FetchPartition::default()
+            })
+            .collect();
+        let response = async {
+            let connection = self.cluster.connection(plan.leader).await.map_err(|why| why.to_string())?;
+            let version = connection.version_of::<FetchRequest>().map_err(|why| why.to_string())?;
+            let topic = match version >= TOPIC_IDS_FROM {
+                true => FetchTopic { topic: String::new(), topic_id: self.id, partitions },
+                false => FetchTopic { topic: self.name.clone(), topic_id: Uuid::nil(), partitions },
+            };
+            // The connection is shared with the rest of the console, so the broker must not wait for new records.
+            let request = FetchRequest {
+                max_wait_ms: 0,
+                isolation_level: plan.is_committed.into(),
+                topics: vec![topic],
+                ..FetchRequest::default()
+            };
+            connection.call_at(version, &request).await.map_err(|why| why.to_string())
+        };
+        let response = response.await.map_err(|why| unreachable_leader(plan.leader, why));
+        let response = match response.and_then(|response| checked(response.error_code).map(|()| response)) {
+            Ok(response) => response,
+            Err(why) => {
+                return Ok(plan.reads.iter().map(|read| (read.partition, Err(why.clone()))).collect());
+            }
+        };
+        let mut chunks = ByPartition::new();
+        let mut is_first = true;
+        for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
+            if data.error_code == ErrorCode::TopicAuthorizationFailed.code() {
+                let why = format!(
+                    "you are not authorized to read {}: that needs the Read ACL on the topic",
+                    self.name
+                );
+                return Err(ApiError::new(StatusCode::FORBIDDEN, why));
+            }
+            let bytes: Bytes =
+                data.records.and_then(|records| records.as_bytes().cloned()).unwrap_or_default();
+            let aborted = data.aborted_transactions.unwrap_or_default();
+            let chunk = Chunk {
+                aborted: aborted.iter().map(|aborted| (aborted.first_offset, aborted.producer_id)).collect(),
+                is_committed: plan.is_committed,
+                end: if plan.is_committed { data.last_stable_offset } else { data.high_watermark },
+                is_first,
+                bytes,
+            };
+            is_first &= chunk.bytes.is_empty();
+            chunks.insert(data.partition_index, checked(data.error_code).map(|()| chunk));
+        }
+        Ok(chunks)
+    }
+}
+
+fn checked(code: i16) -> Result<(), String> {
+    match ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError) {
+        ErrorCode::None => Ok(()),
+        ErrorCode::OffsetOutOfRange => Err("records were deleted while they were being read".to_owned()),
+        code => Err(exception::message(code).to_owned()),
+    }
+}
+
+fn no_response() -> String {
+    "the leader did not respond".to_owned()
+}
+
+fn unreachable_leader(leader: i32, why: impl std::fmt::Display) -> String {
+    format!("the request to the leader, node {leader}, failed: {why}")
+}
