@@ -89,6 +89,7 @@ struct ClusterView {
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "OverviewBroker")]
 struct Broker {
     id: i32,
     address: String,
@@ -100,6 +101,7 @@ struct Broker {
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "OverviewQuorum")]
 struct Quorum {
     leader: i32,
     epoch: i32,
@@ -110,6 +112,7 @@ struct Quorum {
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "OverviewMember")]
 struct Member {
     id: i32,
     votes: bool,

@@ -101,6 +101,11 @@ impl LagHistory {
         self.groups.get(group).map(|series| series.0.iter().copied().collect()).unwrap_or_default()
     }
 
+    /// Returns a group's newest sample.
+    pub(crate) fn latest(&self, group: &str) -> Option<LagPoint> {
+        self.groups.get(group)?.0.back().copied()
+    }
+
     /// Returns the growth of a group's lag, if the group is falling behind.
     pub(crate) fn growth(&self, group: &str) -> Option<LagGrowth> {
         self.groups.get(group)?.growth()

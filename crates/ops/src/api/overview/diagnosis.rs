@@ -3,8 +3,10 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use hyper::StatusCode;
 use schemars::JsonSchema;
 use serde::Serialize;
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::facts::Facts;
@@ -12,7 +14,7 @@ use super::problems::{self, ClusterProblem, MAX_NAMED, ProblemDetails};
 use super::tolerance::FaultTolerance;
 use crate::api::{ApiError, Call, Empty};
 use crate::node_report::{MissingNode, NodeReport};
-use crate::offset_metrics::OffsetSnapshot;
+use crate::offset_metrics::{GroupLag, LagPoint, OffsetSnapshot};
 
 /// Shorter than the route's timeout.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(9);
@@ -92,29 +94,33 @@ pub(super) async fn get(call: Call, _: Empty) -> Result<Diagnosis, ApiError> {
         lag: snapshot.as_deref().map(ClusterLag::of),
         missing: Vec::new(),
     };
-    let (node, mut has_own_report) = (own.node_id, false);
-    match facts {
-        Ok(facts) => {
-            let lags = snapshot.iter().flat_map(|snapshot| snapshot.group_lags());
-            let growing: Vec<_> = sampler.with_history(|history| {
-                lags.filter_map(|(id, lag)| Some((id, lag, history.growth(id)?))).collect()
-            });
-            diagnosis.problems = problems::find(&facts, growing);
-            diagnosis.tolerance = Some(FaultTolerance::of(&facts));
-            diagnosis.figures = Some(ClusterFigures::of(&facts));
-            has_own_report = facts.reports.get(&node).is_some_and(Result::is_ok);
-            diagnosis.missing = facts.reports.into_values().filter_map(Result::err).collect();
-        }
+    let facts = match facts {
+        Ok(facts) => facts,
         Err(error) => {
             call.caller.client_handle.forget().await;
-            diagnosis.problems.push(ProblemDetails::ClusterUnavailable { node, error }.rated());
+            diagnosis.problems.push(ProblemDetails::ClusterUnavailable { node: own.node_id, error }.rated());
+            return Ok(diagnosis);
         }
-    }
-    if !has_own_report {
-        let notices = own.notices.into_iter().take(MAX_NAMED);
-        diagnosis.problems.extend(notices.map(|text| ProblemDetails::NodeNotice { node, text }.rated()));
-    }
-    Ok(diagnosis)
+    };
+    // The rules visit every partition several times.
+    let evaluation = spawn_blocking(move || {
+        let lags = snapshot.iter().flat_map(|snapshot| snapshot.group_lags());
+        let lags: Vec<_> = lags.filter(|(_, lag)| lag.records > 0).collect();
+        let growing = call.caller.lag_sampler.with_history(|history| {
+            // The history may be newer than the snapshot, and the lag must match its growth.
+            let growing = lags.into_iter().filter_map(|(id, lag)| {
+                let LagPoint { records, seconds, .. } = history.latest(id)?;
+                Some((id, GroupLag { records, seconds, ..lag }, history.growth(id)?))
+            });
+            growing.collect()
+        });
+        diagnosis.problems = problems::find(&facts, growing);
+        diagnosis.tolerance = Some(FaultTolerance::of(&facts));
+        diagnosis.figures = Some(ClusterFigures::of(&facts));
+        diagnosis.missing = facts.reports.into_values().filter_map(Result::err).collect();
+        diagnosis
+    });
+    evaluation.await.map_err(|_| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "this node is shutting down"))
 }
 
 impl ClusterFigures {
@@ -128,7 +134,7 @@ impl ClusterFigures {
             brokers_up: up().count(),
             voters: facts.quorum.voters.len(),
             voters_up: facts.quorum.up().count(),
-            leader: facts.quorum.leader,
+            leader: facts.quorum.spare().and(facts.quorum.leader),
             topics: topics().count(),
             partitions: topics().map(|topic| topic.partitions.len()).sum(),
             bootstrap_servers: up().take(3).map(|broker| broker.address.clone()).collect(),
