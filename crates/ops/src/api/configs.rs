@@ -1,138 +1,216 @@
-//! The topic and broker config routes.
+//! The configuration of topics and nodes.
 
-use ottla_client::{Cluster, exception};
-use ottla_protocol::ErrorCode;
+mod alter;
+
+use ottla_client::Cluster;
 use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::ApiError;
-use super::topics::found;
+use super::topics::{Operation, ROUTE_TIMEOUT, TopicNamePath, found};
+use super::{ApiError, Call, Route};
+pub(super) use alter::check_entry;
 
-pub(super) fn routes() -> Vec<super::Route> {
-    use super::{Call, Route};
-    vec![
-        Route::get(
-            "/api/topics/{topic}/configs",
-            "the configuration of a topic",
-            |call: Call, at: TopicPath| async move { of_topic(&call.brokers().await?, &at.topic).await },
+/// Kafka's resource types.
+pub(super) const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+
+pub(super) fn routes() -> Vec<Route> {
+    let routes = [
+        Route::get("/api/topics/{topic}/configs", "the configuration of a topic", of_topic),
+        Route::change(
+            "/api/topics/{topic}/configs/alter",
+            "sets or resets configuration keys of a topic",
+            alter::topic,
         ),
-        Route::get(
-            "/api/nodes/{node}/configs",
-            "the configuration of a node",
-            |call: Call, at: NodePath| async move { of_node(&call.brokers().await?, &at.node).await },
+        Route::get("/api/nodes/{node}/configs", "the configuration of a node", of_node),
+        Route::change(
+            "/api/nodes/{node}/configs/alter",
+            "sets or resets dynamic configuration keys of a broker, or their cluster-wide defaults",
+            alter::node,
         ),
-    ]
+    ];
+    routes.into_iter().map(|route| route.timeout(ROUTE_TIMEOUT)).collect()
 }
 
-#[derive(serde::Deserialize, schemars::JsonSchema)]
-struct TopicPath {
-    topic: String,
-}
-
-#[derive(serde::Deserialize, schemars::JsonSchema)]
-struct NodePath {
+#[derive(Deserialize, JsonSchema)]
+struct ConfigNodePath {
+    /// The node's ID.
     node: String,
 }
 
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
-
-/// A config entry with its effective value.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(super) struct Config {
+/// A configuration key with its effective value.
+#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+struct ConfigEntry {
     name: String,
-    /// Null for a sensitive value.
+    /// Null if it is sensitive or not set.
     value: Option<String>,
-    source: &'static str,
+    source: ConfigSource,
     is_default: bool,
     is_sensitive: bool,
+    /// Whether only the properties file can set it.
     is_read_only: bool,
+    /// The key's documentation.
     meaning: Option<String>,
+    /// `boolean`, `string`, `int`, `short`, `long`, `double`, `list`, `class`, `password` or `unknown`.
+    r#type: &'static str,
+    /// The values at all levels, in order of precedence.
+    synonyms: Vec<ConfigSynonym>,
 }
 
-/// Returns the name of a Kafka `ConfigSource` code.
-fn source(number: i8) -> &'static str {
-    match number {
-        1 => "topic",
-        2 => "broker",
-        3 => "brokers",
-        4 => "file",
-        5 => "default",
-        8 => "group",
-        _ => "unknown",
-    }
+#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+struct ConfigSynonym {
+    name: String,
+    /// Null if it is sensitive.
+    value: Option<String>,
+    source: ConfigSource,
 }
 
-pub(super) async fn of_topic(cluster: &Cluster, name: &str) -> Result<Vec<Config>, ApiError> {
-    found(cluster, name).await?;
-    let request = request(TOPIC, name);
-    to_configs(cluster.any(&request).await?.results.pop())
+/// The level that sets a value. `broker` is one broker's dynamic configuration, `brokers` the cluster-wide default,
+/// and `file` the properties file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum ConfigSource {
+    Topic,
+    Broker,
+    Brokers,
+    File,
+    Default,
+    Group,
+    Unknown,
 }
 
-pub(super) async fn of_node(cluster: &Cluster, id: &str) -> Result<Vec<Config>, ApiError> {
-    let number: i32 = id.parse().map_err(|_| ApiError::not_found(format!("{id} is not a valid node ID")))?;
-    if !cluster.describe(true, false).await?.brokers.iter().any(|broker| broker.broker_id == number) {
-        return Err(ApiError::not_found(format!("there is no broker {number}")));
-    }
-    // Only the broker itself knows its static configuration.
-    let request = request(BROKER, &number.to_string());
-    to_configs(cluster.node(number, &request).await?.results.pop())
-}
-
-fn request(resource_type: i8, name: &str) -> DescribeConfigsRequest {
-    let resource =
-        DescribeConfigsResource { resource_type, resource_name: name.to_owned(), configuration_keys: None };
-    DescribeConfigsRequest { resources: vec![resource], include_synonyms: false, include_documentation: true }
-}
-
-fn to_configs(
-    result: Option<ottla_protocol::messages::describe_configs_response::DescribeConfigsResult>,
-) -> Result<Vec<Config>, ApiError> {
-    let result = result
-        .ok_or_else(|| ApiError::not_found("the DescribeConfigs response has no result for this resource"))?;
-    match ErrorCode::from_i16(result.error_code) {
-        Some(ErrorCode::None) => {}
-        code => {
-            let code = code.unwrap_or(ErrorCode::UnknownServerError);
-            return Err(ApiError::bad_request(exception::text(code, result.error_message.as_deref())));
+impl ConfigSource {
+    fn of(code: i8) -> ConfigSource {
+        match code {
+            1 => ConfigSource::Topic,
+            2 => ConfigSource::Broker,
+            3 => ConfigSource::Brokers,
+            4 => ConfigSource::File,
+            5 => ConfigSource::Default,
+            8 => ConfigSource::Group,
+            _ => ConfigSource::Unknown,
         }
     }
-    Ok(result.configs.into_iter().map(Config::from).collect())
 }
 
-impl From<DescribeConfigsResourceResult> for Config {
-    fn from(config: DescribeConfigsResourceResult) -> Config {
-        Config {
+/// The owner of a configuration.
+#[derive(Debug, Clone, Copy)]
+enum Resource<'a> {
+    Topic(&'a str),
+    Node(i32),
+}
+
+impl Resource<'_> {
+    fn wire(self) -> (i8, String) {
+        match self {
+            Resource::Topic(name) => (TOPIC, name.to_owned()),
+            Resource::Node(id) => (BROKER, id.to_string()),
+        }
+    }
+
+    async fn describe(self, cluster: &Cluster) -> Result<Vec<ConfigEntry>, ApiError> {
+        let (resource_type, resource_name) = self.wire();
+        let (kind, permission) = match self {
+            Resource::Topic(_) => ("topic", "the DescribeConfigs permission on the topic"),
+            Resource::Node(_) => ("node", "the DescribeConfigs permission on the cluster"),
+        };
+        let action = format!("read the configuration of {kind} {resource_name}");
+        let operation = Operation { action, permission, changes: false };
+        let request = DescribeConfigsRequest {
+            resources: vec![DescribeConfigsResource {
+                resource_type,
+                resource_name,
+                configuration_keys: None,
+            }],
+            include_synonyms: true,
+            include_documentation: true,
+        };
+        let response = match self {
+            Resource::Topic(_) => cluster.any(&request).await,
+            // Only the node itself knows its properties file.
+            Resource::Node(id) => cluster.node(id, &request).await,
+        };
+        let result = operation.only(response.map_err(|error| operation.unanswered(&error))?.results)?;
+        operation.check(result.error_code, result.error_message.as_deref())?;
+        Ok(result.configs.into_iter().map(ConfigEntry::from).collect())
+    }
+}
+
+async fn of_topic(call: Call, at: TopicNamePath) -> Result<Vec<ConfigEntry>, ApiError> {
+    let cluster = call.brokers().await?;
+    found(&cluster, &at.topic).await?;
+    Resource::Topic(&at.topic).describe(&cluster).await
+}
+
+async fn of_node(call: Call, at: ConfigNodePath) -> Result<Vec<ConfigEntry>, ApiError> {
+    let cluster = call.cluster().await?;
+    Resource::Node(registered(&cluster, &at.node).await?).describe(&cluster).await
+}
+
+/// Parses the ID of a node that this client can address, or fails with 404.
+async fn registered(cluster: &Cluster, id: &str) -> Result<i32, ApiError> {
+    let number: i32 = id.parse().map_err(|_| ApiError::not_found(format!("{id} is not a valid node ID")))?;
+    let nodes = cluster.describe(!cluster.of_controllers(), false).await?.brokers;
+    if nodes.iter().any(|node| node.broker_id == number) {
+        return Ok(number);
+    }
+    Err(ApiError::not_found(match cluster.of_controllers() {
+        true => {
+            format!("there is no controller {number}; a broker's console shows the configuration of brokers")
+        }
+        false => format!(
+            "there is no broker {number}; a controller-only node shows its configuration in its own console"
+        ),
+    }))
+}
+
+impl From<DescribeConfigsResourceResult> for ConfigEntry {
+    fn from(config: DescribeConfigsResourceResult) -> ConfigEntry {
+        const TYPES: [&str; 10] =
+            ["unknown", "boolean", "string", "int", "short", "long", "double", "list", "class", "password"];
+        let (is_sensitive, source) = (config.is_sensitive, ConfigSource::of(config.config_source));
+        let synonyms = config.synonyms.into_iter().map(|synonym| ConfigSynonym {
+            name: synonym.name,
+            value: synonym.value.filter(|_| !is_sensitive),
+            source: ConfigSource::of(synonym.source),
+        });
+        ConfigEntry {
             name: config.name,
-            value: config.value.filter(|_| !config.is_sensitive),
-            source: source(config.config_source),
-            is_default: config.config_source == 5,
-            is_sensitive: config.is_sensitive,
+            value: config.value.filter(|_| !is_sensitive),
+            source,
+            is_default: source == ConfigSource::Default,
+            is_sensitive,
             is_read_only: config.read_only,
             meaning: config.documentation,
+            r#type: TYPES.get(config.config_type as usize).copied().unwrap_or(TYPES[0]),
+            synonyms: synonyms.collect(),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::messages::describe_configs_response::DescribeConfigsSynonym;
+
     use super::*;
 
     #[test]
     fn sensitive_values_are_hidden() {
+        let (name, value) = ("ssl.key.password".to_owned(), Some("hunter2".to_owned()));
         let config = DescribeConfigsResourceResult {
-            name: "ssl.key.password".into(),
-            value: Some("hunter2".into()),
+            synonyms: vec![DescribeConfigsSynonym { name: name.clone(), value: value.clone(), source: 4 }],
+            name,
+            value,
             config_source: 4,
             is_sensitive: true,
             ..Default::default()
         };
         let open = DescribeConfigsResourceResult { is_sensitive: false, ..config.clone() };
-        assert_eq!(Config::from(config).value, None);
-        let open = Config::from(open);
-        assert_eq!((open.value.as_deref(), open.source, open.is_default), (Some("hunter2"), "file", false));
+        let json = |config| serde_json::to_string(&ConfigEntry::from(config)).expect("JSON");
+        assert!(!json(config).contains("hunter2"));
+        assert!(json(open).contains(r#""value":"hunter2","source":"file","is_default":false"#));
     }
 }

@@ -1,0 +1,328 @@
+//! The facts about topics that their metadata lacks: sizes, offsets, policies and rates.
+
+use std::collections::HashMap;
+
+use ottla_client::Cluster;
+use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ottla_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use ottla_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+use ottla_protocol::messages::{DescribeConfigsRequest, DescribeLogDirsRequest};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::fan_out::{self, ByPartition, EARLIEST, Gaps, LATEST, TopicData, TopicGap, TopicGapReason};
+use super::{cause_of, name_of};
+use crate::api::Call;
+use crate::api::configs::TOPIC;
+use crate::api::history::{TopicRate, TopicRates, topic_rates};
+use crate::node_report::MissingNode;
+
+const POLICY_KEYS: [&str; 4] = ["cleanup.policy", "retention.ms", "retention.bytes", "min.insync.replicas"];
+/// The most topics in one DescribeConfigs request, so that it does not occupy a broker's thread for long.
+const CONFIG_BATCH: usize = 1_000;
+
+/// A topic's summary.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct TopicRow {
+    name: String,
+    is_internal: bool,
+    partitions: usize,
+    pub(super) replication_factor: usize,
+    /// The number of partitions without a leader.
+    offline: usize,
+    /// The number of partitions whose ISR lacks a replica.
+    under_replicated: usize,
+    /// The number of partitions that have a leader but reject writes with `acks=all`.
+    under_min_isr: usize,
+    /// End offsets minus start offsets, which includes compacted records and transaction markers. Null if a
+    /// leader did not respond.
+    records: Option<i64>,
+    /// The size of all replicas on disk. Null if no broker reported one.
+    size_bytes: Option<i64>,
+    /// Whether `size_bytes` lacks some replicas.
+    is_size_partial: bool,
+    cleanup_policy: Option<String>,
+    /// -1 is unlimited.
+    retention_ms: Option<i64>,
+    /// The limit per partition; -1 is unlimited.
+    retention_bytes: Option<i64>,
+    min_in_sync: Option<usize>,
+    rate: Option<TopicRate>,
+}
+
+/// The settings of a topic that its summary shows.
+#[derive(Debug, Default, Clone)]
+pub(super) struct Policy {
+    pub(super) cleanup: Option<String>,
+    retention_ms: Option<i64>,
+    retention_bytes: Option<i64>,
+    min_in_sync: Option<usize>,
+}
+
+/// A kind of detail, which has a request of its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Detail {
+    Sizes,
+    Offsets,
+    Policies,
+    Rates,
+}
+
+#[derive(Default)]
+pub(super) struct Details {
+    fetched: Vec<Detail>,
+    /// The size of each replica, with its broker.
+    sizes: ByPartition<Vec<(i32, i64)>>,
+    starts: ByPartition<i64>,
+    ends: ByPartition<i64>,
+    policies: HashMap<String, Policy>,
+    rates: Option<TopicRates>,
+    pub(super) gaps: Vec<TopicGap>,
+}
+
+impl Details {
+    pub(super) const ALL: &[Detail] = &[Detail::Sizes, Detail::Offsets, Detail::Policies, Detail::Rates];
+
+    /// Fetches the wanted details concurrently, except those of an earlier call.
+    pub(super) async fn fetch(
+        &mut self,
+        call: &Call,
+        cluster: &Cluster,
+        topics: &[MetadataResponseTopic],
+        wanted: &[Detail],
+    ) {
+        let new: Vec<Detail> =
+            wanted.iter().copied().filter(|detail| !self.fetched.contains(detail)).collect();
+        let topics_for = |detail| if new.contains(&detail) { topics } else { &[][..] };
+        let (sized, configured) = (topics_for(Detail::Sizes), topics_for(Detail::Policies));
+        let leaders = fan_out::by_leader(topics_for(Detail::Offsets));
+        let wants_rates = !topics_for(Detail::Rates).is_empty();
+        let (sizes, starts, ends, policies, rates) = tokio::join!(
+            sizes(cluster, sized),
+            fan_out::offsets(cluster, &leaders, EARLIEST),
+            fan_out::offsets(cluster, &leaders, LATEST),
+            policies(cluster, configured),
+            async { if wants_rates { Some(topic_rates(call, cluster).await) } else { None } },
+        );
+        self.fetched.extend(new);
+        self.sizes.extend(sizes.0);
+        self.starts.extend(starts.0);
+        self.ends.extend(ends.0);
+        self.policies.extend(policies.0);
+        self.rates = self.rates.take().or(rates);
+        for gap in [sizes.1, starts.1, ends.1, policies.1].into_iter().flat_map(|gaps| gaps.found) {
+            if !self.gaps.contains(&gap) {
+                self.gaps.push(gap);
+            }
+        }
+    }
+
+    pub(super) fn start(&self, topic: &str, partition: i32) -> Option<i64> {
+        self.starts.get(topic)?.get(&partition).copied()
+    }
+
+    pub(super) fn end(&self, topic: &str, partition: i32) -> Option<i64> {
+        self.ends.get(topic)?.get(&partition).copied()
+    }
+
+    pub(super) fn partition_records(&self, topic: &str, partition: i32) -> Option<i64> {
+        // The offsets come from separate requests, between which records may have been deleted.
+        Some(self.end(topic, partition)?.saturating_sub(self.start(topic, partition)?).max(0))
+    }
+
+    pub(super) fn records(&self, topic: &MetadataResponseTopic) -> Option<i64> {
+        topic.partitions.iter().try_fold(0, |sum: i64, partition| {
+            Some(sum.saturating_add(self.partition_records(name_of(topic), partition.partition_index)?))
+        })
+    }
+
+    /// Returns the size of each replica, in the order of the replica list.
+    pub(super) fn replica_sizes(
+        &self,
+        topic: &str,
+        partition: &MetadataResponsePartition,
+    ) -> Vec<Option<i64>> {
+        let known = self.sizes.get(topic).and_then(|sizes| sizes.get(&partition.partition_index));
+        let size = |replica: &i32| known?.iter().find(|(node, _)| node == replica).map(|(_, size)| *size);
+        partition.replica_nodes.iter().map(size).collect()
+    }
+
+    /// Returns the total size of the replicas that were reported, and whether others were not.
+    pub(super) fn size(&self, topic: &MetadataResponseTopic) -> (Option<i64>, bool) {
+        let sizes: Vec<Option<i64>> = topic
+            .partitions
+            .iter()
+            .flat_map(|partition| self.replica_sizes(name_of(topic), partition))
+            .collect();
+        let total = sizes.iter().flatten().copied().reduce(i64::saturating_add);
+        (total, total.is_some() && sizes.contains(&None))
+    }
+
+    pub(super) fn policy(&self, topic: &str) -> Policy {
+        self.policies.get(topic).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn rate(&self, topic: &str) -> Option<TopicRate> {
+        self.rates.as_ref().map(|rates| rates.of(topic))
+    }
+
+    /// Takes the brokers that the rates omit.
+    pub(super) fn take_missing_rates(&mut self) -> Vec<MissingNode> {
+        self.rates.take().map(|rates| rates.missing).unwrap_or_default()
+    }
+
+    pub(super) fn row(&self, topic: &MetadataResponseTopic) -> TopicRow {
+        let name = name_of(topic);
+        let (policy, (size_bytes, is_size_partial)) = (self.policy(name), self.size(topic));
+        let (offline, under_replicated) = unhealthy(topic);
+        // The leader caps `min.insync.replicas` at the replication factor.
+        let is_under_min_isr = |partition: &&MetadataResponsePartition| {
+            let least = policy.min_in_sync.unwrap_or(1).min(partition.replica_nodes.len());
+            partition.leader_id >= 0 && partition.isr_nodes.len() < least
+        };
+        let under_min_isr = topic.partitions.iter().filter(is_under_min_isr).count();
+        TopicRow {
+            name: name.to_owned(),
+            is_internal: topic.is_internal,
+            partitions: topic.partitions.len(),
+            replication_factor: replication_factor(topic),
+            offline,
+            under_replicated,
+            under_min_isr,
+            records: self.records(topic),
+            size_bytes,
+            is_size_partial,
+            cleanup_policy: policy.cleanup,
+            retention_ms: policy.retention_ms,
+            retention_bytes: policy.retention_bytes,
+            min_in_sync: policy.min_in_sync,
+            rate: self.rate(name),
+        }
+    }
+}
+
+pub(super) fn replication_factor(topic: &MetadataResponseTopic) -> usize {
+    topic.partitions.first().map_or(0, |first| first.replica_nodes.len())
+}
+
+/// Counts the offline and the under-replicated partitions.
+pub(super) fn unhealthy(topic: &MetadataResponseTopic) -> (usize, usize) {
+    let partitions = || topic.partitions.iter();
+    (
+        partitions().filter(|partition| partition.leader_id < 0).count(),
+        partitions().filter(|partition| partition.isr_nodes.len() < partition.replica_nodes.len()).count(),
+    )
+}
+
+async fn sizes(cluster: &Cluster, topics: &[MetadataResponseTopic]) -> (ByPartition<Vec<(i32, i64)>>, Gaps) {
+    let mut requests = Vec::new();
+    for (node, hosted) in fan_out::by_broker(topics, |partition| partition.replica_nodes.as_slice()) {
+        let topics =
+            hosted.into_iter().map(|(topic, partitions)| DescribableLogDirTopic { topic, partitions });
+        requests.push((node, DescribeLogDirsRequest { topics: Some(topics.collect()) }));
+    }
+    let mut sizes: ByPartition<Vec<(i32, i64)>> = ByPartition::new();
+    let mut gaps = Gaps::of(TopicData::Sizes);
+    for (node, response) in fan_out::send(cluster, requests, &mut gaps).await {
+        gaps.is_ok(Some(node), response.error_code);
+        for dir in response.results {
+            gaps.is_ok(Some(node), dir.error_code);
+            for topic in dir.topics {
+                let of_topic = sizes.entry(topic.name).or_default();
+                // A replica that is moving between directories is listed in both.
+                for replica in topic.partitions.iter().filter(|replica| !replica.is_future_key) {
+                    of_topic.entry(replica.partition_index).or_default().push((node, replica.partition_size));
+                }
+            }
+        }
+    }
+    (sizes, gaps)
+}
+
+async fn policies(cluster: &Cluster, topics: &[MetadataResponseTopic]) -> (HashMap<String, Policy>, Gaps) {
+    let (mut policies, mut gaps) = (HashMap::new(), Gaps::of(TopicData::Configs));
+    for batch in topics.chunks(CONFIG_BATCH) {
+        let mut request = DescribeConfigsRequest::default();
+        request.resources.extend(batch.iter().map(|topic| DescribeConfigsResource {
+            resource_type: TOPIC,
+            resource_name: name_of(topic).to_owned(),
+            configuration_keys: Some(POLICY_KEYS.map(str::to_owned).to_vec()),
+        }));
+        let results = match cluster.any(&request).await {
+            Ok(response) => response.results,
+            Err(error) => {
+                gaps.add(TopicGapReason::Failed, None, &cause_of(&error));
+                break;
+            }
+        };
+        for result in results {
+            if gaps.is_ok(None, result.error_code) {
+                let [cleanup, ms, bytes, least] = POLICY_KEYS
+                    .map(|key| result.configs.iter().find(|config| config.name == key)?.value.clone());
+                let policy = Policy {
+                    cleanup,
+                    retention_ms: ms.and_then(|text| text.parse().ok()),
+                    retention_bytes: bytes.and_then(|text| text.parse().ok()),
+                    min_in_sync: least.and_then(|text| text.parse().ok()),
+                };
+                policies.insert(result.resource_name, policy);
+            }
+        }
+    }
+    (policies, gaps)
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    /// Builds a topic with the replicas 1, 2 and 3 from the leader and the ISR of each partition.
+    pub(in crate::api::topics) fn topic(name: &str, partitions: &[(i32, &[i32])]) -> MetadataResponseTopic {
+        let partitions =
+            (0..).zip(partitions).map(|(partition_index, (leader, isr))| MetadataResponsePartition {
+                partition_index,
+                leader_id: *leader,
+                replica_nodes: vec![1, 2, 3],
+                isr_nodes: isr.to_vec(),
+                ..Default::default()
+            });
+        MetadataResponseTopic {
+            name: Some(name.into()),
+            partitions: partitions.collect(),
+            ..Default::default()
+        }
+    }
+
+    /// Builds details in which broker 1 reported the first partition of each topic.
+    pub(in crate::api::topics) fn with_sizes(sizes: &[(&str, i64)]) -> Details {
+        let sizes = sizes.iter().map(|(name, size)| ((*name).to_owned(), [(0, vec![(1, *size)])].into()));
+        Details { sizes: sizes.collect(), ..Details::default() }
+    }
+
+    #[test]
+    fn unhealthy_partitions_are_counted() {
+        let topic = topic("t", &[(1, &[1, 2, 3]), (-1, &[1]), (2, &[2, 3]), (2, &[2])]);
+        let mut details = Details::default();
+        details.policies.insert("t".into(), Policy { min_in_sync: Some(2), ..Policy::default() });
+        let row = details.row(&topic);
+        assert_eq!(
+            (row.offline, row.under_replicated, row.under_min_isr, row.replication_factor),
+            (1, 3, 1, 3)
+        );
+    }
+
+    #[test]
+    fn totals_show_that_a_part_is_missing() {
+        let topic = topic("t", &[(1, &[1])]);
+        assert_eq!(Details::default().size(&topic), (None, false));
+        let mut details = with_sizes(&[("t", 7)]);
+        assert_eq!(details.size(&topic), (Some(7), true));
+        // Broker 4 is no longer a replica.
+        details.sizes.insert("t".into(), [(0, vec![(1, 7), (2, 7), (3, 6), (4, 100)])].into());
+        assert_eq!(details.size(&topic), (Some(20), false));
+        details.ends.insert("t".into(), [(0, 9)].into());
+        assert_eq!(details.records(&topic), None);
+        details.starts.insert("t".into(), [(0, 4)].into());
+        assert_eq!(details.records(&topic), Some(5));
+    }
+}
