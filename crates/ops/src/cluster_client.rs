@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyper::StatusCode;
 use ottla_client::{Cluster, ClusterError, Properties};
 use ottla_protocol::ErrorCode;
-use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
 use crate::api::ApiError;
@@ -16,25 +16,35 @@ use crate::observed::{MonitoredNode, SaslListener, State};
 const REQUEST_TIMEOUT_MS: &str = "5000";
 /// The idle time after which a client is closed.
 const IDLE: Duration = Duration::from_secs(60);
-/// The maximum number of concurrent record browser requests.
-const READERS: usize = 2;
+/// The maximum number of concurrent fetches of the record browser.
+const READERS: usize = 3;
+/// Fewer than all, so that a user whom a quota throttles does not block the others.
+const READERS_PER_USER: usize = 2;
 
 /// The error when no listener accepts passwords, as on an mTLS-only node.
 pub(crate) const NO_PASSWORD_LISTENER: &str = "no listener of this node accepts passwords, and the console cannot authenticate with a client certificate: send a token as `Authorization: Bearer` if a listener uses OAUTHBEARER, or use the command-line tools with --command-config. ottla.ops.open sets what is available without a login";
 
 /// Permits to browse records, shared by all users.
 #[derive(Clone)]
-pub(crate) struct ReaderPermits(Arc<Semaphore>);
+pub(crate) struct ReaderPermits {
+    all: Arc<Semaphore>,
+    own: Arc<Semaphore>,
+}
 
 impl Default for ReaderPermits {
     fn default() -> ReaderPermits {
-        ReaderPermits(Arc::new(Semaphore::new(READERS)))
+        ReaderPermits::sharing(Arc::new(Semaphore::new(READERS)))
     }
 }
 
 impl ReaderPermits {
-    pub(crate) async fn acquire(&self) -> Option<SemaphorePermit<'_>> {
-        self.0.acquire().await.ok()
+    fn sharing(all: Arc<Semaphore>) -> ReaderPermits {
+        ReaderPermits { all, own: Arc::new(Semaphore::new(READERS_PER_USER)) }
+    }
+
+    pub(crate) async fn acquire(&self) -> Option<[OwnedSemaphorePermit; 2]> {
+        let own = self.own.clone().acquire_owned().await.ok()?;
+        Some([own, self.all.clone().acquire_owned().await.ok()?])
     }
 }
 
@@ -108,7 +118,12 @@ impl ClusterClient {
         let AuthenticatedClient { cluster, address, is_controller, properties } = entered;
         let cached = Arc::new(Mutex::new(Some(CachedClient { cluster, used: Instant::now() })));
         tokio::spawn(close_unused(cached.clone()));
-        ClusterClient { node, own: Some((address, is_controller, properties)), cached, readers }
+        ClusterClient {
+            node,
+            own: Some((address, is_controller, properties)),
+            cached,
+            readers: ReaderPermits::sharing(readers.all),
+        }
     }
 
     /// Returns the client, connecting through this node's listener if necessary.

@@ -5,11 +5,16 @@ mod batches;
 mod filter;
 mod log;
 mod merge;
+mod page;
+mod produce;
 mod read;
 mod record;
 mod results;
 
 use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::Deserialize;
 
 use super::{ApiError, Route};
 
@@ -20,7 +25,27 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::get("/api/topics/{topic}/messages", "records of a topic, the newest first", results::messages)
             .timeout(TIMEOUT),
+        Route::query(
+            "/api/topics/{topic}/records/read",
+            "a page of records or a step of a search, with cursors in both directions",
+            page::page,
+        )
+        .timeout(TIMEOUT),
+        Route::change("/api/topics/{topic}/records/produce", "produces a record", produce::produce)
+            .timeout(TIMEOUT)
+            .body_limit(4 << 20),
+        Route::change(
+            "/api/topics/{topic}/records/resend",
+            "produces an exact copy of a record, with a new timestamp",
+            produce::resend,
+        )
+        .timeout(TIMEOUT),
     ]
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct RecordsPath {
+    topic: String,
 }
 
 /// A position in a log.

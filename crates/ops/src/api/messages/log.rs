@@ -34,6 +34,8 @@ pub(super) struct TopicLog {
     cluster: Cluster,
     name: String,
     pub(super) id: Uuid,
+    /// The number of partitions of the whole topic.
+    pub(super) partitions: usize,
     /// The leader of each partition, or -1.
     pub(super) leaders: BTreeMap<i32, i32>,
 }
@@ -55,7 +57,13 @@ impl TopicLog {
             let last = topic.partitions.len().saturating_sub(1);
             return Err(ApiError::not_found(format!("{name} has no partition {only}: use 0 to {last}")));
         }
-        Ok(TopicLog { cluster, name: name.to_owned(), id: topic.topic_id, leaders })
+        Ok(TopicLog {
+            cluster,
+            name: name.to_owned(),
+            id: topic.topic_id,
+            partitions: topic.partitions.len(),
+            leaders,
+        })
     }
 
     /// Returns the log start offset, last stable offset and high watermark of every partition.

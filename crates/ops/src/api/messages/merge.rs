@@ -5,13 +5,14 @@
 //! at those positions neither skips nor repeats a record. Partitions are interleaved by timestamp, but each keeps
 //! its offset order: a record is ranked by the most extreme timestamp that its partition has had so far.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ottla_records::{Decompressor, RecordIter};
 
 use super::batches::{BatchBody, Chunk, FetchedBatch, MAX_DECOMPRESSED_BYTES};
 use super::filter::Filter;
 use super::record::{RecordRow, TransactionOutcome};
+use crate::schemas::{Decoders, schema_id};
 
 /// The limit on the bytes that one Fetch requests.
 const ROUND_BYTES: i32 = 4 << 20;
@@ -22,6 +23,8 @@ const MAX_READ_BYTES: i32 = 1 << 20;
 const ROUND_OPENED_BYTES: usize = 8 << 20;
 /// The number of offsets that a backward search reads first.
 const SEARCH_WINDOW: i64 = 1_000;
+/// The number of schemas that one read of a partition may request. Binary data can look like many schema IDs.
+const MAX_SCHEMA_IDS: usize = 256;
 
 /// The log start offset, last stable offset and high watermark of a partition, in ascending order.
 #[derive(Debug, Clone, Copy)]
@@ -44,6 +47,8 @@ pub(super) struct Selection {
     pub(super) field_bytes: usize,
     /// The size at which a page ends early. It always has room for one record.
     pub(super) page_bytes: usize,
+    /// Whether to decode keys and values with the schema registry.
+    pub(super) decodes: bool,
 }
 
 /// The progress in one partition. Positions lie between records: position 5 is just before offset 5.
@@ -111,6 +116,23 @@ pub(super) struct Opened {
     reach: i64,
 }
 
+impl Opened {
+    /// Returns the IDs of the schemas that the keys and values refer to.
+    pub(super) fn schema_ids(&self) -> BTreeSet<i32> {
+        let mut ids = BTreeSet::new();
+        for (header, body) in self.batches.iter().filter_map(|(_, body)| body.as_ref().ok()) {
+            for record in RecordIter::new(header, body).flatten() {
+                if ids.len() >= MAX_SCHEMA_IDS {
+                    return ids;
+                }
+                ids.extend(record.key.and_then(schema_id));
+                ids.extend(record.value.and_then(schema_id));
+            }
+        }
+        ids
+    }
+}
+
 /// The timestamp, partition and offset of a record, inverted when reading backward. The lowest comes first.
 type Rank = (i64, i64, i64);
 
@@ -125,6 +147,8 @@ pub(super) struct Merge {
     cutoff: Option<Rank>,
     pub(super) scanned: u64,
     pub(super) matched: u64,
+    /// The number of records that a search could not decode.
+    pub(super) undecoded: u64,
 }
 
 impl Merge {
@@ -138,7 +162,16 @@ impl Merge {
             lane.window = window;
             lane.max_bytes = (ROUND_BYTES / busy).clamp(MIN_READ_BYTES, most);
         }
-        Merge { selection, lanes, kept: BTreeMap::new(), kept_bytes: 0, cutoff: None, scanned: 0, matched: 0 }
+        Merge {
+            selection,
+            lanes,
+            kept: BTreeMap::new(),
+            kept_bytes: 0,
+            cutoff: None,
+            scanned: 0,
+            matched: 0,
+            undecoded: 0,
+        }
     }
 
     /// Returns the page in reading order.
@@ -240,13 +273,13 @@ impl Merge {
     }
 
     /// Adds the matching records to the page and advances the partitions.
-    pub(super) fn absorb(&mut self, all: Vec<Opened>) {
+    pub(super) fn absorb(&mut self, all: Vec<Opened>, decoders: &Decoders) {
         for opened in all {
-            self.absorb_partition(&opened);
+            self.absorb_partition(&opened, decoders);
         }
     }
 
-    fn absorb_partition(&mut self, opened: &Opened) {
+    fn absorb_partition(&mut self, opened: &Opened, decoders: &Decoders) {
         let Selection { is_backward, limit, field_bytes, .. } = self.selection;
         let partition = opened.partition;
         let Some(lane) = self.lanes.get(&partition).filter(|lane| !lane.is_closed) else { return };
@@ -270,7 +303,9 @@ impl Merge {
                 RecordIter::new(header, body).flatten().filter(|record| range.contains(&record.offset))
             {
                 self.scanned += 1;
-                if self.selection.filter.as_ref().is_some_and(|filter| !filter.matches(&record)) {
+                if let Some(filter) = &self.selection.filter
+                    && !filter.matches(&record, decoders, &mut self.undecoded)
+                {
                     continue;
                 }
                 self.matched += 1;
@@ -282,7 +317,7 @@ impl Merge {
                 }
             }
             while let Some(record) = if is_backward { matches.pop_back() } else { matches.pop_front() } {
-                let row = || RecordRow::of(partition, batch, &record, field_bytes);
+                let row = || RecordRow::of(partition, batch, &record, field_bytes, decoders);
                 if !self.offer(partition, record.timestamp, (record.offset, record.offset + 1), row) {
                     return;
                 }

@@ -1,6 +1,6 @@
 //! Reads one page from the cluster, within a time limit. Decompression and matching run off the port's thread.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyper::StatusCode;
@@ -9,9 +9,10 @@ use tokio::time::{Instant, sleep};
 
 use super::Origin;
 use super::log::TopicLog;
-use super::merge::{Extent, Lane, Merge, Selection};
+use super::merge::{Extent, Lane, Merge, Opened, Selection};
 use super::record::RecordRow;
 use crate::api::{ApiError, Call};
+use crate::schemas::Decoders;
 
 /// The time after which a read gives up even if it has made no progress.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(8);
@@ -61,6 +62,7 @@ pub(super) struct Page {
     pub(super) unstable: u64,
     pub(super) scanned: u64,
     pub(super) matched: u64,
+    pub(super) undecoded: u64,
     /// Whether the time limit ended the page before it was full.
     pub(super) is_partial: bool,
     /// The partitions that could not be read, with the reasons.
@@ -99,6 +101,7 @@ pub(super) async fn read(call: &Call, log: &TopicLog, request: PageRequest) -> R
         unstable: 0,
         scanned: 0,
         matched: 0,
+        undecoded: 0,
         is_partial: false,
         troubles: Vec::new(),
     };
@@ -129,6 +132,7 @@ pub(super) async fn read(call: &Call, log: &TopicLog, request: PageRequest) -> R
         lanes.insert(partition, Lane::new(leader, extent.stable, start, bound));
     }
 
+    let decodes = selection.decodes;
     let (mut merge, began) = (Merge::new(selection, lanes), Instant::now());
     while let Some(plan) = merge.plan() {
         let has_moved = merge.lanes.values().any(|lane| lane.position != lane.start);
@@ -144,13 +148,21 @@ pub(super) async fn read(call: &Call, log: &TopicLog, request: PageRequest) -> R
         let permit = call.caller.client_handle.readers.acquire().await;
         let chunks = log.fetch(&plan).await?;
         let is_throttled = chunks.is_empty();
-        merge = off_thread(move || {
+        // It moves with the work, which goes on even if the client disconnects.
+        let (mut opening, opened, schema_ids, permit) = off_thread(move || {
             let opened = merge.open(&plan, chunks);
-            merge.absorb(opened);
-            merge
+            let schema_ids: BTreeSet<i32> = opened.iter().flat_map(Opened::schema_ids).collect();
+            (merge, opened, schema_ids, permit)
         })
         .await?;
-        drop(permit);
+        let decoders =
+            if decodes { call.shared.schemas.decoders(schema_ids).await } else { Decoders::default() };
+        merge = off_thread(move || {
+            opening.absorb(opened, &decoders);
+            drop(permit);
+            opening
+        })
+        .await?;
         if is_throttled {
             sleep(THROTTLE_BACKOFF).await;
         }
@@ -164,7 +176,7 @@ pub(super) async fn read(call: &Call, log: &TopicLog, request: PageRequest) -> R
         failures.extend(lane.failure.clone().map(|why| (partition, why)));
     }
     page.troubles.extend(describe(failures));
-    (page.scanned, page.matched) = (merge.scanned, merge.matched);
+    (page.scanned, page.matched, page.undecoded) = (merge.scanned, merge.matched, merge.undecoded);
     page.rows = merge.into_rows();
     Ok(page)
 }

@@ -6,7 +6,8 @@ use ottla_records::{BatchHeader, Compression, Record, TimestampType};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 
-use super::batches::FetchedBatch;
+use super::batches::{FetchedBatch, MAX_DECOMPRESSED_BYTES};
+use crate::schemas::{Decoders, SchemaFormat};
 
 /// The size that a record or a header counts for in addition to its data.
 const OVERHEAD_BYTES: usize = 64;
@@ -30,6 +31,8 @@ pub(super) struct RecordRow {
     pub(super) offset: i64,
     /// Milliseconds since 1970, or -1.
     pub(super) timestamp: i64,
+    /// The digits of a timestamp that JavaScript would round. Null for any other.
+    exact_timestamp: Option<String>,
     /// Whether the broker set the timestamp (`LogAppendTime`).
     is_append_time: bool,
     /// The uncompressed size in bytes.
@@ -72,6 +75,20 @@ pub(super) struct RecordField {
     pub(super) bytes: Vec<u8>,
     /// The full size in bytes.
     pub(super) size: usize,
+    /// The key or value as the schema registry decodes it.
+    decoded: Option<DecodedField>,
+    /// The reason why bytes that start like a registry's encoding could not be decoded.
+    decode_error: Option<String>,
+}
+
+#[derive(Debug, Clone, Serialize, JsonSchema)]
+struct DecodedField {
+    /// JSON as text, so that no number is rounded.
+    json: String,
+    /// Whether `json` is truncated.
+    is_cut: bool,
+    schema_id: i32,
+    format: SchemaFormat,
 }
 
 fn as_base64<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
@@ -80,7 +97,29 @@ fn as_base64<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Err
 
 impl RecordField {
     pub(super) fn of(bytes: &[u8], max_bytes: usize) -> RecordField {
-        RecordField { bytes: bytes[..bytes.len().min(max_bytes)].to_vec(), size: bytes.len() }
+        RecordField {
+            bytes: bytes[..bytes.len().min(max_bytes)].to_vec(),
+            size: bytes.len(),
+            decoded: None,
+            decode_error: None,
+        }
+    }
+
+    fn decoding(bytes: &[u8], max_bytes: usize, decoders: &Decoders) -> RecordField {
+        let mut field = RecordField::of(bytes, max_bytes);
+        match (bytes.len() <= MAX_DECOMPRESSED_BYTES).then(|| decoders.decode(bytes)).flatten() {
+            Some(Ok(decoded)) => {
+                let end =
+                    (0..=max_bytes.min(decoded.json.len())).rfind(|end| decoded.json.is_char_boundary(*end));
+                let json = decoded.json[..end.unwrap_or(0)].to_owned();
+                let is_cut = json.len() < decoded.json.len();
+                field.decoded =
+                    Some(DecodedField { json, is_cut, schema_id: decoded.id, format: decoded.format });
+            }
+            Some(Err(why)) => field.decode_error = Some(why),
+            None => {}
+        }
+        field
     }
 
     pub(super) fn is_cut(&self) -> bool {
@@ -89,6 +128,8 @@ impl RecordField {
 
     fn weight(&self) -> usize {
         self.bytes.len()
+            + self.decoded.as_ref().map_or(0, |decoded| decoded.json.len())
+            + self.decode_error.as_ref().map_or(0, String::len)
     }
 }
 
@@ -99,6 +140,7 @@ impl RecordRow {
         batch: &FetchedBatch,
         record: &Record<'_>,
         max_bytes: usize,
+        decoders: &Decoders,
     ) -> RecordRow {
         let mut headers = Vec::new();
         let mut left = max_bytes;
@@ -113,9 +155,11 @@ impl RecordRow {
         let mut row = RecordRow {
             offset: record.offset,
             timestamp: record.timestamp,
+            exact_timestamp: (record.timestamp.unsigned_abs() >= 1 << 53)
+                .then(|| record.timestamp.to_string()),
             size: record.size_in_bytes,
-            key: record.key.map(|key| RecordField::of(key, max_bytes)),
-            value: record.value.map(|value| RecordField::of(value, max_bytes)),
+            key: record.key.map(|key| RecordField::decoding(key, max_bytes, decoders)),
+            value: record.value.map(|value| RecordField::decoding(value, max_bytes, decoders)),
             headers,
             header_count: record.headers.len(),
             ..RecordRow::of_batch(partition, batch)
@@ -137,6 +181,7 @@ impl RecordRow {
             partition,
             offset: batch.first,
             timestamp: header.map_or(-1, |header| header.max_timestamp),
+            exact_timestamp: None,
             is_append_time: header
                 .is_some_and(|header| header.timestamp_type() == TimestampType::LogAppendTime),
             size: batch.bytes.len(),

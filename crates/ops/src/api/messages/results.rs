@@ -100,6 +100,7 @@ pub(super) async fn messages(call: Call, parameters: MessagesParameters) -> Resu
         limit: parameters.limit.unwrap_or(50).clamp(1, MAX_RECORDS) as usize,
         field_bytes: MAX_FIELD_BYTES,
         page_bytes: MAX_RESPONSE_BYTES,
+        decodes: is_filtered,
     };
     let limit = selection.limit;
     let log = TopicLog::find(call.brokers().await?, &parameters.topic, parameters.partition).await?;

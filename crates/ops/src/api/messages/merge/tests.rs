@@ -67,7 +67,15 @@ impl Log {
 }
 
 fn selection(is_backward: bool, limit: usize) -> Selection {
-    Selection { is_backward, is_committed: false, filter: None, limit, field_bytes: 100, page_bytes: 1 << 20 }
+    Selection {
+        is_backward,
+        is_committed: false,
+        filter: None,
+        limit,
+        field_bytes: 100,
+        page_bytes: 1 << 20,
+        decodes: false,
+    }
 }
 
 /// Reads all pages. Like a request whose time is up, a page ends after `rounds` rounds once it has made progress.
@@ -91,7 +99,7 @@ fn pages(logs: &[Log], selection: &Selection, rounds: usize) -> Vec<Vec<RecordRo
                 chunks.insert(read.partition, Ok(chunk));
             }
             let opened = merge.open(&plan, chunks);
-            merge.absorb(opened);
+            merge.absorb(opened, &Decoders::default());
         }
         for (partition, lane) in &merge.lanes {
             assert_eq!(lane.failure, None);
