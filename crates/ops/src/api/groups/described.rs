@@ -1,254 +1,284 @@
-//! Describes a group of any type: classic, consumer, streams or share.
+//! Describes groups of any type (classic, consumer, streams or share) in one form.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
+use hyper::StatusCode;
 use ottla_client::consumer::assigned;
-use ottla_client::in_flight::Records;
-use ottla_client::{Cluster, CoordinatorKind, TopicPartition, streams};
+use ottla_client::{Cluster, ClusterError, CoordinatorKind, TopicPartition, streams};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::consumer_protocol::ConsumerProtocolSubscription;
 use ottla_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, ShareGroupDescribeRequest,
     StreamsGroupDescribeRequest, consumer_group_describe_response as consumers,
     describe_groups_response as classic, share_group_describe_response as shares,
     streams_group_describe_response as tasks,
 };
+use ottla_protocol::wire::Message;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::{CLASSIC, CONSUMER, EMPTY, SHARE, STREAMS, check};
 use crate::api::ApiError;
 
-/// A group's members, and every partition that is assigned or has a committed offset.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(in crate::api) struct GroupPage {
-    name: String,
-    state: String,
-    protocol: String,
-    assignor: String,
-    /// The group epoch and the target assignment epoch. Null for a classic group.
-    epoch: Option<i32>,
-    assignment_epoch: Option<i32>,
+/// A group without its offsets.
+#[derive(Debug, Default)]
+pub(super) struct Description {
+    pub(super) name: String,
+    pub(super) group_type: &'static str,
+    pub(super) state: String,
+    /// The protocol type of a classic group, and otherwise the group type.
+    pub(super) protocol: String,
+    pub(super) assignor: String,
+    /// The group epoch and the target assignment epoch. A classic group has neither.
+    pub(super) epochs: Option<(i32, i32)>,
     pub(super) members: Vec<Member>,
-    pub(super) partitions: Vec<Partition>,
-    /// One message for each leader that did not report its in-flight records.
-    pub(super) notices: Vec<String>,
+    /// The source topics of a streams group's topology, without its repartition topics.
+    pub(super) input_topics: Option<BTreeSet<String>>,
 }
 
-/// The unacknowledged records of a share group: their count, how long the oldest has been held, and the
-/// highest delivery count.
-#[derive(Debug, Clone, Copy, Serialize, JsonSchema)]
-pub(super) struct InFlightRecords {
-    in_flight: i64,
-    held_ms: i64,
-    deliveries: i16,
-}
-
-impl From<Records> for InFlightRecords {
-    fn from(records: Records) -> InFlightRecords {
-        let Records { count, oldest_ms, most_deliveries } = records;
-        InFlightRecords { in_flight: count, held_ms: oldest_ms, deliveries: most_deliveries }
-    }
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Default)]
 pub(super) struct Member {
     pub(super) id: String,
-    instance: Option<String>,
-    client: String,
-    host: String,
-    epoch: Option<i32>,
-    partitions: Vec<String>,
-    /// Share groups only.
-    #[serde(flatten)]
-    pub(super) held: Option<InFlightRecords>,
+    pub(super) instance: Option<String>,
+    pub(super) client: String,
+    pub(super) host: String,
+    pub(super) epoch: Option<i32>,
+    pub(super) subscribed: Vec<String>,
+    /// A streams member's partitions are the input partitions of its active tasks.
+    pub(super) assigned: Vec<TopicPartition>,
+    pub(super) tasks: Option<StreamsTasks>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-pub(super) struct Partition {
-    pub(super) topic: String,
-    pub(super) partition: i32,
-    pub(super) committed: Option<i64>,
-    pub(super) next_offset: Option<i64>,
-    pub(super) lag: Option<i64>,
-    pub(super) member: Option<String>,
-    /// Share groups only, if the partition leader reports it.
-    #[serde(flatten)]
-    pub(super) held: Option<InFlightRecords>,
+/// The tasks of a streams group member. A task's name is its subtopology and its partition, as in `0_3`.
+#[derive(Debug, Clone, Serialize, JsonSchema)]
+pub(super) struct StreamsTasks {
+    /// The ID of the application instance that runs the member.
+    process: String,
+    active: Vec<String>,
+    standby: Vec<String>,
+    warmup: Vec<String>,
 }
 
-impl GroupPage {
-    /// Returns whether the group uses this protocol.
-    pub(super) fn is_of(&self, protocol: &str) -> bool {
-        self.protocol == protocol
+impl Description {
+    /// Rejects a change that Kafka allows only in a group without members. `action` completes "cannot ...".
+    pub(super) fn require_empty(&self, action: &str) -> Result<(), ApiError> {
+        if self.state == EMPTY {
+            return Ok(());
+        }
+        let why = format!(
+            "cannot {action}: the group has members ({}). Stop them, wait until the group is Empty, and try again",
+            clients(&self.members)
+        );
+        Err(ApiError::new(StatusCode::CONFLICT, why))
     }
+}
 
-    /// Returns whether the group has no members.
-    pub(super) fn is_empty(&self) -> bool {
-        self.state == "Empty"
+/// Names the first few members by client ID and host, which is how an operator finds their processes.
+pub(super) fn clients<'a>(members: impl IntoIterator<Item = &'a Member>) -> String {
+    const NAMED: usize = 3;
+    let mut members = members.into_iter();
+    let name = |member: &Member| format!("{} on {}", member.client, member.host.trim_start_matches('/'));
+    let named = members.by_ref().take(NAMED).map(name).collect::<Vec<_>>().join(", ");
+    match members.count() {
+        0 => named,
+        more => format!("{named} and {more} more"),
     }
 }
 
-/// A group description without offsets.
-pub(super) struct GroupDescription {
-    pub(super) page: GroupPage,
-    /// The member ID assigned to each partition.
-    pub(super) owners: BTreeMap<TopicPartition, String>,
-}
-
-/// Describes a group through its coordinator. Returns `None` if it does not exist.
-pub(super) async fn described(cluster: &Cluster, name: &str) -> Result<Option<GroupDescription>, ApiError> {
-    let names = || vec![name.to_owned()];
-    let request = DescribeGroupsRequest { groups: names(), include_authorized_operations: false };
-    let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
-    let group = response.groups.into_iter().next();
-    if let Some(group) = group.filter(|group| group.error_code == 0 && group.group_state != "Dead") {
-        return Ok(Some(of_classic(group)));
-    }
-    // A broker that does not support a group type has no group of that type, so errors are ignored.
-    let request = ConsumerGroupDescribeRequest { group_ids: names(), include_authorized_operations: false };
-    if let Ok(response) = cluster.coordinator(CoordinatorKind::Group, name, &request).await
-        && let Some(group) = response.groups.into_iter().find(|group| group.error_code == 0)
-    {
-        return Ok(Some(of_consumers(group)));
-    }
-    let request = StreamsGroupDescribeRequest { group_ids: names(), ..Default::default() };
-    if let Ok(response) = cluster.coordinator(CoordinatorKind::Group, name, &request).await
-        && let Some(group) = response.groups.into_iter().find(|group| group.error_code == 0)
-    {
-        return Ok(Some(of_streams(group)));
-    }
-    let request = ShareGroupDescribeRequest { group_ids: names(), include_authorized_operations: false };
-    let Ok(response) = cluster.coordinator(CoordinatorKind::Group, name, &request).await else {
-        return Ok(None);
-    };
-    Ok(response.groups.into_iter().find(|group| group.error_code == 0).map(of_shares))
-}
-
-/// Fills in each member's partitions, and also returns the owner of each partition.
-fn with_owners(
-    members: impl Iterator<Item = (Member, Vec<TopicPartition>)>,
-) -> (Vec<Member>, BTreeMap<TopicPartition, String>) {
-    let mut owners = BTreeMap::new();
-    let members = members.map(|(mut member, partitions)| {
-        member.partitions = partitions.iter().map(ToString::to_string).collect();
-        owners.extend(partitions.into_iter().map(|at| (at, member.id.clone())));
-        member
-    });
-    (members.collect(), owners)
-}
-
-fn of_classic(group: classic::DescribedGroup) -> GroupDescription {
-    let members = group.members.into_iter().map(|member| {
-        let partitions = assigned(&member.member_assignment);
-        let member = Member {
-            id: member.member_id,
-            instance: member.group_instance_id,
-            client: member.client_id,
-            host: member.client_host,
-            epoch: None,
-            partitions: Vec::new(),
-            held: None,
+/// Describes a group through its coordinator.
+pub(super) async fn described(cluster: &Cluster, name: &str) -> Result<Description, ApiError> {
+    // No request returns the type of one group, so each type is tried.
+    for group_type in [CLASSIC, CONSUMER, STREAMS, SHARE] {
+        let groups = match describe(cluster, None, group_type, vec![name.to_owned()]).await {
+            // A broker that does not support a group type has no group of that type.
+            Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => continue,
+            groups => groups?,
         };
-        (member, partitions)
+        let Some((code, group)) = groups.into_iter().next() else { continue };
+        let is_absent = group.state == "Dead" && code == 0
+            || [ErrorCode::GroupIdNotFound, ErrorCode::UnsupportedVersion].iter().any(|it| it.code() == code);
+        if !is_absent {
+            check("failed to describe the group", code)?;
+            return Ok(group);
+        }
+    }
+    Err(ApiError::not_found(format!("there is no group {name}")))
+}
+
+/// Describes groups of one type, each with its error code. The request goes to `node`, or else to the
+/// coordinator of the first group.
+pub(super) async fn describe(
+    cluster: &Cluster,
+    node: Option<i32>,
+    group_type: &str,
+    ids: Vec<String>,
+) -> Result<Vec<(i16, Description)>, ClusterError> {
+    let first = ids.first().cloned().unwrap_or_default();
+    // The four requests and responses have the same shape, but no common trait.
+    macro_rules! send {
+        ($request:ident, $field:ident, $convert:ident) => {{
+            let request = $request { $field: ids, ..Default::default() };
+            let response = match node {
+                Some(node) => cluster.node(node, &request).await?,
+                None => cluster.coordinator(CoordinatorKind::Group, &first, &request).await?,
+            };
+            Ok(response.groups.into_iter().map(|group| (group.error_code, $convert(group))).collect())
+        }};
+    }
+    match group_type {
+        CONSUMER => send!(ConsumerGroupDescribeRequest, group_ids, of_consumers),
+        STREAMS => send!(StreamsGroupDescribeRequest, group_ids, of_streams),
+        SHARE => send!(ShareGroupDescribeRequest, group_ids, of_shares),
+        _ => send!(DescribeGroupsRequest, groups, of_classic),
+    }
+}
+
+/// Decodes the topics of a classic member's subscription. Every version starts like version 0.
+fn subscribed(metadata: &[u8]) -> Vec<String> {
+    let subscription = metadata.get(2..).map(|rest| ConsumerProtocolSubscription::decode_front(rest, 0));
+    subscription.and_then(Result::ok).map(|subscription| subscription.topics).unwrap_or_default()
+}
+
+fn of_classic(group: classic::DescribedGroup) -> Description {
+    let members = group.members.into_iter().map(|member| Member {
+        subscribed: subscribed(&member.member_metadata),
+        assigned: assigned(&member.member_assignment),
+        id: member.member_id,
+        instance: member.group_instance_id,
+        client: member.client_id,
+        host: member.client_host,
+        ..Member::default()
     });
-    let (members, owners) = with_owners(members);
-    let page = GroupPage {
+    Description {
+        members: members.collect(),
         name: group.group_id,
-        members,
+        group_type: CLASSIC,
         state: group.group_state,
         protocol: group.protocol_type,
         assignor: group.protocol_data,
-        epoch: None,
-        assignment_epoch: None,
-        partitions: Vec::new(),
-        notices: Vec::new(),
-    };
-    GroupDescription { page, owners }
+        ..Description::default()
+    }
 }
 
-/// Builds the description of a group with broker-side assignment.
-fn by_broker(
-    protocol: &str,
-    name: String,
-    state: String,
-    assignor: String,
-    (epoch, assignment_epoch): (i32, i32),
-    members: impl Iterator<Item = (Member, Vec<TopicPartition>)>,
-) -> GroupDescription {
-    let (members, owners) = with_owners(members);
-    let page = GroupPage {
-        name,
+fn partitions(topic: &str, indexes: &[i32]) -> Vec<TopicPartition> {
+    let topic: std::sync::Arc<str> = topic.into();
+    indexes.iter().map(|index| TopicPartition::new(topic.clone(), *index)).collect()
+}
+
+fn of_consumers(group: consumers::DescribedGroup) -> Description {
+    let members = group.members.into_iter().map(|member| Member {
+        assigned: (member.assignment.topic_partitions.iter())
+            .flat_map(|topic| partitions(&topic.topic_name, &topic.partitions))
+            .collect(),
+        id: member.member_id,
+        instance: member.instance_id,
+        client: member.client_id,
+        host: member.client_host,
+        epoch: Some(member.member_epoch),
+        subscribed: member.subscribed_topic_names,
+        tasks: None,
+    });
+    Description {
+        members: members.collect(),
+        name: group.group_id,
+        group_type: CONSUMER,
+        state: group.group_state,
+        protocol: CONSUMER.to_owned(),
+        assignor: group.assignor_name,
+        epochs: Some((group.group_epoch, group.assignment_epoch)),
+        input_topics: None,
+    }
+}
+
+fn of_streams(group: tasks::DescribedGroup) -> Description {
+    let topology = group.topology.as_ref();
+    let subtopologies = topology.and_then(|topology| topology.subtopologies.as_deref());
+    let input_topics: Option<BTreeSet<String>> =
+        subtopologies.map(|all| all.iter().flat_map(|it| it.source_topics.iter().cloned()).collect());
+    let names = |tasks: &[tasks::TaskIds]| -> Vec<String> {
+        let each = tasks.iter().flat_map(|it| it.partitions.iter().map(move |at| (&it.subtopology_id, at)));
+        each.map(|(subtopology, partition)| format!("{subtopology}_{partition}")).collect()
+    };
+    let members = group.members.into_iter().map(|member| {
+        let read = streams::source_partitions(topology, &member.assignment.active_tasks);
+        Member {
+            id: member.member_id,
+            instance: member.instance_id,
+            client: member.client_id,
+            host: member.client_host,
+            epoch: Some(member.member_epoch),
+            subscribed: input_topics.iter().flatten().cloned().collect(),
+            assigned: read.unwrap_or_default().into_iter().collect(),
+            tasks: Some(StreamsTasks {
+                process: member.process_id,
+                active: names(&member.assignment.active_tasks),
+                standby: names(&member.assignment.standby_tasks),
+                warmup: names(&member.assignment.warmup_tasks),
+            }),
+        }
+    });
+    let members = members.collect();
+    Description {
         members,
-        state,
-        protocol: protocol.to_owned(),
-        assignor,
-        epoch: Some(epoch),
-        assignment_epoch: Some(assignment_epoch),
-        partitions: Vec::new(),
-        notices: Vec::new(),
-    };
-    GroupDescription { page, owners }
+        name: group.group_id,
+        group_type: STREAMS,
+        state: group.group_state,
+        protocol: STREAMS.to_owned(),
+        assignor: group.assignor_name.unwrap_or_else(|| "sticky".to_owned()),
+        epochs: Some((group.group_epoch, group.assignment_epoch)),
+        input_topics,
+    }
 }
 
-fn of_consumers(group: consumers::DescribedGroup) -> GroupDescription {
-    let members = group.members.into_iter().map(|member| {
-        let topics = member.assignment.topic_partitions.iter();
-        let partitions = topics.flat_map(|topic| {
-            topic.partitions.iter().map(|index| TopicPartition::new(topic.topic_name.as_str(), *index))
-        });
-        let partitions = partitions.collect();
-        let member = Member {
-            id: member.member_id,
-            instance: member.instance_id,
-            client: member.client_id,
-            host: member.client_host,
-            epoch: Some(member.member_epoch),
-            partitions: Vec::new(),
-            held: None,
-        };
-        (member, partitions)
+fn of_shares(group: shares::DescribedGroup) -> Description {
+    let members = group.members.into_iter().map(|member| Member {
+        assigned: (member.assignment.topic_partitions.iter())
+            .flat_map(|topic| partitions(&topic.topic_name, &topic.partitions))
+            .collect(),
+        id: member.member_id,
+        client: member.client_id,
+        host: member.client_host,
+        epoch: Some(member.member_epoch),
+        subscribed: member.subscribed_topic_names,
+        ..Member::default()
     });
-    let epochs = (group.group_epoch, group.assignment_epoch);
-    by_broker("consumer", group.group_id, group.group_state, group.assignor_name, epochs, members)
+    Description {
+        members: members.collect(),
+        name: group.group_id,
+        group_type: SHARE,
+        state: group.group_state,
+        protocol: SHARE.to_owned(),
+        assignor: group.assignor_name,
+        epochs: Some((group.group_epoch, group.assignment_epoch)),
+        input_topics: None,
+    }
 }
 
-/// A streams member's partitions are the input partitions of its active tasks.
-fn of_streams(group: tasks::DescribedGroup) -> GroupDescription {
-    let topology = group.topology;
-    let members = group.members.into_iter().map(|member| {
-        let read = streams::source_partitions(topology.as_ref(), &member.assignment.active_tasks);
-        let member = Member {
-            id: member.member_id,
-            instance: member.instance_id,
-            client: member.client_id,
-            host: member.client_host,
-            epoch: Some(member.member_epoch),
-            partitions: Vec::new(),
-            held: None,
-        };
-        (member, read.unwrap_or_default().into_iter().collect())
-    });
-    let epochs = (group.group_epoch, group.assignment_epoch);
-    by_broker("streams", group.group_id, group.group_state, "sticky".to_owned(), epochs, members)
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Several members may share a partition. The last one is shown as its owner.
-fn of_shares(group: shares::DescribedGroup) -> GroupDescription {
-    let members = group.members.into_iter().map(|member| {
-        let topics = member.assignment.topic_partitions.iter();
-        let partitions = topics.flat_map(|topic| {
-            topic.partitions.iter().map(|index| TopicPartition::new(topic.topic_name.as_str(), *index))
-        });
-        let partitions = partitions.collect();
-        let member = Member {
-            id: member.member_id,
-            instance: None,
-            client: member.client_id,
-            host: member.client_host,
-            epoch: Some(member.member_epoch),
-            partitions: Vec::new(),
-            held: None,
+    #[test]
+    fn active_group_is_rejected_with_its_clients() {
+        let member = |n| Member { client: format!("c{n}"), host: "/10.0.0.1".into(), ..Member::default() };
+        let mut group = Description {
+            state: "Stable".into(),
+            members: (0..5).map(member).collect(),
+            ..Default::default()
         };
-        (member, partitions)
-    });
-    let epochs = (group.group_epoch, group.assignment_epoch);
-    by_broker("share", group.group_id, group.group_state, group.assignor_name, epochs, members)
+        let error = group.require_empty("delete it").expect_err("it has members");
+        assert_eq!(error.status, 409);
+        assert!(error.why.contains("c2 on 10.0.0.1 and 2 more). Stop them"), "{}", error.why);
+        group.state = EMPTY.into();
+        assert_eq!(group.require_empty("delete it"), Ok(()));
+    }
+
+    #[test]
+    fn subscription_of_any_version_is_decoded_and_garbage_is_ignored() {
+        let version_3 = b"\0\x03\0\0\0\x01\0\x01t\xff\xff\xff\xff\0\0\0\0\0\0\0\x07\xff\xff";
+        assert_eq!(subscribed(version_3), ["t"]);
+        for garbage in [&b""[..], b"\0", b"\0\0\x7f\xff\xff\xff"] {
+            assert!(subscribed(garbage).is_empty());
+        }
+    }
 }

@@ -1,6 +1,8 @@
-//! Resets a group's offsets, authorized as the console user.
+//! `POST /api/groups/{group}/offsets`: resets a group's offsets, authorized as the console user.
 
-use std::collections::BTreeMap;
+mod plan;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use hyper::StatusCode;
 use ottla_client::{Cluster, CoordinatorKind, Isolation, OffsetSpec, TopicPartition};
@@ -13,118 +15,126 @@ use ottla_protocol::messages::offset_commit_request::{
 };
 use ottla_protocol::messages::{AlterShareGroupOffsetsRequest, OffsetCommitRequest};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::described::described;
-use super::{SHARE, TopicIndex, progress};
-use crate::api::messages::Origin;
-use crate::api::{ApiError, offset_ranges};
-use crate::query::Target;
+use super::progress::{self, Offsets};
+use super::{SHARE, TopicIndex, by_topic, check};
+use crate::api::{ApiError, Call, Change, offset_ranges};
+use plan::{Plan, Position};
+
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(super) struct GroupResetParams {
+    /// The group ID, which may be empty.
+    group: String,
+    /// Without a body: `earliest`, `latest`, an offset, or `@` and milliseconds since 1970. Every partition in
+    /// which the group has an offset is reset.
+    to: Option<String>,
+    /// With `to`: only the partitions of this topic.
+    topic: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct GroupResetRequest {
+    /// `earliest`, `latest`, an offset, or `@` and milliseconds since 1970. Offsets are clamped to the log.
+    to: Option<String>,
+    /// Instead of `to`: the number that is added to each offset, as text. A negative shift reads records again.
+    shift: Option<String>,
+    /// The topics to reset, whether or not the group has offsets in them. By default, every partition in which it
+    /// has one is reset, except in the repartition topics of a streams group.
+    topics: Option<Vec<GroupResetTopic>>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct GroupResetTopic {
+    topic: String,
+    /// All of the topic's partitions by default.
+    partitions: Option<Vec<i32>>,
+}
 
 /// The result of an offset reset, or of its dry run.
 #[derive(Debug, Serialize, JsonSchema)]
-pub(in crate::api) struct Reset {
+pub(super) struct GroupReset {
     done: bool,
-    partitions: Vec<Move>,
+    partitions: Vec<GroupOffsetMove>,
     /// Partitions that were not reset because they have no leader.
     left_out: Vec<String>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-struct Move {
+#[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
+struct GroupOffsetMove {
     topic: String,
     partition: i32,
-    from: i64,
+    /// The old offset. Null only in a partition without one, which must be selected by `topics`.
+    from: Option<i64>,
     to: i64,
+    /// The number of offsets in the log that are skipped, or, if negative, read again. Null without `from`.
+    skipped: Option<i64>,
+    /// Whether the requested offset is outside the log, so that the log's start or end is used.
+    is_clamped: bool,
 }
 
-/// Resets the offsets of an empty group to the position `to`, in every partition that has a committed offset
-/// or only in those of `topic`. With `dry_run`, only reports the new offsets.
-pub(in crate::api) async fn reset(cluster: &Cluster, name: &str, target: &Target) -> Result<Reset, ApiError> {
-    let Some(to) = target.text("to") else {
-        return Err(ApiError::bad_request(
-            "missing parameter to=: give the position to reset the offsets to",
-        ));
-    };
-    let to = Origin::read("to", Some(to))?;
-    let Some(group) = described(cluster, name).await? else {
-        return Err(ApiError::not_found(format!("there is no group {name}")));
-    };
-    if !group.page.is_empty() {
-        return Err(ApiError::new(StatusCode::CONFLICT, format!("{name} has members: stop them first")));
-    }
+pub(super) async fn reset(
+    call: Call,
+    params: GroupResetParams,
+    body: GroupResetRequest,
+) -> Result<Change<GroupReset>, ApiError> {
+    let position = Position::requested(&params, &body)?;
+    let (cluster, name) = (call.brokers().await?, params.group.as_str());
+    let group = described(&cluster, name).await?;
+    group.require_empty("reset the offsets")?;
     let known = TopicIndex::of(&cluster.metadata(None).await?);
-    let mut committed = progress(cluster, group.page.is_of(SHARE), name, &known).await?.offsets;
-    let topic = target.text("topic");
-    committed.retain(|at, _| topic.is_none_or(|topic| *topic == *at.topic));
-    if committed.is_empty() {
-        let in_topic = topic.map_or(String::new(), |topic| format!(" in {topic}"));
-        return Err(ApiError::not_found(format!(
-            "{name} has no offsets{in_topic}: set them with ottla group reset"
-        )));
+    let old = progress::of_group(&cluster, &group, &known).await?.offsets;
+    let plan = Plan { group: &group, known: &known, old: &old, position };
+    let scope = plan.scope(&params, &body)?;
+
+    let new = resolve(&cluster, &plan, &scope).await?;
+    let left_out: Vec<String> =
+        scope.iter().filter(|at| !new.contains_key(*at)).map(ToString::to_string).collect();
+    if new.is_empty() {
+        let why = format!(
+            "cannot reset the offsets: no leader responded for {}. Try again when the partitions are online",
+            some_of(&left_out)
+        );
+        return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why));
     }
+    let offsets: Offsets = new.iter().map(|(at, moved)| (at.clone(), moved.to)).collect();
+    let command = plan.command(call.command(plan.program(&offsets)).await?, &offsets);
+    if !call.dry_run {
+        match group.group_type == SHARE {
+            true => alter(&cluster, name, &offsets).await?,
+            false => commit(&cluster, name, &offsets, &known).await?,
+        }
+    }
+    Ok(call.change(
+        command,
+        GroupReset { done: !call.dry_run, partitions: new.into_values().collect(), left_out },
+    ))
+}
+
+/// Resolves the position in each partition. Partitions whose log offsets are unavailable are omitted.
+async fn resolve(
+    cluster: &Cluster,
+    plan: &Plan<'_>,
+    scope: &BTreeSet<TopicPartition>,
+) -> Result<BTreeMap<TopicPartition, GroupOffsetMove>, ApiError> {
+    // A request for a leaderless partition would wait for a leader.
     let led: Vec<TopicPartition> =
-        committed.keys().filter(|at| known.led.contains_key(at)).cloned().collect();
-    let to = offsets(cluster, to, &led).await?;
-    let done = !target.has("dry_run");
-    if done && !to.is_empty() {
-        match group.page.is_of(SHARE) {
-            true => alter(cluster, name, &to).await?,
-            false => commit(cluster, name, &to, &known).await?,
-        }
+        scope.iter().filter(|at| plan.known.led.contains_key(*at)).cloned().collect();
+    let mut at_time = Offsets::new();
+    if let Position::Time(ms) = plan.position {
+        let specs: Vec<_> = led.iter().map(|at| (at.clone(), OffsetSpec::Timestamp(ms))).collect();
+        let found = cluster.list_offsets(&specs, Isolation::ReadUncommitted).await?;
+        at_time.extend(found.into_iter().filter_map(|(at, found)| Some((at, found.ok()?.offset))));
     }
-    let left_out = committed.keys().filter(|at| !to.contains_key(at)).map(ToString::to_string).collect();
-    let moves = to.into_iter().map(|(at, to)| Move {
-        topic: at.topic.to_string(),
-        partition: at.partition,
-        from: committed[&at],
-        to,
+    let logs = offset_ranges(cluster, &led).await?.into_iter();
+    let moves = logs.filter_map(|(at, log)| {
+        let moved = plan.position.resolve(&at, plan.old.get(&at).copied(), log, at_time.get(&at).copied())?;
+        Some((at, moved))
     });
-    Ok(Reset { done, partitions: moves.collect(), left_out })
-}
-
-type Offsets = BTreeMap<TopicPartition, i64>;
-
-/// Resolves the position in each partition, clamped to its log. Partitions whose offsets are unavailable are
-/// omitted.
-async fn offsets(cluster: &Cluster, to: Origin, partitions: &[TopicPartition]) -> Result<Offsets, ApiError> {
-    let offset_ranges = offset_ranges(cluster, partitions).await?;
-    let mut found = BTreeMap::new();
-    if let Origin::Time(ms) = to {
-        let specs: Vec<_> = offset_ranges.keys().map(|at| (at.clone(), OffsetSpec::Timestamp(ms))).collect();
-        let result = cluster.list_offsets(&specs, Isolation::ReadUncommitted).await?;
-        found.extend(result.into_iter().filter_map(|(at, result)| Some((at, result.ok()?.offset))));
-    }
-    let place = |(at, (first, next)): (TopicPartition, (i64, i64))| {
-        let offset = match to {
-            Origin::Earliest => first,
-            Origin::Latest => next,
-            Origin::Offset(offset) => offset.clamp(first, next),
-            // No record is at or after the timestamp, so use the end offset.
-            Origin::Time(_) => found.get(&at).map(|found| if *found < 0 { next } else { *found })?,
-        };
-        Some((at, offset))
-    };
-    Ok(offset_ranges.into_iter().filter_map(place).collect())
-}
-
-/// Groups offsets into one request entry per topic.
-fn by_topic<T, P>(
-    offsets: &Offsets,
-    topic: impl Fn(&str) -> T,
-    partitions: impl Fn(&mut T) -> &mut Vec<P>,
-    partition: impl Fn(i32, i64) -> P,
-) -> Vec<T> {
-    let mut topics: Vec<(&str, T)> = Vec::new();
-    for (at, offset) in offsets {
-        if topics.last().is_none_or(|(name, _)| **name != *at.topic) {
-            topics.push((&*at.topic, topic(&at.topic)));
-        }
-        if let Some((_, topic)) = topics.last_mut() {
-            partitions(topic).push(partition(at.partition, *offset));
-        }
-    }
-    topics.into_iter().map(|(_, topic)| topic).collect()
+    Ok(moves.collect())
 }
 
 async fn commit(
@@ -133,22 +143,22 @@ async fn commit(
     offsets: &Offsets,
     known: &TopicIndex,
 ) -> Result<(), ApiError> {
-    let id = |name: &str| known.names.iter().find(|(_, known)| &***known == name).map(|(id, _)| *id);
-    let topics = by_topic(
-        offsets,
-        |name| OffsetCommitRequestTopic {
-            name: name.to_owned(),
-            topic_id: id(name).unwrap_or_default(),
-            partitions: Vec::new(),
-        },
-        |topic| &mut topic.partitions,
-        |partition_index, committed_offset| OffsetCommitRequestPartition {
-            partition_index,
-            committed_offset,
+    let entries = offsets.iter().map(|(at, offset)| {
+        let entry = OffsetCommitRequestPartition {
+            partition_index: at.partition,
+            committed_offset: *offset,
             committed_leader_epoch: -1,
             committed_metadata: Some(String::new()),
-        },
-    );
+        };
+        (at, entry)
+    });
+    let topics = (by_topic(entries).into_iter())
+        .map(|(name, partitions)| OffsetCommitRequestTopic {
+            name: name.to_owned(),
+            topic_id: known.topics.get(name).map(|(id, _)| *id).unwrap_or_default(),
+            partitions,
+        })
+        .collect();
     let request = OffsetCommitRequest {
         group_id: group.to_owned(),
         generation_id_or_member_epoch: -1,
@@ -166,20 +176,18 @@ async fn commit(
 }
 
 async fn alter(cluster: &Cluster, group: &str, offsets: &Offsets) -> Result<(), ApiError> {
-    let topics = by_topic(
-        offsets,
-        |name| AlterShareGroupOffsetsRequestTopic { topic_name: name.to_owned(), partitions: Vec::new() },
-        |topic| &mut topic.partitions,
-        |partition_index, start_offset| AlterShareGroupOffsetsRequestPartition {
-            partition_index,
-            start_offset,
-        },
-    );
+    let entries = offsets.iter().map(|(at, offset)| {
+        (at, AlterShareGroupOffsetsRequestPartition { partition_index: at.partition, start_offset: *offset })
+    });
+    let topics = (by_topic(entries).into_iter())
+        .map(|(name, partitions)| AlterShareGroupOffsetsRequestTopic {
+            topic_name: name.to_owned(),
+            partitions,
+        })
+        .collect();
     let request = AlterShareGroupOffsetsRequest { group_id: group.to_owned(), topics };
     let response = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
-    if response.error_code != 0 {
-        return all_done(offsets.keys().map(|at| (at.clone(), response.error_code)).collect());
-    }
+    check(NONE_RESET, response.error_code)?;
     let each = response.responses.iter().flat_map(|topic| {
         let name = topic.topic_name.as_str();
         topic.partitions.iter().map(move |at| (TopicPartition::new(name, at.partition_index), at.error_code))
@@ -187,30 +195,31 @@ async fn alter(cluster: &Cluster, group: &str, offsets: &Offsets) -> Result<(), 
     all_done(each.collect())
 }
 
+const NONE_RESET: &str = "failed to reset the offsets of any partition";
+
 /// Fails with the first partition error. Partitions succeed or fail independently, so the message lists those
 /// that were reset anyway.
 fn all_done(codes: BTreeMap<TopicPartition, i16>) -> Result<(), ApiError> {
-    let Some(code) = codes.values().find(|code| **code != 0) else { return Ok(()) };
-    let code = ErrorCode::from_i16(*code).unwrap_or(ErrorCode::UnknownServerError);
-    let status = match code {
-        ErrorCode::TopicAuthorizationFailed | ErrorCode::GroupAuthorizationFailed => StatusCode::FORBIDDEN,
-        ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => StatusCode::CONFLICT,
-        _ => StatusCode::BAD_GATEWAY,
-    };
+    let code = codes.values().copied().find(|code| *code != 0).unwrap_or(ErrorCode::None.code());
     let named = |is_moved: bool| {
         let those = codes.iter().filter(|(_, code)| (**code == 0) == is_moved);
         those.map(|(at, _)| at.to_string()).collect::<Vec<_>>().join(", ")
     };
-    let why = match named(true) {
-        moved if moved.is_empty() => format!("failed to reset the offsets of any partition: {code}"),
-        moved => {
-            format!(
-                "failed to reset the offsets of some partitions: {code}; reset: {moved}; not reset: {}",
-                named(false)
-            )
-        }
-    };
-    Err(ApiError::new(status, why))
+    if codes.values().all(|code| *code != 0) {
+        return check(NONE_RESET, code);
+    }
+    check("failed to reset the offsets of some partitions", code).map_err(|error| {
+        let why = format!("{}; reset: {}; not reset: {}", error.why, named(true), named(false));
+        ApiError::new(error.status, why)
+    })
+}
+
+/// Lists the first few partitions for an error message.
+fn some_of(partitions: &[String]) -> String {
+    match partitions.split_at_checked(5) {
+        Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
+        _ => partitions.join(", "),
+    }
 }
 
 #[cfg(test)]

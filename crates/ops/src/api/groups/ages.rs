@@ -1,0 +1,40 @@
+//! Turns lag in records into lag in seconds, with the user's samples of when records were appended.
+
+use std::sync::Arc;
+
+use ottla_client::TopicPartition;
+
+use super::progress::{Offsets, Progress};
+use crate::api::Call;
+use crate::offset_metrics::OffsetSnapshot;
+
+/// The latest samples, if there are any yet.
+pub(super) struct RecordAges(Option<Arc<OffsetSnapshot>>);
+
+impl RecordAges {
+    pub(super) async fn of(call: &Call) -> RecordAges {
+        RecordAges(call.caller.lag_sampler.recent().await)
+    }
+
+    /// Returns the age in seconds of a partition's oldest unconsumed record.
+    pub(super) fn of_partition(
+        &self,
+        at: &TopicPartition,
+        progress: &Progress,
+        ends: &Offsets,
+    ) -> Option<i64> {
+        match progress.lag(at, ends.get(at))? {
+            0 => Some(0),
+            // A share group's records are taken to be completed in order.
+            lag => Some(self.0.as_ref()?.age_ms(at, ends.get(at)? - lag)? / 1_000),
+        }
+    }
+
+    /// Returns the largest age. A group with lag whose age is not known yet does not get 0.
+    pub(super) fn of_group(&self, progress: &Progress, ends: &Offsets) -> Option<i64> {
+        let ages = progress.offsets.keys().map(|at| self.of_partition(at, progress, ends));
+        let (oldest, is_complete) =
+            ages.fold((None, true), |(oldest, all), age| (age.max(oldest), all && age.is_some()));
+        oldest.filter(|oldest| is_complete || *oldest > 0)
+    }
+}

@@ -1,0 +1,330 @@
+//! `GET /api/groups`: one page of the groups, filtered and sorted.
+//!
+//! ListGroups returns each group's name, type and state. Members and lag take further requests, so they are
+//! fetched only for the page, unless the order or the filter depends on them. Groups are fetched in batches and
+//! reduced to their rows, so the offsets of all groups are never in memory together.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_client::{Cluster, TopicPartition};
+use ottla_protocol::messages::ListGroupsRequest;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
+
+use super::ages::RecordAges;
+use super::described::{Member, describe};
+use super::progress::{self, LOG_END, Offsets, Progress, log_offsets};
+use super::{EMPTY, TopicIndex, check};
+use crate::api::{ApiError, Call};
+
+/// The number of groups that are fetched together. The port's thread is released between two batches.
+const BATCH: usize = 500;
+
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+pub(super) struct GroupListParams {
+    /// Only groups whose ID contains this text, ignoring case.
+    search: Option<String>,
+    /// Only groups of this type: classic, consumer, share or streams.
+    r#type: Option<String>,
+    /// Only groups in one of these comma-separated states.
+    state: Option<String>,
+    /// Only groups that read this topic. Their lag is then counted in this topic only.
+    topic: Option<String>,
+    /// The column to sort by; `name` by default. Unknown values come last in either order.
+    sort: Option<GroupSort>,
+    descending: Option<bool>,
+    /// The number of groups to skip.
+    offset: Option<i64>,
+    /// The page size: 50 by default, at most 200.
+    limit: Option<i64>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum GroupSort {
+    #[default]
+    Name,
+    Type,
+    State,
+    Members,
+    Topics,
+    Lag,
+    LagSeconds,
+}
+
+/// One page of the group list.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct GroupList {
+    /// The number of groups that match the filters.
+    all: usize,
+    groups: Vec<GroupRow>,
+    /// The reasons why groups or their details are missing.
+    notices: Vec<String>,
+}
+
+#[derive(Debug, Default, Serialize, JsonSchema)]
+struct GroupRow {
+    name: String,
+    state: String,
+    /// classic, consumer, share or streams.
+    r#type: String,
+    protocol: String,
+    coordinator: i32,
+    /// The member count, or null if the group could not be described.
+    members: Option<usize>,
+    /// The topics in which the group has offsets or assigned partitions.
+    topics: BTreeSet<String>,
+    /// The total lag over all partitions whose lag is known.
+    lag: i64,
+    /// The largest lag of any partition, or null if none is known.
+    most_lag: Option<i64>,
+    /// The estimated age of the oldest unconsumed record, or null if it is not known yet.
+    lag_seconds: Option<i64>,
+}
+
+impl GroupListParams {
+    fn matches(&self, search: &str, row: &GroupRow) -> bool {
+        let is_one_of = |wanted: &Option<String>, value: &str| {
+            wanted.as_ref().is_none_or(|wanted| wanted.split(',').any(|it| it.eq_ignore_ascii_case(value)))
+        };
+        is_one_of(&self.r#type, &row.r#type)
+            && is_one_of(&self.state, &row.state)
+            && (search.is_empty() || row.name.to_lowercase().contains(search))
+    }
+
+    /// Sorts the rows and keeps the page. Returns the number of rows before paging.
+    fn keep_page(&self, rows: &mut Vec<GroupRow>) -> usize {
+        let directed = |order: Ordering| if self.descending == Some(true) { order.reverse() } else { order };
+        let known_first =
+            |a: Option<i64>, b: Option<i64>| b.is_some().cmp(&a.is_some()).then(directed(a.cmp(&b)));
+        let members = |row: &GroupRow| row.members.map(|count| count as i64);
+        rows.sort_by(|a, b| {
+            let order = match self.sort.unwrap_or_default() {
+                GroupSort::Name => directed(a.name.cmp(&b.name)),
+                GroupSort::Type => directed(a.r#type.cmp(&b.r#type)),
+                GroupSort::State => directed(a.state.cmp(&b.state)),
+                GroupSort::Topics => directed(a.topics.cmp(&b.topics)),
+                GroupSort::Members => known_first(members(a), members(b)),
+                GroupSort::Lag => known_first(a.most_lag.and(Some(a.lag)), b.most_lag.and(Some(b.lag))),
+                GroupSort::LagSeconds => known_first(a.lag_seconds, b.lag_seconds),
+            };
+            order.then_with(|| a.name.cmp(&b.name))
+        });
+        let all = rows.len();
+        let offset = usize::try_from(self.offset.unwrap_or(0).max(0)).unwrap_or(usize::MAX);
+        rows.drain(..offset.min(all));
+        rows.truncate(self.limit.unwrap_or(50).clamp(1, 200) as usize);
+        all
+    }
+}
+
+pub(super) async fn list(call: Call, params: GroupListParams) -> Result<GroupList, ApiError> {
+    let cluster = call.brokers().await?;
+    // This also refreshes the brokers that are queried next.
+    let known = Arc::new(TopicIndex::of(&cluster.metadata(None).await?));
+    let (mut rows, mut notices) = listed(&cluster, &known).await;
+    let search = params.search.as_deref().unwrap_or_default().to_lowercase();
+    rows.retain(|row| params.matches(&search, row));
+
+    let sort = params.sort.unwrap_or_default();
+    let is_paged_first =
+        params.topic.is_none() && matches!(sort, GroupSort::Name | GroupSort::Type | GroupSort::State);
+    let all = is_paged_first.then(|| params.keep_page(&mut rows));
+    let ages = RecordAges::of(&call).await;
+    let (mut queried, mut ends) = (BTreeSet::new(), Offsets::new());
+    for batch in rows.chunks_mut(BATCH) {
+        let mut details = details(&cluster, &known, batch, &mut notices).await;
+        let mut new = BTreeSet::new();
+        for (_, progress) in details.values_mut() {
+            progress.offsets.retain(|at, _| params.topic.as_ref().is_none_or(|topic| **topic == *at.topic));
+            new.extend(progress.offsets.keys().filter(|at| !queried.contains(*at)).cloned());
+        }
+        ends.extend(log_offsets(&cluster, &known, &new, LOG_END).await);
+        queried.extend(new);
+        for row in batch {
+            let (members, progress) = details.remove(&row.name).unwrap_or_default();
+            row.fill(members, &progress, &ends, &ages);
+        }
+    }
+    if let Some(topic) = &params.topic {
+        rows.retain(|row| row.topics.contains(topic));
+    }
+    notices.extend(unknown_lag(&queried, &ends));
+    let all = all.unwrap_or_else(|| params.keep_page(&mut rows));
+    Ok(GroupList { all, groups: rows, notices: notices.into_iter().collect() })
+}
+
+impl GroupRow {
+    fn fill(&mut self, members: Option<Vec<Member>>, progress: &Progress, ends: &Offsets, ages: &RecordAges) {
+        self.members = members.as_ref().map(Vec::len).or((self.state == EMPTY).then_some(0));
+        let assigned = members.iter().flatten().flat_map(|member| &member.assigned);
+        let topics: BTreeSet<&str> =
+            progress.offsets.keys().chain(&progress.unread).chain(assigned).map(|at| &*at.topic).collect();
+        self.topics = topics.into_iter().map(str::to_owned).collect();
+        for at in progress.offsets.keys() {
+            let Some(lag) = progress.lag(at, ends.get(at)) else { continue };
+            self.lag = self.lag.saturating_add(lag);
+            self.most_lag = self.most_lag.max(Some(lag));
+        }
+        self.lag_seconds = ages.of_group(progress, ends);
+    }
+}
+
+/// Returns a notice about the partitions whose end offset could not be fetched, if there are any.
+pub(super) fn unknown_lag(queried: &BTreeSet<TopicPartition>, ends: &Offsets) -> Option<String> {
+    let mut missing = queried.iter().filter(|at| !ends.contains_key(*at));
+    let first = missing.next()?;
+    let others = match missing.count() {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    Some(format!("the lag is incomplete: no leader returned the end offset of partition {first}{others}"))
+}
+
+/// Lists the groups of every coordinator, without details. Also returns why groups may be missing.
+async fn listed(cluster: &Cluster, known: &TopicIndex) -> (Vec<GroupRow>, BTreeSet<String>) {
+    let (mut rows, mut notices) = (BTreeMap::new(), BTreeSet::new());
+    for (node, response) in cluster.each(&ListGroupsRequest::default()).await {
+        let failed = format!("failed to list the groups of node {}", node.id);
+        let response = match response {
+            Ok(response) => response,
+            Err(error) => {
+                notices.insert(format!("{failed}: {error}"));
+                continue;
+            }
+        };
+        notices.extend(check(&failed, response.error_code).err().map(|error| error.why));
+        // A group that is moving to another coordinator may be listed twice.
+        for group in response.groups {
+            let row = GroupRow {
+                name: group.group_id.clone(),
+                state: group.group_state,
+                r#type: group.group_type,
+                protocol: group.protocol_type,
+                coordinator: node.id,
+                ..GroupRow::default()
+            };
+            rows.insert(group.group_id, row);
+        }
+    }
+    let shards = known.partitions("__consumer_offsets").unwrap_or_default();
+    let leaderless = shards.iter().filter(|at| !known.led.contains_key(*at)).count();
+    if leaderless > 0 {
+        notices.insert(format!(
+            "groups may be missing: {leaderless} of the {} partitions of __consumer_offsets have no leader",
+            shards.len()
+        ));
+    }
+    (rows.into_values().collect(), notices)
+}
+
+/// Each group's members, if it was described, and its progress.
+type Details = BTreeMap<String, (Option<Vec<Member>>, Progress)>;
+
+/// Fetches the details of groups, with concurrent requests for each coordinator and group type.
+async fn details(
+    cluster: &Cluster,
+    known: &Arc<TopicIndex>,
+    rows: &[GroupRow],
+    notices: &mut BTreeSet<String>,
+) -> Details {
+    let mut batches: BTreeMap<(i32, String), (Vec<String>, Vec<String>)> = BTreeMap::new();
+    for row in rows {
+        let (all, active) = batches.entry((row.coordinator, row.r#type.clone())).or_default();
+        all.push(row.name.clone());
+        if row.state != EMPTY {
+            active.push(row.name.clone());
+        }
+    }
+    let mut requests = JoinSet::new();
+    for ((node, group_type), (all, active)) in batches {
+        let (cluster, known) = (cluster.clone(), known.clone());
+        requests.spawn(async move {
+            let members = async {
+                match active.is_empty() {
+                    true => Ok(Vec::new()),
+                    false => describe(&cluster, Some(node), &group_type, active).await,
+                }
+            };
+            (node, tokio::join!(members, progress::fetch(&cluster, Some(node), &group_type, all, &known)))
+        });
+    }
+    let mut details = Details::new();
+    for (node, (members, offsets)) in requests.join_all().await {
+        let failed = format!("failed to fetch the members or offsets of groups on node {node}");
+        let errors = members.as_ref().err().into_iter().chain(offsets.as_ref().err());
+        notices.extend(errors.map(|error| format!("{failed}: {error}")));
+        let mut is_valid = |code| check(&failed, code).map_err(|error| notices.insert(error.why)).is_ok();
+        for (code, group) in members.unwrap_or_default() {
+            if is_valid(code) {
+                details.entry(group.name).or_default().0 = Some(group.members);
+            }
+        }
+        for (name, code, progress) in offsets.unwrap_or_default() {
+            if is_valid(code) {
+                details.entry(name).or_default().1 = progress;
+            }
+        }
+    }
+    details
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn page(params: GroupListParams) -> (usize, String) {
+        let row = |(name, lag): (&str, Option<i64>)| GroupRow {
+            name: name.to_owned(),
+            lag: lag.unwrap_or(0),
+            most_lag: lag,
+            ..GroupRow::default()
+        };
+        let mut rows = [("d", Some(5)), ("a", None), ("c", Some(0)), ("b", Some(5))].map(row).into();
+        (params.keep_page(&mut rows), rows.iter().map(|row| row.name.as_str()).collect())
+    }
+
+    #[test]
+    fn unknown_lag_sorts_last_and_ties_sort_by_name() {
+        let by_lag =
+            |descending| GroupListParams { sort: Some(GroupSort::Lag), descending, ..Default::default() };
+        assert_eq!(page(by_lag(None)).1, "cbda");
+        assert_eq!(page(by_lag(Some(true))).1, "bdca");
+    }
+
+    #[test]
+    fn paging_stays_within_bounds() {
+        let of = |offset, limit| page(GroupListParams { offset, limit, ..Default::default() });
+        assert_eq!(of(Some(1), Some(2)), (4, "bc".to_owned()));
+        assert_eq!(of(Some(-1), Some(0)), (4, "a".to_owned()));
+        assert_eq!(of(Some(i64::MAX), None), (4, String::new()));
+    }
+
+    #[test]
+    fn filters_ignore_case_and_take_several_states() {
+        let row = GroupRow {
+            name: "Billing".into(),
+            r#type: "share".into(),
+            state: EMPTY.into(),
+            ..Default::default()
+        };
+        let params = |state: &str| GroupListParams {
+            r#type: Some("Share".into()),
+            state: Some(state.into()),
+            ..Default::default()
+        };
+        assert!(params("stable,empty").matches("bill", &row));
+        assert!(!params("stable").matches("bill", &row) && !params("empty").matches("x", &row));
+    }
+
+    #[test]
+    fn missing_end_offsets_are_reported() {
+        let all: BTreeSet<_> = (0..3).map(|partition| TopicPartition::new("t", partition)).collect();
+        let ends = |count| all.iter().take(count).map(|at| (at.clone(), 0)).collect();
+        assert_eq!(unknown_lag(&all, &ends(3)), None);
+        assert!(unknown_lag(&all, &ends(1)).is_some_and(|notice| notice.ends_with("t-1 and 1 more")));
+    }
+}
