@@ -1,0 +1,24 @@
+//! `GET /api/nodes/{id}/connections`: the clients that are connected to a node.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::{NodePath, check_reachable};
+use crate::api::{ApiError, Call};
+use crate::node_report::{self, MissingNode, NodeConnections};
+
+/// A node's connections, or the reason why it does not report them.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct NodeConnectionsResult {
+    connections: Option<NodeConnections>,
+    missing: Option<MissingNode>,
+}
+
+pub(super) async fn get(call: Call, NodePath { id }: NodePath) -> Result<NodeConnectionsResult, ApiError> {
+    let cluster = call.cluster().await?;
+    check_reachable(&cluster, id).await?;
+    Ok(match node_report::fetch::<NodeConnections>(&cluster, id).await {
+        Ok(connections) => NodeConnectionsResult { connections: Some(connections), missing: None },
+        Err(missing) => NodeConnectionsResult { connections: None, missing: Some(missing) },
+    })
+}
