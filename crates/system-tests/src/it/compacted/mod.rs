@@ -17,7 +17,7 @@ use crate::server::{Server, Site, System};
 use crate::tally::Tally;
 
 pub use clients::{NEEDS as CLIENTS_NEED, run as clients};
-pub use registry::{NEEDS as REGISTRY_NEEDS, run as registry};
+pub use registry::{NEEDS as REGISTRY_NEEDS, apicurio, await_registry, run as registry};
 
 pub const PROGRAMS_NEED: &[Need] = &[Need::Jdk, Need::Maven, Need::Kcat];
 

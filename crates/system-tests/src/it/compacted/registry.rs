@@ -22,6 +22,8 @@ use crate::tally::Tally;
 
 pub const NEEDS: &[Need] = &[Need::NewerJdk, Need::Maven, Need::Kcat];
 
+/// The path of Confluent's API in Apicurio Registry.
+const API: &str = "apis/ccompat/v7";
 const JOURNAL: &str = "kafkasql-journal";
 const SEGMENT_BYTES: u64 = 4_096;
 const LIVES: usize = 3;
@@ -112,6 +114,24 @@ fn compacted_beyond(site: &Site, before: i64) -> Result<i64> {
     Ok(found)
 }
 
+/// Returns the command that runs Apicurio Registry on this port. By default it stores everything in memory.
+pub fn apicurio(port: u16) -> Result<Command> {
+    let release = peers::registry()?;
+    let mut java = Command::new(release.java());
+    java.args(["-Xmx512M", "-jar"]).arg(release.dir.join("quarkus-run.jar"));
+    java.env("QUARKUS_HTTP_HOST", "localhost").env("QUARKUS_HTTP_PORT", port.to_string());
+    for what in ["GROUP", "ARTIFACT", "ARTIFACT_VERSION"] {
+        java.env(format!("APICURIO_REST_DELETION_{what}_ENABLED"), "true");
+    }
+    Ok(java)
+}
+
+/// Waits until the registry serves Confluent's API, and returns the URL of that API.
+pub fn await_registry(port: u16) -> Result<String> {
+    eventually(TIMEOUT, || ask(port, "GET", &format!("{API}/subjects"), "").map(drop))?;
+    Ok(format!("http://localhost:{port}/{API}"))
+}
+
 fn schema(subject: &str, version: usize) -> String {
     let field = |at| json!({"name": format!("field{at}"), "type": "int", "default": at});
     let fields: Vec<Value> = (0..=version).map(field).collect();
@@ -121,23 +141,17 @@ fn schema(subject: &str, version: usize) -> String {
 impl Registry<'_> {
     /// Starts it and waits until it has read its topic.
     fn start(&self, life: usize) -> Result<Background> {
-        let release = peers::registry()?;
-        let mut java = Command::new(release.java());
-        java.args(["-Xmx512M", "-jar"]).arg(release.dir.join("quarkus-run.jar"));
+        let mut java = apicurio(self.port)?;
         java.env("APICURIO_STORAGE_KIND", "kafkasql");
         java.env("APICURIO_KAFKASQL_BOOTSTRAP_SERVERS", self.site.bootstrap());
         java.env("APICURIO_STORAGE_SNAPSHOT_LOCATION", &self.site.dir);
-        java.env("QUARKUS_HTTP_HOST", "localhost").env("QUARKUS_HTTP_PORT", self.port.to_string());
-        for what in ["GROUP", "ARTIFACT", "ARTIFACT_VERSION"] {
-            java.env(format!("APICURIO_REST_DELETION_{what}_ENABLED"), "true");
-        }
         let process = Background::spawn(&mut java, self.site.dir.join(format!("registry-{life}.log")))?;
-        eventually(TIMEOUT, || self.ask("GET", "subjects", "").map(drop))?;
+        await_registry(self.port)?;
         Ok(process)
     }
 
     fn ask(&self, method: &str, path: &str, body: &str) -> Result<Value> {
-        let answer = ask(self.port, method, &format!("apis/ccompat/v7/{path}"), body)?;
+        let answer = ask(self.port, method, &format!("{API}/{path}"), body)?;
         serde_json::from_str(&answer).with_context(|| format!("{method} {path}: {answer}"))
     }
 
