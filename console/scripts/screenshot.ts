@@ -40,7 +40,7 @@ function produce(cluster: Cluster, topic: string, rate: number): () => void {
   return () => clearInterval(timer);
 }
 
-test.use({ clusterOptions: { nodes: 3 } });
+test.use({ clusterOptions: { nodes: 3 }, viewport: { width: 1440, height: 888 } });
 
 test('screenshot', async ({ page, cluster }) => {
   const producers = [];
@@ -55,8 +55,6 @@ test('screenshot', async ({ page, cluster }) => {
   await page.goto('/');
   await page.waitForTimeout(TRAFFIC_SECONDS * 1000);
   await expect(page.getByRole('banner')).toContainText('Healthy');
-  await page.setViewportSize({ width: 1440, height: 990 });
-  await page.waitForTimeout(1000);
   await page.screenshot({ path: PICTURE });
 
   const others = [

@@ -84,7 +84,8 @@ function options(props: () => ChartProps, element: HTMLElement, onHover: (index?
       {
         ...axis,
         size: 26,
-        space: 64,
+        space: 56,
+        incrs: DURATION_STEPS,
         grid: { show: false },
         // A label at the right edge would be cut off.
         values: ({ scales }, ticks, _axis, space, step) =>

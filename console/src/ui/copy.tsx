@@ -76,11 +76,25 @@ export function CopyButton({
   );
 }
 
+const MAX_COMMAND = 4096;
+
+/** Browsers break lines after a hyphen, which would split `--topic`. */
+const keepOptionsWhole = (text: string) =>
+  text.split(/((?<= )--[a-z-]{1,30})/).map((part, at) =>
+    at % 2 ? (
+      <span key={at} class="nowrap">
+        {part}
+      </span>
+    ) : (
+      part
+    ),
+  );
+
 export function Code({ text, label }: { text: string; label?: string }) {
   return (
     <div class="code">
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll a long text */}
-      <pre tabIndex={0}>{text}</pre>
+      <pre tabIndex={0}>{text.length > MAX_COMMAND ? text : keepOptionsWhole(text)}</pre>
       <CopyButton text={text} label={label} />
     </div>
   );
