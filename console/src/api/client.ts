@@ -24,7 +24,6 @@ export type GetParams<P extends GetPath> = ParamsOf<paths[P]['get']>;
 export type PostParams<P extends PostPath> = ParamsOf<paths[P]['post']>;
 export type GetResponse<P extends GetPath> = Content<paths[P]['get'], 'application/json'>;
 export type PostResponse<P extends PostPath> = Content<paths[P]['post'], 'application/json'>;
-export type StreamEvent<P extends GetPath> = Content<paths[P]['get'], 'application/x-ndjson'>;
 export type PostBody<P extends PostPath> = paths[P]['post'] extends {
   requestBody?: { content: { 'application/json': infer T } };
 }
@@ -133,34 +132,5 @@ export async function change<P extends PostPath>(
     return await post(path, Object.assign({}, params, { dry_run: dryRun }), body);
   } catch (error) {
     throw !dryRun && error instanceof ApiError && error.status === 0 ? new ApiError(t.uncertain, 0) : error;
-  }
-}
-
-/** Reads a stream of JSON Lines. It ends without an error when `signal` aborts. */
-export async function* stream<P extends GetPath>(
-  path: P,
-  params: GetParams<P>,
-  signal: AbortSignal,
-): AsyncGenerator<StreamEvent<P>> {
-  let reader: ReadableStreamDefaultReader<string> | undefined;
-  try {
-    const response = await send(address(path, params), { signal });
-    reader = response.body?.pipeThrough(new TextDecoderStream()).getReader() ?? unreachable();
-    let partial = '';
-    for (;;) {
-      const { done, value } = await reader.read().catch(unreachable);
-      if (done) return partial ? unreachable() : undefined;
-      const lines = value.split('\n');
-      lines[0] = partial + lines[0];
-      partial = lines.pop() ?? '';
-      for (const line of lines) {
-        if (signal.aborted) return;
-        if (line) yield parse(line);
-      }
-    }
-  } catch (error) {
-    if (!signal.aborted) throw error;
-  } finally {
-    reader?.cancel().catch(() => {});
   }
 }

@@ -10,18 +10,22 @@
 //! | `guard` | CSRF and DNS rebinding checks: Host, Origin, method, address |
 //! | `auth` | authentication and sessions |
 //! | `login_throttle` | rate limiting of failed logins |
-//! | `route` | HTTP routing and response headers |
+//! | `route` | HTTP routing, and admission to the API |
+//! | `response` | responses and their security headers |
 //! | `health` | `/livez`, `/readyz`, `/insync`, `/ok-to-stop`, `/healthz`, `/v1/broker-state` |
 //! | `metrics` | the Prometheus and OpenMetrics text formats, and the spellings of metric names |
-//! | `offset_metrics` | cluster-wide offset and consumer lag metrics |
+//! | `offset_metrics` | cluster-wide offset and consumer lag metrics, and the console's lag history |
+//! | `node_report` | the status, history and connections of other nodes, read through DescribeConfigs |
 //! | `watch` | the stream of cluster changes |
 //! | `grpc` | the gRPC watch, health and reflection services; the generated code is in `messages/` |
 //! | `cluster_client` | a Kafka client per console user, closed when idle |
-//! | `api/` | the JSON API, one module per resource |
+//! | `api/` | the JSON API: the route table, and one module per resource |
+//! | `node_report` | reads other nodes' status, history and connections |
+//! | `schemas` | the schema registry's client, and the Avro, Protobuf and JSON Schema codecs |
 //! | `collector` | forwards client telemetry to an OpenTelemetry collector |
-//! | `page/` | the web console: HTML, CSS and scripts, with no external resources |
+//! | `page/` | the web console's built assets; their sources are in the repository's `console/` |
 //!
-//! Only `api/groups/reset` changes the cluster. Nothing here is on the produce or fetch path: the port has its
+//! Nothing here is on the produce or fetch path: the port has its
 //! own thread, and limits connections, request and response sizes, and time.
 
 // With hyper's HTTP/2 feature, the connection future's type exceeds the default recursion limit.
@@ -40,6 +44,7 @@ mod messages;
 mod auth;
 mod cluster_client;
 mod metrics;
+mod node_report;
 mod observed;
 mod offset_metrics;
 mod port;

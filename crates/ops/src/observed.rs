@@ -263,6 +263,16 @@ pub trait MonitoredNode: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Returns the authorizer's configuration, or `None` if the node has no authorizer.
+    fn authorizer(&self) -> Option<Arc<ottla_security::authorizer::Authorizer>> {
+        None
+    }
+
+    /// Returns the names of the SASL mechanisms that the client listeners accept.
+    fn sasl_mechanisms(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+
     /// Returns the user name in a token that one of those listeners has already accepted.
     fn holder_of(&self, _token: &str) -> Option<String> {
         None

@@ -21,6 +21,11 @@ impl Target {
         Some(Target { path: parts.collect::<Option<_>>()?, pairs: pairs.collect::<Option<_>>()? })
     }
 
+    /// Returns the names of the query parameters.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
+        self.pairs.iter().map(|(key, _)| key.as_str())
+    }
+
     /// Returns the query parameters that have a value, in order.
     pub(crate) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         let pairs = self.pairs.iter().map(|(key, value)| (key.as_str(), value.as_str()));

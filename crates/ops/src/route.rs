@@ -11,6 +11,7 @@ use hyper::http::request::Parts;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tonic::body::Body;
+use tracing::info;
 
 use crate::api::{self, ApiError, Call};
 use crate::auth::{AuthError, ConsoleUser, Peer, Sessions};
@@ -43,10 +44,11 @@ const PAGE: &[(&str, &str, &str)] = &[
 pub(crate) struct Shared {
     pub(crate) names: Names,
     pub(crate) node: Arc<dyn MonitoredNode>,
+    pub(crate) runs: api::nodes::Runs,
     pub(crate) sessions: Sessions,
     pub(crate) settings: ConsoleSettings,
     pub(crate) schemas: schemas::Registry,
-    post_permits: Semaphore,
+    post_permits: Arc<Semaphore>,
     watch_permits: Arc<Semaphore>,
     exporter: metrics::Exporter,
 }
@@ -59,9 +61,10 @@ impl Shared {
             names,
             schemas: schemas::Registry::new(&settings),
             settings,
-            post_permits: Semaphore::new(POSTS),
+            post_permits: Arc::new(Semaphore::new(POSTS)),
             sessions: Sessions::new(node.clone()),
             node,
+            runs: api::nodes::Runs::default(),
             watch_permits,
             exporter: metrics::Exporter::default(),
         })
@@ -224,10 +227,10 @@ impl RequestContext<'_> {
             }
             self.shared.sessions.confirm(&caller).await?;
         }
-        let (body, _permit) = match route.kind {
+        let (body, permit) = match route.kind {
             RouteKind::Read => (Bytes::new(), None),
             _ => {
-                let Ok(permit) = self.shared.post_permits.try_acquire() else {
+                let Ok(permit) = self.shared.post_permits.clone().try_acquire_owned() else {
                     let why = format!("this node is already handling {POSTS} changes: try again");
                     return Ok(failure(ApiError::new(StatusCode::TOO_MANY_REQUESTS, why)));
                 };
@@ -238,8 +241,26 @@ impl RequestContext<'_> {
             }
         };
         let (shared, target) = (self.shared.clone(), self.target.clone());
-        let call = Call { shared, caller, dry_run: target.has("dry_run"), target, change_denied };
-        Ok(api::handle(route, call, body).await.unwrap_or_else(failure))
+        let peer = self.from.address;
+        let call = Call { shared, caller, peer, dry_run: target.has("dry_run"), target, change_denied };
+        if route.kind != RouteKind::Change || call.dry_run {
+            return Ok(api::handle(route, call, body).await.unwrap_or_else(failure));
+        }
+        // A change may take several requests to the cluster, and must not stop halfway if the client disconnects.
+        let path = self.head.uri.path().to_owned();
+        let change = tokio::spawn(async move {
+            let (_permit, user) =
+                (permit, call.caller.user.clone().unwrap_or_else(|| "ANONYMOUS".to_owned()));
+            let response = api::handle(route, call, body).await.unwrap_or_else(failure);
+            info!(
+                "console change by {user:?} from {peer}: POST {path} returned {}",
+                response.status().as_u16()
+            );
+            response
+        });
+        let stopped =
+            |_| failure(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "this node is shutting down"));
+        Ok(change.await.unwrap_or_else(stopped))
     }
 
     /// Returns the reason why this client may not change the cluster, if there is one.

@@ -268,6 +268,14 @@ impl MonitoredNode for NodeAdapter {
         self.node().iter().flat_map(|node| node.token_listeners()).map(sasl_listener).collect()
     }
 
+    fn authorizer(&self) -> Option<Arc<ottla_security::authorizer::Authorizer>> {
+        self.node()?.authorizer()
+    }
+
+    fn sasl_mechanisms(&self) -> Vec<&'static str> {
+        self.node().map(|node| node.sasl_mechanisms()).unwrap_or_default()
+    }
+
     fn holder_of(&self, token: &str) -> Option<String> {
         self.node()?.verify_token(token)
     }

@@ -16,6 +16,8 @@ use crate::route::Shared;
 pub(crate) struct Call {
     pub(crate) shared: Arc<Shared>,
     pub(crate) caller: Arc<ConsoleUser>,
+    /// The address from which the request came.
+    pub(crate) peer: std::net::IpAddr,
     pub(crate) target: Target,
     /// Whether a change must only be validated and previewed.
     pub(crate) dry_run: bool,
@@ -59,7 +61,11 @@ impl Call {
                 false => format!("{}:{}", node.host, node.port),
             },
         );
-        let option = if cluster.of_controllers() { "--bootstrap-controller" } else { "--bootstrap-server" };
+        let option = match (program.starts_with("ottla "), cluster.of_controllers()) {
+            (true, _) => "--bootstrap",
+            (false, true) => "--bootstrap-controller",
+            (false, false) => "--bootstrap-server",
+        };
         let command = Command::new(program).option(option, address);
         Ok(match self.caller.user {
             Some(_) => command.option("--command-config", "client.properties"),

@@ -7,7 +7,7 @@ mod configs;
 pub(crate) mod groups;
 mod history;
 mod messages;
-mod nodes;
+pub(crate) mod nodes;
 mod openapi;
 mod overview;
 mod router;
@@ -29,6 +29,7 @@ use crate::query::Target;
 use crate::response::HttpResponse;
 pub(crate) use call::{Call, Change};
 pub(crate) use command::Command;
+pub(crate) use overview::OverviewCache;
 use router::Input;
 pub(crate) use router::{Empty, Route};
 
@@ -84,11 +85,17 @@ pub(crate) fn find(method: &Method, path: &[String]) -> Option<&'static Route> {
 
 /// Runs a route's handler within its time limit.
 pub(crate) async fn handle(route: &Route, call: Call, body: Bytes) -> Result<HttpResponse, ApiError> {
+    if route.kind == RouteKind::Change && !call.dry_run && has_misplaced_dry_run(&call.target, &body) {
+        return Err(ApiError::bad_request("nothing was changed: for a preview, add ?dry_run to the address"));
+    }
     let parameters = {
-        // The first value of a name counts, so the query cannot override the path.
+        // The first value of a name counts, so the query cannot override the path. It can only fill an empty
+        // segment, which is how a browser names the group `..`: it would resolve that segment itself.
         let mut seen = BTreeSet::new();
         let in_path = route.path_parameters().map(|(name, index)| (name, call.target.path[index].as_str()));
-        let pairs = in_path.chain(call.target.pairs()).filter(|(name, _)| seen.insert(*name));
+        let (empty, given): (Vec<_>, Vec<_>) = in_path.partition(|(_, value)| value.is_empty());
+        let pairs = given.into_iter().chain(call.target.pairs()).chain(empty);
+        let pairs = pairs.filter(|(name, _)| seen.insert(*name));
         form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
     };
     let late = match route.kind == RouteKind::Change && !call.dry_run {
@@ -99,6 +106,13 @@ pub(crate) async fn handle(route: &Route, call: Call, body: Bytes) -> Result<Htt
     };
     let response = timeout(route.timeout, (route.handler)(call, Input { parameters, body })?).await;
     response.unwrap_or_else(|_| Err(ApiError::new(StatusCode::GATEWAY_TIMEOUT, late)))
+}
+
+/// Returns whether a request asks for a preview in another spelling, or in its body. Ignoring that would make the change.
+fn has_misplaced_dry_run(target: &Target, body: &[u8]) -> bool {
+    let fields: BTreeMap<String, serde::de::IgnoredAny> = serde_json::from_slice(body).unwrap_or_default();
+    let mut names = target.keys().chain(fields.keys().map(String::as_str));
+    names.any(|name| name.replace(['-', '_'], "").eq_ignore_ascii_case("dryrun"))
 }
 
 /// Applies the request's `offset` and `limit` to a list. Returns the total count and the page.
@@ -133,6 +147,15 @@ pub(crate) async fn offset_ranges(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_misspelled_preview_is_recognized() {
+        let has = |query, body: &str| {
+            has_misplaced_dry_run(&Target::read("/", Some(query)).expect("a target"), body.as_bytes())
+        };
+        assert!(has("dry-run", "") && has("dryRun=true", "") && has("", r#"{"dry_run": true}"#));
+        assert!(!has("to=dry_run", r#"{"configs": {"dry_run": "1"}}"#));
+    }
 
     #[test]
     fn pagination_stays_within_bounds() {

@@ -1,25 +1,18 @@
 //! The table of API routes. One entry gives a route its method, its access rule, its typed handler and its OpenAPI
 //! description, so they cannot disagree.
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::StreamBody;
-use hyper::body::Frame;
 use hyper::{Method, StatusCode};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::sync::mpsc;
-use tokio_stream::StreamExt as _;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::body::Body;
 
 use super::{ApiError, Call, Change};
 use crate::guard::RouteKind;
-use crate::response::{HttpResponse, JSON, JSON_LINES, json, with_body};
+use crate::response::{HttpResponse, JSON, json};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 const DEFAULT_BODY_LIMIT: usize = 1 << 20;
@@ -85,7 +78,7 @@ impl Route {
             let result = handler(call, input.parameters()?);
             Ok(Box::pin(async move { Ok(json(StatusCode::OK, &result.await?)) }))
         });
-        Route::new::<P>(path, summary, handler).returning::<R>(JSON)
+        Route::new::<P>(path, summary, handler).returning::<R>()
     }
 
     /// A POST route that takes and returns JSON, and changes nothing.
@@ -108,7 +101,7 @@ impl Route {
             kind: RouteKind::Query,
             body_limit: DEFAULT_BODY_LIMIT,
             request: Some(SchemaGenerator::subschema_for::<B>),
-            ..Route::new::<P>(path, summary, handler).returning::<R>(JSON)
+            ..Route::new::<P>(path, summary, handler).returning::<R>()
         }
     }
 
@@ -125,27 +118,6 @@ impl Route {
         F: Future<Output = Result<Change<R>, ApiError>> + Send + 'static,
     {
         Route { kind: RouteKind::Change, ..Route::query(path, summary, handler) }
-    }
-
-    /// A GET route that streams JSON Lines. The receiver is dropped when the client disconnects.
-    pub(super) fn stream<P, E, F>(
-        path: &'static str,
-        summary: &'static str,
-        handler: fn(Call, P) -> F,
-    ) -> Route
-    where
-        P: DeserializeOwned + JsonSchema + 'static,
-        E: Serialize + JsonSchema + Send + 'static,
-        F: Future<Output = Result<mpsc::Receiver<E>, ApiError>> + Send + 'static,
-    {
-        let handler: Handler = Box::new(move |call, input| {
-            let events = handler(call, input.parameters()?);
-            Ok(Box::pin(async move {
-                let lines = ReceiverStream::new(events.await?).map(json_line);
-                Ok(with_body(StatusCode::OK, JSON_LINES, Body::new(StreamBody::new(lines))))
-            }))
-        });
-        Route::new::<P>(path, summary, handler).returning::<E>(JSON_LINES)
     }
 
     /// A GET route that builds its own response.
@@ -178,8 +150,8 @@ impl Route {
         }
     }
 
-    fn returning<R: JsonSchema>(self, content_type: &'static str) -> Route {
-        Route { content_type, response: Some(SchemaGenerator::subschema_for::<R>), ..self }
+    fn returning<R: JsonSchema>(self) -> Route {
+        Route { response: Some(SchemaGenerator::subschema_for::<R>), ..self }
     }
 
     /// Sets the time within which the response must begin.
@@ -214,10 +186,6 @@ impl Route {
 
 fn parameter_name(segment: &str) -> Option<&str> {
     segment.strip_prefix('{')?.strip_suffix('}')
-}
-
-pub(super) fn json_line(event: impl Serialize) -> Result<Frame<Bytes>, Infallible> {
-    Ok(Frame::data(crate::response::json_text(&event).into()))
 }
 
 #[cfg(test)]

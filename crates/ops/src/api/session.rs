@@ -1,16 +1,20 @@
 //! Routes about the port itself: the route index, the OpenAPI description, the session and the node's status.
 
+use std::convert::Infallible;
+
+use bytes::Bytes;
 use http_body_util::StreamBody;
 use hyper::StatusCode;
+use hyper::body::Frame;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tonic::body::Body;
 
-use super::router::json_line;
 use super::{ApiError, Call, Empty, ROUTES, Route, openapi};
 use crate::guard::RouteKind;
 use crate::health::Node;
-use crate::response::{HttpResponse, JSON, JSON_LINES, json, with_body};
+use crate::messages::WatchResponse;
+use crate::response::{HttpResponse, JSON, JSON_LINES, json, json_text, with_body};
 use crate::watch::{self, Watches};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -89,4 +93,8 @@ async fn watch(call: Call, _: Empty) -> Result<HttpResponse, ApiError> {
     let seen = Watches::join(&call.shared.node, &call.caller).await?;
     let lines = StreamBody::new(watch::stream_changes(seen, permit, json_line));
     Ok(with_body(StatusCode::OK, JSON_LINES, Body::new(lines)))
+}
+
+fn json_line(change: WatchResponse) -> Result<Frame<Bytes>, Infallible> {
+    Ok(Frame::data(json_text(&change).into()))
 }

@@ -1,7 +1,7 @@
 //! Routing and access control tests, against stub nodes.
 
 use http_body_util::Full;
-use hyper::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
+use hyper::header::CONTENT_TYPE;
 use hyper::{Request, Response};
 use serde_json::{Value, json};
 
@@ -12,6 +12,7 @@ use crate::observed::{
 };
 use listener::Listener;
 
+mod changes;
 mod listener;
 mod monitoring;
 
