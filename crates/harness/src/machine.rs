@@ -26,6 +26,7 @@ pub enum Need {
     /// Go 1.26 or newer, for the latest franz-go.
     NewerGo,
     Kcat,
+    Jq,
     /// Chromium or Chrome.
     Chromium,
     /// A C and C++ compiler with make, for librdkafka's own programs.
@@ -90,6 +91,7 @@ impl Need {
             Need::Mmdebstrap => "mmdebstrap (apt-get install mmdebstrap)",
             Need::Rpm => "rpm and rpmbuild (apt-get install rpm)",
             Need::Micromamba => "micromamba (https://mamba.readthedocs.io)",
+            Need::Jq => "jq (apt-get install jq)",
             Need::Kcat => "kcat (apt-get install kcat)",
             Need::Chromium => "Chromium or Chrome (apt-get install chromium)",
             Need::Compiler => "a C and C++ compiler and make (apt-get install build-essential)",
@@ -131,8 +133,12 @@ impl Need {
             Need::Mmdebstrap => on_path("mmdebstrap").or_else(|| install("mmdebstrap")),
             Need::Rpm => on_path("rpmbuild").or_else(|| install_from("rpm", "rpmbuild")),
             Need::Micromamba => on_path("micromamba"),
+            Need::Jq => on_path("jq").or_else(|| install("jq")),
             Need::Kcat => on_path("kcat").or_else(|| on_path("kafkacat")).or_else(|| install("kcat")),
-            Need::Chromium => ["chromium", "google-chrome", "chromium-browser"].into_iter().find_map(on_path),
+            Need::Chromium => ["chromium", "google-chrome", "chromium-browser"]
+                .into_iter()
+                .find_map(on_path)
+                .or_else(|| install("chromium")),
             Need::Mount => mounts_tmpfs(),
             Need::Namespaces => makes_namespaces(),
             Need::Compiler => on_path("make").and_then(|_| on_path("c++")).and_then(|_| on_path("cc")),

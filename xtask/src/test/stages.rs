@@ -100,6 +100,7 @@ pub const STAGES: &[Stage] = {
         system("wire", Default, Peers, &["compat wire"]).needs(JAVA),
         system("disk", Default, Peers, &["compat disk"]).needs(JAVA),
         system("mixed", Default, Peers, &["compat mixed --short"]).needs(JAVA_AND_KCAT),
+        system("console", Default, ReleaseTree, &["it --set console"]),
         compute("rustdoc", Full, checks::rustdoc),
         compute("features", Full, checks::features),
         compute("members", Full, checks::members),

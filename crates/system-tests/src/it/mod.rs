@@ -7,6 +7,8 @@ pub mod cluster;
 mod compacted;
 mod compaction;
 mod completions;
+mod console;
+mod console_registry;
 mod consumer_groups;
 mod dev;
 mod directories;
@@ -111,7 +113,9 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("cluster-disks", cluster::disks::run, cluster::disks::NEEDS),
     group("cluster-transactions", cluster::transactions::run, cluster::transactions::NEEDS),
     group("isolation", isolation::run, isolation::NEEDS),
-    group("browser", logins::browser::run, logins::browser::NEEDS),
+    group("console", console::run, console::NEEDS),
+    group("console-registry", console_registry::run, console_registry::NEEDS),
+    group("console-scale", console::scale, console::NEEDS),
     group("cases", cases::run, cases::NEEDS),
     group("compaction-registry", compacted::registry, compacted::REGISTRY_NEEDS),
     group("cluster-history", cluster::history::run, &[]),
@@ -184,7 +188,8 @@ const SETS: &[(&str, &[&str])] = &[
     (
         "long",
         &[
-            "browser",
+            "console-registry",
+            "console-scale",
             "cases",
             "compaction-registry",
             "cluster-history",
@@ -196,6 +201,7 @@ const SETS: &[(&str, &[&str])] = &[
             "kubernetes",
         ],
     ),
+    ("console", &["console"]),
     ("tutorials", &["seeds"]),
 ];
 

@@ -2,7 +2,6 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -12,10 +11,9 @@ use super::batch::{self, Batch, record};
 use super::batches::of_zeros;
 use super::cluster::nodes::{Nodes, Shape, Voters};
 use super::{LIMIT, grpc};
-use crate::machine::Need;
 use crate::server::{Server, Site, System, private_mib};
 use crate::tally::Tally;
-use crate::{frame, process};
+use crate::frame;
 
 /// A value that the console must display as text and never interpret as HTML.
 const MARKUP: &str = "<script>alert(1)</script>";
@@ -218,32 +216,6 @@ fn page(port: u16) -> Result<()> {
     Ok(())
 }
 
-/// Renders the console in a headless browser. This check belongs to the group `browser`.
-pub(super) fn rendered() -> Result<()> {
-    let browser = Need::Chromium.find().context(Need::Chromium.how())?;
-    let (_server, port) = node_with_records("it-ops-rendered")?;
-    let look = |place: &str| {
-        let mut command = Command::new(&browser);
-        command.args([
-            "--headless",
-            "--no-sandbox",
-            "--disable-gpu",
-            "--virtual-time-budget=8000",
-            "--dump-dom",
-        ]);
-        process::checked(command.arg(format!("http://localhost:{port}/#/topics/letters/{place}")), LIMIT * 2)
-    };
-    let page = look("messages")?;
-    ensure!(
-        page.matches("<details class=\"record\">").count() == 4,
-        "a line for each of four records: {page}"
-    );
-    ensure!(page.contains("&lt;script&gt;alert(1)&lt;/script&gt;"), "markup stays text: {page}");
-    let page = look("messages?from=yesterday")?;
-    ensure!(page.contains("<form>") && page.contains("invalid from=yesterday: use latest"), "{page}");
-    Ok(())
-}
-
 fn strangers(port: u16) -> Result<()> {
     let ask = |line: &str, headers: &str| {
         send(port, &format!("{line} HTTP/1.1\r\n{headers}\r\nConnection: close\r\n\r\n"))
@@ -258,6 +230,7 @@ fn strangers(port: u16) -> Result<()> {
     ensure!(ask("POST /api/topics", &format!("Host: localhost:{port}"))?.status == 405);
     ensure!(ask("GET /metrics", "Host: node-1.monitoring")?.status == 200, "a scraper's name for it");
     ensure!(ask("GET /readyz", "Host: node-1.monitoring")?.status == 200);
+    ensure!(ask("GET /metrics", "Host: evil.example\r\nAccept-Language: en")?.status == 421, "DNS rebinding");
     Ok(())
 }
 

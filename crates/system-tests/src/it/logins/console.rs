@@ -51,7 +51,7 @@ fn moved(console: u16, port: u16, admin: &str, [boss, alice, session]: [&str; 3]
 }
 
 /// Creates a topic that alice cannot access, and returns the console's port.
-pub(super) fn prepare(screen: &str, data: &Path, port: u16) -> Result<u16> {
+fn prepare(screen: &str, data: &Path, port: u16) -> Result<u16> {
     let line = screen.lines().find(|line| line.trim_start().starts_with("console")).context("no console")?;
     let console: u16 = line.trim().trim_end_matches('/').rsplit_once(':').context("its port")?.1.parse()?;
     let admin = data.join("secrets/admin.properties").display().to_string();

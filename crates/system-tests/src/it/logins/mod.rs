@@ -1,7 +1,6 @@
 //! Authentication: OAUTHBEARER tokens from an issuer, the console's login, and `ottla dev --secure`, whose
 //! printed client settings are run verbatim.
 
-pub mod browser;
 mod console;
 mod pasted;
 mod scram;

@@ -1,0 +1,53 @@
+//! The web console: its type check, its linter, and its Playwright tests in Chromium. They are in `console/`.
+
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use crate::install;
+use crate::machine::{self, Need};
+use crate::process;
+use crate::server::{System, binary};
+use crate::tally::Tally;
+
+pub const NEEDS: &[Need] = &[Need::Node, Need::Chromium, Need::Jq];
+
+/// The tag of the tests with 10,000 topics or groups.
+const SLOW: &str = "@slow";
+
+pub fn run(tally: &mut Tally, _: System) {
+    tally.check("console: types, lint, and the committed assets are current", || {
+        process::stream(npm()?.args(["run", "--silent", "check"]))
+    });
+    tally.check("console: every page and action in Chromium", || playwright(&["--grep-invert", SLOW], &[]));
+}
+
+pub fn scale(tally: &mut Tally, _: System) {
+    tally.check("console: 10,000 topics and 10,000 groups", || playwright(&["--grep", SLOW], &[]));
+}
+
+/// Runs `playwright test` against the `ottla` binary under test.
+pub fn playwright(arguments: &[&str], environment: &[(&str, &str)]) -> Result<()> {
+    let mut command = npm()?;
+    command.args(["test", "--silent", "--"]).args(arguments).envs(environment.iter().copied());
+    command.env("OTTLA", binary()).env("CHROMIUM", Need::Chromium.find().context(Need::Chromium.how())?);
+    process::stream(&mut command)
+}
+
+/// Returns an npm command for the console's directory, after installing the locked packages.
+fn npm() -> Result<Command> {
+    let (npm, dir) = (machine::on_path("npm").context(Need::Node.how())?, process::root().join("console"));
+    let command = || {
+        let mut command = Command::new(&npm);
+        command.current_dir(&dir);
+        command
+    };
+    let _lock = install::lock(&process::target().join("peers/console"))?;
+    let (locked, stamp) = (fs::read(dir.join("package-lock.json"))?, dir.join("node_modules/.installed"));
+    if !fs::read(&stamp).is_ok_and(|installed| installed == locked) {
+        process::stream(command().args(["ci", "--no-audit", "--no-fund"]))?;
+        fs::write(stamp, locked)?;
+    }
+    Ok(command())
+}
