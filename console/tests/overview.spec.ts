@@ -147,7 +147,8 @@ test.describe('three nodes', () => {
 
     await test.step('one node is killed', async () => {
       await cluster.kill(third);
-      await expect(problems(page).getByRole('heading')).toHaveText([
+      // Other programs may be filling the test machine's disk.
+      await expect(problems(page).filter({ hasNotText: 'filling up' }).getByRole('heading')).toHaveText([
         '1 partition is offline',
         `Broker ${third} is down`,
         `Controller ${third} is missing from the quorum`,

@@ -58,7 +58,7 @@ function LagPanel({ lag, range }: { lag: Schema<'LagSeries'>; range: Range }) {
       ]}
       range={range}
       actions={
-        <Segmented
+        <Segmented<string>
           hideLabel
           label={t.lagUnit}
           value={isTime ? 'time' : 'records'}
@@ -155,7 +155,7 @@ function Charts({ node }: { node?: number }) {
     <section class="stack" aria-label={t.history}>
       <div class="overview-section-head">
         <h2>{t.history}</h2>
-        <Segmented hideLabel label={t.period} value={period} onChange={setPeriod} options={options} />
+        <Segmented<string> hideLabel label={t.period} value={period} onChange={setPeriod} options={options} />
       </div>
       <Loaded query={query}>
         {(history) => (
