@@ -56,7 +56,7 @@ const setOffsets = (cluster: Cluster, group: string, topic: string, to: number) 
   cli(cluster, 'reset', '--to', String(to), '-t', topic, '--', group);
 
 const exists = async (cluster: Cluster, group: string) =>
-  JSON.stringify(await cli(cluster, 'list')).includes(`:${JSON.stringify(group)}`);
+  (await cli(cluster, 'list')).some((row: { group: string }) => row.group === group);
 
 async function append(cluster: Cluster, topic: string, partition: number, count: number, value = 'x') {
   await cluster.run(['produce', '-b', cluster.bootstrap, '-t', topic, '-p', String(partition)], {

@@ -1,6 +1,6 @@
 // The list of groups, which the server filters, sorts and pages.
 import { Users } from 'lucide';
-import { type Schema, useQuery } from '../../api';
+import { type GetParams, useQuery } from '../../api';
 import { common, formatCount, useList, useParam } from '../../lib';
 import { Empty, FilterBox, Link, Loaded, Page, Select, Table, Toolbar } from '../../ui';
 import { formatAge, groupLabel, Incomplete, REBALANCING, StateBadge, TypeBadge } from './labels';
@@ -32,7 +32,7 @@ function Topics({ topics }: { topics: readonly string[] }) {
 }
 
 export function GroupList() {
-  const list = useList<Schema<'GroupSort'>>({ sort: 'name' });
+  const list = useList<NonNullable<GetParams<'/api/groups'>['sort']>>({ sort: 'name' });
   const [type, setType] = useParam('type');
   const [state, setState] = useParam('state');
   const { search, sort, descending, offset, limit } = list;
