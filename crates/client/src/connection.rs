@@ -257,7 +257,7 @@ impl Connection {
         self.0.versions.common(api, version, version)?;
         let body = self.exchange(api, version, request, Some(within)).await?;
         // Byte fields of the response are slices of the received frame.
-        Ok(R::Response::decode_sharing(&body, version)?)
+        Ok(R::Response::decode_response(&body, version)?)
     }
 
     /// Sends an already encoded request body and returns the response body without its header.

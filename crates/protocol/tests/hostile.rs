@@ -210,3 +210,19 @@ fn the_smallest_elements_are_bounded_by_the_budget() {
     assert!(error.to_string().contains("four times"), "{error}");
     assert!(info.bytes_total <= (4 * bytes.len() + BUDGET_FLOOR_BYTES) as u64);
 }
+
+#[test]
+fn a_client_decodes_a_long_list_of_short_names() {
+    use ottla_protocol::messages::ListGroupsResponse;
+    use ottla_protocol::messages::list_groups_response::ListedGroup;
+    use ottla_protocol::wire::Message as _;
+
+    let listing = |count: usize| {
+        let group = |n| ListedGroup { group_id: format!("group-{n}"), ..ListedGroup::default() };
+        let response = ListGroupsResponse { groups: (0..count).map(group).collect(), ..Default::default() };
+        bytes::Bytes::from(response.to_vec(5).unwrap())
+    };
+    assert!(ListGroupsResponse::decode_sharing(&listing(10_000), 5).is_err(), "the budget of a request");
+    assert_eq!(ListGroupsResponse::decode_response(&listing(10_000), 5).unwrap().groups.len(), 10_000);
+    assert!(ListGroupsResponse::decode_response(&listing(1_000_000), 5).is_err(), "still bounded");
+}

@@ -89,6 +89,13 @@ pub trait Message: Sized + Default {
         Self::decode_all(&mut r, version)
     }
 
+    /// Like [`Message::decode_sharing`], but may allocate 16 MiB more. Clients should use this for responses:
+    /// a long list of short names, as in ListGroups, takes more than four times its encoded size.
+    fn decode_response(bytes: &Bytes, version: i16) -> Result<Self, DecodeError> {
+        let mut r = Reader::sharing(bytes, version, Self::is_flexible(version)).allowing(16 << 20);
+        Self::decode_all(&mut r, version)
+    }
+
     /// Like [`Message::decode`], but ignores trailing bytes. Servers should use this for requests: Apache
     /// Kafka ignores bytes after a request, and some clients send them.
     fn decode_front(bytes: &[u8], version: i16) -> Result<Self, DecodeError> {

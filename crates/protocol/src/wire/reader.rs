@@ -43,6 +43,11 @@ impl<'a> Reader<'a> {
         Reader { owner: Some(owner), ..Reader::new(owner, version, flexible) }
     }
 
+    /// Adds `bytes` to the allocation budget.
+    pub(super) fn allowing(self, bytes: usize) -> Reader<'a> {
+        Reader { budget_bytes: self.budget_bytes.saturating_add(bytes), ..self }
+    }
+
     /// Creates a reader of already validated bytes, with no allocation budget.
     #[inline]
     pub(super) fn again(buf: &'a [u8], version: i16, flexible: bool) -> Reader<'a> {
