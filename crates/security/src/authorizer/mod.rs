@@ -5,8 +5,8 @@ mod acls;
 
 pub use acls::Acls;
 
+use core::net::IpAddr;
 use std::fmt;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use ottla_protocol::ApiKey;
