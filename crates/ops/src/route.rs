@@ -23,8 +23,9 @@ use crate::{health, metrics, schemas};
 
 /// The maximum number of concurrent watch streams.
 const WATCHERS: usize = 24;
-/// The maximum number of concurrent POST requests, which bounds the memory of their bodies.
-const POSTS: usize = 8;
+/// The maximum numbers of concurrent POST requests, which bound the memory of their bodies. Searches must not block changes.
+const CHANGES: usize = 8;
+const QUERIES: usize = 32;
 /// The time limit for receiving a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -48,7 +49,8 @@ pub(crate) struct Shared {
     pub(crate) sessions: Sessions,
     pub(crate) settings: ConsoleSettings,
     pub(crate) schemas: schemas::Registry,
-    post_permits: Arc<Semaphore>,
+    change_permits: Arc<Semaphore>,
+    query_permits: Arc<Semaphore>,
     watch_permits: Arc<Semaphore>,
     exporter: metrics::Exporter,
 }
@@ -61,7 +63,8 @@ impl Shared {
             names,
             schemas: schemas::Registry::new(&settings),
             settings,
-            post_permits: Arc::new(Semaphore::new(POSTS)),
+            change_permits: Arc::new(Semaphore::new(CHANGES)),
+            query_permits: Arc::new(Semaphore::new(QUERIES)),
             sessions: Sessions::new(node.clone()),
             node,
             runs: api::nodes::Runs::default(),
@@ -229,9 +232,11 @@ impl RequestContext<'_> {
         }
         let (body, permit) = match route.kind {
             RouteKind::Read => (Bytes::new(), None),
-            _ => {
-                let Ok(permit) = self.shared.post_permits.clone().try_acquire_owned() else {
-                    let why = format!("this node is already handling {POSTS} changes: try again");
+            kind => {
+                let Shared { change_permits, query_permits, .. } = &**self.shared;
+                let permits = if kind == RouteKind::Change { change_permits } else { query_permits };
+                let Ok(permit) = permits.clone().try_acquire_owned() else {
+                    let why = "this node is handling too many console requests: try again";
                     return Ok(failure(ApiError::new(StatusCode::TOO_MANY_REQUESTS, why)));
                 };
                 match read_body(body, route.body_limit).await {

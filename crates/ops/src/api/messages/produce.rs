@@ -117,9 +117,15 @@ pub(super) async fn produce(
 ) -> Result<Change<ProducedRecord>, ApiError> {
     let key = encode(&call, "key", request.key).await?;
     let value = encode(&call, "value", request.value).await?;
-    let mut headers = Vec::new();
+    let (mut headers, mut header_bytes) = (Vec::new(), 0);
     for header in request.headers {
         let value = encode(&call, &format!("header {}", header.key), header.value).await?;
+        // A schema's defaults can make a value much larger than its input.
+        header_bytes += value.as_ref().map_or(0, Vec::len);
+        if header_bytes > MAX_RESEND_BYTES {
+            let limit = MAX_RESEND_BYTES >> 20;
+            return Err(ApiError::bad_request(format!("the headers exceed {limit} MiB: use ottla produce")));
+        }
         headers.push((header.key.into_bytes(), value));
     }
     let record = Outgoing { topic: path.topic, partition: request.partition, key, value, headers };
