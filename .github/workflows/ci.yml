@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [tidy, unit, sim, lint, it, chaos, wire, disk, mixed, console, rustdoc, features, members, sim-long, fuzz, packages, promise, deny, docs, it-features, it-clusters, portable, config, clients, newer-kafka]
+        stage: [tidy, unit, sim, lint, it, chaos, wire, disk, mixed, console, rustdoc, features, members, sim-long, fuzz, packages, promise, deny, docs, it-features, it-clusters, console-pages, portable, config, clients, newer-kafka]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:

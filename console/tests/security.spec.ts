@@ -356,7 +356,7 @@ test.describe('a secured cluster', () => {
     await field(page, 'Fetch (bytes/s)').fill('2000000');
     await confirmChange(page, 'Set quota');
     await expect.poll(ofPair).toMatch(/^(?!.*producer)(?=.*consumer_byte_rate=2000000\.0)(?=.*request_percentage)/);
-    await expect(rows(page, 'Quotas')).toContainText(['1.9 MiB/s']);
+    await expect(rows(page, 'Quotas')).toContainText(['1.91 MiB/s']);
     await click(page, /^Remove quota/);
     await confirmChange(page, 'Remove quota');
     await expect.poll(ofPair).toBe('');

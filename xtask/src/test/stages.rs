@@ -112,6 +112,7 @@ pub const STAGES: &[Stage] = {
         system("docs", Full, ReleaseTree, &["docs --check"]),
         system("it-features", Full, ReleaseTree, &["it --set features"]),
         system("it-clusters", Full, ReleaseTree, &["it --set clusters"]),
+        system("console-pages", Full, ReleaseTree, &["it --set console-pages"]),
         Stage { lane: ReleaseTree, ..compute("portable", Full, checks::portable) },
         system("config", Full, Peers, &["compat config"]).after(Build::Workspace).needs(JAVA),
         system("clients", Full, Peers, &["compat clients"]),

@@ -20,6 +20,12 @@ pub fn run(tally: &mut Tally, _: System) {
     tally.check("console: types, lint, and the committed assets are current", || {
         process::stream(npm()?.args(["run", "--silent", "check"]))
     });
+    tally.check("console: login, navigation and accessibility in Chromium", || {
+        playwright(&["tests/login.spec.ts", "tests/shell.spec.ts"], &[])
+    });
+}
+
+pub fn pages(tally: &mut Tally, _: System) {
     tally.check("console: every page and action in Chromium", || playwright(&["--grep-invert", SLOW], &[]));
 }
 
