@@ -104,8 +104,8 @@ test.describe('with three nodes', () => {
       '3',
       '200',
       /^\d+ KiB$/,
-      /^[\d.]*[1-9][\d.]*\/s$/,
-      /^[\d.]*[1-9][\d.,]* (Ki)?B\/s$/,
+      /\/s$/,
+      /B\/s$/,
       /B\/s$/,
     ]);
 
@@ -118,7 +118,6 @@ test.describe('with three nodes', () => {
       ['Size', ['customers', 'audit', 'orders']],
       ['Records', ['audit', 'orders', 'customers']],
       ['Cleanup', ['customers', 'audit', 'orders']],
-      ['In', ['orders', 'audit', 'customers']],
       ['Partitions', ['orders', 'customers', 'audit']],
     ] as const) {
       await button(page, column).click();
@@ -180,7 +179,7 @@ test.describe('with three nodes', () => {
     await expect(page.getByRole('alert')).toContainText(`there is no topic ${MARKUP}`);
   });
 
-  test('shows producers and open transactions', async ({ page, cluster }) => {
+  test('shows producers, open transactions and rates', async ({ page, cluster }) => {
     await cluster.createTopic('payments', { partitions: 2 });
     await page.goto('/#/topics/payments/producers');
     await expect(page.getByText('No active producers')).toBeVisible();
@@ -206,6 +205,16 @@ test.describe('with three nodes', () => {
     await transaction.getByRole('button', { name: 'Details' }).click();
     await expect(page.getByRole('columnheader', { name: 'First offset' })).toBeVisible();
     await check(page, 'topic-producers');
+
+    await cluster.createTopic('idle-payments');
+    await page.goto('/#/topics?search=payments');
+    await button(page, 'Bytes in').click();
+    await expect(names(page)).toHaveText(['payments', 'idle-payments']);
+    const cell = (row: number, column: number) => rows(page, 'Topics').nth(row).getByRole('cell').nth(column);
+    for (const column of [7, 8]) {
+      await expect(cell(0, column)).toHaveText(/[1-9].*\/s$/);
+      await expect(cell(1, column)).toHaveText(/^0( B)?\/s$/);
+    }
   });
 
   test('creates a topic, and keeps the input that is rejected', async ({ page, cluster }) => {

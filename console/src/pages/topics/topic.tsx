@@ -25,6 +25,7 @@ function Numbers({ topic }: { topic?: Summary }) {
   // The hints keep their line while they are unknown, so that the tabs do not move.
   const blank = '\u00a0';
   const rate = topic?.rate;
+  const retention = topic && formatRetention(topic);
   return (
     <Stats>
       <Stat label={t.records} value={formatCount(topic?.records)} hint={t.recordsHint} />
@@ -34,12 +35,10 @@ function Numbers({ topic }: { topic?: Summary }) {
         hint={topic?.is_size_partial ? t.partialSize : t.allReplicas}
       />
       <Stat
-        label={t.written}
+        label={t.recordsIn}
         value={formatRate(rate?.records_in)}
         hint={
-          rate?.bytes_in == null
-            ? blank
-            : `${formatByteRate(rate.bytes_in)} · ${t.readRate(formatByteRate(rate.bytes_out))}`
+          rate?.bytes_in == null ? blank : t.byteRates(formatByteRate(rate.bytes_in), formatByteRate(rate.bytes_out))
         }
       />
       <Stat
@@ -50,7 +49,7 @@ function Numbers({ topic }: { topic?: Summary }) {
       <Stat
         label={t.cleanupPolicy}
         value={topic?.cleanup_policy || '–'}
-        hint={(topic && formatRetention(topic)) ?? blank}
+        hint={retention ? t.retains(retention) : blank}
       />
     </Stats>
   );
