@@ -75,7 +75,17 @@ impl RequestTimer {
         let software = thread.metrics.lock().add_software(&context.listener_name, &name, &version);
         let now = Instant::now();
         let (unsent, client_id) = (Vec::new(), String::new());
-        let mut timer = RequestTimer { thread, context, unsent, logged_bytes: 0, queued: now, last: now, client_id, software, client: None };
+        let mut timer = RequestTimer {
+            thread,
+            context,
+            unsent,
+            logged_bytes: 0,
+            queued: now,
+            last: now,
+            client_id,
+            software,
+            client: None,
+        };
         timer.identify();
         timer
     }
@@ -85,7 +95,8 @@ impl RequestTimer {
     fn identify(&mut self) {
         let (context, (listener, name, version)) = (&self.context, &self.software);
         let (principal, host) = (context.principal_text(), context.address.ip());
-        let key = ClientKey::new(&self.client_id, (name.as_str(), version.as_str()), &principal, host, listener);
+        let key =
+            ClientKey::new(&self.client_id, (name.as_str(), version.as_str()), &principal, host, listener);
         let clients = &mut self.thread.metrics.lock().clients;
         clients.remove(self.client.take());
         self.client = clients.add(key);

@@ -69,7 +69,8 @@ impl Services {
 
     /// Returns the node's version, health, disks and current traffic.
     pub(crate) fn status_report(&self) -> Value {
-        let (seen, [bytes_in, bytes_out, records_in]) = (self.observe(), self.with_history(NodeHistory::rates));
+        let (seen, [bytes_in, bytes_out, records_in]) =
+            (self.observe(), self.with_history(NodeHistory::rates));
         let roles = [("broker", seen.is_broker), ("controller", seen.is_controller)];
         let disk = |disk: &VolumeStatus| {
             let level = match disk.level {

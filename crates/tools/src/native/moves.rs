@@ -161,7 +161,10 @@ impl Plan {
     /// Returns each broker's id with its load before and after, counting only the topics that the plan covers.
     pub fn loads(&self) -> Vec<(i32, Load, Load)> {
         let Changes { brokers, now, then, .. } = &self.work.changes;
-        brokers.iter().map(|broker| (broker.id, Load::of(broker.id, now), Load::of(broker.id, then))).collect()
+        brokers
+            .iter()
+            .map(|broker| (broker.id, Load::of(broker.id, now), Load::of(broker.id, then)))
+            .collect()
     }
 
     /// Returns the partitions that are already moving and for which a rebalance waits.
@@ -184,7 +187,11 @@ impl Plan {
     ///
     /// # Errors
     /// As [`Plan::fetch`].
-    pub async fn revalidate(&self, cluster: &Cluster, observer: &mut dyn Observer) -> Result<Option<Plan>, String> {
+    pub async fn revalidate(
+        &self,
+        cluster: &Cluster,
+        observer: &mut dyn Observer,
+    ) -> Result<Option<Plan>, String> {
         Ok(self.reconcile(Plan::fetch(cluster, self.goal.clone(), observer).await?))
     }
 
@@ -209,8 +216,12 @@ impl Plan {
         }
         let approved = self.moves();
         let is_approved = |one: &Move| {
-            let found = approved.binary_search_by(|other| other.partition.cmp(&one.partition)).map(|at| &approved[at]);
-            found.is_ok_and(|other| (&other.from, &other.to, &other.log_dirs) == (&one.from, &one.to, &one.log_dirs))
+            let found = approved
+                .binary_search_by(|other| other.partition.cmp(&one.partition))
+                .map(|at| &approved[at]);
+            found.is_ok_and(|other| {
+                (&other.from, &other.to, &other.log_dirs) == (&one.from, &one.to, &one.log_dirs)
+            })
         };
         let moves = fresh.moves();
         // The moves of an interrupted drain keep finishing.
@@ -224,11 +235,19 @@ impl Plan {
     /// # Errors
     /// If a request fails, a move cannot be made, or the observer stops the run. Started moves then continue and stay
     /// throttled, and a new plan resumes the work.
-    pub async fn execute(self, cluster: &Cluster, throttle: Option<i64>, observer: &mut dyn Observer) -> Result<(), String> {
+    pub async fn execute(
+        self,
+        cluster: &Cluster,
+        throttle: Option<i64>,
+        observer: &mut dyn Observer,
+    ) -> Result<(), String> {
         match self.goal {
-            Goal::Rebalance { topics } => rebalance(cluster, &topics, throttle, Some(&self.work.changes), observer).await,
+            Goal::Rebalance { topics } => {
+                rebalance(cluster, &topics, throttle, Some(&self.work.changes), observer).await
+            }
             Goal::Drain { ids, allow_fewer_racks } => {
-                drain::empty(cluster, &Drain { ids, allow_fewer_racks }, throttle, Some(self.work), observer).await
+                drain::empty(cluster, &Drain { ids, allow_fewer_racks }, throttle, Some(self.work), observer)
+                    .await
             }
         }
     }
@@ -237,7 +256,8 @@ impl Plan {
 /// Returns whether two plans start from the same brokers and assignment, apart from sizes.
 fn is_same_layout(a: &Changes, b: &Changes) -> bool {
     let is_same_partition = |(a, b): (&PartitionAssignment, &PartitionAssignment)| {
-        (&a.topic, a.partition, &a.replicas, a.has_leader) == (&b.topic, b.partition, &b.replicas, b.has_leader)
+        (&a.topic, a.partition, &a.replicas, a.has_leader)
+            == (&b.topic, b.partition, &b.replicas, b.has_leader)
     };
     let [brokers_a, brokers_b] = [a, b].map(|changes| {
         let brokers = changes.brokers.iter().map(|broker| {
@@ -254,7 +274,11 @@ fn is_same_layout(a: &Changes, b: &Changes) -> bool {
 ///
 /// # Errors
 /// If a request fails.
-pub async fn cancel(cluster: &Cluster, partitions: &BTreeSet<TopicPartition>, observer: &mut dyn Observer) -> Result<(), String> {
+pub async fn cancel(
+    cluster: &Cluster,
+    partitions: &BTreeSet<TopicPartition>,
+    observer: &mut dyn Observer,
+) -> Result<(), String> {
     let ongoing = execute::ongoing(cluster).await?.into_keys().filter(|at| partitions.contains(at));
     drain::cancel(cluster, &ongoing.collect(), observer).await?;
     execute::cancel_dir_moves(cluster, partitions).await?;
@@ -265,7 +289,11 @@ pub async fn cancel(cluster: &Cluster, partitions: &BTreeSet<TopicPartition>, ob
 ///
 /// # Errors
 /// If a request fails, or one of the brokers is unknown or not running.
-pub async fn undrain(cluster: &Cluster, ids: &BTreeSet<i32>, observer: &mut dyn Observer) -> Result<(), String> {
+pub async fn undrain(
+    cluster: &Cluster,
+    ids: &BTreeSet<i32>,
+    observer: &mut dyn Observer,
+) -> Result<(), String> {
     drain::undo(cluster, ids, observer).await
 }
 
@@ -313,8 +341,12 @@ mod tests {
         let approved = plan(2, &[(1, 0), (1, 0), (1, 0)]);
         assert!(approved.reconcile(plan(3, &[(1, 0), (1, 0), (1, 0)])).is_none(), "a broker was added");
         assert!(approved.reconcile(plan(2, &[(1, 0), (1, 0), (2, 0)])).is_none(), "a partition was moved");
-        assert!(approved.reconcile(plan(2, &[(1, 0), (1, 0), (1, 0), (2, 0)])).is_some(), "the move is the same");
-        let busy = Plan { awaited: [TopicPartition::new("t", 2)].into(), ..plan(2, &[(1, 0), (1, 0), (1, 0)]) };
+        assert!(
+            approved.reconcile(plan(2, &[(1, 0), (1, 0), (1, 0), (2, 0)])).is_some(),
+            "the move is the same"
+        );
+        let busy =
+            Plan { awaited: [TopicPartition::new("t", 2)].into(), ..plan(2, &[(1, 0), (1, 0), (1, 0)]) };
         assert!(approved.reconcile(busy).is_none(), "another reassignment has started");
     }
 

@@ -55,7 +55,9 @@ pub(super) fn config_entries(call: &Call<'_>, part: Part) -> Vec<DescribeConfigs
         Part::History => services.history_report(),
         Part::Connections => services.connections_report(),
         Part::Topics => services.topics_report(|topic| {
-            access.as_ref().is_none_or(|it| it.authorize_silently(Operation::Describe, Resource::Topic(topic)))
+            access
+                .as_ref()
+                .is_none_or(|it| it.authorize_silently(Operation::Describe, Resource::Topic(topic)))
         }),
     };
     let entry = |value: &str| DescribeConfigsResourceResult {

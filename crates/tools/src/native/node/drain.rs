@@ -56,7 +56,11 @@ pub(super) async fn run(arguments: &Leaving) -> Result<(), String> {
 }
 
 /// Plans a drain, or fails if a node is unknown or a replica has nowhere to go.
-pub(in crate::native) async fn plan(cluster: &Cluster, drain: &Drain, observer: &mut dyn Observer) -> Result<Plan, String> {
+pub(in crate::native) async fn plan(
+    cluster: &Cluster,
+    drain: &Drain,
+    observer: &mut dyn Observer,
+) -> Result<Plan, String> {
     let members = Members::fetch_settled(cluster).await?;
     let plan = Plan::fetch(cluster, &members, drain, observer).await?;
     let unknown: Vec<i32> = drain.ids.difference(&plan.known_ids(&members)).copied().collect();
@@ -242,7 +246,12 @@ pub(in crate::native) async fn empty(
 }
 
 /// Returns false if the metadata version has no cordons.
-async fn set_cordon(cluster: &Cluster, id: i32, is_cordoned: bool, observer: &mut dyn Observer) -> Result<bool, String> {
+async fn set_cordon(
+    cluster: &Cluster,
+    id: i32,
+    is_cordoned: bool,
+    observer: &mut dyn Observer,
+) -> Result<bool, String> {
     let value = is_cordoned.then(|| "*".to_owned());
     let resource = server::resource(BROKER, id.to_string(), [(CORDONED_LOG_DIRS, value)].into_iter());
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
@@ -265,7 +274,11 @@ async fn set_cordon(cluster: &Cluster, id: i32, is_cordoned: bool, observer: &mu
 }
 
 /// Cancels the reassignments of `partitions`.
-pub(in crate::native) async fn cancel(cluster: &Cluster, partitions: &BTreeSet<TopicPartition>, observer: &mut dyn Observer) -> Result<(), String> {
+pub(in crate::native) async fn cancel(
+    cluster: &Cluster,
+    partitions: &BTreeSet<TopicPartition>,
+    observer: &mut dyn Observer,
+) -> Result<(), String> {
     if partitions.is_empty() {
         return Ok(());
     }
@@ -333,7 +346,10 @@ async fn await_deletion(cluster: &Cluster, brokers: BTreeSet<i32>) -> Result<(),
 }
 
 /// Removes the throttles, unless other reassignments may rely on them.
-pub(in crate::native) async fn clear_throttles(cluster: &Cluster, observer: &mut dyn Observer) -> Result<(), String> {
+pub(in crate::native) async fn clear_throttles(
+    cluster: &Cluster,
+    observer: &mut dyn Observer,
+) -> Result<(), String> {
     let others = execute::ongoing(cluster).await?.len();
     if others > 0 {
         observer.warning(&format!(
@@ -353,7 +369,11 @@ pub(super) async fn run_undo(arguments: &Nodes) -> Result<(), String> {
 }
 
 /// Uncordons the brokers, cancels the moves away from them, and removes the throttles.
-pub(in crate::native) async fn undo(cluster: &Cluster, ids: &BTreeSet<i32>, observer: &mut dyn Observer) -> Result<(), String> {
+pub(in crate::native) async fn undo(
+    cluster: &Cluster,
+    ids: &BTreeSet<i32>,
+    observer: &mut dyn Observer,
+) -> Result<(), String> {
     let members = Members::fetch_settled(cluster).await?;
     let unknown: Vec<i32> = ids.difference(&members.ids()).copied().collect();
     if !unknown.is_empty() {

@@ -48,7 +48,10 @@ pub(in crate::native) async fn moving(cluster: &Cluster) -> Result<BTreeSet<Topi
 
 /// Waits for moves that are already in progress, for example from an interrupted run, and returns their
 /// partitions.
-pub(super) async fn finish_earlier(cluster: &Cluster, observer: &mut dyn Observer) -> Result<BTreeSet<TopicPartition>, String> {
+pub(super) async fn finish_earlier(
+    cluster: &Cluster,
+    observer: &mut dyn Observer,
+) -> Result<BTreeSet<TopicPartition>, String> {
     let (mut all, mut last_count) = (BTreeSet::new(), usize::MAX);
     loop {
         check_stop(observer)?;
@@ -76,8 +79,12 @@ pub(in crate::native) async fn run(
 ) -> Result<(), String> {
     let mut left = changes.partitions();
     let mut failed = Vec::new();
-    let mut progress =
-        Progress { partitions: left.len(), partitions_left: left.len(), bytes: changes.bytes(), bytes_copied: 0 };
+    let mut progress = Progress {
+        partitions: left.len(),
+        partitions_left: left.len(),
+        bytes: changes.bytes(),
+        bytes_copied: 0,
+    };
     while !left.is_empty() {
         let brokers = layout::fetch(cluster, topics, observer).await?.brokers;
         check_stop(observer)?;
@@ -92,7 +99,8 @@ pub(in crate::native) async fn run(
         begin(cluster, changes, &round, may_change_factor).await?;
         progress.partitions_left -= round.len();
         failed.extend(finish(cluster, changes, &round, progress, observer).await?);
-        progress.bytes_copied += round.iter().flat_map(|at| changes.arrivals(*at)).map(|arrival| arrival.bytes).sum::<u64>();
+        progress.bytes_copied +=
+            round.iter().flat_map(|at| changes.arrivals(*at)).map(|arrival| arrival.bytes).sum::<u64>();
         left.retain(|at| !round.contains(at));
     }
     if failed.is_empty() { Ok(()) } else { Err(failed.join("\n")) }
@@ -221,7 +229,8 @@ pub(in crate::native) async fn verify(cluster: &Cluster, changes: &Changes) -> R
         let mut missed = 0;
         for topic in &metadata.topics {
             for partition in &topic.partitions {
-                let target = targets.get(&(topic.name.as_deref().unwrap_or_default(), partition.partition_index));
+                let target =
+                    targets.get(&(topic.name.as_deref().unwrap_or_default(), partition.partition_index));
                 missed += usize::from(target.is_some_and(|target| **target != partition.replica_nodes));
             }
         }

@@ -14,7 +14,11 @@ use crate::native::outcomes::default_error_message;
 use crate::not_found;
 
 /// Fetches the layout of `topics`, or of all topics if it is empty.
-pub(in crate::native) async fn fetch(cluster: &Cluster, topics: &[String], observer: &mut dyn Observer) -> Result<Layout, String> {
+pub(in crate::native) async fn fetch(
+    cluster: &Cluster,
+    topics: &[String],
+    observer: &mut dyn Observer,
+) -> Result<Layout, String> {
     let to_message = |error: ClusterError| error.to_string();
     let registered = cluster.describe(true, false).await.map_err(to_message)?.brokers;
     let brokers =

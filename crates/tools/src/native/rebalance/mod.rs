@@ -79,7 +79,8 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
                 moving.len()
             ));
         }
-        let changes = Changes::plan(layout::fetch(&cluster, &arguments.topic, &mut Terminal::default()).await?);
+        let changes =
+            Changes::plan(layout::fetch(&cluster, &arguments.topic, &mut Terminal::default()).await?);
         match arguments.output.form() {
             OutputFormat::Json => println!("{}", json_output::json(&changes.for_kafka())),
             OutputFormat::Text => {
