@@ -13,7 +13,7 @@ use super::cluster::nodes::{Nodes, Shape, Voters};
 use super::{LIMIT, grpc};
 use crate::server::{Server, Site, System, private_mib};
 use crate::tally::Tally;
-use crate::frame;
+use crate::{frame, process};
 
 /// A value that the console must display as text and never interpret as HTML.
 const MARKUP: &str = "<script>alert(1)</script>";
@@ -200,6 +200,22 @@ fn watched(at: u16, port: u16) -> Result<()> {
     told("later")
 }
 
+/// The addresses in the console's files: XML namespaces, and the example of a schema registry's setting.
+const NOT_LOADED: [&str; 4] = [
+    "http://www.w3.org/2000/svg",
+    "http://www.w3.org/1999/xhtml",
+    "http://www.w3.org/1998/Math/MathML",
+    "registry.url=http://localhost:8081",
+];
+
+/// Returns whether any file below `path` uses `innerHTML` or Preact's `dangerouslySetInnerHTML`.
+fn sets_markup(path: &std::path::Path) -> Result<bool> {
+    if path.is_file() {
+        return Ok(std::fs::read_to_string(path)?.to_lowercase().contains("innerhtml"));
+    }
+    std::fs::read_dir(path)?.try_fold(false, |found, entry| Ok(found || sets_markup(&entry?.path())?))
+}
+
 fn page(port: u16) -> Result<()> {
     let page = get(port, "/")?.ok()?;
     ensure!(page.head.contains("text/html") && page.body.contains("<html"), "{}", page.head);
@@ -207,11 +223,13 @@ fn page(port: u16) -> Result<()> {
     for part in page.body.split(['"', '\'']).filter(|part| part.contains('/') && !part.contains(' ')) {
         if part.starts_with('/') && part.contains('.') {
             let loaded = get(port, part)?.ok()?;
-            let text = loaded.body.replace("http://www.w3.org/2000/svg", "");
+            let text = NOT_LOADED.iter().fold(loaded.body, |text, address| text.replace(address, ""));
             ensure!(!text.contains("http://") && !text.contains("https://"), "{part} names another place");
-            ensure!(!text.contains("innerHTML") && !text.contains("eval("), "{part} makes text to markup");
+            ensure!(!text.contains("eval("), "{part} runs text as code");
         }
     }
+    // Preact itself can set markup, so the bundle cannot be searched for that. The sources can.
+    ensure!(!sets_markup(&process::root().join("console/src"))?, "the console turns text into markup");
     ensure!(!page.body.contains("//"), "the page names another place");
     Ok(())
 }
