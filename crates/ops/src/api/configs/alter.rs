@@ -209,7 +209,7 @@ fn preview(known: &[ConfigEntry], level: ConfigSource, key: &str, value: Option<
         .flat_map(|entry| &entry.synonyms)
         .filter(|synonym| !(is_cluster_wide && synonym.source == ConfigSource::Broker))
         .collect();
-    // `log.retention.hours` stands in for `retention.ms`, but its value has another unit.
+    // `log.retention.hours` is a synonym of `retention.ms`, but its value has another unit.
     let value_of = |synonym: &&ConfigSynonym| {
         let has_other_unit = [".hours", ".minutes"].iter().any(|unit| synonym.name.ends_with(unit));
         synonym.value.clone().filter(|_| !has_other_unit || synonym.name == key)
