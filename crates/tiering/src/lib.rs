@@ -1,0 +1,1 @@
+//! The decisions and metadata of Kafka's tiered storage, as state machines without I/O.
