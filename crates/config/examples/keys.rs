@@ -11,11 +11,16 @@ use ottla_config::key::{Fallback, Key, Support, Update};
 use ottla_config::keys::{self, UPDATE_LIMITS};
 
 /// Supported keys that behave differently from their description or from Kafka.
-pub(crate) const SUPPORT_LIMITS: [(&str, &str); 4] = [
+pub(crate) const SUPPORT_LIMITS: [(&str, &str); 6] = [
     ("group.consumer.assignors", "built-in assignors only, and Java classes are ignored"),
     (
         "num.network.threads",
         "one pool serves all broker listeners, so a value for a single listener has no effect",
+    ),
+    ("remote.log.metadata.manager.class.name", "only the default, and any other class stops the start"),
+    (
+        "remote.log.storage.manager.class.name",
+        "only `io.aiven.kafka.tieredstorage.RemoteStorageManager`, and any other class stops the start",
     ),
     ("replica.selector.class", "only Kafka's RackAwareReplicaSelector, and any other class is ignored"),
     ("sasl.jaas.config", "only with the prefix `listener.name.LISTENER.MECHANISM.`"),

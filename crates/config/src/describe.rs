@@ -271,12 +271,19 @@ impl BrokerConfigs {
     /// Describes every key of a topic with the overrides `own`, sorted by name.
     #[must_use]
     pub fn describe_topic(&self, own: &Overrides) -> Vec<ConfigEntry> {
+        self.describe_topic_keys(own, &[])
+    }
+
+    /// Like [`Self::describe_topic`], but builds only the entries of `keys`. An empty list selects all.
+    #[must_use]
+    pub fn describe_topic_keys(&self, own: &Overrides, keys: &[String]) -> Vec<ConfigEntry> {
         let settings = self.current.settings();
         let unknown = own.keys().filter(|name| topic_key(name).is_none()).map(String::as_str);
         let known =
             topic_keys().iter().filter(|key| !key.internal || own.contains_key(key.name)).map(|key| key.name);
         let mut out: Vec<ConfigEntry> = known
             .chain(unknown)
+            .filter(|name| keys.is_empty() || keys.iter().any(|key| key == name))
             .map(|name| {
                 let key = topic_key(name);
                 let is_sensitive = Resource::Topic.is_sensitive(name);

@@ -34,12 +34,12 @@ pub use describe::BrokerConfigs;
 pub use endpoint::{HostPort, Listener, SecurityProtocol, Voter};
 pub use error::ConfigError;
 pub use key::{Key, Kind};
-pub use node::{Loaded, NodeConfig};
+pub use node::{Loaded, NodeConfig, TieredConfig};
 pub use problem::{OWN_ADDRESS, Problem, Problems};
 pub use properties::Properties;
 pub use spelling::{look_alike, odd_spelling, unmeant_directory};
 pub use suggest::{edits, nearest};
-pub use topic::{Overrides, TopicConfig, TopicRules};
+pub use topic::{Overrides, RemoteRules, TopicConfig, TopicRules};
 
 /// Deprecated name of [`ConfigError`].
 #[deprecated(note = "renamed to `ConfigError`")]

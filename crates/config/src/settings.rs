@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::key::{Fallback, Kind};
 use crate::keys::{node_key, node_synonyms};
+use crate::node::tiered::is_url_with_credentials;
 use crate::problem::Problem;
 use crate::providers::ProviderAccess;
 use crate::value::{Value, ValueError, java_trim};
@@ -86,11 +87,13 @@ impl Settings {
         self.provided.contains(key)
     }
 
-    /// Returns whether the value of `key` must be hidden: it is a password, the key is unknown, or a config
-    /// provider supplied it.
+    /// Returns whether the value of `key` must be hidden: it is a password or a store URL with credentials, the
+    /// key is unknown, or a config provider supplied it.
     #[must_use]
     pub fn is_hidden(&self, key: &str) -> bool {
-        self.provided.contains(key) || node_key(key).is_none_or(|known| known.is_sensitive())
+        self.provided.contains(key)
+            || node_key(key).is_none_or(|known| known.is_sensitive())
+            || self.raw(key).is_some_and(|value| is_url_with_credentials(key, value))
     }
 
     /// Removes `key`, so that its default applies.

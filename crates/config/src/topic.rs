@@ -1,6 +1,7 @@
 //! Topic configuration (Kafka's `LogConfig`): topic overrides on top of broker defaults, and the validation
 //! for CreateTopics and AlterConfigs.
 
+mod remote;
 mod rules;
 
 use std::collections::BTreeMap;
@@ -9,6 +10,7 @@ use crate::error::ConfigError;
 use crate::keys::{suggest_topic_key, topic_key, topic_keys, topic_synonyms};
 use crate::settings::Settings;
 use crate::value::{Value, ValueError};
+pub use remote::RemoteRules;
 pub use rules::TopicRules;
 
 /// Values that were set for one resource, by key.
@@ -304,6 +306,9 @@ pub fn validate_topic(
             ["local.retention.ms", "retention.ms"],
             ["local.retention.bytes", "retention.bytes"],
         )?;
+        let own = |key: &str| topic_key(key)?.parse(after.get(key)?).ok();
+        let read = Reader(&|key| own(key).or_else(|| default_value(settings, key)));
+        RemoteRules::read(&config, &read).check_copy_lag(&read)?;
         if config.remote_copy_disabled {
             for (unit, local, total) in [
                 ("bytes", config.local_retention_bytes, config.retention_bytes),

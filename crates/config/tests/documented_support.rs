@@ -14,9 +14,10 @@ mod keys_doc;
 ///
 /// Before adding one, check that the value is read from the current configuration on each use, or is passed on by
 /// `reconfigure_broker` in the broker's metadata publisher.
-const RELOADED: [&str; 22] = [
+const RELOADED: [&str; 27] = [
     "cordoned.log.dirs",
     "errors.deadletterqueue.",
+    "follower.fetch.last.tiered.offset.enable",
     "follower.replication.throttled.rate",
     "group.consumer.assign",
     "group.share.assign",
@@ -32,6 +33,10 @@ const RELOADED: [&str; 22] = [
     "ottla.disk.",
     "ottla.slow.request.ms",
     "ottla.topics.max.bytes",
+    "remote.fetch.max.wait.ms",
+    "remote.list.offsets.request.timeout.ms",
+    "remote.log.manager.copy.max.bytes.per.second",
+    "remote.log.manager.fetch.max.bytes.per.second",
     "replica.alter.log.dirs.io.max.bytes.per.second",
     "sasl.enabled.mechanisms",
     "ssl.",

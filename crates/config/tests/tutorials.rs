@@ -517,7 +517,7 @@ fn duplicates_and_unknown_keys_are_warned() {
     assert!(secret.warnings.iter().all(|warning| !warning.to_string().contains("hunter2")));
 }
 
-/// Unsupported features: Java classes and tiered storage.
+/// Unsupported features: Java classes, and tiered storage without a store.
 #[test]
 fn unsupported_features_are_reported() {
     let loaded = good(&edited(
@@ -526,7 +526,7 @@ fn unsupported_features_are_reported() {
     ));
     let all = loaded.unserved.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
     assert!(all.contains("com.example.Authorizer requires a Java class"), "{all}");
-    assert!(all.contains("requires tiered storage"), "{all}");
+    assert!(all.contains("no store is configured"), "{all}");
     warns(&good(&edited(KRAFT_SERVER, &["super.users=User:admin"])), "super.users has no effect");
     let secured = good(&edited(
         KRAFT_SERVER,

@@ -7,8 +7,7 @@ keys! {
         "Whether leadership automatically returns to each partition's preferred replica.";
     Int "default.replication.factor" = "1", Any, Medium, ReadOnly, Served,
         "Default replication factor for new topics, including auto-created ones.";
-    Boolean "follower.fetch.last.tiered.offset.enable" = "false", Any, Medium, ClusterWide,
-        Later("tiered storage"),
+    Boolean "follower.fetch.last.tiered.offset.enable" = "false", Any, Medium, ClusterWide, Served,
         "Whether a new follower skips tiered data and starts replicating from the leader's local log.";
     Long "follower.replication.throttled.rate" = "9223372036854775807", AtLeast(0.0), Medium, ClusterWide,
         Served,

@@ -37,9 +37,9 @@ keys! {
     List "leader.replication.throttled.replicas" = "", ThrottledReplicas, Medium, ClusterWide,
         Served,
         "Replicas that are throttled as leaders: partition:broker pairs, or * for all.";
-    Long "local.retention.bytes" = "-2", AtLeast(-2.0), Medium, ClusterWide, Later("tiered storage"),
+    Long "local.retention.bytes" = "-2", AtLeast(-2.0), Medium, ClusterWide, Served,
         "Bytes per partition retained locally with tiered storage; -2 uses retention.bytes.";
-    Long "local.retention.ms" = "-2", AtLeast(-2.0), Medium, ClusterWide, Later("tiered storage"),
+    Long "local.retention.ms" = "-2", AtLeast(-2.0), Medium, ClusterWide, Served,
         "Time in ms that segments are retained locally with tiered storage; -2 uses retention.ms.";
     Long "max.compaction.lag.ms" = "9223372036854775807", AtLeast(1.0), Medium, ClusterWide,
         Served,
@@ -64,15 +64,15 @@ keys! {
         "Minimum ISR size for a produce request with acks=all to succeed.";
     Boolean "preallocate" = "false", Any, Medium, ClusterWide, NoEffect("files grow as they are written"),
         "Whether new segment files are preallocated to their full size.";
-    Long "remote.copy.lag.bytes" = "-1", AtLeast(-1.0), Medium, ClusterWide, Later("tiered storage"),
+    Long "remote.copy.lag.bytes" = "-1", AtLeast(-1.0), Medium, ClusterWide, Served,
         "Bytes that must follow a rolled segment before it is copied to remote storage; -1 uses local.retention.bytes.";
-    Long "remote.copy.lag.ms" = "0", AtLeast(-1.0), Medium, ClusterWide, Later("tiered storage"),
+    Long "remote.copy.lag.ms" = "0", AtLeast(-1.0), Medium, ClusterWide, Served,
         "Age in ms at which a rolled segment is copied to remote storage; -1 uses local.retention.ms.";
-    Boolean "remote.log.copy.disable" = "false", Any, Medium, ClusterWide, Later("tiered storage"),
+    Boolean "remote.log.copy.disable" = "false", Any, Medium, ClusterWide, Served,
         "Whether copying to remote storage is stopped. Existing remote data stays readable.";
-    Boolean "remote.log.delete.on.disable" = "false", Any, Medium, ClusterWide, Later("tiered storage"),
+    Boolean "remote.log.delete.on.disable" = "false", Any, Medium, ClusterWide, Served,
         "Whether remote data is deleted when tiered storage is disabled for the topic.";
-    Boolean "remote.storage.enable" = "false", Any, Medium, ClusterWide, Later("tiered storage"),
+    Boolean "remote.storage.enable" = "false", Any, Medium, ClusterWide, Served,
         "Whether this topic uses tiered storage.";
     Long "retention.bytes" = "-1", Any, Medium, ClusterWide, Served,
         "Partition size in bytes above which the oldest segments are deleted; -1 means no limit.";

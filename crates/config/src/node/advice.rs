@@ -1,7 +1,7 @@
 //! Warnings about valid but probably unintended settings, and errors for settings that need unsupported
 //! features.
 
-use super::{NodeConfig, legacy};
+use super::{NodeConfig, legacy, tiered};
 use crate::endpoint::Listener;
 use crate::key::{Fallback, Kind, Support};
 use crate::keys::{
@@ -18,9 +18,6 @@ const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.Standard
 
 /// Substrings that suggest that a key holds a secret.
 const SECRET_WORDS: [&str; 5] = ["credential", "jaas", "pass", "pw", "secret"];
-
-/// Prefixes under which plug-ins and providers have keys of their own.
-const OPEN_PREFIXES: [&str; 2] = ["rlmm.config.", "rsm.config."];
 
 /// Keys of internal topics that are created only on first use. Every stock properties file sets them.
 const QUIET_PREFIXES: [&str; 2] = ["transaction.state.log.", "share.coordinator.state.topic."];
@@ -89,9 +86,7 @@ pub(super) fn keys(settings: &Settings) -> Vec<Problem> {
                         .next(next),
                 );
             }
-        } else if !OPEN_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
-            && !is_provider_key(settings, name)
-        {
+        } else if !tiered::is_manager_key(settings, name) && !is_provider_key(settings, name) {
             out.push(unknown(settings, name));
         }
     }
@@ -158,6 +153,7 @@ fn unknown(settings: &Settings, name: &str) -> Problem {
         settings.problem(name, format!("unknown key {name}{line}: did you mean {meant}? {meanwhile}"));
     let secret = node_key(meant).is_some_and(|key| key.is_sensitive())
         || SECRET_WORDS.iter().any(|word| name.to_lowercase().contains(word))
+        || tiered::is_url_with_credentials(meant, &value)
         || settings.is_provided(name);
     problem.next(if secret { format!("write {meant}=...") } else { format!("write {meant}={value}") })
 }
@@ -168,6 +164,7 @@ pub(super) fn whole(config: &NodeConfig) -> Vec<Problem> {
     voters(config, &mut out);
     let settings = &config.settings;
     directories(settings, &mut out);
+    out.extend(tiered::warning(settings));
     let broker = &config.broker;
     if i64::from(broker.heartbeat_interval_ms) * 2 > i64::from(broker.session_timeout_ms) {
         let (interval, timeout) = (broker.heartbeat_interval_ms, broker.session_timeout_ms);
@@ -357,6 +354,7 @@ pub(super) fn unserved(config: &NodeConfig) -> Vec<Problem> {
             out.push(settings.problem(name, message).next(format!("remove {name}")));
         }
     }
+    out.extend(tiered::unserved(config));
     const AUTHORIZER: &str = "authorizer.class.name";
     let class = settings.text(AUTHORIZER).unwrap_or_default();
     if !class.is_empty() && class != STANDARD_AUTHORIZER {

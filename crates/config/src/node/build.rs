@@ -19,6 +19,7 @@ impl NodeConfig {
     pub fn of_settings(mut settings: Settings) -> Result<Self, Vec<Problem>> {
         let mut errors = Vec::new();
         reconcile_node_id(&mut settings, &mut errors);
+        super::tiered::enable_by_url(&mut settings);
         check_values(&settings, &mut errors);
         if !errors.is_empty() {
             return Err(errors);
@@ -56,6 +57,7 @@ impl NodeConfig {
             early_heartbeats: settings.boolean("ottla.early.heartbeat.enable"),
             settings,
         };
+        super::tiered::check(&config.settings, &mut errors);
         rules::check(&config, &mut errors);
         if errors.is_empty() { Ok(config) } else { Err(errors) }
     }

@@ -9,11 +9,13 @@ mod legacy;
 mod listeners;
 mod load;
 mod rules;
+pub(crate) mod tiered;
 
 pub use advice::fault_tolerance;
 pub use legacy::{Migration, migrate};
 pub use listeners::Listeners;
 pub use load::{Loaded, environment_key};
+pub use tiered::TieredConfig;
 
 use crate::endpoint::{HostPort, Voter};
 use crate::settings::Settings;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 
-use super::{Overrides, Reader, TopicConfig, default_value};
+use super::{Overrides, Reader, RemoteRules, TopicConfig, default_value};
 use crate::keys::topic_key;
 use crate::settings::Settings;
 use crate::value::{Value, ValueError};
@@ -19,6 +19,8 @@ pub struct TopicRules {
     pub max_decompressed_message_bytes: i32,
     /// `errors.deadletterqueue.group.enable`
     pub takes_dead_letters: bool,
+    /// The tiered storage settings.
+    pub remote: RemoteRules,
 }
 
 impl TopicRules {
@@ -47,6 +49,7 @@ impl TopicRules {
     fn read(config: TopicConfig, value: &dyn Fn(&str) -> Option<Value>) -> TopicRules {
         let read = Reader(value);
         TopicRules {
+            remote: RemoteRules::read(&config, &read),
             config,
             max_decompressed_message_bytes: read.int("max.decompressed.message.bytes"),
             takes_dead_letters: read.boolean("errors.deadletterqueue.group.enable"),
