@@ -1,1 +1,22 @@
-//! Kafka log segments in S3, GCS, Azure or a folder, in the format of Aiven's tiered storage plug-in.
+#![doc = include_str!("../README.md")]
+
+mod config;
+mod error;
+mod format;
+mod read;
+mod storage;
+mod store;
+mod verify;
+mod write;
+
+pub use async_trait::async_trait;
+pub use config::StorageConfig;
+pub use error::{ConfigError, Error, ErrorKind};
+pub use format::manifest::IndexKind;
+pub use ottla_tiering::{RemoteSegment, SegmentState, TopicIdPartition};
+pub use read::indexes::{AbortedTransaction, TimestampOffset};
+pub use read::{Batches, ReadRequest};
+pub use storage::{RemoteStorage, Stats};
+pub use store::{ListPage, Part, Store};
+pub use verify::{Finding, FindingKind};
+pub use write::encoder::{LogSource, SegmentData};
