@@ -23,7 +23,7 @@ use crate::{Error, ErrorKind};
 
 /// The lease of a value that has not been read yet.
 const LEASE: Duration = Duration::from_secs(5);
-/// The rest of the lease after the first read. It is not renewed, so a slow reader cannot keep others waiting.
+/// The rest of the lease after the first read. Reads do not renew it, so a slow reader cannot block others.
 const LEASE_AFTER_READ: Duration = Duration::from_secs(1);
 const FAILURE_TTL: Duration = Duration::from_secs(1);
 /// The interval at which the first queued load looks for expired leases.
@@ -79,10 +79,14 @@ struct State<K, V> {
     loads: usize,
     /// The loads that have no memory yet.
     queued: usize,
+    /// The reservations of the other loads.
+    loading_bytes: usize,
 }
 
 pub(super) struct Cache<K, V> {
     pub budget: Arc<Budget>,
+    /// Keeps loads that need much more memory than their values from flushing the cache.
+    max_loading_bytes: usize,
     state: Mutex<State<K, V>>,
     /// A fair lock, held by the first queued load.
     queue: tokio::sync::Mutex<()>,
@@ -90,9 +94,16 @@ pub(super) struct Cache<K, V> {
 }
 
 impl<K: Copy + Eq + Hash + Send + Sync + 'static, V: Clone + Send + Sync + 'static> Cache<K, V> {
-    pub(super) fn new(limit: usize, runtime: Handle) -> Arc<Self> {
-        let state = Mutex::new(State { entries: LinkedHashMap::new(), loads: 0, queued: 0 });
-        Arc::new(Cache { budget: Budget::new(limit), state, queue: Default::default(), runtime })
+    pub(super) fn new(limit: usize, max_loading_bytes: usize, runtime: Handle) -> Arc<Self> {
+        let state =
+            Mutex::new(State { entries: LinkedHashMap::new(), loads: 0, queued: 0, loading_bytes: 0 });
+        Arc::new(Cache {
+            budget: Budget::new(limit),
+            max_loading_bytes,
+            state,
+            queue: Default::default(),
+            runtime,
+        })
     }
 
     pub(super) fn loads(&self) -> usize {
@@ -218,6 +229,13 @@ impl<K: Copy + Eq + Hash + Send + Sync + 'static, V: Clone + Send + Sync + 'stat
         cached
     }
 
+    /// Renews the lease of a value whose reader has to wait for another one.
+    pub(super) fn renew(&self, key: K) {
+        if let Some(Entry::Ready(ready)) = self.state.lock().entries.get_mut(&key) {
+            ready.leased_until = Instant::now() + LEASE;
+        }
+    }
+
     /// Shortens the lease after a read, or ends it if the reader is `done` with the value.
     pub(super) fn mark_read(&self, key: K, done: bool) {
         let mut state = self.state.lock();
@@ -246,14 +264,21 @@ impl<K: Copy + Eq + Hash + Send + Sync + 'static, V: Clone + Send + Sync + 'stat
 
     fn reserve(&self, state: &mut State<K, V>, cost: usize, demanded: bool) -> Option<Charge> {
         let (now, cost) = (Instant::now(), cost + ENTRY_BYTES);
+        if state.loading_bytes > 0 && state.loading_bytes + cost > self.max_loading_bytes {
+            return None;
+        }
         // Responses can hold half of the cache for ever, so a larger value must not wait for more than the rest.
         let needed = if demanded { cost.min(self.budget.limit / 2) } else { cost };
         let lacking = |bytes: usize| (self.budget.used() + bytes).saturating_sub(self.budget.limit);
-        evict(state, lacking(cost), |ready| ready.leased_until <= now);
+        evict(state, lacking(needed), |ready| ready.leased_until <= now);
         if demanded {
             evict(state, lacking(needed), |ready| !ready.demanded);
         }
-        (lacking(needed) == 0).then(|| self.budget.charge(cost))
+        if lacking(needed) > 0 {
+            return None;
+        }
+        state.loading_bytes += cost;
+        Some(self.budget.charge(cost))
     }
 
     /// Returns `None` if the readers have left in the meantime.
@@ -277,13 +302,16 @@ impl<K: Copy + Eq + Hash + Send + Sync + 'static, V: Clone + Send + Sync + 'stat
     }
 
     async fn run(&self, key: K, run: Loader<V>, mut charge: Charge) {
+        let reserved = charge.bytes();
         let result = AssertUnwindSafe(run(&mut charge)).catch_unwind().await;
         let result =
             result.unwrap_or_else(|_| Err(Error::new(ErrorKind::Unavailable, "a remote read panicked")));
         if result.is_err() {
             charge.resize(ENTRY_BYTES);
         }
+        self.state.lock().loading_bytes -= reserved;
         self.finish(key, Some(Cached { result, charge: Arc::new(charge) }));
+        self.budget.released.notify_one();
     }
 
     fn finish(&self, key: K, cached: Option<Cached<V>>) {

@@ -114,7 +114,7 @@ impl Reader {
             let request = ReadRequest::new(segment, offsets.clone(), usize::MAX);
             let found = poll_fn(|context| self.poll_block(&request, context.waker())).await?;
             let Some(Found { key, block, charge, layout }) = found else { return Ok(None) };
-            self.data.mark_read(key, true);
+            self.mark_read(segment.id, key, true);
             offsets.start = block.next_offset;
             let wanted = request.offsets;
             let result = blocking(&self.client.runtime, move || {

@@ -106,9 +106,9 @@ impl Reader {
         let max_window = client.config.max_read_ahead.unwrap_or(MAX_READ_AHEAD).min(limit / 8 * 3);
         Reader {
             block_size,
-            data: Cache::new(limit / 4 * 3, runtime.clone()),
-            layouts: Cache::new(limit / 8, runtime.clone()),
-            transactions: Cache::new(limit / 16, runtime.clone()),
+            data: Cache::new(limit / 4 * 3, limit, runtime.clone()),
+            layouts: Cache::new(limit / 8, limit / 16, runtime.clone()),
+            transactions: Cache::new(limit / 16, limit / 32, runtime.clone()),
             loans: Budget::new(limit / 8 * 3),
             copies: Budget::new(limit / 16),
             cursors: Cursors::new(block_size, max_window),
@@ -156,10 +156,17 @@ impl Reader {
                 guarded(Bytes::copy_from_slice(&block.bytes[range.clone()]), self.copies.charge(range.len()))
             }
         };
-        self.data.mark_read(key, range.end == block.bytes.len());
+        self.mark_read(request.segment.id, key, range.end == block.bytes.len());
         let window = self.cursors.advance(request, next_offset);
         self.read_ahead(request, &layout, block.end(), window);
         Poll::Ready(Ok(Batches { records, next_offset }))
+    }
+
+    /// A layout is leased for as long as its block. Otherwise readers that have only a block and readers that
+    /// have only a layout would wait for each other's memory.
+    fn mark_read(&self, segment: Uuid, block: DataKey, done: bool) {
+        self.data.mark_read(block, done);
+        self.layouts.mark_read(segment, done);
     }
 
     fn lend(&self, block: &Block, bytes: usize) -> Option<Arc<Charge>> {
@@ -189,29 +196,29 @@ impl Reader {
         };
         let layout = layout.result?;
         let mut position = layout.locate(offsets.start);
-        let mut found = Ok(None);
         while let Some(span) = layout.span(position) {
             let key = DataKey::Block { id: segment.id, start: span.start };
             let Poll::Ready(cached) =
                 self.data.poll(key, waker, || self.load_block(segment.id, &layout, span))
             else {
+                self.layouts.renew(segment.id);
                 self.read_ahead(request, &layout, span.boundary, self.cursors.missed(request));
                 return Poll::Pending;
             };
-            let Data::Block(block) = cached.result? else { unreachable!("the key is that of a block") };
+            let data = cached.result.inspect_err(|_| self.layouts.mark_read(segment.id, true))?;
+            let Data::Block(block) = data else { unreachable!("the key is that of a block") };
             layout.learn(&block);
             if block.reaches(offsets.start) {
-                found = Ok(Some(Found { key, block, charge: cached.charge, layout }));
-                break;
+                return Poll::Ready(Ok(Some(Found { key, block, charge: cached.charge, layout })));
             }
-            self.data.mark_read(key, block.error.is_none());
             if let Some(error) = &block.error {
                 // The manifest or the index may be the corrupt object.
                 self.layouts.suspect(segment.id);
                 self.data.suspect(key);
-                found = Err(error.clone());
-                break;
+                self.mark_read(segment.id, key, false);
+                return Poll::Ready(Err(error.clone()));
             }
+            self.data.mark_read(key, true);
             if block.bytes.is_empty() {
                 // It only showed the size of a large batch, which the next span covers.
                 self.data.remove(|other| *other == key);
@@ -219,6 +226,6 @@ impl Reader {
             position = block.end();
         }
         self.layouts.mark_read(segment.id, true);
-        Poll::Ready(found)
+        Poll::Ready(Ok(None))
     }
 }

@@ -133,7 +133,7 @@ fs::metadata(&state.dir)?;
                 state.unwritten.iter().filter_map(|(_, entry)| entry.segment()).collect();
             for file in if_exists(fs::read_dir(&state.dir))?.into_iter().flatten() {
                 let path = file?.path();
-                if is_entry(&path) {
+                if is_entry(&path) && path.is_file() {
                     segments.extend(read(&path)?.and_then(|entry| entry.segment()));
                 } else if is_staging(&path) && is_entry(&path.with_extension("")) {
                     remove_durably(&path)?;

@@ -1,0 +1,10 @@
+//! Tests through the public API. The system tests cover real S3 servers and Aiven's plug-in.
+
+mod config;
+mod corruption;
+mod format;
+mod http;
+mod memory;
+mod reads;
+mod support;
+mod writes;
