@@ -47,8 +47,8 @@ pub use handles::Handles;
 pub use index::AbortedTxn;
 pub use log::{
     Appended, Compaction, CompactionCounts, CompactionRules, CompactionStep, CompactionThrottle, Compactor,
-    Deleted, Dirtiness, Fetched, LeaderAppend, LoadReport, Log, OpenOptions, ReadUpTo, Repair, Replaced,
-    Replicated, Rewritten, TimestampOffset,
+    Deleted, Dirtiness, ExportedSegment, Fetched, LeaderAppend, LoadReport, Log, LogPrefix, OpenOptions,
+    ReadUpTo, Repair, Replaced, Replicated, Rewritten, TimestampOffset,
 };
 /// Re-exported so that users of [`CommitLog`] need no direct dependency on `ottla-records`.
 pub use ottla_records::{Compression, Header, NewRecord, Record};

@@ -3,6 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::fs::DiskFile;
 use crate::map::{Mapped, Windows};
 
@@ -11,25 +13,39 @@ use crate::map::{Mapped, Windows};
 ///
 /// It keeps the file open and needs no lock, so it stays readable after the segment is rolled, renamed or
 /// deleted. If the log is truncated meanwhile, reads fail or return the bytes written there since. Reads
-/// block on disk I/O.
+/// block on disk I/O. A slice of batches from remote storage is in memory instead.
 #[derive(Debug, Clone)]
 pub struct Slice {
-    source: Option<Source>,
+    source: Source,
     position: u32,
     len: u32,
 }
 
 #[derive(Debug, Clone)]
-struct Source {
-    key: u64,
-    file: Arc<dyn DiskFile>,
-    windows: Arc<Windows>,
+enum Source {
+    File { key: u64, file: Arc<dyn DiskFile>, windows: Arc<Windows> },
+    Memory(Bytes),
 }
 
 impl Slice {
     /// Returns an empty slice.
     pub fn empty() -> Slice {
-        Slice { source: None, position: 0, len: 0 }
+        Slice::from_bytes(Bytes::new())
+    }
+
+    /// Wraps batches that are in memory.
+    ///
+    /// # Panics
+    /// If there are more than 4 GiB of them.
+    pub fn from_bytes(bytes: Bytes) -> Slice {
+        let len = u32::try_from(bytes.len()).expect("LOG-41: a slice is no larger than a segment");
+        Slice { source: Source::Memory(bytes), position: 0, len }
+    }
+
+    /// Returns the bytes without copying them, or `None` if they are in a file.
+    pub fn in_memory(&self) -> Option<Bytes> {
+        let Source::Memory(bytes) = &self.source else { return None };
+        Some(bytes.slice(self.position as usize..self.position as usize + self.len()))
     }
 
     pub(crate) fn new(
@@ -39,7 +55,7 @@ impl Slice {
         position: u32,
         len: u32,
     ) -> Slice {
-        Slice { source: Some(Source { key, file, windows }), position, len }
+        Slice { source: Source::File { key, file, windows }, position, len }
     }
 
     /// Returns the length in bytes.
@@ -77,9 +93,15 @@ impl Slice {
         if skip.checked_add(buf.len()).is_none_or(|end| end > self.len()) {
             return Err(io::ErrorKind::InvalidInput.into());
         }
-        let Some(source) = self.source.as_ref().filter(|_| !buf.is_empty()) else { return Ok(()) };
-        if source.file.read_at(buf, self.position() + skip as u64)? < buf.len() {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+        match &self.source {
+            Source::Memory(bytes) => {
+                buf.copy_from_slice(&bytes[self.position as usize + skip..][..buf.len()])
+            }
+            Source::File { file, .. } => {
+                if !buf.is_empty() && file.read_at(buf, self.position() + skip as u64)? < buf.len() {
+                    return Err(io::ErrorKind::UnexpectedEof.into());
+                }
+            }
         }
         Ok(())
     }
@@ -92,16 +114,19 @@ impl Slice {
     }
 
     /// Memory-maps the slice for [`write_gathered`](crate::map::write_gathered). Returns `None` for
-    /// [`Slice::empty`] and on a simulated disk.
+    /// [`Slice::empty`], for a slice in memory and on a simulated disk.
     pub fn map(&self) -> io::Result<Option<Mapped>> {
-        let Some(source) = &self.source else { return Ok(None) };
-        let Some(file) = source.file.as_std() else { return Ok(None) };
-        source.windows.map(source.key, file, self.position(), self.len()).map(Some)
+        let Source::File { key, file, windows } = &self.source else { return Ok(None) };
+        let Some(file) = file.as_std() else { return Ok(None) };
+        windows.map(*key, file, self.position(), self.len()).map(Some)
     }
 
     /// Returns the underlying file, for `sendfile` from [`Slice::position`]. Returns `None` for
-    /// [`Slice::empty`] and on a simulated disk.
+    /// [`Slice::empty`], for a slice in memory and on a simulated disk.
     pub fn file(&self) -> Option<&std::fs::File> {
-        self.source.as_ref().and_then(|source| source.file.as_std())
+        match &self.source {
+            Source::File { file, .. } => file.as_std(),
+            Source::Memory(_) => None,
+        }
     }
 }

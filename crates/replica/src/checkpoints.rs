@@ -25,7 +25,7 @@ type Name = (Arc<str>, i32);
 pub struct Checkpoints {
     /// The offset below which all records are durable.
     pub recovery_point: i64,
-    /// The log start offset, if it is above the base offset of the first segment.
+    /// The log start offset, if the log is tiered or it is above the base offset of the first segment.
     pub log_start: Option<i64>,
     /// The high watermark.
     pub high_watermark: i64,
@@ -40,7 +40,7 @@ impl Checkpoints {
         let first = log.segments().next().map_or(0, |(base, _)| base);
         Checkpoints {
             recovery_point: log.recovery_point(),
-            log_start: (log.log_start() > first).then(|| log.log_start()),
+            log_start: (log.log_start() > first || log.is_tiered()).then(|| log.log_start()),
             high_watermark: log.high_watermark(),
             first_dirty: Some(log.first_dirty())
                 .filter(|offset| log.config().compact && *offset > log.log_start()),
@@ -245,7 +245,7 @@ impl CheckpointFiles {
     pub fn reset(&mut self, deleted: &[(&str, i32)]) -> Result<(), Error> {
         self.truncations += 1;
         let deleted: HashSet<(&str, i32)> = deleted.iter().copied().collect();
-        for kind in [CheckpointKind::RecoveryPoint, CheckpointKind::Cleaner] {
+        for kind in [CheckpointKind::RecoveryPoint, CheckpointKind::LogStart, CheckpointKind::Cleaner] {
             let Some(before) = self.contents.get(&kind) else { continue };
             let is_kept = |it: &&CheckpointEntry| !deleted.contains(&(&*it.topic, it.partition));
             let kept: Vec<CheckpointEntry> = before.iter().filter(is_kept).cloned().collect();

@@ -38,6 +38,19 @@ pub struct FetchRead {
     pub is_cut_short: bool,
 }
 
+impl FetchRead {
+    /// Adds the result of a local read.
+    #[inline]
+    pub(crate) fn fill(&mut self, fetched: ottla_log::Fetched, is_rolled: bool) {
+        // A partial batch is useless. An empty response makes the consumer fetch again.
+        if !fetched.first_incomplete {
+            self.aborted = fetched.aborted.iter().map(|a| (a.producer_id, a.first_offset)).collect();
+            self.is_cut_short = !fetched.slice.is_empty() && is_rolled;
+            self.slice = Some(fetched.slice);
+        }
+    }
+}
+
 /// The sender of a fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reader {
@@ -62,7 +75,8 @@ pub enum Reader {
 
 impl Replica {
     /// Reads up to `max_bytes` at the fetch offset. With `at_least_one`, the first batch is returned even if
-    /// it is larger. A client passes -1 for an unknown leader epoch.
+    /// it is larger. A client passes -1 for an unknown leader epoch. At a [remote](Replica::is_remote) offset it gets no
+    /// records, and a follower gets OFFSET_MOVED_TO_TIERED_STORAGE.
     ///
     /// # Errors
     /// As in Kafka: the errors of [`Replica::check_leader`], OFFSET_OUT_OF_RANGE, or KAFKA_STORAGE_ERROR.
@@ -88,6 +102,10 @@ impl Replica {
                 Ends::Diverging(at) => Some(at),
                 Ends::Match => None,
             };
+        let is_remote = diverging.is_none() && log.is_remote(fetch.offset);
+        if is_remote && matches!(reader, Reader::Replica { .. }) {
+            return Err(ErrorCode::OffsetMovedToTieredStorage);
+        }
         let (mut owes_watermark, mut joining) = (false, false);
         if let Reader::Replica { id, broker_epoch, counts } = reader
             && diverging.is_none()
@@ -116,7 +134,12 @@ impl Replica {
         };
         read.behind = fetch.offset < up_to;
         let is_throttled = joining && !host.may_send();
-        if diverging.is_some() || !read.behind || is_throttled || (max_bytes == 0 && !at_least_one) {
+        if diverging.is_some()
+            || is_remote
+            || !read.behind
+            || is_throttled
+            || (max_bytes == 0 && !at_least_one)
+        {
             return Ok(read);
         }
         let fetched = log.read(fetch.offset, max_bytes, at_least_one, until).map_err(|error| {
@@ -125,13 +148,7 @@ impl Replica {
             }
             ErrorCode::KafkaStorageError
         })?;
-        // A partial batch is useless. An empty response makes the consumer fetch again.
-        if !fetched.first_incomplete {
-            read.aborted = fetched.aborted.iter().map(|a| (a.producer_id, a.first_offset)).collect();
-            read.is_cut_short = !fetched.slice.is_empty()
-                && log.segments().last().is_some_and(|(base, _)| fetch.offset < base);
-            read.slice = Some(fetched.slice);
-        }
+        read.fill(fetched, fetch.offset < log.active_base());
         Ok(read)
     }
 

@@ -45,6 +45,7 @@ pub struct Fetched<'a> {
 impl Replica {
     /// Returns the next request for the leader, after truncating the local log if that is due.
     pub fn next_request(&mut self, host: &impl Host) -> FollowerRequest {
+        self.apply_tiering(host);
         loop {
             let Role::Follows(follower) = &self.role else { return FollowerRequest::Nothing };
             match follower.next(host.now_ms()) {

@@ -41,6 +41,11 @@ pub trait Host: Brokers {
         false
     }
 
+    /// Whether the topic configurations come from metadata that is at least as new as this process's registration.
+    fn has_current_metadata(&self) -> bool {
+        true
+    }
+
     /// Returns a broker's rack.
     fn rack(&self, _: BrokerId) -> Option<Arc<str>> {
         None

@@ -13,9 +13,11 @@ mod host;
 mod lookup;
 mod open;
 mod produced;
+mod remote_read;
 mod replica;
 mod role;
 mod storage;
+mod tier;
 
 pub use alter_partition::{alter_partition, altered_partitions};
 pub use append::{AppendRejection, Appended, TransactionCheck};
@@ -28,6 +30,7 @@ pub use host::Host;
 pub use lookup::{FoundOffset, OffsetSpec, Producer, Requester};
 pub use open::{Opened, Opening};
 pub use produced::{CompressionBuffers, ProduceRules};
+pub use remote_read::{RemoteRange, RemoteReadError, RemoteSource};
 pub use replica::Replica;
 pub use storage::log_config;
 

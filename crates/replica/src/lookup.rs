@@ -16,7 +16,8 @@ pub enum OffsetSpec {
     Earliest,
     /// The offset after the last record that the requester may read.
     Latest,
-    /// An offset in tiered storage. Tiered storage is not supported, so none is ever found.
+    /// An offset in tiered storage. [`Replica::offset_of`] only checks the leadership for it; see
+    /// [`Replica::latest_tiered_offset`].
     Tiered,
     /// The record with the largest timestamp.
     MaxTimestamp,

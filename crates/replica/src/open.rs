@@ -47,6 +47,19 @@ impl Opening<'_> {
     /// # Errors
     /// An I/O error, or corruption that recovery does not repair.
     pub fn open(&self) -> Result<Opened, Error> {
+        let mut opened = self.open_tiered()?;
+        if let Opened::Log(log, _) = &mut opened {
+            log.set_tiered(false);
+        }
+        Ok(opened)
+    }
+
+    /// Like [`Opening::open`], for a topic that may be tiered ([`Log::open_tiered`]). A [`Replica`](crate::Replica) applies
+    /// the topic's configuration to the log.
+    ///
+    /// # Errors
+    /// As [`Opening::open`].
+    pub fn open_tiered(&self) -> Result<Opened, Error> {
         let Opening { dir, partition, .. } = self;
         let found = self.found.unwrap_or_default();
         let options = OpenOptions {
@@ -60,11 +73,7 @@ impl Opening<'_> {
         let (mut log, report) = if self.found.is_none() {
             (Log::create(dir, partition, Some(self.topic_id), &options)?, LoadReport::default())
         } else {
-            let known = self.closed.map(|closed| Log::open_closed(dir, partition, &options, closed));
-            match known.transpose()?.flatten() {
-                Some(log) => (log, LoadReport::default()),
-                None => Log::open(dir, partition, &options)?,
-            }
+            Log::open_tiered(dir, partition, &options, self.closed)?
         };
         match log.topic_id() {
             Some(topic_id) if topic_id != self.topic_id => return Ok(Opened::OfAnother { topic_id }),

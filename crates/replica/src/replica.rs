@@ -9,12 +9,13 @@ use ottla_replication::{Follower, Leader};
 
 use crate::effects::{Effects, NotifiedOffsets};
 use crate::flush::SegmentFlush;
+use crate::host::Host;
 use crate::role::Role;
 use crate::storage::log_config;
 
 /// A broker's replica of one partition (Kafka's `Partition`).
 ///
-/// It takes no lock and reads no clock: the caller serializes the calls and supplies a [`Host`](crate::Host).
+/// It takes no lock and reads no clock: the caller serializes the calls and supplies a [`Host`].
 /// Methods that append, read or truncate do file I/O on the calling thread. Call [`Replica::take_effects`]
 /// after each call that takes a host.
 pub struct Replica {
@@ -31,7 +32,8 @@ pub struct Replica {
 impl Replica {
     /// Creates a replica with no known leader.
     #[must_use]
-    pub fn new(log: Log, config: Arc<TopicRules>) -> Replica {
+    pub fn new(mut log: Log, config: Arc<TopicRules>) -> Replica {
+        log.set_tiered(log.is_tiered() || config.remote.enabled);
         let role = Role::Idle;
         Replica {
             leader_epoch: log.latest_epoch().unwrap_or(-1),
@@ -89,7 +91,7 @@ impl Replica {
     }
 
     /// Applies a new topic configuration to the log.
-    pub(crate) fn apply_config(&mut self, config: Arc<TopicRules>) {
+    pub(crate) fn apply_config(&mut self, config: Arc<TopicRules>, host: &impl Host) {
         if let Some(log) = &mut self.log
             && !Arc::ptr_eq(&self.config, &config)
         {
@@ -97,6 +99,7 @@ impl Replica {
             log.set_config(Arc::new(log_config(&config, expiry_ms)));
             self.config = config;
         }
+        self.apply_tiering(host);
     }
 
     /// Checks that this broker is the leader in the requester's leader epoch; -1 matches any epoch.

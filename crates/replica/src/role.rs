@@ -34,7 +34,7 @@ impl Replica {
     /// Makes this replica the leader, or updates the assignment if it already is (Kafka's
     /// `Partition.makeLeader`).
     pub fn lead(&mut self, assignment: Assignment, config: Arc<TopicRules>, host: &impl Host) {
-        self.apply_config(config);
+        self.apply_config(config, host);
         if self.leader().is_none() {
             self.flush_before_new_role(host);
         }
@@ -66,6 +66,7 @@ impl Replica {
         self.leader_epoch = leader_epoch;
         self.effects.wakes = true;
         self.advance(progress);
+        self.apply_tiering(host);
     }
 
     /// Makes this replica a follower of `leader` (Kafka's `Partition.makeFollower`). Ignores an older leader
@@ -74,7 +75,7 @@ impl Replica {
         if leader_epoch < self.leader_epoch {
             return;
         }
-        self.apply_config(config);
+        self.apply_config(config, host);
         self.flush_before_new_role(host);
         let Some(log) = &self.log else { return };
         let is_unchanged = matches!(&self.role, Role::Follows(follower)
@@ -105,7 +106,7 @@ impl Replica {
 
     /// Applies a new topic configuration.
     pub fn configure(&mut self, config: Arc<TopicRules>, host: &impl Host) {
-        self.apply_config(config);
+        self.apply_config(config, host);
         let Role::Leads(leader) = &mut self.role else { return };
         let progress = leader.configure(leader_settings(&self.config, host), host, host.now_ms());
         // `min.insync.replicas` affects delayed produce requests.

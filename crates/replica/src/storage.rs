@@ -30,6 +30,7 @@ impl Replica {
     /// Runs `act`, which may delete old segments for retention or disk space, and propagates the new log
     /// start offset. Returns `None` if the replica is closed.
     pub fn maintain<R>(&mut self, host: &impl Host, act: impl FnOnce(&mut Log) -> R) -> Option<R> {
+        self.apply_tiering(host);
         let done = act(self.log.as_mut()?);
         self.log_start_moved(host);
         Some(done)

@@ -14,6 +14,7 @@ mod roll;
 mod take_over;
 #[cfg(test)]
 mod tests;
+mod tiered;
 mod times;
 mod truncate;
 
@@ -31,6 +32,7 @@ pub use compact::{
 pub use open::{LoadReport, OpenOptions, Repair};
 pub use read::{Fetched, ReadUpTo};
 pub use retention::Deleted;
+pub use tiered::{ExportedSegment, LogPrefix};
 pub use times::TimestampOffset;
 
 use self::boundaries::Boundary;
@@ -75,6 +77,8 @@ pub struct Log {
     topic_id: Option<Uuid>,
     /// Whether `partition.metadata` is written but may not be durable.
     topic_id_unsynced: bool,
+    /// See [`Log::is_tiered`].
+    is_tiered: bool,
     start: Offset,
     end: Offset,
     high_watermark: Offset,

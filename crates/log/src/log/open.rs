@@ -214,13 +214,42 @@ impl Log {
         partition: &PartitionDir,
         options: &OpenOptions,
     ) -> Result<(Log, LoadReport), Error> {
+        Log::open_as(dir, partition, options, false)
+    }
+
+    /// Opens a log that may have records in remote storage, from its summary in `closed` if possible.
+    ///
+    /// If its leader epochs and `options.log_start` both reach back before its first segment, the log is
+    /// [tiered](Log::is_tiered) and keeps them. Call [`Log::set_tiered`] once the topic's configuration is known.
+    ///
+    /// # Errors
+    /// As [`Log::open`].
+    pub fn open_tiered(
+        dir: &LogDir,
+        partition: &PartitionDir,
+        options: &OpenOptions,
+        closed: Option<&ClosedLogs>,
+    ) -> Result<(Log, LoadReport), Error> {
+        let known = closed.map(|closed| Log::open_closed_as(dir, partition, options, closed, true));
+        match known.transpose()?.flatten() {
+            Some(log) => Ok((log, LoadReport::default())),
+            None => Log::open_as(dir, partition, options, true),
+        }
+    }
+
+    fn open_as(
+        dir: &LogDir,
+        partition: &PartitionDir,
+        options: &OpenOptions,
+        is_tiered: bool,
+    ) -> Result<(Log, LoadReport), Error> {
         if !dir.blocks_when_full() {
-            return Log::open_in(dir, partition, options);
+            return Log::open_in(dir, partition, options, is_tiered);
         }
         // First try without blocking on a full disk: a node that cannot start cannot free space. Index
         // entries can stay in memory.
-        match Log::open_in(&dir.failing_when_full(), partition, options) {
-            Err(error) if error.is_transient() => Log::open_in(dir, partition, options),
+        match Log::open_in(&dir.failing_when_full(), partition, options, is_tiered) {
+            Err(error) if error.is_transient() => Log::open_in(dir, partition, options, is_tiered),
             opened => {
                 let (mut log, report) = opened?;
                 log.dir = dir.clone();
@@ -234,6 +263,7 @@ impl Log {
         dir: &LogDir,
         partition: &PartitionDir,
         options: &OpenOptions,
+        is_tiered: bool,
     ) -> Result<(Log, LoadReport), Error> {
         dir.check()?;
         let path = dir.partition_path(partition);
@@ -250,6 +280,7 @@ impl Log {
         let epochs = Epochs::load(disk, &path)?;
         let mut log = Log::empty(dir, path, topic_id, epochs, options);
         log.segments.reserve_exact(names.logs.len().max(1));
+        log.is_tiered = is_tiered;
         log.snapshots = names.snapshots;
         log.boundaries = names.boundaries;
         log.dir_changes = u32::from(!report.repairs.is_empty());
@@ -281,6 +312,16 @@ impl Log {
         options: &OpenOptions,
         closed: &ClosedLogs,
     ) -> Result<Option<Log>, Error> {
+        Log::open_closed_as(dir, partition, options, closed, false)
+    }
+
+    fn open_closed_as(
+        dir: &LogDir,
+        partition: &PartitionDir,
+        options: &OpenOptions,
+        closed: &ClosedLogs,
+        is_tiered: bool,
+    ) -> Result<Option<Log>, Error> {
         dir.check()?;
         let Some((known, stamp)) = closed.find(&partition.to_string()) else { return Ok(None) };
         let path = dir.partition_path(partition);
@@ -291,6 +332,7 @@ impl Log {
         }
         let mut log = Log::empty(dir, path, known.topic_id, Epochs::in_file(known.epochs), options);
         log.segments.reserve_exact(known.segments.len());
+        log.is_tiered = is_tiered;
         log.snapshots = known.snapshots;
         for ClosedSegment { base, size, offsets, times } in known.segments {
             let files = SegmentFiles {
@@ -335,6 +377,7 @@ impl Log {
             epochs,
             topic_id,
             topic_id_unsynced: false,
+            is_tiered: false,
             start: options.log_start,
             end: 0,
             high_watermark: 0,
@@ -388,18 +431,23 @@ impl Log {
                 self.end = self.start;
             }
         }
-        self.start = self.start.max(self.segments[0].base);
+        let local_start = self.local_log_start();
+        self.start = match self.epochs().first().filter(|_| self.is_tiered) {
+            Some(first) => first.start_offset.clamp(self.start, local_start),
+            None => local_start,
+        };
+        self.is_tiered = self.start < local_start;
         self.epochs.truncate_end(self.end);
         self.epochs.truncate_start(self.start);
         self.recovery_point = match options.clean {
             true => self.end,
             false => self.recovery_point.min(self.end),
         };
-        self.recovery_point = self.recovery_point.max(self.start);
+        self.recovery_point = self.recovery_point.max(local_start);
         if !options.clean && self.recovery_point < self.end {
             self.unconfirmed = self.recovery_point;
         }
-        self.high_watermark = options.high_watermark.clamp(self.start, self.end.max(self.start));
+        self.high_watermark = options.high_watermark.clamp(local_start, self.end.max(local_start));
         self.load_producers(recovered, options, report)
     }
 

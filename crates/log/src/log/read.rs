@@ -43,7 +43,8 @@ impl Log {
     /// An offset between the `up_to` bound and the log end gives an empty result. CRCs are not verified.
     ///
     /// # Errors
-    /// [`Error::OffsetOutOfRange`] if `offset` is below the log start offset or above the log end offset.
+    /// [`Error::OffsetOutOfRange`] if `offset` is below the log start offset, [remote](Log::is_remote) or above the log
+    /// end offset.
     pub fn read(
         &self,
         offset: Offset,
@@ -51,7 +52,7 @@ impl Log {
         min_one: bool,
         up_to: ReadUpTo,
     ) -> Result<Fetched, Error> {
-        if offset < self.start || offset > self.end {
+        if offset < self.start || offset > self.end || self.is_remote(offset) {
             return Err(Error::OffsetOutOfRange { offset, start: self.start, end: self.end });
         }
         let bound = match up_to {

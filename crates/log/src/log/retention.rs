@@ -57,7 +57,7 @@ impl Log {
         moved
     }
 
-    fn raise_start(&mut self, offset: Offset) {
+    pub(super) fn raise_start(&mut self, offset: Offset) {
         self.start = offset;
         self.high_watermark = self.high_watermark.max(offset);
         self.recovery_point = self.recovery_point.max(offset);
@@ -72,19 +72,23 @@ impl Log {
     ///
     /// [`LogDir::remove_deleted_files`]: crate::LogDir::remove_deleted_files
     pub fn apply_retention(&mut self, now_ms: i64) -> Result<Deleted, Error> {
-        self.dir.check()?;
-        self.prune_snapshots()?;
-        self.prune_boundaries(self.recovery_point)?;
-        let start = self.start;
-        let below_start = self.segments[1..].iter().take_while(|next| next.base <= start).count();
-        let below_start = self.delete_first(below_start, now_ms)?;
+        let below_start = self.delete_below_start(now_ms)?;
         if !self.config.delete {
             return Ok(Deleted { below_start, ..Deleted::default() });
         }
-        let by_size = self.delete_first(self.beyond_size(), now_ms)?;
-        let expired = self.expired(now_ms)?;
+        let by_size = self.delete_first(self.beyond_size(self.config.retention_bytes), now_ms)?;
+        let expired = self.expired(self.config.retention_ms, now_ms)?;
         let by_time = self.delete_first(expired, now_ms)?;
         Ok(Deleted { below_start, by_size, by_time })
+    }
+
+    /// Deletes the segments below the log start offset, and the files that no segment needs.
+    pub(super) fn delete_below_start(&mut self, now_ms: i64) -> Result<usize, Error> {
+        self.dir.check()?;
+        self.prune_snapshots()?;
+        self.prune_boundaries(self.recovery_point)?;
+        let below_start = self.segments[1..].iter().take_while(|next| next.base <= self.start).count();
+        self.delete_first(below_start, now_ms)
     }
 
     /// Returns the largest timestamp and size of each rolled segment below the high watermark, in offset
@@ -106,8 +110,8 @@ impl Log {
     }
 
     /// Returns how many of the oldest segments can be deleted while keeping `retention.bytes`.
-    fn beyond_size(&self) -> usize {
-        let Ok(keep) = u64::try_from(self.config.retention_bytes) else { return 0 };
+    pub(super) fn beyond_size(&self, retention_bytes: i64) -> usize {
+        let Ok(keep) = u64::try_from(retention_bytes) else { return 0 };
         let Some(mut surplus) = self.size().checked_sub(keep) else { return 0 };
         let fits = |segment: &&Segment| match surplus.checked_sub(segment.size.into()) {
             Some(left) => {
@@ -120,8 +124,7 @@ impl Log {
     }
 
     /// Returns how many of the oldest segments are past `retention.ms`.
-    fn expired(&mut self, now_ms: i64) -> Result<usize, Error> {
-        let retention_ms = self.config.retention_ms;
+    pub(super) fn expired(&mut self, retention_ms: i64, now_ms: i64) -> Result<usize, Error> {
         if retention_ms < 0 {
             return Ok(0);
         }
@@ -146,7 +149,8 @@ impl Log {
             end <= self.high_watermark && !empty
         };
         let count = (0..count).take_while(|at| passed(*at)).count();
-        if count == 0 {
+        // Raising the log start offset would also drop the remote records, which have their own retention.
+        if count == 0 || self.has_remote_records() {
             return Ok(0);
         }
         if count == self.segments.len() {

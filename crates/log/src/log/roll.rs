@@ -78,7 +78,7 @@ impl Log {
         self.write_snapshot_if_space()
     }
 
-    fn replace_empty_segment(&mut self, now_ms: i64, base: Offset) -> Result<(), Error> {
+    pub(super) fn replace_empty_segment(&mut self, now_ms: i64, base: Offset) -> Result<(), Error> {
         if self.active().base == base {
             return Ok(());
         }

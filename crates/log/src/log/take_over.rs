@@ -19,6 +19,7 @@ impl Log {
             self.path.display()
         );
         self.follow_log_start(before.start);
+        self.set_tiered(before.is_tiered);
         let latest = self.latest_epoch();
         for entry in
             before.epochs.entries().iter().filter(|entry| latest.is_none_or(|last| entry.epoch > last))

@@ -10,6 +10,7 @@ mod model;
 mod pending_flush;
 mod recovery;
 mod retention;
+mod tiered;
 mod transactions;
 mod truncation;
 

@@ -11,7 +11,8 @@ impl Log {
     /// Removes the records at and after `offset`. Returns whether any were removed.
     ///
     /// A batch that contains `offset` is removed entirely. If the log starts after `offset`, it is emptied
-    /// and restarts at `offset`.
+    /// and restarts at `offset`. If `offset` is in remote storage, it restarts at its log start offset instead, which
+    /// must not rise above records that still exist.
     ///
     /// The recovery point moves back. The caller must checkpoint it before the next append, or the old
     /// checkpoint would cover records that are not durable.
@@ -27,7 +28,8 @@ impl Log {
             return Ok(false);
         }
         if self.segments[0].base > offset {
-            self.truncate_fully(offset, now_ms)?;
+            let keeps_start = self.is_remote(offset) && !mutant::is("tier-truncation-raises-start");
+            self.truncate_fully(if keeps_start { self.start } else { offset }, now_ms)?;
             return Ok(true);
         }
         self.truncations += 1;

@@ -40,7 +40,8 @@ pub enum FetchError {
     UnknownTopicId,
     /// INCONSISTENT_TOPIC_ID.
     InconsistentTopicId,
-    /// OFFSET_MOVED_TO_TIERED_STORAGE: the records are only in remote storage, which is not supported.
+    /// OFFSET_MOVED_TO_TIERED_STORAGE: the records are only in remote storage. The follower backs off while its
+    /// host restarts the log from there.
     OffsetMovedToTieredStorage,
     /// Any other error.
     Other,

@@ -1,0 +1,150 @@
+//! A log whose oldest records are in remote storage.
+
+use super::*;
+use crate::fs::Fault;
+
+/// The end of the log that [`filled`] returns. It has a segment every 10 offsets.
+const END: Offset = 60;
+
+fn bench() -> Bench {
+    Bench::new(LogConfig { segment_bytes: 1500, ..LogConfig::default() })
+}
+
+/// Each segment has its own leader epoch and its own producer.
+fn filled(bench: &Bench) -> Log {
+    let mut log = bench.create();
+    log.set_tiered(true);
+    for n in 0..6 {
+        log.begin_epoch(n);
+        append(&mut log, &idempotent(n.into(), 0, 0, 10)).unwrap();
+    }
+    log.set_high_watermark(END);
+    assert_eq!(log.segments().len(), 6);
+    log
+}
+
+fn recover(bench: &Bench) -> Log {
+    Log::open_tiered(&bench.dir(), &partition(), &bench.options(false), None).unwrap().0
+}
+
+/// Checks that the log has the epochs and producers of all its records, local or not.
+fn assert_whole(log: &Log, context: &str) {
+    let count = log.log_end() / 10;
+    let epochs: Vec<_> = log.epochs().iter().map(|it| (i64::from(it.epoch), it.start_offset)).collect();
+    assert_eq!(epochs, (0..count).map(|n| (n, 10 * n)).collect::<Vec<_>>(), "{context}");
+    assert_eq!((log.log_start(), log.producers().count() as i64), (0, count), "{context}");
+}
+
+#[test]
+fn local_retention_deletes_only_uploaded_and_flushed_segments() {
+    let mut log = filled(&bench());
+    assert_eq!(log.apply_local_retention(END, -1, 1, NOW).unwrap(), 0);
+    log.flush(NOW).unwrap();
+    assert_eq!(log.apply_local_retention(END, -1, -1, NOW).unwrap(), 0);
+    assert_eq!(log.apply_local_retention(29, -1, 1, NOW).unwrap(), 2);
+    assert_eq!((log.log_start(), log.local_log_start()), (0, 20));
+    assert!(matches!(log.read(19, 100, true, ReadUpTo::LogEnd), Err(Error::OffsetOutOfRange { .. })));
+    assert_eq!(records(&log, 20).len(), 40);
+}
+
+#[test]
+fn an_expired_active_segment_is_rolled_but_kept() {
+    let mut log = filled(&bench());
+    log.flush(NOW).unwrap();
+    assert_eq!(log.apply_local_retention(50, 1_000, -1, NOW + 2_000).unwrap(), 5);
+    assert_eq!((log.local_log_start(), log.active_base()), (50, END));
+}
+
+#[test]
+fn only_disabling_gives_up_the_remote_records() {
+    let mut log = filled(&bench());
+    log.flush(NOW).unwrap();
+    log.delete_uploaded(2, END, NOW).unwrap();
+    assert_eq!(log.apply_retention(i64::MAX).unwrap().segments(), 0);
+    assert_eq!(log.delete_oldest(1, NOW).unwrap(), 0);
+    log.set_tiered(false);
+    assert_eq!((log.log_start(), log.epochs()[0].start_offset), (20, 20));
+}
+
+#[test]
+fn truncating_into_remote_records_keeps_the_log_start_offset() {
+    let mut log = filled(&bench());
+    log.flush(NOW).unwrap();
+    log.delete_uploaded(4, END, NOW).unwrap();
+    log.delete_records_before(5).unwrap();
+    log.truncate_to(30, NOW).unwrap();
+    assert_eq!((log.log_start(), log.log_end()), (5, 5));
+}
+
+#[test]
+fn a_missing_or_damaged_producer_snapshot_is_rebuilt_for_the_upload() {
+    let bench = bench();
+    let mut log = filled(&bench);
+    let expected = log.export_segment(20, NOW).unwrap().unwrap();
+    assert_eq!(expected.log.to_vec().unwrap(), bench.file("00000000000000000020.log"));
+    assert_eq!(expected.prefix.leader_epochs, b"0\n3\n0 0\n1 10\n2 20\n");
+    bench.overwrite("00000000000000000030.snapshot", b"damaged");
+    assert_eq!(log.export_segment(20, NOW).unwrap().unwrap().prefix, expected.prefix);
+    log.remove_snapshots(|_| true).unwrap();
+    assert_eq!(log.export_segment(20, NOW).unwrap().unwrap().prefix, expected.prefix);
+    assert!(log.export_segment(50, NOW).unwrap().is_none());
+}
+
+#[test]
+fn a_damaged_prefix_leaves_the_log_unchanged() {
+    let mut log = filled(&bench());
+    let good = log.prefix(40, NOW).unwrap();
+    for (epochs, producers) in
+        [(&b"0\n0\n"[..], &good.producer_snapshot[..]), (&good.leader_epochs, b"damaged")]
+    {
+        let restarted = log.restart_after(&LogPrefix::new(40, epochs.to_vec(), producers.to_vec()), 0, NOW);
+        assert!(matches!(restarted, Err(Error::Corrupt { .. })));
+        assert_eq!(records(&log, 0).len(), END as usize);
+    }
+}
+
+/// Cuts the power at each disk call of `action`, and after it. Returns the recovered log of the last run.
+fn with_power_loss(
+    prepare: impl Fn(&Bench) -> Log,
+    action: impl Fn(&mut Log) -> Result<(), Error>,
+    ends: &[Offset],
+) -> Log {
+    for call in 0.. {
+        for seed in 0..16 {
+            let bench = bench();
+            let mut log = prepare(&bench);
+            log.flush(NOW).unwrap();
+            bench.disk.fail_at(bench.disk.calls() + call, Fault::PowerCut);
+            let is_done = action(&mut log).is_ok();
+            bench.disk.power_off();
+            drop(log);
+            bench.disk.power_on(seed);
+            let (log, context) = (recover(&bench), format!("call {call}, seed {seed}"));
+            assert!(ends.contains(&log.log_end()), "{context}: the log ends at {}", log.log_end());
+            assert_whole(&log, &context);
+            if is_done && seed == 15 {
+                return log;
+            }
+        }
+    }
+    unreachable!()
+}
+
+#[test]
+fn epochs_and_producers_of_deleted_segments_survive_a_power_loss() {
+    let without_snapshots = |bench: &Bench| {
+        let mut log = filled(bench);
+        log.remove_snapshots(|_| true).unwrap();
+        log
+    };
+    let delete = |log: &mut Log| log.delete_uploaded(3, END, NOW).and_then(|_| log.flush(NOW)).map(drop);
+    assert_eq!(with_power_loss(filled, delete, &[END]).local_log_start(), 30);
+    assert_eq!(with_power_loss(without_snapshots, delete, &[END]).local_log_start(), 30);
+}
+
+#[test]
+fn a_restart_from_the_tier_is_atomic_under_power_loss() {
+    let prefix = filled(&bench()).prefix(40, NOW).unwrap();
+    let log = with_power_loss(Bench::create, |log| log.restart_after(&prefix, 0, NOW), &[0, 40]);
+    assert_eq!((log.local_log_start(), log.high_watermark()), (40, 40));
+}

@@ -1,0 +1,245 @@
+//! A log whose oldest records are in remote storage (KIP-405).
+//!
+//! Its log start offset and leader epochs reach back before its first segment. Recovery cannot rebuild those epochs or
+//! the producer state at that segment, so both are durable before a segment is deleted.
+
+use ottla_records::ids::{Offset, TimestampMs};
+use ottla_records::mutant;
+
+use super::Log;
+use crate::dir::{decode_pairs, encode_pairs};
+use crate::error::Error;
+use crate::fs::{read_file, replace_file};
+use crate::index::FileKind;
+use crate::producers::snapshot;
+use crate::slice::Slice;
+
+/// The state that a log needs to continue at an offset without the records before it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LogPrefix {
+    /// The offset after the last record that it accounts for.
+    pub end: Offset,
+    /// The content of a `leader-epoch-checkpoint` file.
+    pub leader_epochs: Vec<u8>,
+    /// The content of a producer snapshot.
+    pub producer_snapshot: Vec<u8>,
+}
+
+impl LogPrefix {
+    /// Combines the files that were uploaded with the segment before `end`.
+    pub fn new(end: Offset, leader_epochs: Vec<u8>, producer_snapshot: Vec<u8>) -> LogPrefix {
+        LogPrefix { end, leader_epochs, producer_snapshot }
+    }
+}
+
+/// The files of a rolled segment, which can be read without the log's lock (Kafka: `LogSegmentData`).
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct ExportedSegment {
+    /// The record batches.
+    pub log: Slice,
+    /// The offset index.
+    pub offset_index: Slice,
+    /// The time index.
+    pub time_index: Slice,
+    /// The transaction index, if it has entries.
+    pub transaction_index: Option<Slice>,
+    /// The largest timestamp, or the file's modification time if no record has one.
+    pub max_timestamp: TimestampMs,
+    /// The log's state at the next segment's base offset.
+    pub prefix: LogPrefix,
+}
+
+impl Log {
+    /// Returns whether the offsets from [`Log::log_start`] to [`Log::local_log_start`] are in remote storage.
+    #[inline]
+    pub fn is_tiered(&self) -> bool {
+        self.is_tiered
+    }
+
+    /// Turns tiering on or off. Turning it off gives up the remote records: the log then starts at its first segment.
+    pub fn set_tiered(&mut self, is_tiered: bool) {
+        if !is_tiered && self.has_remote_records() {
+            self.raise_start(self.local_log_start());
+        }
+        self.is_tiered = is_tiered;
+    }
+
+    /// Returns whether some records are only in remote storage.
+    pub fn has_remote_records(&self) -> bool {
+        self.is_remote(self.start)
+    }
+
+    /// Returns whether `offset` is in the log, but only in remote storage.
+    #[inline]
+    pub fn is_remote(&self, offset: Offset) -> bool {
+        self.is_tiered && (self.start..self.segments[0].base).contains(&offset)
+    }
+
+    /// Returns the files of the rolled segment at `base`, or `None` if there is no such segment.
+    pub fn export_segment(&mut self, base: Offset, now_ms: i64) -> Result<Option<ExportedSegment>, Error> {
+        self.dir.check()?;
+        let at = self.segment_at(base);
+        let Some(next) = self.segments.get(at + 1).filter(|_| self.segments[at].base == base) else {
+            return Ok(None);
+        };
+        let prefix = self.prefix(next.base, now_ms)?;
+        let Log { dir, path, segments, .. } = self;
+        let segment = &mut segments[at];
+        let files = segment.files(dir, path);
+        segment.write_indexes(files)?;
+        let slice = |kind: FileKind, len: u32| {
+            Ok::<Slice, Error>(Slice::new(
+                files.key + kind as u64,
+                files.file(kind)?,
+                dir.windows().clone(),
+                0,
+                len,
+            ))
+        };
+        let index = |kind: FileKind| {
+            let len = files.len(kind)?.unwrap_or(0);
+            slice(kind, u32::try_from(len).map_err(|_| files.corrupt(kind, len, "larger than 4 GiB"))?)
+        };
+        Ok(Some(ExportedSegment {
+            log: slice(FileKind::Log, segment.size)?,
+            offset_index: index(FileKind::OffsetIndex)?,
+            time_index: index(FileKind::TimeIndex)?,
+            transaction_index: (!segment.aborted.is_empty())
+                .then(|| index(FileKind::TxnIndex))
+                .transpose()?,
+            max_timestamp: segment.age_timestamp(files)?,
+            prefix,
+        }))
+    }
+
+    /// Returns the log's state at `end`, the base offset of a segment. A producer snapshot that is missing or damaged is
+    /// rebuilt from the batches.
+    pub fn prefix(&mut self, end: Offset, now_ms: i64) -> Result<LogPrefix, Error> {
+        let path = self.snapshot_path(end);
+        let stored =
+            read_file(&**self.dir.disk(), &path).map_err(|source| Error::io("read", &path, source))?;
+        let producer_snapshot = match stored.filter(|bytes| snapshot::decode(bytes).is_ok()) {
+            Some(bytes) => bytes,
+            None => self.producers_at(end, now_ms)?.encode(),
+        };
+        let epochs = &self.epochs()[..self.epochs().partition_point(|entry| entry.start_offset < end)];
+        let leader_epochs = encode_pairs(epochs.iter().map(|entry| (entry.epoch, entry.start_offset)));
+        Ok(LogPrefix { end, leader_epochs, producer_snapshot })
+    }
+
+    /// Removes all local records and continues after `prefix`, whose records from `log_start` on are in remote storage.
+    /// The caller must checkpoint the recovery point, as after [`Log::truncate_to`].
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] if `prefix` is damaged; the log is then unchanged. Another error, or a crash, may leave the
+    /// log empty at `log_start`.
+    pub fn restart_after(&mut self, prefix: &LogPrefix, log_start: Offset, now_ms: i64) -> Result<(), Error> {
+        let end = prefix.end;
+        let producers = snapshot::decode(&prefix.producer_snapshot)
+            .map_err(|reason| Error::corrupt(&self.snapshot_path(end), 0, reason))?;
+        let bad_epochs =
+            |(at, reason): (u64, String)| Error::corrupt(&self.path.join(crate::epochs::FILE), at, reason);
+        let mut epochs = decode_pairs(&prefix.leader_epochs).map_err(bad_epochs)?;
+        epochs.retain(|(_, start)| *start < end);
+        if epochs.is_empty() || epochs.iter().any(|(epoch, start)| *epoch < 0 || *start < 0) {
+            return Err(bad_epochs((0, format!("no valid leader epochs before offset {end}"))));
+        }
+        self.truncate_fully(log_start, now_ms)?;
+        self.is_tiered = true;
+        if end <= log_start {
+            return Ok(());
+        }
+        epochs.into_iter().for_each(|(epoch, start)| self.epochs.assign(epoch, start));
+        self.epochs.truncate_start(log_start);
+        // The segment comes last. Until it exists, opening the log discards the other two files as beyond the log end.
+        let written = self
+            .write_epochs()
+            .and_then(|()| self.write_durable_snapshot(prefix))
+            .and_then(|()| self.replace_empty_segment(now_ms, end))
+            .and_then(|()| self.dir.sync_dir(&self.path));
+        if self.active().base != end {
+            self.epochs.clear();
+            self.remove_snapshots(|_| true)?;
+            return written;
+        }
+        let producers = if mutant::is("tier-follower-forgets-producers") { Vec::new() } else { producers };
+        self.producers.load(end, producers, now_ms, self.config.producer_id_expiration_ms);
+        (self.end, self.high_watermark, self.recovery_point, self.first_dirty) = (end, end, end, end);
+        written
+    }
+
+    fn write_durable_snapshot(&mut self, prefix: &LogPrefix) -> Result<(), Error> {
+        let path = self.snapshot_path(prefix.end);
+        self.dir.changed(
+            "write",
+            &path,
+            replace_file(&**self.dir.disk(), &path, &prefix.producer_snapshot),
+        )?;
+        if let Err(at) = self.snapshots.binary_search(&prefix.end) {
+            self.snapshots.insert(at, prefix.end);
+        }
+        self.unsynced_snapshots.retain(|offset| *offset != prefix.end);
+        Ok(())
+    }
+
+    /// Deletes the segments below the log start offset, and those before `uploaded_end` that are beyond
+    /// `local.retention.ms` or `local.retention.bytes` (negative: no limit). The log start offset stays. Returns the
+    /// number of deleted segments.
+    ///
+    /// An active segment that is beyond the limits is rolled, so that it can be uploaded.
+    pub fn apply_local_retention(
+        &mut self,
+        uploaded_end: Offset,
+        retention_ms: i64,
+        retention_bytes: i64,
+        now_ms: i64,
+    ) -> Result<usize, Error> {
+        let below_start = self.delete_below_start(now_ms)?;
+        let due = self.beyond_size(retention_bytes).max(self.expired(retention_ms, now_ms)?);
+        let is_all_due = due == self.segments.len();
+        let deleted = self.delete_uploaded(due, uploaded_end, now_ms)?;
+        if is_all_due && self.segments.len() == 1 {
+            self.roll(now_ms)?;
+        }
+        Ok(below_start + deleted)
+    }
+
+    /// Deletes up to `count` of the oldest rolled segments that end at or before `uploaded_end`, regardless of age. The log
+    /// start offset stays. Returns the number deleted.
+    ///
+    /// # Panics
+    /// If the log is not tiered.
+    pub fn delete_uploaded(
+        &mut self,
+        count: usize,
+        uploaded_end: Offset,
+        now_ms: i64,
+    ) -> Result<usize, Error> {
+        assert!(self.is_tiered, "LOG-40: {} is not tiered", self.path.display());
+        self.dir.check()?;
+        // The flush that moves the recovery point also saves the leader epochs.
+        let flushed = if mutant::is("tier-deletes-unflushed") { self.end } else { self.recovery_point };
+        let limit = uploaded_end.min(self.high_watermark).min(flushed);
+        let mut count = self.segments[1..].partition_point(|next| next.base <= limit).min(count);
+        if count > 0 && !self.has_durable_snapshot(count) {
+            let prefix = self.prefix(self.segments[count].base, now_ms)?;
+            match self.write_durable_snapshot(&prefix) {
+                // Freeing space must not need any.
+                Err(error) if error.is_transient() => {
+                    count = (1..count).rfind(|at| self.has_durable_snapshot(*at)).ok_or(error)?;
+                }
+                written => written?,
+            }
+        }
+        let to_delete = self.segments.drain(..count).collect();
+        self.delete_segments(to_delete, now_ms)?;
+        Ok(count)
+    }
+
+    fn has_durable_snapshot(&self, segment: usize) -> bool {
+        let base = self.segments[segment].base;
+        self.snapshots.binary_search(&base).is_ok() && !self.unsynced_snapshots.contains(&base)
+    }
+}

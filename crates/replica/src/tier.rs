@@ -1,0 +1,230 @@
+//! A replica of a tiered topic: local retention, uploads, the log start offset, and starting a follower from the tier.
+//!
+//! Every decision takes the partition's [`RemoteLog`] as an argument. The replica keeps no copy of it that a truncation or
+//! a leader change could outdate.
+
+use ottla_log::disk_space::Level;
+use ottla_log::{Error, ExportedSegment, Log, LogPrefix};
+use ottla_records::mutant;
+use ottla_replication::follower::{Fetch, Follower, Settings};
+use ottla_tiering::{LeaderView, Lineage, RemoteLog, RemoteSegment, TopicIdPartition};
+use tracing::{info, warn};
+use uuid::Uuid;
+
+use crate::role::{Role, follower_ends};
+use crate::{Host, Replica};
+
+pub(crate) fn lineage(log: &Log) -> Lineage {
+    Lineage::new(log.epochs().iter().map(|entry| (entry.epoch, entry.start_offset)).collect(), log.log_end())
+}
+
+fn uploaded_end(log: &Log, remote: &RemoteLog) -> i64 {
+    if mutant::is("tier-deletes-before-upload") {
+        return log.log_end();
+    }
+    remote.uploaded_end(&lineage(log), log.local_log_start())
+}
+
+impl Replica {
+    /// Applies `remote.storage.enable` to the log. Turning it off cannot be undone, so that waits for current metadata: a
+    /// starting broker replays configurations from before tiering was enabled. A leader always has it.
+    #[inline]
+    pub(crate) fn apply_tiering(&mut self, host: &impl Host) {
+        let is_enabled = self.config.remote.enabled;
+        if let Some(log) = &mut self.log
+            && log.is_tiered() != is_enabled
+            && (is_enabled || matches!(self.role, Role::Leads(_)) || host.has_current_metadata())
+        {
+            log.set_tiered(is_enabled);
+            self.log_start_moved(host);
+        }
+    }
+
+    /// Applies retention to the local segments and returns the number deleted. `remote` is `None` on a broker without
+    /// tiered storage. Metadata that lags only delays a deletion.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn apply_retention(
+        &mut self,
+        remote: Option<&RemoteLog>,
+        now_ms: i64,
+        host: &impl Host,
+    ) -> Result<usize, Error> {
+        let config = self.config.clone();
+        let rules = config.remote;
+        let deleted =
+            self.maintain(host, |log| match remote.filter(|_| rules.enabled && !rules.copy_disabled) {
+                Some(remote) => {
+                    let uploaded_end = uploaded_end(log, remote);
+                    log.apply_local_retention(
+                        uploaded_end,
+                        rules.local_retention_ms,
+                        rules.local_retention_bytes,
+                        now_ms,
+                    )
+                }
+                None => log.apply_retention(now_ms).map(|deleted| deleted.segments()),
+            });
+        deleted.unwrap_or(Ok(0))
+    }
+
+    /// Returns the largest timestamp and size of each local segment that is wholly in the store, in offset order.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn uploaded_segments(&mut self, remote: &RemoteLog) -> Result<Vec<(i64, u32)>, Error> {
+        let Some(log) = self.log.as_mut().filter(|_| self.config.remote.enabled) else {
+            return Ok(Vec::new());
+        };
+        let end = uploaded_end(log, remote);
+        let mut segments = log.completed()?;
+        segments.truncate(log.segments().skip(1).take_while(|(base, _)| *base <= end).count());
+        Ok(segments)
+    }
+
+    /// Deletes up to `count` of the [uploaded segments](Replica::uploaded_segments) to free disk space, and returns the
+    /// number deleted.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn delete_uploaded(&mut self, count: usize, remote: &RemoteLog, now_ms: i64) -> Result<usize, Error> {
+        let Some(log) = self.log.as_mut().filter(|_| self.config.remote.enabled) else { return Ok(0) };
+        log.delete_uploaded(count, uploaded_end(log, remote), now_ms)
+    }
+
+    /// Returns the input of a leader's tiering decisions, or `None` if this replica is not the leader. It does no I/O.
+    #[must_use]
+    pub fn leader_view(&self, host: &impl Host) -> Option<LeaderView> {
+        let log = self.log.as_ref().filter(|_| self.leader().is_some())?;
+        let mut view = LeaderView::new(host.id(), self.leader_epoch, lineage(log));
+        (view.log_start, view.last_stable_offset) = (log.log_start(), log.last_stable_offset());
+        let ends = log.segments().skip(1).map(|(base, _)| base).chain([log.log_end()]);
+        view.segments = log.segments().zip(ends).map(|((base, size), end)| (base..end, size)).collect();
+        // An empty `cleanup.policy` keeps records for ever.
+        if self.config.cleanup.delete {
+            (view.retention_ms, view.retention_bytes) =
+                (self.config.retention_ms, self.config.retention_bytes);
+        }
+        Some(view)
+    }
+
+    /// Returns the segment that this leader should upload next, under the new random `id`, with its files.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn next_upload(
+        &mut self,
+        partition: &TopicIdPartition,
+        id: Uuid,
+        remote: &RemoteLog,
+        host: &impl Host,
+    ) -> Result<Option<(RemoteSegment, ExportedSegment)>, Error> {
+        let rules = self.config.remote;
+        let Some(view) = self.leader_view(host).filter(|_| rules.enabled && !rules.copy_disabled) else {
+            return Ok(None);
+        };
+        let (Some(offsets), Some(log)) = (view.next_upload(remote), &mut self.log) else { return Ok(None) };
+        let leader_epochs = view.lineage.epochs_between(offsets.start, offsets.end);
+        if leader_epochs.is_empty() {
+            let reason = format!(
+                "the segment at offset {} has no leader epoch, which tiered storage needs; delete the records before offset {}",
+                offsets.start, offsets.end
+            );
+            return Err(Error::Io {
+                action: "upload from",
+                path: log.path().to_owned(),
+                source: std::io::Error::other(reason),
+            });
+        }
+        let Some(files) = log.export_segment(offsets.start, host.wall_ms())? else { return Ok(None) };
+        let following = view
+            .segments
+            .iter()
+            .filter(|(later, _)| later.start >= offsets.end)
+            .map(|(_, size)| u64::from(*size));
+        // `remote.copy.lag.*` yields to a low disk, which only uploads can free.
+        if log.dir().level() == Level::Plenty
+            && !rules.is_copy_due(host.wall_ms().saturating_sub(files.max_timestamp), following.sum())
+        {
+            return Ok(None);
+        }
+        let mut segment =
+            RemoteSegment::new(partition.clone(), id, offsets.start, offsets.end - 1, files.log.len() as u32);
+        (segment.broker_id, segment.event_timestamp_ms) = (host.id(), host.wall_ms());
+        (segment.max_timestamp_ms, segment.leader_epochs) = (files.max_timestamp, leader_epochs);
+        segment.txn_index_empty = files.transaction_index.is_none();
+        Ok(Some((segment, files)))
+    }
+
+    /// Applies total retention on a leader: raises the log start offset, and returns up to `limit` remote segments to
+    /// delete. Do not call it during an upload of this partition.
+    ///
+    /// `remote` must have been read to its end since the process started, and must be no older than any that was passed to
+    /// this replica before.
+    pub fn expire_remote(
+        &mut self,
+        remote: &RemoteLog,
+        limit: usize,
+        host: &impl Host,
+    ) -> Vec<RemoteSegment> {
+        let Some(view) = self.leader_view(host) else { return Vec::new() };
+        let rules = self.config.remote;
+        if !rules.enabled {
+            // A later leader may have seen tiering enabled again.
+            let known = remote
+                .segments()
+                .filter(|it| rules.delete_on_disable && it.last_epoch() <= view.leader_epoch);
+            return known.take(limit).map(|segment| RemoteSegment::clone(segment)).collect();
+        }
+        let (stored, start) = (view.first_stored_offset(remote), view.retained_start(remote, host.wall_ms()));
+        if stored > view.log_start {
+            warn!(
+                "no segment of {self:?} holds the offsets {} to {}; raising the log start offset to {stored}. That is expected if they were deleted shortly before a crash or a leader change",
+                view.log_start,
+                stored - 1
+            );
+        }
+        if start > stored {
+            info!("remote retention raised the log start offset of {self:?} to {start}");
+        }
+        self.maintain(host, |log| log.follow_log_start(start));
+        let Some(view) = self.leader_view(host) else { return Vec::new() };
+        view.deletions(remote, host.wall_ms())
+            .take(limit)
+            .map(|segment| RemoteSegment::clone(segment))
+            .collect()
+    }
+
+    /// Restarts a follower's log after `prefix`, because the leader responded to `request` with
+    /// OFFSET_MOVED_TO_TIERED_STORAGE. `log_start` is the leader's. Returns false if the follower has moved on since.
+    ///
+    /// # Errors
+    /// `prefix` is damaged, or the disk failed.
+    pub fn start_from_tier(
+        &mut self,
+        request: &Fetch,
+        prefix: &LogPrefix,
+        log_start: i64,
+        host: &impl Host,
+    ) -> Result<bool, Error> {
+        let (Some(log), Role::Follows(follower)) = (&mut self.log, &mut self.role) else { return Ok(false) };
+        let is_current = follower.leader_epoch() == request.leader_epoch && log.log_end() == request.offset;
+        if !is_current || !self.config.remote.enabled || prefix.end <= request.offset {
+            return Ok(false);
+        }
+        host.lower_checkpoints(log_start, log_start)?;
+        let restarted = log.restart_after(prefix, log_start, host.wall_ms());
+        let lowered = host.lower_checkpoints(log.recovery_point(), log.first_dirty());
+        let settings = Settings { fetch_backoff_ms: host.fetch_backoff_ms() };
+        **follower = Follower::new(
+            follower.leader(),
+            request.leader_epoch,
+            settings,
+            follower_ends(log),
+            log.high_watermark(),
+        );
+        self.effects.asks_anew = true;
+        restarted.and(lowered).map(|()| true)
+    }
+}
