@@ -31,6 +31,8 @@ mod start_error;
 mod status_doc;
 mod storage;
 mod telemetry;
+#[cfg_attr(not(feature = "tiered-storage"), path = "tier/disabled.rs")]
+mod tier;
 
 pub use config::loggers::{LogLevel, LoggingController, set_logging_controller};
 #[allow(deprecated)]

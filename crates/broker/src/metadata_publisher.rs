@@ -88,6 +88,12 @@ impl BrokerMetadataPublisher {
         }
         self.apply_roles(&image, roles.partitions);
         self.reconfigure(&delta, &image);
+        // Only now does every partition have the configuration of this image.
+        if image.broker(me.id).is_some_and(|known| known.incarnation_id == me.incarnation_id)
+            && self.queues.behind().is_empty()
+        {
+            self.logs.replicas.brokers().set_has_current_metadata();
+        }
         if !delta.changes().quotas.is_empty() {
             self.quotas.apply_image(&image);
         } else if !delta.changes().brokers.is_empty() || !delta.changes().controllers.is_empty() {

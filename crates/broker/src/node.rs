@@ -167,6 +167,7 @@ impl Node {
         services.lifecycle.enter(Phase::Recovering);
         if services.config.file().roles.broker {
             controller.join_cluster()?;
+            parts::check_tiered_topics(services)?;
             publisher.logs.rename_strays();
             self.start_tasks(parts::run_broker);
         }
@@ -210,6 +211,7 @@ impl Node {
         lifecycle.enter(Phase::Leaving);
         controller.leave_cluster();
         lifecycle.enter(Phase::Stopping);
+        services.tier.iter().for_each(|tier| tier.stop(true));
         services.fetchers.stop(&services.replicas);
         services.movers.stop(&services.replicas);
         // Abort writes that are waiting for disk space.
@@ -232,6 +234,7 @@ impl Node {
         }
         services.lifecycle.pause().end();
         services.lifecycle.enter(Phase::Stopping);
+        services.tier.iter().for_each(|tier| tier.stop(false));
         // Abort writes that are waiting for disk space.
         services.volumes.stop();
         self.end_threads();

@@ -31,6 +31,7 @@ use crate::security::tokens::DelegationTokens;
 use crate::share::{Persister, ShareCoordinator, SharePartitionManager};
 use crate::storage::dirs::{DiskEvents, DiskMonitor};
 use crate::telemetry::ClientTelemetry;
+use crate::tier::TieredStorage;
 
 /// The node's components. They may refer to each other, but never to this struct.
 pub(crate) struct Services {
@@ -54,6 +55,7 @@ pub(crate) struct Services {
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
     pub(crate) movers: Arc<LogDirMover>,
     pub(crate) cleaners: Arc<LogCleaner>,
+    pub(crate) tier: Option<TieredStorage>,
     /// The disk space monitor of the log directories.
     pub(crate) volumes: Arc<DiskMonitor>,
     pub(crate) admission: Arc<ConnectionQuotas>,

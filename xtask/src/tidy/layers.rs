@@ -43,11 +43,20 @@ const RULES: &[CrateRule] = &[
     rule("ottla-config", 1, Some(&["ottla-pattern"])),
     rule("ottla-security", 1, Some(&["ottla-pattern", "ottla-protocol"])),
     rule("ottla-replication", 1, Some(&[])),
+    rule("ottla-tiering", 1, Some(&["ottla-protocol"])),
+    rule("ottla-remote-storage", 2, Some(&["ottla-config", "ottla-records", "ottla-tiering"])),
     rule("ottla-quorum", 2, Some(&["ottla-raft", "ottla-log", "ottla-records"])),
     rule(
         "ottla-replica",
         2,
-        Some(&["ottla-config", "ottla-log", "ottla-protocol", "ottla-records", "ottla-replication"]),
+        Some(&[
+            "ottla-config",
+            "ottla-log",
+            "ottla-protocol",
+            "ottla-records",
+            "ottla-replication",
+            "ottla-tiering",
+        ]),
     ),
     rule("ottla-client", 2, Some(&["ottla-config", "ottla-protocol", "ottla-records", "ottla-security"])),
     rule(
@@ -74,6 +83,7 @@ const RULES: &[CrateRule] = &[
             "ottla-protocol",
             "ottla-records",
             "ottla-security",
+            "ottla-tiering",
         ]),
     ),
     rule("ottla-tools", 4, None),
@@ -114,6 +124,7 @@ const RESTRICTED: &[(&str, &[&str])] = &[
             "ottla-client",
             "ottla-broker",
             "ottla-raft-grpc",
+            "ottla-remote-storage",
             "ottla-record-tools",
             "ottla-tools",
             "ottla-ops",
@@ -125,7 +136,8 @@ const RESTRICTED: &[(&str, &[&str])] = &[
     ("clap", &["ottla-tools", "ottla-server", "ottla-sim"]),
     ("tracing-subscriber", &["ottla-server"]),
     ("mimalloc", &["ottla-server", "ottla-sim"]),
-    ("aws-lc-rs", &["ottla-security", SYSTEM_TESTS]),
+    ("object_store", &["ottla-remote-storage"]),
+    ("aws-lc-rs", &["ottla-security", "ottla-remote-storage", SYSTEM_TESTS]),
     ("rustls", &["ottla-security"]),
 ];
 

@@ -45,6 +45,7 @@ const BROKER: &[Module] = &[
     ("movers", &["controller", "lifecycle", "log_manager", "partition"]),
     ("coordinator", &["config", "event_loop", "lifecycle", "metadata", "metrics", "partition", "storage"]),
     ("balancer", &["controller", "coordinator", "partition"]),
+    ("tier", &["config", "controller", "lifecycle", "metrics", "partition", "quota", "start_error"]),
     ("reply", &["controller", "storage"]),
     ("fetch", &["event_loop", "partition", "quota", "reply", "storage"]),
     (
@@ -149,6 +150,7 @@ const PARTS: &[&str] = &[
     "share",
     "storage",
     "telemetry",
+    "tier",
 ];
 
 const ALL_BUT_NODE: &[&str] = &[
@@ -176,6 +178,7 @@ const ALL_BUT_NODE: &[&str] = &[
     "start_error",
     "storage",
     "telemetry",
+    "tier",
 ];
 
 /// The support modules first, then the test suites.
@@ -198,6 +201,7 @@ const SYSTEM_TESTS: &[Module] = &[
     ("server", &["build", "frame", "peers", "ports", "process"]),
     ("cluster", &["batch", "frame", "machine", "peers", "process", "server"]),
     ("programs", &["install", "machine", "peers", "process"]),
+    ("store", &["cluster", "frame", "install", "process", "server"]),
     ("word_count", &["peers", "programs"]),
     ("share_members", &["peers", "programs"]),
     ("clients", &["install", "machine", "peers", "process"]),
@@ -232,6 +236,7 @@ const SUPPORT: &[&str] = &[
     "schema",
     "server",
     "share_members",
+    "store",
     "tally",
     "word_count",
 ];

@@ -28,6 +28,9 @@ impl ControllerHost {
         for name in topics {
             if topic_names::check(&name).is_err() {
                 created.push((name, Some(ErrorCode::InvalidTopicException)));
+            } else if name == ottla_tiering::METADATA_TOPIC {
+                // With a client's default retention, it would lose track of remote segments. Tiered storage creates it.
+                created.push((name, Some(ErrorCode::UnknownTopicOrPartition)));
             } else if !wanted.iter().any(|other| other.name == name) {
                 wanted.push(creatable(&config, &name));
             }
@@ -36,8 +39,7 @@ impl ControllerHost {
             return created;
         }
         let names: Vec<String> = wanted.iter().map(|topic| topic.name.clone()).collect();
-        let own = Client::own(self.replicas.dynamic_config().outbound().own.clone());
-        let result = self.create_topics_for(&own, wanted).await;
+        let result = self.create_own_topics(wanted).await;
         let mut outcomes: HashMap<String, Option<ErrorCode>> = HashMap::new();
         match result {
             Ok(response) => {
@@ -64,6 +66,15 @@ impl ControllerHost {
             (name, error)
         }));
         created
+    }
+
+    /// Creates topics as this node's own principal.
+    pub(crate) async fn create_own_topics(
+        &self,
+        topics: Vec<CreatableTopic>,
+    ) -> Result<CreateTopicsResponse, Unavailable> {
+        let own = Client::own(self.replicas.dynamic_config().outbound().own.clone());
+        self.create_topics_for(&own, topics).await
     }
 
     /// Returns the timeout for auto-creating topics.

@@ -94,6 +94,20 @@ impl ProducerIdManager {
     }
 }
 
+#[cfg(feature = "tiered-storage")]
+impl ControllerHost {
+    /// Waits for a metadata image with every change that was committed before this call. Returns `None` without a controller.
+    ///
+    /// Only a write proves that, since a deposed controller still answers reads. Allocating producer ids is the one write
+    /// that changes nothing else, and Apache Kafka's controllers accept it too.
+    pub(crate) async fn current_image(&self) -> Option<std::sync::Arc<ottla_metadata::Image>> {
+        let block = allocate(self).await.ok()?;
+        let mut changes = self.replicas.image_changes();
+        changes.wait_for(|_| self.replicas.image().next_producer_id.0 >= block.end).await.ok()?;
+        Some(self.replicas.image())
+    }
+}
+
 async fn allocate(controller: &ControllerHost) -> Result<Range<i64>, ErrorCode> {
     let (broker_id, broker_epoch) = (controller.broker_id(), controller.broker_epoch());
     let request = AllocateProducerIdsRequest { broker_id, broker_epoch };

@@ -19,6 +19,9 @@ use crate::quota::channel::FetchQuotas;
 use crate::reply::{CloseReason, Outcome, Reply};
 use crate::storage::nonblocking::{self, Retry};
 
+/// A loaded remote block wakes its fetch. The end of an outage, of a quota's delay or of loading the metadata does not.
+const TIER_RECHECK: Duration = Duration::from_millis(100);
+
 /// The state that the fetches of one network thread share.
 pub(crate) struct FetchThread {
     replicas: Arc<ReplicaManager>,
@@ -69,7 +72,7 @@ impl DelayedFetch {
             return self.respond_superseded().map(Outcome::Reply);
         };
         if !self.must_retry(&retry, &reads)
-            && (self.params.max_wait_ms == 0 || self.can_complete(&reads, None))
+            && (self.max_wait(&reads).is_zero() || self.can_complete(&reads, None))
         {
             return self.respond(reads).map(Outcome::Reply);
         }
@@ -182,12 +185,24 @@ impl DelayedFetch {
             Some(missing) => reads.missing > missing,
             None => false,
         };
-        has_missing || reads.must_respond || reads.bytes >= self.params.min_bytes || reads.is_cut_short
+        has_missing
+            || reads.must_respond
+            || reads.bytes >= self.params.min_bytes.max(reads.awaits_tier.into())
+            || reads.is_cut_short
+    }
+
+    /// Returns the longest wait. As in Kafka, a fetch that has nothing but remote reads waits for them even if it asked not to.
+    fn max_wait(&self, reads: &Reads) -> Duration {
+        let requested = Duration::from_millis(self.params.max_wait_ms);
+        if !reads.awaits_tier || reads.bytes > 0 {
+            return requested;
+        }
+        self.thread.replicas.brokers().tier().map_or(requested, |tier| requested.max(tier.fetch_max_wait()))
     }
 
     /// Waits until the fetch can complete or `max_wait_ms` expires.
     async fn wait(self, mut reads: Reads, mut retry: Retry) -> Result<Reply, CloseReason> {
-        let deadline = Instant::now() + Duration::from_millis(self.params.max_wait_ms);
+        let deadline = Instant::now() + self.max_wait(&reads);
         let signal = self.context.session.lock().signal();
         let missing = Some(reads.missing);
         signal.set_unsent_watermark_epoch(0);
@@ -197,7 +212,7 @@ impl DelayedFetch {
                 self.thread.watermark_delay.add(&signal, self.context.next_epoch);
             }
             self.context.session.lock().prepare_to_wait(&reads, self.context.is_full);
-            let must_retry = self.must_retry(&retry, &reads);
+            let (must_retry, awaits_tier) = (self.must_retry(&retry, &reads), reads.awaits_tier);
             // The read results keep segment files open.
             drop(reads);
             if must_retry {
@@ -206,6 +221,8 @@ impl DelayedFetch {
                 // Releasing a busy lock wakes nobody.
                 let until = if retry.is_blocked() {
                     deadline.min(Instant::now() + retry.backoff())
+                } else if awaits_tier {
+                    deadline.min(Instant::now() + TIER_RECHECK)
                 } else {
                     deadline
                 };

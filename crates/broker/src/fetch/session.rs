@@ -95,6 +95,8 @@ pub(super) struct Reads {
     pub(super) missing: usize,
     /// Whether the follower has not been sent the current high watermark.
     pub(super) owes_watermark: bool,
+    /// Whether a consumer got no records from a partition because they are not loaded from tiered storage.
+    pub(super) awaits_tier: bool,
 }
 
 /// A partition to include in the response.
@@ -275,13 +277,17 @@ impl FetchSession {
                 read(&cached.requested, partition, remaining_bytes, reads.bytes == 0)
             });
             match &result {
-                Ok(PartitionRead { read, preferred_read_replica, .. }) => {
+                Ok(PartitionRead { read, preferred_read_replica, partition }) => {
+                    reads.awaits_tier |= read.behind
+                        && read.slice.is_none()
+                        && partition.is_remote(cached.requested.fetch.offset);
                     reads.bytes += read.slice.as_ref().map_or(0, Slice::len);
                     reads.must_respond |= read.diverging.is_some() || preferred_read_replica.is_some();
                     reads.owes_watermark |= read.owes_watermark;
                     reads.is_cut_short |= read.is_cut_short;
                 }
-                Err(NOT_READ) => {}
+                // Consumers retry UNKNOWN_SERVER_ERROR, as for a missing remote object, without any backoff.
+                Err(NOT_READ | ErrorCode::UnknownServerError) => {}
                 Err(_) => reads.must_respond |= !is_missing,
             }
             reads.results.push((slot, result));

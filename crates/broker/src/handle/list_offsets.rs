@@ -1,7 +1,8 @@
 //! ListOffsets (key 2): looks up an offset by timestamp, including the special timestamps (KIP-734, KIP-405,
 //! KIP-1005, KIP-1023).
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::list_offsets_request::ListOffsetsPartition;
@@ -10,7 +11,8 @@ use ottla_protocol::messages::list_offsets_response::{
 };
 use ottla_protocol::messages::{ListOffsetsRequestView, ListOffsetsResponse};
 
-use crate::partition::{OffsetSpec, Requester};
+use crate::partition::tier::{Lookup, TierOffset, TimestampQuery};
+use crate::partition::{OffsetSpec, Partition, Requester};
 use crate::reply::{ByTopic, CloseReason, Outcome};
 use crate::request::Call;
 
@@ -41,7 +43,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         }
     }
     let requester = requester(request.replica_id, read_committed);
-    let mut topics = ByTopic::default();
+    let (mut topics, mut tiered) = (ByTopic::default(), Vec::new());
     for topic in request.topics {
         for p in topic.partitions {
             // A duplicated partition gets a single error entry.
@@ -53,11 +55,48 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
                 name: (*name).to_owned(),
                 partitions: Vec::with_capacity(topic.partitions.len().min(1024)),
             });
-            entry.partitions.push(partition_response(call, topic.name, &p, requester, is_twice));
+            let found = match is_twice {
+                true => Err(ErrorCode::InvalidRequest),
+                false => partition(call, topic.name, &p),
+            };
+            let found = found.and_then(|partition| {
+                if p.timestamp < 0 || !partition.is_tiered() || call.services().tier.is_none() {
+                    return look_up(&partition, &p, requester);
+                }
+                let query = TimestampQuery {
+                    timestamp_ms: p.timestamp,
+                    requester,
+                    current_leader_epoch: p.current_leader_epoch,
+                    timeout_ms: request.timeout_ms,
+                };
+                tiered.push((partition, query));
+                Ok(None)
+            });
+            entry.partitions.push(partition_response(call.version(), p.partition_index, found));
         }
     }
-    let topics = topics.into_topics();
-    call.reply(&ListOffsetsResponse { topics, ..Default::default() })
+    let mut response = ListOffsetsResponse { topics: topics.into_topics(), ..Default::default() };
+    if tiered.is_empty() {
+        return call.reply(&response);
+    }
+    let to = call.reply_to();
+    Ok(Outcome::Delayed(Box::pin(async move {
+        let mut lookups: HashMap<_, _> = tiered
+            .into_iter()
+            .map(|(partition, query)| {
+                ((partition.shared_topic(), partition.index()), partition.tiered_offset_at(query))
+            })
+            .collect();
+        for topic in &mut response.topics {
+            let name = Arc::<str>::from(&*topic.name);
+            for entry in &mut topic.partitions {
+                if let Some(lookup) = lookups.remove(&(name.clone(), entry.partition_index)) {
+                    *entry = partition_response(to.version, entry.partition_index, lookup.await);
+                }
+            }
+        }
+        to.with(&response)
+    })))
 }
 
 fn requester(replica_id: i32, read_committed: bool) -> Requester {
@@ -68,36 +107,26 @@ fn requester(replica_id: i32, read_committed: bool) -> Requester {
     }
 }
 
-fn partition_response(
-    call: &Call<'_>,
-    topic: &str,
-    requested: &ListOffsetsPartition,
-    requester: Requester,
-    is_twice: bool,
-) -> ListOffsetsPartitionResponse {
+fn partition_response(version: i16, partition_index: i32, found: Lookup) -> ListOffsetsPartitionResponse {
     let mut response = ListOffsetsPartitionResponse {
-        partition_index: requested.partition_index,
+        partition_index,
         timestamp: -1,
         offset: -1,
         leader_epoch: -1,
         ..Default::default()
-    };
-    let found = match is_twice {
-        true => Err(ErrorCode::InvalidRequest),
-        false => look_up(call, topic, requested, requester),
     };
     match found {
         Ok(Some(found)) => {
             response.timestamp = found.timestamp_ms;
             response.offset = found.offset;
             // Older versions lack the field.
-            if call.version() >= LEADER_EPOCH_FROM {
+            if version >= LEADER_EPOCH_FROM {
                 response.leader_epoch = found.leader_epoch;
             }
         }
         Ok(None) => {}
         // The closest retriable error that older clients know.
-        Err(ErrorCode::OffsetNotAvailable) if call.version() < OFFSET_NOT_AVAILABLE_FROM => {
+        Err(ErrorCode::OffsetNotAvailable) if version < OFFSET_NOT_AVAILABLE_FROM => {
             response.error_code = ErrorCode::LeaderNotAvailable.code();
         }
         Err(error) => response.error_code = error.code(),
@@ -105,12 +134,11 @@ fn partition_response(
     response
 }
 
-fn look_up(
+fn partition(
     call: &Call<'_>,
     topic: &str,
     requested: &ListOffsetsPartition,
-    requester: Requester,
-) -> Result<Option<crate::partition::FoundOffset>, ErrorCode> {
+) -> Result<Arc<Partition>, ErrorCode> {
     // Each special timestamp requires the version that introduced it.
     let needs_version = match requested.timestamp {
         -1 | -2 => 1,
@@ -124,13 +152,18 @@ fn look_up(
     if call.version() < needs_version {
         return Err(ErrorCode::UnsupportedVersion);
     }
-    let partition = call.services().replicas.by_name(topic, requested.partition_index)?;
+    call.services().replicas.by_name(topic, requested.partition_index)
+}
+
+fn look_up(partition: &Partition, requested: &ListOffsetsPartition, requester: Requester) -> Lookup {
+    let tier_offset = |which| partition.tier_offset(which, requester, requested.current_leader_epoch);
     let spec = match requested.timestamp {
         -1 => OffsetSpec::Latest,
-        // Without tiered storage the earliest local offset is the earliest of all.
-        -2 | -4 => OffsetSpec::Earliest,
+        -2 => OffsetSpec::Earliest,
         -3 => OffsetSpec::MaxTimestamp,
-        -5 | -6 => OffsetSpec::Tiered,
+        -4 => return tier_offset(TierOffset::EarliestLocal),
+        -5 => return tier_offset(TierOffset::LatestTiered),
+        -6 => return tier_offset(TierOffset::EarliestPendingUpload),
         timestamp_ms => OffsetSpec::At(timestamp_ms),
     };
     partition.offset_of(spec, requester, requested.current_leader_epoch)

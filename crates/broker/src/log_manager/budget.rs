@@ -1,5 +1,6 @@
 //! Enforces `ottla.topics.max.bytes`, a size limit across all topics of a node, by deleting the oldest
-//! segments. Only topics that already have time or size retention are affected.
+//! segments. Only topics that already have time or size retention are affected. Tiered topics give up only
+//! segments that are uploaded, and do so on a low disk too.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -8,6 +9,8 @@ use tracing::{error, info};
 
 use crate::lifecycle::clock::wall_ms;
 use crate::partition::ReplicaManager;
+
+const MIN_FREED_BYTES: u64 = 4 << 30;
 
 /// A deletable segment: its largest timestamp and its size.
 type Segment = (i64, u32);
@@ -29,6 +32,28 @@ pub(crate) fn keep(replicas: &ReplicaManager) {
                  ottla.topics.max.bytes={budget}"
             ),
             Err(error) => error!("failed to delete the oldest segments of {partition:?}: {error}"),
+        }
+    }
+}
+
+/// Deletes the older quarter of a log directory's uploaded segments, or [`MIN_FREED_BYTES`] of them if that is more. The
+/// disk space monitor repeats this until the disk is no longer low.
+pub(crate) fn free_uploaded(replicas: &ReplicaManager, dir: usize) {
+    if replicas.brokers().tier().is_none() {
+        return;
+    }
+    let mut tiered = replicas.partitions().in_dir(dir);
+    tiered.retain(|partition| partition.is_tiered());
+    let logs: Vec<Vec<Segment>> = tiered.iter().map(|partition| partition.deletable_segments()).collect();
+    let uploaded: u64 = logs.iter().flatten().map(|(_, size)| u64::from(*size)).sum();
+    let counts = plan((uploaded / 4).max(MIN_FREED_BYTES), &logs);
+    for (partition, count) in tiered.iter().zip(counts).filter(|(_, count)| *count > 0) {
+        match partition.delete_uploaded(count, wall_ms()) {
+            Ok(0) => {}
+            Ok(deleted) => {
+                info!("deleted {deleted} uploaded segments of {partition:?} because its disk is low")
+            }
+            Err(error) => error!("failed to delete the uploaded segments of {partition:?}: {error}"),
         }
     }
 }

@@ -129,8 +129,8 @@ fn retain(partition: &Arc<Partition>, now_ms: i64) {
     }
 }
 
-/// Starts freeing space on disks that run low: removes deleted files without their delay and, if `expires`, applies
-/// retention first.
+/// Starts freeing space on disks that run low: applies retention if `expires`, deletes uploaded segments, and removes
+/// deleted files without their delay.
 pub(crate) fn reclaim_space(replicas: &Arc<ReplicaManager>, expires: bool) {
     for (at, dir) in replicas.dirs().iter().enumerate().filter(|(_, dir)| dir.log().level() >= Level::Low) {
         let replicas = replicas.clone();
@@ -138,6 +138,7 @@ pub(crate) fn reclaim_space(replicas: &Arc<ReplicaManager>, expires: bool) {
             if expires {
                 retention(&replicas, at);
             }
+            budget::free_uploaded(&replicas, at);
             replicas.dirs()[at].remove_scheduled(i64::MAX);
         });
     }

@@ -18,6 +18,11 @@ pub(crate) fn is_internal(name: &str) -> bool {
     [OFFSETS, TRANSACTIONS, SHARE].contains(&name)
 }
 
+/// Whether the topic is written even while its disk rejects producers. Uploads need it, and they free the disk.
+pub(crate) fn is_needed_to_free_space(name: &str) -> bool {
+    name == ottla_tiering::METADATA_TOPIC
+}
+
 /// Validates a topic name. The error messages match Kafka's.
 pub(crate) fn check(name: &str) -> Result<(), String> {
     if name.is_empty() {

@@ -30,6 +30,7 @@ use crate::share::{self, Persister, ShareCoordinator, SharePartitionManager};
 use crate::start_error::StartError;
 use crate::storage::dirs::{Dirs, DiskMonitor};
 use crate::telemetry::ClientTelemetry;
+use crate::tier::TieredStorage;
 
 /// The rate limit on log lines that clients can trigger: the burst, and the milliseconds per further line.
 const LINES: (u32, i64) = (200, 1_000);
@@ -70,6 +71,7 @@ pub(super) fn services(
         fetchers: Arc::default(),
         movers: Arc::default(),
         cleaners: Arc::default(),
+        tier: TieredStorage::open(&replicas)?,
         volumes: Arc::new(volumes),
         admission: ConnectionQuotas::new(connections::Limits::of(file, file)),
         quotas: Arc::new(ClientQuotas::new(file)),
@@ -88,6 +90,22 @@ pub(super) fn services(
         metadata,
         lifecycle,
     })
+}
+
+/// Rejects a broker without tiered storage that has a tiered partition, as Apache Kafka does.
+pub(super) fn check_tiered_topics(services: &Services) -> Result<(), StartError> {
+    let (replicas, image) = (&services.replicas, services.metadata.image());
+    let partitions = if services.tier.is_none() { replicas.partitions().all() } else { Vec::new() };
+    match partitions
+        .iter()
+        .find(|it| it.is_tiered() && replicas.topic_config(&image, it.topic()).remote.enabled)
+    {
+        Some(partition) => Err(StartError::setting(format!(
+            "topic {} has remote.storage.enable=true, but tiered storage is off on this broker; set ottla.tiered.url, or remote.log.storage.system.enable=true with the rsm.config keys",
+            partition.topic()
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Constructs the metadata publisher.
@@ -164,6 +182,7 @@ pub(super) fn run_broker(services: &Arc<Services>) {
     supervise::spawn(lifecycle, "marker writer", markers.run());
     supervise::spawn(lifecycle, "housekeeper", housekeeping::run(replicas.clone()));
     services.cleaners.start(replicas);
+    services.tier.iter().for_each(|tier| tier.start(controller));
     // Heartbeats run on the controller channel's thread, which never touches a partition or a disk.
     let (heartbeater, supervised) = (controller.clone(), Supervised::new(lifecycle, "heartbeat task"));
     controller.channel().spawn(async move {

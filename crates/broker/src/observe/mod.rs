@@ -88,6 +88,7 @@ impl Services {
             format!("the log directory {} is stalled: its disk is not responding", path.display())
         }));
         seen.notices.extend(self.cleaners.warnings());
+        seen.notices.extend(self.tier.iter().flat_map(|tier| tier.warnings()));
         let is_fenced = image.broker(seen.node_id).is_some_and(|broker| broker.fenced);
         seen.notices.extend(self.volumes.status().iter().filter_map(|disk| disk.notice()));
         check_readiness(&mut seen, quorum, is_fenced);

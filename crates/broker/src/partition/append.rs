@@ -100,7 +100,7 @@ impl Partition {
         let rules = {
             let Some(state) = lock() else { return Ok(None) };
             let rules = state.replica.admit(acks == -1).map_err(AppendRejection::Code)?;
-            if state.dir.is_full() {
+            if state.dir.is_full() && !crate::metadata::topic_names::is_needed_to_free_space(&self.topic) {
                 return Err(AppendRejection::Full(state.dir.disk_full_message()));
             }
             rules

@@ -2,8 +2,8 @@
 //! the replication quotas.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 
 use crate::partition::Partition;
 use crate::partition::fetch_queue::FetchQueue;
+use crate::partition::tier::RemoteTier;
 use crate::quota::replication::Throttle;
 
 /// A registered broker, as far as replication is concerned.
@@ -46,6 +47,9 @@ pub(crate) struct BrokerRegistry {
     verifies_transactions: AtomicBool,
     /// The time of each broker's last follower fetch, for any partition.
     last_fetch_ms: ArcSwap<HashMap<BrokerId, AtomicI64>>,
+    /// Whether the metadata has reached this process's registration.
+    has_current_metadata: AtomicBool,
+    tier: OnceLock<Weak<dyn RemoteTier>>,
 }
 
 /// An ISR shrink or expansion that a partition leader proposes.
@@ -92,6 +96,8 @@ impl BrokerRegistry {
             follower_quota: Throttle::new(windows.0, windows.1),
             verifies_transactions: AtomicBool::new(true),
             last_fetch_ms: ArcSwap::default(),
+            has_current_metadata: AtomicBool::new(false),
+            tier: OnceLock::new(),
         })
     }
 
@@ -101,6 +107,24 @@ impl BrokerRegistry {
 
     pub(crate) fn set_verifies_transactions(&self, verifies: bool) {
         self.verifies_transactions.store(verifies, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_current_metadata(&self) -> bool {
+        self.has_current_metadata.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_has_current_metadata(&self) {
+        self.has_current_metadata.store(true, Ordering::Release);
+    }
+
+    /// Returns the broker's tiered storage, if it has any.
+    pub(crate) fn tier(&self) -> Option<Arc<dyn RemoteTier>> {
+        self.tier.get()?.upgrade()
+    }
+
+    #[cfg(feature = "tiered-storage")]
+    pub(crate) fn set_tier(&self, tier: Weak<dyn RemoteTier>) {
+        self.tier.get_or_init(|| tier);
     }
 
     /// Returns this broker's id.

@@ -56,7 +56,9 @@ impl Partition {
     /// Returns whether the disk is too full for replication. Internal topics are exempt: they are small, and
     /// the coordinators depend on them.
     fn is_disk_full(&self, state: &State) -> bool {
-        state.dir.log().level() == Level::Hold && !topic_names::is_internal(&self.topic)
+        state.dir.log().level() == Level::Hold
+            && !topic_names::is_internal(&self.topic)
+            && !topic_names::is_needed_to_free_space(&self.topic)
     }
 
     /// Applies the leader's Fetch response: an error, a diverging epoch or records.
@@ -80,6 +82,14 @@ impl Partition {
             self.summary.lock().leader_high_watermark = fetched.high_watermark;
         }
         self.traffic.replication_bytes_in.add(bytes as u64);
+        if matches!(response, Err(ErrorCode::OffsetMovedToTieredStorage)) {
+            match self.brokers.tier() {
+                Some(tier) => tier.start_follower(self, *request),
+                None => tracing::error!(
+                    "cannot replicate {self:?}: its records are in tiered storage, which this broker lacks; configure it as on the other brokers"
+                ),
+            }
+        }
     }
 
     /// Applies the leader's ListOffsets response.

@@ -3,22 +3,37 @@
 use std::sync::Arc;
 
 use ottla_log::{ClosedLog, Error};
-use ottla_replica::Checkpoints;
+use ottla_replica::{Checkpoints, Replica};
+use ottla_tiering::RemoteLog;
 
+use super::replica_host::ReplicaHost;
 use super::{Partition, State};
 
 impl Partition {
     /// Applies retention and returns the number of deleted segments.
     pub(crate) fn apply_retention(self: &Arc<Self>, now_ms: i64) -> Result<usize, Error> {
-        let deleted =
-            self.with_replica(|replica, host| replica.maintain(host, |log| log.apply_retention(now_ms)));
-        deleted.map_or(Ok(0), |deleted| deleted.map(|deleted| deleted.segments()))
+        self.delete_segments(|replica, remote, host| replica.apply_retention(remote, now_ms, host))
+    }
+
+    fn delete_segments(
+        self: &Arc<Self>,
+        delete: impl FnOnce(&mut Replica, Option<&RemoteLog>, &ReplicaHost<'_>) -> Result<usize, Error>,
+    ) -> Result<usize, Error> {
+        let mut state = self.state.lock();
+        let remote = self.known_remote_log(&state);
+        let deleted = self.call(&mut state, |replica, host| delete(replica, remote.as_deref(), host));
+        self.update_summary(&state);
+        self.dispatch_effects(state);
+        deleted
     }
 
     /// Returns the inactive segments that may be deleted to free space, oldest first. Compacted topics and
-    /// topics with unlimited retention have none.
+    /// topics with unlimited retention have none. A tiered topic has those that are uploaded.
     pub(crate) fn deletable_segments(&self) -> Vec<(i64, u32)> {
         let mut state = self.state.lock();
+        if let Some(remote) = self.known_remote_log(&state) {
+            return state.replica.uploaded_segments(&remote).unwrap_or_default();
+        }
         let config = state.replica.config();
         let is_kept = config.retention_ms < 0 && config.retention_bytes < 0;
         if is_kept || !config.cleanup.delete || config.cleanup.compact {
@@ -29,9 +44,17 @@ impl Partition {
 
     /// Deletes the first `count` segments.
     pub(crate) fn delete_oldest(self: &Arc<Self>, count: usize, now_ms: i64) -> Result<usize, Error> {
-        let deleted =
-            self.with_replica(|replica, host| replica.maintain(host, |log| log.delete_oldest(count, now_ms)));
-        deleted.unwrap_or(Ok(0))
+        self.delete_segments(|replica, remote, host| match remote {
+            Some(remote) => replica.delete_uploaded(count, remote, now_ms),
+            None => replica.maintain(host, |log| log.delete_oldest(count, now_ms)).unwrap_or(Ok(0)),
+        })
+    }
+
+    /// Deletes up to `count` segments that are in tiered storage.
+    pub(crate) fn delete_uploaded(self: &Arc<Self>, count: usize, now_ms: i64) -> Result<usize, Error> {
+        self.delete_segments(|replica, remote, _| {
+            remote.map_or(Ok(0), |remote| replica.delete_uploaded(count, remote, now_ms))
+        })
     }
 
     /// Expires idle producer ids (`producer.id.expiration.ms`).

@@ -26,6 +26,7 @@ mod summary;
 mod table;
 #[cfg(test)]
 pub(crate) mod tests;
+pub(crate) mod tier;
 pub(crate) mod wait;
 
 use std::sync::Arc;
@@ -208,6 +209,7 @@ impl Partition {
         drop(state);
         if let Some((work, dir)) = flush {
             self.flush_segments(work, dir.log());
+            self.notify_tier();
         }
         if effects.wakes {
             self.waiters.wake_all();
@@ -219,7 +221,11 @@ impl Partition {
 
     /// Applies a new topic configuration.
     pub(crate) fn configure(self: &Arc<Self>, config: Arc<TopicRules>) {
-        self.with_replica(|replica, host| replica.configure(config, host));
+        let mut state = self.state.lock();
+        self.call(&mut state, |replica, host| replica.configure(config, host));
+        self.update_summary(&state);
+        self.dispatch_effects(state);
+        self.notify_tier();
     }
 }
 

@@ -63,7 +63,7 @@ impl Partition {
             closed: closed.as_deref(),
         };
         let (log, report) = loop {
-            match opening.open().map_err(log_error)? {
+            match opening.open_tiered().map_err(log_error)? {
                 Opened::Log(log, report) => break (*log, report),
                 // The topic was deleted and recreated while this node was down.
                 Opened::OfAnother { topic_id: other } => {

@@ -9,6 +9,7 @@ use ottla_replication::follower::Fetch;
 
 use super::replica_host::ReplicaHost;
 use super::summary::Role;
+use super::tier::RemoteFetch;
 use super::{FoundOffset, OffsetSpec, Partition, Reader, Requester, State};
 
 const CLOSED: &str = "the partition is closed";
@@ -27,7 +28,15 @@ impl Partition {
         let is_throttled = matches!(reader, Reader::Replica { .. }) && self.is_leader_throttled(&state);
         let State { replica, dir, .. } = &mut *state;
         let host = ReplicaHost { partition: self, dir, is_throttled };
-        let read = replica.fetch(fetch, max_bytes, at_least_one, reader, &host);
+        let mut read = replica.fetch(fetch, max_bytes, at_least_one, reader, &host);
+        if replica.is_remote(fetch.offset)
+            && let (Ok(found), Reader::Client { committed, .. }) = (&mut read, reader)
+        {
+            let fetch =
+                RemoteFetch { offset: fetch.offset, max_bytes, at_least_one, read_committed: committed };
+            let tier = self.brokers.tier().ok_or(ErrorCode::KafkaStorageError);
+            read = tier.and_then(|tier| tier.fetch(self, replica, fetch, found)).and(read);
+        }
         self.dispatch_effects(state);
         let read = read?;
         // An empty read does not count against the quota.
@@ -118,6 +127,7 @@ impl Partition {
         let mut state = self.lock_for_request()?;
         let log_start = self.call(&mut state, |replica, host| replica.delete_records(offset, host));
         self.dispatch_effects(state);
+        self.notify_tier();
         log_start
     }
 

@@ -164,12 +164,20 @@ impl Partition {
         max_bytes: usize,
     ) -> Result<Copied, AppendError> {
         let (slice, start) = {
-            let state = self.state.lock();
-            let Some(source) = state.replica.log().filter(|_| !relocation.is_cancelled()) else {
+            let mut state = self.state.lock();
+            let Some(source) = state.replica.log_mut().filter(|_| !relocation.is_cancelled()) else {
                 return Ok(Copied::Cancelled);
             };
             if copy.dir().level() >= Level::Refuse {
                 return Ok(Copied::DiskFull);
+            }
+            copy.set_tiered(source.is_tiered());
+            if lacks_remote_records(source, copy) {
+                let (prefix, start) =
+                    (source.prefix(source.local_log_start(), wall_ms())?, source.log_start());
+                drop(state);
+                copy.restart_after(&prefix, start, wall_ms())?;
+                return Ok(Copied::Bytes(0));
             }
             if let Some(divergence) = divergence(source, copy) {
                 drop(state);
@@ -211,7 +219,11 @@ impl Partition {
         to: &Arc<Dir>,
     ) -> Result<Option<Log>, Error> {
         let mut state = self.state.lock();
-        let is_caught_up = |log: &&Log| log.log_end() == copy.log_end() && divergence(log, &copy).is_none();
+        let is_caught_up = |log: &&Log| {
+            log.log_end() == copy.log_end()
+                && divergence(log, &copy).is_none()
+                && !lacks_remote_records(log, &copy)
+        };
         let Some(source) = state.replica.log().filter(is_caught_up).filter(|_| !relocation.is_cancelled())
         else {
             return Ok(Some(copy));
@@ -240,6 +252,12 @@ impl Partition {
         }
         Ok(None)
     }
+}
+
+/// Returns whether the future log must restart at the source's first segment, with the records before it in tiered storage.
+fn lacks_remote_records(source: &Log, copy: &Log) -> bool {
+    source.has_remote_records()
+        && (copy.log_end() < source.local_log_start() || copy.log_start() > source.log_start())
 }
 
 /// The truncation that a diverged future log needs.

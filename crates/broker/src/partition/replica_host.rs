@@ -12,7 +12,7 @@ use crate::quota::replication;
 use crate::storage::dirs::Dir;
 
 /// The clock, broker states and checkpoints that [`Partition::call`] passes to a replica.
-pub(super) struct ReplicaHost<'a> {
+pub(crate) struct ReplicaHost<'a> {
     pub(super) partition: &'a Partition,
     pub(super) dir: &'a Dir,
     /// Whether the leader replication quota applies to this call.
@@ -52,6 +52,10 @@ impl Host for ReplicaHost<'_> {
 
     fn verifies_transactions(&self) -> bool {
         self.partition.brokers.verifies_transactions()
+    }
+
+    fn has_current_metadata(&self) -> bool {
+        self.partition.brokers.has_current_metadata()
     }
 
     fn reports_flushes(&self) -> bool {

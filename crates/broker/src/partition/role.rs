@@ -16,6 +16,7 @@ impl Partition {
         self.call(&mut state, |replica, host| replica.lead(assignment, config, host));
         self.summary.lock().measure(&state.replica);
         self.dispatch_effects(state);
+        self.notify_tier();
     }
 
     /// Becomes a follower of `leader` (Kafka's `makeFollower`).

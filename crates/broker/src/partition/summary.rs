@@ -54,6 +54,8 @@ pub(super) enum Role {
 pub(super) struct Summary {
     pub(super) role: Role,
     pub(super) log_start: i64,
+    /// The local log start offset, if the log is tiered.
+    pub(super) local_start: Option<i64>,
     pub(super) log_end: i64,
     pub(super) high_watermark: i64,
     pub(super) last_stable_offset: i64,
@@ -85,6 +87,7 @@ impl Summary {
             _ => Role::Idle,
         };
         (self.log_start, self.log_end) = (log.log_start(), log.log_end());
+        self.local_start = log.is_tiered().then(|| log.local_log_start());
         (self.high_watermark, self.last_stable_offset) = (log.high_watermark(), log.last_stable_offset());
     }
 

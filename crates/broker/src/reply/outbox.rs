@@ -78,10 +78,13 @@ impl Outbox {
             match insert.data {
                 InsertData::Bytes(data) => self.push_bytes(data),
                 InsertData::File(slice) if slice.is_empty() => {}
-                InsertData::File(slice) => {
-                    self.memory_bytes += FILE_PART_BYTES;
-                    self.parts.push_back(Part::File(slice));
-                }
+                InsertData::File(slice) => match slice.in_memory() {
+                    Some(data) => self.push_bytes(data),
+                    None => {
+                        self.memory_bytes += FILE_PART_BYTES;
+                        self.parts.push_back(Part::File(slice));
+                    }
+                },
             }
         }
         self.push_bytes(bytes);

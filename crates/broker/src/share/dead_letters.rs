@@ -88,7 +88,7 @@ impl DeadLetterQueues {
         self.prepare(&config.dead_letter_topic).await?;
         let queue = self.queue(&config.dead_letter_topic, share.key.partition)?;
         let mut batches = LetterBatches::new(share, config, ranges, queue.max_bytes);
-        while let Some(batch) = batches.next_batch() {
+        while let Some(batch) = batches.next_batch().await {
             self.send(&queue, batch).await?;
         }
         Ok(())

@@ -36,12 +36,12 @@ impl LetterBatches {
     }
 
     /// Builds the next batch, up to the size limit.
-    pub(super) fn next_batch(&mut self) -> Option<Vec<u8>> {
+    pub(super) async fn next_batch(&mut self) -> Option<Vec<u8>> {
         let mut batch = BatchBuilder::new(0);
         while let Some(range) = self.ranges.front().copied() {
             let found = match self.found.take().filter(|found| range.first <= found.through) {
                 Some(found) => found,
-                None => self.read(&range),
+                None => self.read(&range).await,
             };
             let content = found.records.get(&range.first);
             let header_values = self.header_values(&range);
@@ -75,12 +75,12 @@ impl LetterBatches {
         }
     }
 
-    fn read(&self, range: &DeadLetters) -> Originals {
+    async fn read(&self, range: &DeadLetters) -> Originals {
         if !self.config.copies_dead_letters {
             return Originals { through: range.last, ..Default::default() };
         }
         let max_bytes = self.max_bytes.saturating_sub(HEADERS);
-        let mut found = self.share.originals(range.first, range.last, max_bytes, &self.config);
+        let mut found = self.share.originals(range.first, range.last, max_bytes, &self.config).await;
         found.through = found.through.clamp(range.first, range.last);
         found
     }

@@ -10,6 +10,8 @@ use super::share_partition::LedSharePartition;
 
 /// The maximum size of one log read.
 const READ_BYTES: usize = 1024 * 1024;
+/// The pause between reads while the records are being loaded from tiered storage.
+const REMOTE_RECHECK: std::time::Duration = std::time::Duration::from_millis(50);
 
 /// Key and value of a record.
 pub(super) type Content = (Option<Vec<u8>>, Option<Vec<u8>>);
@@ -26,7 +28,7 @@ pub(super) struct Originals {
 impl LedSharePartition {
     /// Reads up to `max_bytes` bytes of the records from `first` to `last`. The caller reads again for the
     /// rest.
-    pub(super) fn originals(
+    pub(super) async fn originals(
         &self,
         first: i64,
         last: i64,
@@ -34,7 +36,14 @@ impl LedSharePartition {
         config: &ShareGroupConfig,
     ) -> Originals {
         let none = Originals { records: BTreeMap::new(), through: last };
-        let read = self.read(first, READ_BYTES, config).map_err(|error| error.to_string());
+        let read = loop {
+            match self.read(first, READ_BYTES, config) {
+                Ok(read) if read.slice.is_none() && self.partition.is_remote(first) => {
+                    tokio::time::sleep(REMOTE_RECHECK).await
+                }
+                read => break read.map_err(|error| error.to_string()),
+            }
+        };
         let bytes = read.and_then(|read| match read.slice {
             Some(slice) => slice.to_vec().map_err(|error| error.to_string()),
             None => Ok(Vec::new()),

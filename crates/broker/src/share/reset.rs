@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use super::group_config::Reset;
 use crate::lifecycle::clock::wall_ms;
+use crate::partition::tier::TimestampQuery;
 use crate::partition::{OffsetSpec, Partition, Requester};
 use crate::storage::nonblocking::Retry;
 
@@ -21,6 +22,24 @@ pub(super) async fn offset(partition: &Arc<Partition>, reset: Reset) -> Result<i
     let look_up =
         |spec| partition.offset_of(spec, requester, -1).map(|found| found.map(|found| found.offset));
     for _ in 0..TRIES.0 {
+        let mut reset = reset;
+        if let Reset::ByDuration(ms) = reset
+            && partition.is_remote(partition.log_start())
+        {
+            let query = TimestampQuery {
+                timestamp_ms: wall_ms().saturating_sub(ms),
+                requester,
+                current_leader_epoch: -1,
+                timeout_ms: 0,
+            };
+            match partition.tiered_offset_at(query).await {
+                Ok(Some(found)) => return Ok(found.offset),
+                Ok(None) => reset = Reset::Latest,
+                // No remote record is that recent, so the local segments decide.
+                Err(ErrorCode::OffsetNotAvailable) => {}
+                Err(error) => return Err(error),
+            }
+        }
         let found = Retry::until_unblocked(|| match reset {
             Reset::Earliest => look_up(OffsetSpec::Earliest),
             Reset::Latest => look_up(OffsetSpec::Latest),

@@ -24,6 +24,7 @@ use tokio::sync::Notify;
 
 pub use batch::{Delivered, Sent};
 pub use error::ProducerError;
+pub use partitioner::of_key as partition_for_key;
 
 use crate::Cluster;
 use crate::properties::Properties;

@@ -24,8 +24,11 @@ pub(super) fn murmur2(data: &[u8]) -> u32 {
     h ^ (h >> 15)
 }
 
-/// The partition of a key among `count`.
-pub(super) fn of_key(key: &[u8], count: usize) -> i32 {
+/// Returns the partition of a key among `count`, as the Java producer chooses it.
+///
+/// # Panics
+/// If `count` is 0.
+pub fn of_key(key: &[u8], count: usize) -> i32 {
     ((murmur2(key) & 0x7fff_ffff) % count as u32) as i32
 }
 

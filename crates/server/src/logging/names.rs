@@ -88,6 +88,10 @@ const LOGGERS: &[(&str, &[&str])] = &[
         "org.apache.kafka.server.NodeToControllerChannelManagerImpl",
         &["ottla_broker::controller::channel", "ottla_broker::controller::forward"],
     ),
+    (
+        "org.apache.kafka.server.log.remote.storage.RemoteLogManager",
+        &["ottla_broker::tier", "ottla_replica::tier", "ottla_remote_storage"],
+    ),
     ("org.apache.kafka.storage.internals.log.LogCleaner", &["ottla_broker::log_manager::cleaner"]),
     (
         "org.apache.kafka.storage.internals.log.LogManager",

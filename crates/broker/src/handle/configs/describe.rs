@@ -76,6 +76,7 @@ impl Describer<'_> {
 
     fn describe(&self, resource: &DescribeConfigsResource) -> Result<Vec<ConfigEntry>, ApiError> {
         let name = resource.resource_name.as_str();
+        let keys = resource.configuration_keys.as_deref().unwrap_or_default();
         let own = || values(self.image, &ConfigResource::new(resource.resource_type, name));
         match Resource::of_wire(resource.resource_type) {
             Some(Resource::Topic) => {
@@ -85,13 +86,12 @@ impl Describer<'_> {
                     // Kafka's message is empty, not missing.
                     return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, ""));
                 }
-                Ok(self.configs.describe_topic(&own()))
+                Ok(self.configs.describe_topic_keys(&own(), keys))
             }
             Some(Resource::Broker) if name.is_empty() => Ok(self.configs.describe_cluster()),
             Some(Resource::Broker) => {
                 self.check_own_id(name, " or empty string,")?;
                 let mut all = self.configs.describe_broker();
-                let keys = resource.configuration_keys.as_deref().unwrap_or_default();
                 if keys.iter().any(|key| key == OPS_LISTENER) {
                     // Report the bound address, not the configured one: the OS may have chosen the port.
                     all.retain(|config| config.name != OPS_LISTENER);

@@ -18,10 +18,11 @@ pub(super) enum Part {
     History,
     Connections,
     Topics,
+    Tier,
 }
 
 impl Part {
-    const ALL: [Part; 4] = [Part::Status, Part::History, Part::Connections, Part::Topics];
+    const ALL: [Part; 5] = [Part::Status, Part::History, Part::Connections, Part::Topics, Part::Tier];
 
     fn key(self) -> &'static str {
         match self {
@@ -29,6 +30,7 @@ impl Part {
             Part::History => "ottla.report.history",
             Part::Connections => "ottla.report.connections",
             Part::Topics => "ottla.report.topics",
+            Part::Tier => "ottla.report.tier",
         }
     }
 }
@@ -50,15 +52,15 @@ pub(super) fn requested(resources: &[DescribeConfigsResource]) -> Option<(usize,
 /// Builds a report. It names only topics that the client may describe, apart from those in the node's warnings.
 pub(super) fn config_entries(call: &Call<'_>, part: Part) -> Vec<DescribeConfigsResourceResult> {
     let (services, access) = (call.services(), call.access());
+    let is_visible = |topic: &str| {
+        access.as_ref().is_none_or(|it| it.authorize_silently(Operation::Describe, Resource::Topic(topic)))
+    };
     let report = match part {
         Part::Status => services.status_report(),
         Part::History => services.history_report(),
         Part::Connections => services.connections_report(),
-        Part::Topics => services.topics_report(|topic| {
-            access
-                .as_ref()
-                .is_none_or(|it| it.authorize_silently(Operation::Describe, Resource::Topic(topic)))
-        }),
+        Part::Topics => services.topics_report(is_visible),
+        Part::Tier => services.tier.as_ref().map(|tier| tier.status_report(is_visible)).into(),
     };
     let entry = |value: &str| DescribeConfigsResourceResult {
         name: part.key().to_owned(),

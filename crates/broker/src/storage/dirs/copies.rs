@@ -72,7 +72,7 @@ impl Dir {
     /// Opens a future log, recovering it fully unless it was closed cleanly.
     pub(crate) fn open_future_log(&self, name: &PartitionDir, config: Arc<LogConfig>) -> Result<Log, Error> {
         let was_closed = self.copies.lock().unclosed.insert(name.clone());
-        Ok(Log::open(&self.log, name, &OpenOptions::new(config, wall_ms(), was_closed))?.0)
+        Ok(Log::open_tiered(&self.log, name, &OpenOptions::new(config, wall_ms(), was_closed), None)?.0)
     }
 
     /// Closes a future log so that the move resumes after a restart.

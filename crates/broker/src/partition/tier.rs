@@ -1,0 +1,170 @@
+//! A partition's side of tiered storage, and the interface to the component that provides it ([`crate::tier`]).
+
+#![cfg_attr(not(feature = "tiered-storage"), allow(dead_code))]
+
+use std::sync::Arc;
+use std::task::Wake;
+use std::time::Duration;
+
+use ottla_protocol::ErrorCode;
+use ottla_replica::{FetchRead, Replica};
+use ottla_replication::follower::Fetch;
+use ottla_tiering::{LeaderView, RemoteLog, TopicIdPartition};
+use tokio::sync::oneshot;
+
+use super::replica_host::ReplicaHost;
+use super::summary::Role;
+use super::{FoundOffset, OffsetSpec, Partition, Requester, State};
+
+/// The result of an offset lookup.
+pub(crate) type Lookup = Result<Option<FoundOffset>, ErrorCode>;
+
+/// A consumer's read below the local log start offset.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RemoteFetch {
+    pub(crate) offset: i64,
+    pub(crate) max_bytes: usize,
+    pub(crate) at_least_one: bool,
+    pub(crate) read_committed: bool,
+}
+
+/// A lookup of the first record at or after a timestamp.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TimestampQuery {
+    pub(crate) timestamp_ms: i64,
+    pub(crate) requester: Requester,
+    pub(crate) current_leader_epoch: i32,
+    /// Unless it is positive, `remote.list.offsets.request.timeout.ms` applies.
+    pub(crate) timeout_ms: i32,
+}
+
+/// The offsets that ListOffsets looks up for the timestamps -4, -5 and -6.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum TierOffset {
+    EarliestLocal,
+    LatestTiered,
+    EarliestPendingUpload,
+}
+
+/// The broker's tiered storage. No method waits, and any may be called under a partition's lock.
+pub(crate) trait RemoteTier: Send + Sync {
+    /// Returns a partition's remote segments, or `None` until their metadata is loaded.
+    fn remote_log(&self, partition: &Partition) -> Option<Arc<RemoteLog>>;
+
+    /// Adds remote records to `read` if they are cached. Otherwise loads them, and wakes the partition's waiters.
+    fn fetch(
+        &self,
+        partition: &Arc<Partition>,
+        replica: &Replica,
+        fetch: RemoteFetch,
+        read: &mut FetchRead,
+    ) -> Result<(), ErrorCode>;
+
+    /// Returns `remote.fetch.max.wait.ms`.
+    fn fetch_max_wait(&self) -> Duration;
+
+    /// Starts a lookup in the remote and then the local segments.
+    fn offset_at(
+        self: Arc<Self>,
+        partition: Arc<Partition>,
+        query: TimestampQuery,
+    ) -> oneshot::Receiver<Lookup>;
+
+    /// Has a leader's uploads and remote retention run soon.
+    fn schedule(self: Arc<Self>, partition: &Arc<Partition>);
+
+    /// Restarts a follower's log from the tier, after OFFSET_MOVED_TO_TIERED_STORAGE in response to `request`.
+    fn start_follower(self: Arc<Self>, partition: &Arc<Partition>, request: Fetch);
+}
+
+impl Wake for Partition {
+    fn wake(self: Arc<Self>) {
+        self.waiters.wake_all();
+    }
+}
+
+impl Partition {
+    pub(crate) fn topic_id_partition(&self) -> TopicIdPartition {
+        TopicIdPartition::new(self.topic.clone(), self.topic_id, self.index)
+    }
+
+    pub(crate) fn is_tiered(&self) -> bool {
+        self.summary.lock().local_start.is_some()
+    }
+
+    /// Returns whether `offset` is below the local log start offset of a tiered partition.
+    pub(crate) fn is_remote(&self, offset: i64) -> bool {
+        self.summary.lock().local_start.is_some_and(|start| offset < start)
+    }
+
+    /// Returns the leader epoch, if this node is the leader.
+    pub(crate) fn led_epoch(&self) -> Option<i32> {
+        let role = self.summary.lock().role;
+        match role {
+            Role::Leader { epoch, .. } if !self.is_deposed() => Some(epoch),
+            _ => None,
+        }
+    }
+
+    /// Returns the remote segments for local retention: none while they are loading, and `None` without tiered storage.
+    pub(super) fn known_remote_log(&self, state: &State) -> Option<Arc<RemoteLog>> {
+        let tier = self.brokers.tier().filter(|_| state.replica.config().remote.enabled);
+        tier.map(|tier| tier.remote_log(self).unwrap_or_default())
+    }
+
+    /// Notifies tiered storage of a roll, an election, a new configuration or a new log start offset.
+    pub(super) fn notify_tier(self: &Arc<Self>) {
+        if let Some(tier) = self.brokers.tier() {
+            tier.schedule(self);
+        }
+    }
+
+    /// Calls the replica in the maintenance queue of its log directory. Returns `None` if that is stalled or has stopped.
+    pub(crate) async fn in_disk_queue<R: Send + 'static>(
+        self: &Arc<Self>,
+        action: impl FnOnce(&Arc<Partition>, &mut Replica, &ReplicaHost<'_>) -> R + Send + 'static,
+    ) -> Option<R> {
+        let (partition, io) = (self.clone(), self.io());
+        if io.activity.is_stalled() {
+            return None;
+        }
+        let job = move || partition.with_replica(|replica, host| action(&partition, replica, host));
+        io.maintenance.call(job).await.ok()
+    }
+
+    /// Returns the leader's view and whether uploads are enabled, or `None` on a follower or if the lock is busy.
+    pub(crate) fn try_leader_view(self: &Arc<Self>) -> Option<(LeaderView, bool)> {
+        let mut state = self.state.try_lock()?;
+        let view = self.call(&mut state, |replica, host| replica.leader_view(host))?;
+        Some((view, !state.replica.config().remote.copy_disabled))
+    }
+
+    /// Looks up one of the offsets of tiered storage.
+    pub(crate) fn tier_offset(
+        &self,
+        which: TierOffset,
+        requester: Requester,
+        current_leader_epoch: i32,
+    ) -> Lookup {
+        let replica = &mut self.lock_for_request()?.replica;
+        replica.offset_of(OffsetSpec::Tiered, requester, current_leader_epoch)?;
+        let remote = || match self.brokers.tier().filter(|_| replica.config().remote.enabled) {
+            Some(tier) => tier.remote_log(self).ok_or(ErrorCode::OffsetNotAvailable),
+            None => Ok(Arc::default()),
+        };
+        Ok(match which {
+            TierOffset::EarliestLocal => replica.earliest_local_offset(),
+            TierOffset::LatestTiered => replica.latest_tiered_offset(&*remote()?),
+            TierOffset::EarliestPendingUpload => replica.earliest_pending_upload_offset(&*remote()?),
+        })
+    }
+
+    /// Starts a lookup by timestamp in a [tiered](Partition::is_tiered) partition. Dropping the future cancels it.
+    pub(crate) fn tiered_offset_at(
+        self: &Arc<Self>,
+        query: TimestampQuery,
+    ) -> impl Future<Output = Lookup> + use<> {
+        let result = self.brokers.tier().map(|tier| tier.offset_at(self.clone(), query));
+        async move { result.ok_or(ErrorCode::KafkaStorageError)?.await.unwrap_or(Err(ErrorCode::RequestTimedOut)) }
+    }
+}

@@ -1,0 +1,215 @@
+//! Reads `__remote_log_metadata` as a consumer without a group, with one task for each of its leaders.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use ottla_config::TieredConfig;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::FetchRequest;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_records::{BatchIter, Decompressor};
+use ottla_tiering::{METADATA_TOPIC, MetadataRecord, RecordError};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+use tracing::{debug, error, warn};
+use uuid::Uuid;
+
+use super::{BACKOFF, RemoteLogMetadata};
+use crate::controller::ControllerHost;
+use crate::lifecycle::supervise::Supervised;
+use crate::tier::peers::{BrokerClient, CONSUMER, EARLIEST, LATEST, Route, check};
+
+const MAX_WAIT_MS: i32 = 5_000;
+const PARTITION_BYTES: i32 = 256 << 10;
+const RESPONSE_BYTES: i32 = 16 << 20;
+const DECOMPRESSED_BYTES: usize = 64 << 20;
+
+impl RemoteLogMetadata {
+    /// Keeps the copy current until the node stops.
+    pub(in crate::tier) async fn run(
+        self: Arc<Self>,
+        controller: Arc<ControllerHost>,
+        config: Arc<TieredConfig>,
+    ) {
+        self.load_snapshot().await;
+        tokio::join!(
+            self.create_topic_when_needed(&controller, &config),
+            self.follow_leaders(),
+            self.save_periodically()
+        );
+    }
+
+    async fn follow_leaders(self: &Arc<Self>) {
+        let (mut images, mut readers) = (self.replicas.image_changes(), JoinSet::new());
+        loop {
+            let current = self.routes();
+            let (topic_id, routes) = current.clone().unwrap_or_default();
+            self.use_topic(topic_id, routes.len());
+            let mut by_leader: BTreeMap<i32, Vec<Route>> = BTreeMap::new();
+            routes.into_iter().for_each(|route| by_leader.entry(route.leader).or_default().push(route));
+            for routes in by_leader.into_values() {
+                readers.spawn(self.clone().read_from_leader(topic_id, routes));
+            }
+            if images.wait_for(|_| self.routes() != current).await.is_err() {
+                return;
+            }
+            readers.shutdown().await;
+        }
+    }
+
+    fn use_topic(&self, topic_id: Uuid, partitions: usize) {
+        self.failures.lock().retain(|index, _| (0..partitions as i32).contains(index));
+        self.update(|state| {
+            if partitions > 0 && state.cache.source() != topic_id {
+                if state.cache.logs().next().is_some() {
+                    error!(
+                        "{METADATA_TOPIC} was deleted and created again; the earlier remote segments are now known only from the brokers' snapshots, so keep those files and add no broker until the segments have expired"
+                    );
+                }
+                state.cache.set_source(topic_id);
+                state.targets.clear();
+            }
+            state.targets.resize(partitions, None);
+        });
+    }
+
+    async fn read_from_leader(self: Arc<Self>, topic_id: Uuid, routes: Vec<Route>) {
+        let _supervised = Supervised::new(self.replicas.lifecycle(), "remote log metadata reader");
+        let client = BrokerClient::new(&self.replicas);
+        loop {
+            let mut errors = BTreeMap::new();
+            if let Err(why) = self.fetch(&client, topic_id, &routes, &mut errors).await {
+                errors.extend(routes.iter().map(|route| (route.partition, why.clone())));
+            }
+            routes
+                .iter()
+                .for_each(|route| self.set_failure(route.partition, errors.get(&route.partition).cloned()));
+            if !errors.is_empty() {
+                sleep(BACKOFF).await;
+            }
+        }
+    }
+
+    pub(super) fn set_failure(&self, index: i32, why: Option<String>) {
+        let mut failures = self.failures.lock();
+        let since = failures.remove(&index).map_or_else(Instant::now, |(since, _)| since);
+        failures.extend(why.map(|why| (index, (since, why))));
+    }
+
+    /// Sends one Fetch and applies its records. The failures of single partitions go to `errors`.
+    async fn fetch(
+        &self,
+        client: &BrokerClient,
+        topic_id: Uuid,
+        routes: &[Route],
+        errors: &mut BTreeMap<i32, String>,
+    ) -> Result<(), String> {
+        let partition = |route: &Route| FetchPartition {
+            partition: route.partition,
+            current_leader_epoch: route.leader_epoch,
+            fetch_offset: self.state.read().cache.position(route.partition),
+            partition_max_bytes: PARTITION_BYTES,
+            ..Default::default()
+        };
+        let has_targets = routes.iter().all(|route| self.state.read().target(route.partition).is_some());
+        let max_wait_ms = MAX_WAIT_MS.min(self.replicas.static_config().requests.timeout_ms / 2);
+        let request = FetchRequest {
+            max_wait_ms: if has_targets { max_wait_ms } else { 0 },
+            min_bytes: 1,
+            max_bytes: RESPONSE_BYTES,
+            topics: vec![FetchTopic {
+                topic: METADATA_TOPIC.to_owned(),
+                topic_id,
+                partitions: routes.iter().map(partition).collect(),
+            }],
+            ..Default::default()
+        };
+        let response = client.call(routes[0].leader, &request).await?;
+        check("Fetch", response.error_code)?;
+        for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
+            if let Some(route) = routes.iter().find(|route| route.partition == data.partition_index)
+                && let Err(why) = self.apply_response(client, *route, &data).await
+            {
+                errors.insert(route.partition, why);
+            }
+        }
+        Ok(())
+    }
+
+    async fn apply_response(
+        &self,
+        client: &BrokerClient,
+        route: Route,
+        data: &PartitionData,
+    ) -> Result<(), String> {
+        let index = route.partition;
+        let position = self.state.read().cache.position(index);
+        if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+            let start = client.list_offset(METADATA_TOPIC, route, CONSUMER, EARLIEST).await?;
+            warn!(
+                "offset {position} of {METADATA_TOPIC}-{index} does not exist; reading from offset {start}. Remote segments whose records are gone cannot be found: check the topic's retention, and run `ottla tier verify`"
+            );
+            self.update(|state| {
+                state.cache.set_position(index, start);
+                state.targets[index as usize] = None;
+            });
+            return Ok(());
+        }
+        check("Fetch", data.error_code)?;
+        let bytes = data.records.as_ref().and_then(|records| records.as_bytes());
+        let (records, next) = decode(bytes.map_or(&[], |bytes| &bytes[..]), index, position)?;
+        if next > position {
+            self.update(|state| {
+                for record in records {
+                    if let Err(why) = state.cache.apply(record) {
+                        debug!("ignored a record of {METADATA_TOPIC}-{index}: {why}");
+                    }
+                }
+                state.cache.set_position(index, next);
+            });
+            self.is_unsaved.store(true, Ordering::Release);
+        }
+        if self.state.read().target(index).is_none() {
+            // The high watermark in a Fetch response may lag after an election; ListOffsets fails instead (KIP-207).
+            let end = client.list_offset(METADATA_TOPIC, route, CONSUMER, LATEST).await?;
+            self.update(|state| state.targets[index as usize] = Some(end));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the records of the complete batches from offset `from` on, and the offset after them.
+fn decode(bytes: &[u8], index: i32, from: i64) -> Result<(Vec<MetadataRecord>, i64), String> {
+    let (mut records, mut next, mut decompressor) = (Vec::new(), from, Decompressor::new());
+    for batch in BatchIter::new(bytes) {
+        let unreadable =
+            |why: &dyn std::fmt::Display| format!("the batch at offset {next} cannot be read: {why}");
+        let batch = match batch.map_err(|at| at.error) {
+            Err(error) if error.is_torn() => break,
+            batch => {
+                batch.and_then(|batch| batch.verify().map(|()| batch)).map_err(|error| unreadable(&error))?
+            }
+        };
+        for record in decompressor.records(&batch, DECOMPRESSED_BYTES).map_err(|error| unreadable(&error))? {
+            let record = record.map_err(|error| unreadable(&error))?;
+            // With KIP-1266, records have keys and are followed by tombstones. Neither adds information.
+            let Some(value) = record.value.filter(|_| record.offset >= from && !batch.header().is_control())
+            else {
+                continue;
+            };
+            match MetadataRecord::decode(value) {
+                Ok(record) => records.push(record),
+                // Skipping a newer broker's record would hide a segment.
+                Err(error @ RecordError::Unsupported { kind: ..=2, .. }) => return Err(unreadable(&error)),
+                Err(error) => error!(
+                    "skipping offset {} of {METADATA_TOPIC}-{index}, which is not remote log metadata: {error}",
+                    record.offset
+                ),
+            }
+        }
+        next = next.max(batch.header().next_offset());
+    }
+    Ok((records, next))
+}
