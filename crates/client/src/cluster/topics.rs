@@ -76,19 +76,22 @@ impl Cluster {
     ) -> Result<(BTreeMap<TopicPartition, i32>, Vec<TopicPartition>), ClusterError> {
         let names: BTreeSet<&str> = partitions.iter().map(|partition| &*partition.topic).collect();
         let names: Vec<&str> = names.into_iter().collect();
-        let response = self.metadata(Some(&names)).await?;
+        let mut response = self.metadata(Some(&names)).await?;
+        for topic in &mut response.topics {
+            topic.partitions.sort_unstable_by_key(|metadata| metadata.partition_index);
+        }
+        let topics: BTreeMap<&str, _> =
+            response.topics.iter().filter_map(|topic| Some((topic.name.as_deref()?, topic))).collect();
         let (mut leaders, mut without) = (BTreeMap::new(), Vec::new());
         for partition in partitions {
-            let topic = response.topics.iter().find(|topic| topic.name.as_deref() == Some(&partition.topic));
-            let Some(topic) = topic else { continue };
+            let Some(topic) = topics.get(&*partition.topic) else { continue };
             // A topic that is being created has this topic-level error.
             if topic.error_code == ErrorCode::LeaderNotAvailable.code() {
                 without.push(partition.clone());
                 continue;
             }
-            let metadata =
-                topic.partitions.iter().find(|metadata| metadata.partition_index == partition.partition);
-            match metadata {
+            let at = topic.partitions.binary_search_by_key(&partition.partition, |it| it.partition_index);
+            match at.ok().map(|at| &topic.partitions[at]) {
                 Some(metadata) if metadata.leader_id >= 0 => {
                     leaders.insert(partition.clone(), metadata.leader_id);
                 }
