@@ -469,13 +469,27 @@ test.describe('with ACLs', () => {
     await expect(cells(page, 'Groups', 4)).toHaveText(['public']);
     await page.getByRole('link', { name: 'visible' }).click();
     await expect(cells(page, 'Lag by partition', 1)).toHaveText(['public']);
-    for (const action of ['Reset offsets', 'Delete group']) {
-      await button(page, action).click();
-      await reviewChange(page);
-      await page.getByRole('dialog').getByRole('button', { name: action, exact: true }).click();
-      await expect(page.getByRole('dialog').getByRole('alert')).toContainText('no ACL allows it on this group');
-      await button(page, 'Cancel').click();
-    }
+    const alert = page.getByRole('dialog').getByRole('alert');
+    await button(page, 'Reset offsets').click();
+    await button(page, 'Review').click();
+    await expect(alert).toContainText('needs the Read ACL on the group');
+    await button(page, 'Cancel').click();
+    await button(page, 'Delete group').click();
+    await expect(alert).toContainText('needs the Delete ACL on the group');
+
+    const asBob = (path: string, body: object) => cluster.api(`/api/groups/${path}`, { body, user: 'bob' });
+    await expect(asBob('visible/offsets', { to: 'latest' })).rejects.toThrow(/403.*no ACL allows it on this group/);
+    const allow = (...resource: string[]) =>
+      cluster.tool('kafka-acls', ['--add', '--allow-principal', 'User:bob', '--operation', 'All', ...resource]);
+    await allow('--group', 'own');
+    await setOffsets(cluster, 'own', 'public', 0);
+    const previews = [
+      () => asBob('own/offsets?dry_run', { to: 'latest' }),
+      () => asBob('own/offsets/delete?dry_run', { topic: 'public' }),
+    ];
+    for (const preview of previews) await expect(preview()).rejects.toThrow(/403.*Read ACL on topic public/);
+    await allow('--topic', 'public');
+    for (const preview of previews) await expect(preview).toPass();
     expect(await exists(cluster, 'visible')).toBe(true);
   });
 });

@@ -220,6 +220,8 @@ test.describe('three brokers', () => {
     const first = await context.newPage();
     await first.goto('/#/nodes');
     await openRebalance(first, 'slow', CRAWL);
+    await reviewChange(first);
+    await expect(dialog(first)).toContainText('Writes with acks=all to 1 topic will fail during the move');
     await confirmChange(first, 'Start rebalance');
     await first.close();
 
@@ -238,6 +240,19 @@ test.describe('three brokers', () => {
     await expect(cluster.api('/api/reassignments/start', { body: { plan: id, throttle: 0 } })).rejects.toThrow(
       /400.*throttle/,
     );
+
+    // The cluster's min.insync.replicas of 2 applies as soon as the move adds a second replica.
+    const health = page.locator('a.health');
+    await expect(health).toHaveAttribute('title', /A reassignment blocks writes to 2 partitions/);
+    const [{ partition }] = (await cluster.api('/api/reassignments')).partitions;
+    const once = ['-X', 'acks=all', '-X', 'enable.idempotence=false', '-X', 'retries=0'];
+    const write = () =>
+      cluster.run(['produce', '-b', cluster.bootstrap, '-t', 'slow', '-p', `${partition}`, ...once], { input: 'x\n' });
+    await expect(write()).rejects.toThrow(/NOT_ENOUGH_REPLICAS|in-sync replicas/);
+    await cluster.tool('kafka-configs', ['--alter', '--topic', 'slow', '--add-config', 'min.insync.replicas=1']);
+    await expect(health).toHaveAttribute('title', /2 partitions are moving/);
+    await expect(health).toContainText('Healthy');
+    await write();
 
     await button(page, 'Cancel run').click();
     await confirmChange(page, 'Cancel run');

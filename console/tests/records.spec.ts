@@ -420,7 +420,6 @@ test.describe('with ACLs', () => {
     await button(page, 'Produce').click();
     await button(page, 'Review').click();
     const dialog = page.getByRole('dialog', { name: 'Produce a record' });
-    await dialog.getByRole('button', { name: 'Produce' }).click();
     await expect(dialog.getByRole('alert')).toContainText('needs the Write ACL');
   });
 });

@@ -343,6 +343,48 @@ test.describe('with ACLs', () => {
     expect((await cluster.api('/api/schemas?search=acl-')).all).toBe(3);
     expect(JSON.stringify(await cluster.api('/api/nodes/1/configs'))).not.toContain('s3cret');
   });
+
+  test('records are decoded only with schemas that the user may see', async ({ page, cluster, registry }) => {
+    for (const topic of ['mine', 'mine-private']) await cluster.createTopic(topic);
+    const subjects = {
+      byTopic: 'mine-value',
+      byTopicAndRecord: 'mine-shop.Event',
+      byRecord: 'shop.Shared',
+      secretA: 'mine-private-value',
+      secretB: 'mine-private-shop.Event',
+      secretC: 'hr.Salary',
+    };
+    const values = [];
+    for (const [name, subject] of Object.entries(subjects)) {
+      const id = await registry.register(subject, avro('Event', { name, type: 'int' }));
+      // The error of a truncated record could name a field too.
+      values.push(framed(id, Buffer.of(2)), framed(id, Buffer.of()));
+    }
+    await write(cluster, 'mine', values);
+    const grant = ['--add', '--allow-principal', 'User:bob', '--operation', 'Read', '--operation', 'Write'];
+    await cluster.tool('kafka-acls', [...grant, '--topic', 'mine', '--topic', 'shop.Shared']);
+    const records = (user: string, route: string, body: object) =>
+      cluster.api(`/api/topics/mine/records/${route}`, { body, user });
+    const fields = async (user: string) => [
+      ...new Set(JSON.stringify(await records(user, 'read', { from: 'earliest' })).match(/(by|secret)[A-Z]\w*/g)),
+    ];
+    // The administrator goes first, so that the node has every schema in its cache.
+    await expect.poll(() => fields('admin')).toEqual(Object.keys(subjects));
+    await expect.poll(() => fields('bob')).toEqual(['byTopic', 'byTopicAndRecord', 'byRecord']);
+    const matches = async (user: string) =>
+      (await cluster.api('/api/topics/mine/messages?contains=secret', { user })).matched;
+    expect([await matches('admin'), await matches('bob')]).toEqual([3, 0]);
+    const produce = (subject: string) =>
+      records('bob', 'produce?dry_run', { value: { format: 'schema', subject, data: '{"byRecord":1}' } });
+    await produce('shop.Shared');
+    await expect(produce('hr.Salary')).rejects.toThrow(/403.*Read or Write on the topic name hr.Salary/);
+
+    await page.goto('/#/topics/mine/records');
+    await logIn(page, cluster, 'bob');
+    await expect(page.locator('tbody [title*="not registered under a subject that you may see"]')).toHaveCount(6);
+    await page.goto('/#/schemas?search=shop.');
+    await expect(page.locator('tbody tr')).toHaveText([/mine-shop.Event/, /shop.Shared/]);
+  });
 });
 
 test.describe('without a registry', () => {

@@ -333,8 +333,12 @@ test.describe('with three nodes', () => {
     await expect(page.getByText('recent', { exact: true })).toHaveCount(3);
 
     await openAction(page, 'Delete records');
+    await reviewChange(page);
+    await cluster.tool('kafka-topics', ['--alter', '--topic', 'logs', '--partitions', '3']);
+    for (const partition of [0, 2]) await produce(cluster, 'logs', partition, 1, 'unreviewed');
     await confirmChange(page, 'Delete records', { name: 'logs' });
-    expect(await startOffsets(cluster, 'logs')).toEqual([13, 10]);
+    expect(await startOffsets(cluster, 'logs')).toEqual([13, 10, 0]);
+    await expect(page.getByText('unreviewed', { exact: true })).toHaveCount(2);
     await expect(page.getByText('recent', { exact: true })).toHaveCount(0);
 
     await expect(

@@ -426,7 +426,7 @@ export interface paths {
                     search?: string | null;
                     /** @description If present, with any value, internal topics are included. */
                     internal?: string | null;
-                    sort?: "name" | "partitions" | "replication_factor" | "status" | "size" | "records" | "cleanup_policy" | "records_in" | "bytes_in" | "bytes_out" | null;
+                    sort?: "name" | "partitions" | "replication_factor" | "status" | "size" | "remote_size" | "records" | "cleanup_policy" | "records_in" | "bytes_in" | "bytes_out" | null;
                     /** @description By default, text ascends and numbers descend. */
                     order?: "asc" | "desc" | null;
                     offset?: number | null;
@@ -478,7 +478,7 @@ export interface paths {
         get: {
             parameters: {
                 query?: {
-                    sort?: "partition" | "leader" | "status" | "records" | "size" | null;
+                    sort?: "partition" | "leader" | "status" | "records" | "size" | "remote_size" | "upload_lag" | null;
                     /** @description Ascending by default. */
                     order?: "asc" | "desc" | null;
                     offset?: number | null;
@@ -743,6 +743,13 @@ export interface paths {
                          * @description Deletes up to the first record with this timestamp or a later one.
                          */
                         before_ms?: number | null;
+                        /**
+                         * @description The `new_start_offset` of each partition in a preview, in decimal. If given, records from these offsets on and
+                         *     in other partitions are kept, so nothing that arrived after the preview is deleted.
+                         */
+                        previewed_offsets?: {
+                            [key: string]: string;
+                        } | null;
                     };
                 };
             };
@@ -4393,6 +4400,8 @@ export interface components {
             moves: components["schemas"]["PlanMove"][];
             /** @description Problems that make the plan less exact, such as a broker that did not report its disks. */
             warnings: string[];
+            /** @description The topics that reject `acks=all` while they move, because `min.insync.replicas` exceeds their replication factor. */
+            blocked_topics: string[];
         };
         PlanTotals: {
             /**
@@ -4448,6 +4457,37 @@ export interface components {
             /** @constant */
             kind: "under_replicated";
             partitions: components["schemas"]["AffectedPartitions"];
+        } | {
+            /** @constant */
+            kind: "partitions_moving";
+            partitions: components["schemas"]["AffectedPartitions"];
+        } | {
+            /** @constant */
+            kind: "moving_under_min_isr";
+            partitions: components["schemas"]["AffectedPartitions"];
+        } | {
+            /** @constant */
+            kind: "tier_store_failing";
+            nodes: number[];
+            store: string;
+            error: string;
+        } | {
+            /** @constant */
+            kind: "tier_metadata_loading";
+            nodes: number[];
+        } | {
+            /** @constant */
+            kind: "tier_partitions_failing";
+            partitions: components["schemas"]["AffectedPartitions"];
+            error: string;
+        } | {
+            /** @constant */
+            kind: "tier_upload_lag";
+            partitions: components["schemas"]["AffectedPartitions"];
+            /** Format: uint64 */
+            lag_bytes: number;
+            /** Format: int64 */
+            lag_ms: number;
         } | {
             /** @constant */
             kind: "broker_down";
@@ -4867,7 +4907,7 @@ export interface components {
             metrics: number;
         };
         /** @enum {string} */
-        TopicData: "sizes" | "offsets" | "configs" | "producers" | "transactions";
+        TopicData: "sizes" | "offsets" | "configs" | "producers" | "transactions" | "tier";
         /** @description Data that is missing from a response. */
         TopicGap: {
             data: components["schemas"]["TopicData"];
@@ -4957,6 +4997,39 @@ export interface components {
             size_bytes: number | null;
             /** @description The size of each replica, in the order of `replicas`. */
             replica_bytes: (number | null)[];
+            /** @description Null unless the topic is tiered and the leader reported the partition. */
+            tier: components["schemas"]["TopicPartitionTier"] | null;
+        };
+        /** @description The local and remote data of a partition. Sizes and lag are defined as for the topic. */
+        TopicPartitionTier: {
+            /** Format: int64 */
+            log_start_offset: number;
+            /**
+             * Format: int64
+             * @description The first offset on the leader's disk. Earlier records are read from the store.
+             */
+            local_start_offset: number;
+            /**
+             * Format: int64
+             * @description The offset after the last uploaded one.
+             */
+            uploaded_end_offset: number;
+            /** Format: int64 */
+            log_end_offset: number;
+            /** Format: uint64 */
+            local_bytes: number;
+            /** Format: uint64 */
+            remote_bytes: number;
+            /** Format: uint64 */
+            remote_segments: number;
+            /** Format: uint64 */
+            lag_segments: number;
+            /** Format: uint64 */
+            lag_bytes: number;
+            /** Format: int64 */
+            lag_ms: number;
+            /** @description The partition's current failure, or else the reason why its leader cannot use the store. */
+            error: string | null;
         };
         TopicProducer: {
             /** Format: int64 */
@@ -5061,6 +5134,51 @@ export interface components {
             /** Format: uint */
             min_in_sync: number | null;
             rate: components["schemas"]["TopicRate"] | null;
+            /** @description `remote.storage.enable`. Null if the user may not read it. */
+            is_tiered: boolean | null;
+            /** @description Null unless the topic is tiered and a leader reported it. */
+            tier: components["schemas"]["TopicTier"] | null;
+        };
+        /** @description The totals of a tiered topic. */
+        TopicTier: {
+            /** @description The store's location, such as `s3://bucket/prefix/`. */
+            store: string;
+            /**
+             * Format: uint64
+             * @description The size of the leaders' local logs. A segment can be both local and remote.
+             */
+            local_bytes: number;
+            /**
+             * Format: uint64
+             * @description The size of the remote segments, before compression.
+             */
+            remote_bytes: number;
+            /** Format: uint64 */
+            remote_segments: number;
+            /**
+             * Format: uint64
+             * @description The number of rolled segments that are not uploaded yet.
+             */
+            lag_segments: number;
+            /**
+             * Format: uint64
+             * @description Their size.
+             */
+            lag_bytes: number;
+            /**
+             * Format: int64
+             * @description The time that the oldest of them has waited.
+             */
+            lag_ms: number;
+            /**
+             * Format: uint
+             * @description The number of partitions that have an error.
+             */
+            failing: number;
+            /** @description The error of the first of them. */
+            error: string | null;
+            /** @description Whether some partitions are not counted. */
+            is_partial: boolean;
         };
         TopicTransaction: {
             /** Format: int64 */

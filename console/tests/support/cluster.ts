@@ -18,6 +18,8 @@ export interface ClusterOptions {
   controllers?: number;
   /** TLS, SASL and ACLs, with the users admin, alice and bob. */
   secure?: boolean;
+  /** Tiered storage in a folder. */
+  tiered?: boolean;
   /** Keeps the console of a single node on its port across a restart. Otherwise each start picks a free one. */
   fixedPort?: boolean;
   properties?: Record<string, string | number | boolean>;
@@ -98,12 +100,13 @@ export class Cluster {
   private readonly setups = new Map<string, Promise<unknown>>();
 
   private constructor(readonly options: ClusterOptions) {
-    const { nodes = 1, controllers, secure, properties = {} } = options;
+    const { nodes = 1, controllers, secure, tiered, properties = {} } = options;
     cpSync(join(REPOSITORY, 'bin'), join(this.dir, 'bin'), { recursive: true });
     symlinkSync(OTTLA, join(this.dir, 'bin/ottla'));
     const args = ['dev', '--ephemeral', '--port', '0', '--ready', 'json', '--until-eof', '--nodes', String(nodes)];
     if (controllers) args.push('--controllers', String(controllers));
     if (secure) args.push('--secure');
+    if (tiered) args.push('--tiered');
     for (const [key, value] of Object.entries(properties)) args.push('--override', `${key}=${value}`);
     this.dev = new Child(spawn(OTTLA, args, { cwd: this.dir }));
     this.lines = createInterface(this.dev.process.stdout)[Symbol.asyncIterator]();

@@ -1,4 +1,4 @@
-//! The reports of the cluster's nodes: status, history, connections and topic rates.
+//! The reports of the cluster's nodes: status, history, connections, topic rates and tiered storage.
 //!
 //! Other nodes' operations ports may be unreachable, and Kafka's protocol has no metrics. An Ottla node therefore returns
 //! JSON for a DescribeConfigs request that names one of these keys for its own broker resource. The request needs
@@ -11,6 +11,7 @@ use ottla_client::Cluster;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use ottla_tools::native::tier::{self, TierReport};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -138,6 +139,11 @@ impl Part for HistoryReport {
 
 impl Part for TopicsReport {
     const KEY: &'static str = "ottla.report.topics";
+}
+
+/// `None` if tiered storage is off.
+impl Part for Option<TierReport> {
+    const KEY: &'static str = tier::REPORT_KEY;
 }
 
 /// Fetches one node's report, without retries.

@@ -38,6 +38,8 @@ const MAX_CONCURRENT_LOADS: usize = 8;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(4);
 /// The deadline for loading one schema with its references.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(20);
+/// Short, because a schema can be registered under another subject at any time.
+const SUBJECTS_LIFETIME: Duration = Duration::from_secs(10);
 
 /// The node's schema registry, if one is configured. It does nothing until it is used.
 #[derive(Clone)]
@@ -48,6 +50,7 @@ struct Inner {
     user_info: Option<String>,
     client: OnceLock<Result<Arc<RegistryClient>, String>>,
     cache: Mutex<Cache>,
+    subjects: Mutex<Cache<Vec<String>>>,
     loads: Semaphore,
     /// One schema is compiled, or one record encoded, at a time. This bounds their memory and threads.
     worker: Arc<Semaphore>,
@@ -76,6 +79,14 @@ pub(crate) fn schema_id(bytes: &[u8]) -> Option<i32> {
 }
 
 impl Decoders {
+    /// Makes the records of these schemas fail to decode, each with its reason.
+    pub(crate) fn withholding(mut self, reasons: impl IntoIterator<Item = (i32, String)>) -> Decoders {
+        if let Some(schemas) = &mut self.schemas {
+            Arc::make_mut(schemas).extend(reasons.into_iter().map(|(id, why)| (id, Err(why))));
+        }
+        self
+    }
+
     /// Decodes a key or value. Returns `None` if it is not framed or no registry is configured. This is
     /// CPU work on up to 4 MiB, so call it off the port's thread.
     pub(crate) fn decode(&self, bytes: &[u8]) -> Option<Result<Decoded, String>> {
@@ -99,6 +110,7 @@ impl Registry {
             user_info: set(&settings.schema_registry_user_info),
             client: OnceLock::new(),
             cache: Mutex::default(),
+            subjects: Mutex::new(Cache::new(SUBJECTS_LIFETIME)),
             loads: Semaphore::new(MAX_CONCURRENT_LOADS),
             worker: Arc::new(Semaphore::new(1)),
         }))
@@ -116,32 +128,18 @@ impl Registry {
     }
 
     /// Returns the decoders for these schema IDs, from the cache where possible. A failure is reported when a
-    /// record with that ID is decoded.
+    /// record with that ID is decoded. The caller checks that the user may see the schemas.
     pub(crate) async fn decoders(&self, ids: impl IntoIterator<Item = i32>) -> Decoders {
         if !self.is_configured() {
             return Decoders::default();
         }
-        let ids: BTreeSet<i32> = ids.into_iter().collect();
-        let mut schemas = HashMap::new();
-        let mut loads = Vec::new();
-        for id in ids {
-            let cached = self.cache().get(id, Instant::now());
-            match cached {
-                Some(loaded) => drop(schemas.insert(id, loaded)),
-                None if loads.len() < MAX_LOADS_PER_CALL => {
-                    let registry = self.clone();
-                    loads.push((id, tokio::spawn(timeout(LOAD_TIMEOUT, registry.load(id)))));
-                }
-                None => {}
-            }
-        }
-        let deadline = Instant::now() + WAIT_TIMEOUT;
-        for (id, load) in loads {
-            if let Ok(Ok(Ok(loaded))) = timeout_at(deadline, load).await {
-                schemas.insert(id, loaded);
-            }
-        }
+        let schemas = gather(&self.0.cache, ids.into_iter().collect(), |id| self.clone().load(id)).await;
         Decoders { schemas: Some(Arc::new(schemas)) }
+    }
+
+    /// Returns the subjects under which each schema is registered. IDs that did not load in time are omitted.
+    pub(crate) async fn subjects(&self, ids: BTreeSet<i32>) -> HashMap<i32, Loaded<Vec<String>>> {
+        gather(&self.0.subjects, ids, |id| self.clone().load_subjects(id)).await
     }
 
     /// Encodes JSON with a version of a subject (by default the latest), and frames it. The caller checks that
@@ -169,7 +167,25 @@ impl Registry {
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.0.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.cache)
+    }
+
+    async fn load_subjects(self, id: i32) -> Loaded<Vec<String>> {
+        let (_permit, cache) = (self.0.loads.acquire().await, &self.0.subjects);
+        let cached = lock(cache).get(id, Instant::now());
+        if let Some(loaded) = cached {
+            return loaded;
+        }
+        let fetch = async { self.client()?.subjects_of(id).await };
+        let loaded = match fetch.await {
+            Ok(subjects) => Ok(Arc::new(subjects)),
+            Err(RegistryError::Unavailable(why)) => return lock(cache).set_down(id, why, Instant::now()),
+            Err(error) => Err(format!("failed to fetch the subjects of schema {id}: {error}")),
+        };
+        let bytes =
+            loaded.iter().flat_map(|all| all.iter()).map(|name| size_of::<String>() + name.len()).sum();
+        lock(cache).insert(id, loaded.clone(), bytes, Instant::now());
+        loaded
     }
 
     async fn load(self, id: i32) -> Loaded {
@@ -249,4 +265,38 @@ impl Registry {
         });
         task.await.map_err(|error| error.to_string())?
     }
+}
+
+fn lock<T>(cache: &Mutex<Cache<T>>) -> MutexGuard<'_, Cache<T>> {
+    cache.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns the cached values of these IDs, and those that `load` provides in time.
+async fn gather<T, F>(
+    cache: &Mutex<Cache<T>>,
+    ids: BTreeSet<i32>,
+    load: impl Fn(i32) -> F,
+) -> HashMap<i32, Loaded<T>>
+where
+    T: Send + Sync + 'static,
+    F: Future<Output = Loaded<T>> + Send + 'static,
+{
+    let (mut found, mut loads) = (HashMap::new(), Vec::new());
+    for id in ids {
+        let cached = lock(cache).get(id, Instant::now());
+        match cached {
+            Some(loaded) => drop(found.insert(id, loaded)),
+            None if loads.len() < MAX_LOADS_PER_CALL => {
+                loads.push((id, tokio::spawn(timeout(LOAD_TIMEOUT, load(id)))))
+            }
+            None => {}
+        }
+    }
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    for (id, load) in loads {
+        if let Ok(Ok(Ok(loaded))) = timeout_at(deadline, load).await {
+            found.insert(id, loaded);
+        }
+    }
+    found
 }

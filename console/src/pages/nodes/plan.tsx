@@ -9,6 +9,7 @@ import { t } from './text';
 type Plan = Schema<'PlanPreview'>;
 
 const MIB = 1024 * 1024;
+const NAMED_TOPICS = 20;
 const DEFAULT_THROTTLE = '50';
 
 function BeforeAfter({ before, after, format }: { before: number; after: number; format: (n: number) => string }) {
@@ -22,7 +23,7 @@ function BeforeAfter({ before, after, format }: { before: number; after: number;
 }
 
 function Preview({ plan, throttle, nothing }: { plan: Plan; throttle?: number; nothing: string }) {
-  const { totals, brokers, moves } = plan;
+  const { totals, brokers, moves, blocked_topics: blocked } = plan;
   // The broker that gains the most has to receive at least that much.
   const gain = Math.max(0, ...brokers.map(({ before, after }) => after.bytes - before.bytes));
   const ms = throttle ? (1000 * gain) / throttle : 0;
@@ -41,6 +42,12 @@ function Preview({ plan, throttle, nothing }: { plan: Plan; throttle?: number; n
           {warning}
         </Notice>
       ))}
+      {blocked.length > 0 && (
+        <Notice tone="warn" title={t.blocksWrites(blocked.length)}>
+          {t.blocksWritesFix(blocked.slice(0, NAMED_TOPICS).join(', '))}
+          {blocked.length > NAMED_TOPICS && ', …'}
+        </Notice>
+      )}
       {totals.cancelled > 0 && <Notice tone="warn">{t.cancelsFirst(totals.cancelled)}</Notice>}
       {totals.awaited > 0 && <Notice>{t.awaited(totals.awaited)}</Notice>}
       {totals.awaited === 0 && totals.partitions === 0 && <Notice tone="good">{nothing}</Notice>}

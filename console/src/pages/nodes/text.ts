@@ -126,6 +126,9 @@ export const t = defineText(
     onlyCordon: 'There is nothing to move. Starting cordons the brokers and removes leftover throttles.',
     awaited: (n: number) =>
       `Already moving: ${count(n, 'partition')}. This run applies the throttle to those moves, waits for them, and then removes the throttles. Rebalance again afterwards to see whether more moves are needed.`,
+    blocksWrites: (n: number) => `Writes with acks=all to ${count(n, 'topic')} will fail during the move`,
+    blocksWritesFix: (topics: string) =>
+      `min.insync.replicas is higher than the replication factor. Set it to the replication factor first: ${topics}`,
     cancelsFirst: (n: number) => `First cancels ${count(n, 'reassignment')} to brokers that are leaving or down.`,
     started: 'Started. It continues if you close this tab.',
 
@@ -291,6 +294,9 @@ export const t = defineText(
     onlyCordon: '옮길 것이 없습니다. 시작하면 브로커를 차단하고 남아 있는 스로틀을 해제합니다.',
     awaited: (n) =>
       `파티션 ${formatCount(n)}개가 이미 이동 중입니다. 이번 실행은 여기에 스로틀을 적용하고, 이동이 끝나면 스로틀을 해제합니다. 끝난 뒤 다시 리밸런스하여 더 옮길 것이 있는지 확인하세요.`,
+    blocksWrites: (n) => `이동하는 동안 토픽 ${formatCount(n)}개에 대한 acks=all 쓰기가 실패합니다`,
+    blocksWritesFix: (topics) =>
+      `min.insync.replicas가 복제 계수보다 큽니다. 먼저 복제 계수와 같게 설정하세요: ${topics}`,
     cancelsFirst: (n) => `빠지거나 중단된 브로커로 향하는 재할당 ${formatCount(n)}건을 먼저 취소합니다.`,
     started: '시작했습니다. 탭을 닫아도 계속 진행됩니다.',
 

@@ -14,7 +14,8 @@ const SHOWN_AT_FIRST = 6;
 /** Returns the pages on which a problem can be examined. */
 function linksOf(problem: Details): [label: string, to: Parts][] {
   if ('partitions' in problem) {
-    return problem.partitions.topics.map((topic) => [topic, ['topics', topic, 'partitions']]);
+    const tab = problem.kind.startsWith('tier_') ? 'tier' : 'partitions';
+    return problem.partitions.topics.map((topic) => [topic, ['topics', topic, tab]]);
   }
   if (problem.kind === 'cluster_unavailable') return [];
   if (problem.kind === 'lag_growing') return [[problem.group || t.emptyId, ['groups', problem.group]]];

@@ -78,6 +78,38 @@ const en: Wordings = {
     cause: sentences(causes(partitions), 'Reads and writes still work, with fewer copies.'),
     fix: fixes(partitions),
   }),
+  partitions_moving: ({ partitions }) => ({
+    title: `${counted(partitions.count, 'partition')} ${are(partitions.count)} moving`,
+    cause: `A reassignment is copying to ${listed('broker', partitions.lagging_brokers)}. The current replicas are in sync.`,
+    fix: 'Nothing is needed. The Nodes page shows the progress.',
+  }),
+  moving_under_min_isr: ({ partitions }) => ({
+    title: `A reassignment blocks writes to ${counted(partitions.count, 'partition')}`,
+    cause:
+      'min.insync.replicas is higher than the replication factor, and the new replica already counts. Writes with acks=all fail until it has caught up.',
+    fix: 'Set the topic’s min.insync.replicas to its replication factor. That costs no durability.',
+  }),
+  tier_store_failing: ({ nodes, store, error }) => ({
+    title: `${listed('Broker', nodes)} cannot use tiered storage`,
+    cause: `Segments stay on disk, and consumers of remote records may wait. The error: ${error}`,
+    fix: `Check that ${store} exists, is reachable with the configured credentials, and belongs to this cluster. Uploads resume by themselves.`,
+  }),
+  tier_metadata_loading: ({ nodes }) => ({
+    title: `${listed('Broker', nodes)} ${are(nodes.length)} loading the metadata of tiered storage`,
+    cause:
+      'Uploads and remote reads wait until __remote_log_metadata has been read. That is normal just after a start.',
+    fix: 'If it lasts, check that this topic is online and that the brokers’ principal may create, read and write it.',
+  }),
+  tier_partitions_failing: ({ partitions, error }) => ({
+    title: `Tiered storage fails in ${counted(partitions.count, 'partition')}`,
+    cause: error,
+    fix: 'See the leader’s log, and run ottla tier verify. Restore missing or corrupt objects, or delete the records up to their end.',
+  }),
+  tier_upload_lag: ({ partitions, lag_bytes, lag_ms }) => ({
+    title: `Uploads are behind in ${counted(partitions.count, 'partition')}`,
+    cause: `Segments with ${formatBytes(lag_bytes)} have waited for up to ${formatDuration(lag_ms)}. They stay on disk until they are uploaded.`,
+    fix: 'Check the store and the network. Raise remote.log.manager.copy.max.bytes.per.second or remote.log.manager.copier.thread.pool.size.',
+  }),
   broker_down: ({ node, address, is_fenced }) => ({
     title: `Broker ${node} is down`,
     cause: is_fenced
@@ -197,6 +229,37 @@ const ko: Wordings = {
     title: `파티션 ${formatCount(partitions.count)}개의 복제가 부족합니다`,
     cause: sentences(causesKo(partitions), '사본은 줄었지만 읽기와 쓰기는 계속됩니다.'),
     fix: fixesKo(partitions),
+  }),
+  partitions_moving: ({ partitions }) => ({
+    title: `파티션 ${formatCount(partitions.count)}개가 이동 중입니다`,
+    cause: `재할당으로 ${partitions.lagging_brokers.join(', ')}번 브로커에 복사하고 있습니다. 기존 복제본은 동기화되어 있습니다.`,
+    fix: '조치할 필요가 없습니다. 진행 상황은 노드 페이지에서 볼 수 있습니다.',
+  }),
+  moving_under_min_isr: ({ partitions }) => ({
+    title: `재할당 때문에 파티션 ${formatCount(partitions.count)}개에 쓸 수 없습니다`,
+    cause:
+      'min.insync.replicas가 복제 계수보다 크고, 새 복제본도 이미 계산에 포함됩니다. 새 복제본이 따라잡을 때까지 acks=all 쓰기가 실패합니다.',
+    fix: '토픽의 min.insync.replicas를 복제 계수와 같게 설정하세요. 내구성은 떨어지지 않습니다.',
+  }),
+  tier_store_failing: ({ nodes, store, error }) => ({
+    title: `${nodes.join(', ')}번 브로커가 계층형 스토리지를 사용하지 못합니다`,
+    cause: `세그먼트가 디스크에 남고, 원격 레코드를 읽는 컨슈머는 대기할 수 있습니다. 오류: ${error}`,
+    fix: `${store} 저장소가 있는지, 설정한 자격 증명으로 접근할 수 있는지, 이 클러스터의 것인지 확인하세요. 업로드는 자동으로 재개됩니다.`,
+  }),
+  tier_metadata_loading: ({ nodes }) => ({
+    title: `${nodes.join(', ')}번 브로커가 계층형 스토리지의 메타데이터를 읽고 있습니다`,
+    cause: '__remote_log_metadata를 다 읽을 때까지 업로드와 원격 읽기가 대기합니다. 시작 직후에는 정상입니다.',
+    fix: '오래 지속되면 이 토픽이 온라인인지, 브로커에 이 토픽의 생성, 읽기, 쓰기 권한이 있는지 확인하세요.',
+  }),
+  tier_partitions_failing: ({ partitions, error }) => ({
+    title: `파티션 ${formatCount(partitions.count)}개에서 계층형 스토리지 오류가 발생했습니다`,
+    cause: error,
+    fix: '리더의 로그를 확인하고 ottla tier verify를 실행하세요. 없거나 손상된 객체는 복원하거나, 그 끝까지의 레코드를 삭제하세요.',
+  }),
+  tier_upload_lag: ({ partitions, lag_bytes, lag_ms }) => ({
+    title: `파티션 ${formatCount(partitions.count)}개의 업로드가 밀려 있습니다`,
+    cause: `${formatBytes(lag_bytes)}의 세그먼트가 최대 ${formatDuration(lag_ms)} 동안 대기 중입니다. 업로드될 때까지 디스크에 남습니다.`,
+    fix: '저장소와 네트워크를 확인하세요. remote.log.manager.copy.max.bytes.per.second 또는 remote.log.manager.copier.thread.pool.size를 높이세요.',
   }),
   broker_down: ({ node, address, is_fenced }) => ({
     title: `${node}번 브로커가 중단되었습니다`,

@@ -1,5 +1,5 @@
 // The dialogs that add partitions, delete records and delete a topic.
-import { useState } from 'preact/hooks';
+import { useRef, useState } from 'preact/hooks';
 import { change, type PostResponse } from '../../api';
 import { formatBytes, formatCount, navigate, timeZone } from '../../lib';
 import { ChangeDialog, Facts, Notice, Segmented, Table, TextField } from '../../ui';
@@ -47,18 +47,12 @@ export function AddPartitionsDialog({ topic, partitions, onClose }: DialogProps 
 
 type Bound = keyof typeof t.bounds;
 
-function DeletedRecords({
-  result,
-  bound,
-}: {
-  result: PostResponse<'/api/topics/{topic}/delete-records'>;
-  bound: Bound;
-}) {
+function DeletedRecords({ result }: { result: PostResponse<'/api/topics/{topic}/delete-records'> }) {
   if (result.records === 0) return <Notice>{t.nothingToDelete}</Notice>;
   return (
     <>
       <Notice tone="warn" title={t.deletesRecords(formatCount(result.records))}>
-        {bound !== 'offset' && t.andLater}
+        {t.keepsLater}
       </Notice>
       <Table
         label={t.partitions}
@@ -90,14 +84,19 @@ export function DeleteRecordsDialog(
   const [bound, setBound] = useState<Bound>('all');
   const [time, setTime] = useState('');
   const [offset, setOffset] = useState('');
-  const run = (dryRun: boolean) => {
+  const previewed = useRef<Record<string, string>>({});
+  const run = async (dryRun: boolean) => {
     const bounds = {
       all: { all: true },
       time: { before_ms: Date.parse(timeZone() === 'UTC' ? `${time}Z` : time) },
       offset: { before_offset: offset },
     };
     const body = { partition: partition === '' ? undefined : Number(partition), ...bounds[bound] };
-    return change('/api/topics/{topic}/delete-records', { topic }, body, dryRun);
+    const path = '/api/topics/{topic}/delete-records';
+    if (!dryRun) return change(path, { topic }, { ...body, previewed_offsets: previewed.current }, false);
+    const preview = await change(path, { topic }, body, true);
+    previewed.current = Object.fromEntries(preview.partitions.map((row) => [row.partition, `${row.new_start_offset}`]));
+    return preview;
   };
   const options = (['all', 'time', 'offset'] as const).map((value) => ({ value, label: t.bounds[value] }));
   return (
@@ -107,7 +106,7 @@ export function DeleteRecordsDialog(
       danger
       confirmName={topic}
       run={run}
-      preview={(result) => <DeletedRecords result={result} bound={bound} />}
+      preview={(result) => <DeletedRecords result={result} />}
       blocked={(result) => result.records === 0}
       done={(result) => t.recordsDeleted(formatCount(result.records))}
       onDone={props.onDone}

@@ -22,6 +22,7 @@ import {
 import { CreateDialog } from './create';
 import { formatRetention, formatSize, Gaps, Health, orderOf, type SortOf, type Summary } from './labels';
 import { t } from './text';
+import { formatRemoteSize, TierMark } from './tier';
 
 /** Idle topics recede, so that the busy ones stand out. */
 const rate = (perSecond: number | null | undefined, format: typeof formatRate) => (
@@ -38,6 +39,7 @@ const COLUMNS: (Column<Summary> & { id: SortOf<'/api/topics'> })[] = [
       <Row>
         <Link to={['topics', topic.name]}>{topic.name}</Link>
         {topic.is_internal && <Badge>{t.internal}</Badge>}
+        <TierMark topic={topic} />
       </Row>
     ),
   },
@@ -56,6 +58,7 @@ const COLUMNS: (Column<Summary> & { id: SortOf<'/api/topics'> })[] = [
   { id: 'replication_factor', header: t.replicas, ...number, cell: (topic) => topic.replication_factor },
   { id: 'records', header: t.records, ...number, cell: (topic) => formatCount(topic.records) },
   { id: 'size', header: t.size, numeric: true, cell: formatSize },
+  { id: 'remote_size', header: t.tier.remoteSize, ...number, cell: formatRemoteSize },
   { id: 'records_in', header: t.recordsIn, ...number, cell: (topic) => rate(topic.rate?.records_in, formatRate) },
   { id: 'bytes_in', header: t.bytesIn, ...number, cell: (topic) => rate(topic.rate?.bytes_in, formatByteRate) },
   { id: 'bytes_out', header: t.bytesOut, ...number, cell: (topic) => rate(topic.rate?.bytes_out, formatByteRate) },
@@ -74,6 +77,8 @@ export function TopicList() {
   const { data } = query;
   // The first click on the health column puts the worst topics first.
   const setSort = (by: string, descending: boolean) => list.setSort(by, descending || (by === 'status' && by !== sort));
+  const showsRemote = sort === 'remote_size' || data?.topics.some((topic) => topic.is_tiered);
+  const columns = COLUMNS.filter(({ id }) => showsRemote || id !== 'remote_size');
   const none = (
     <Empty icon={Layers} title={t.none}>
       {t.noneHint}
@@ -112,7 +117,7 @@ export function TopicList() {
               list={{ ...list, setSort }}
               total={all}
               empty={search ? <Empty title={common.noMatches} /> : none}
-              columns={COLUMNS.map((column) => ({ ...column, sortable: true }))}
+              columns={columns.map((column) => ({ ...column, sortable: true }))}
             />
           </>
         )}

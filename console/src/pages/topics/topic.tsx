@@ -12,6 +12,7 @@ import { formatRetention, formatSize, Gaps, Health, orderOf, type SortOf, type S
 import { PartitionsTab } from './partitions';
 import { ProducersTab } from './producers';
 import { t } from './text';
+import { formatRemoteSize, TierMark, TierTab } from './tier';
 
 const TABS = {
   records: t.records,
@@ -19,6 +20,7 @@ const TABS = {
   groups: t.groups,
   producers: t.producers,
   configs: t.configuration,
+  tier: t.tier.title,
 };
 
 function Numbers({ topic }: { topic?: Summary }) {
@@ -34,6 +36,13 @@ function Numbers({ topic }: { topic?: Summary }) {
         value={topic ? formatSize(topic) : '–'}
         hint={topic?.is_size_partial ? t.partialSize : t.allReplicas}
       />
+      {topic?.is_tiered && (
+        <Stat
+          label={t.tier.remoteSize}
+          value={formatRemoteSize(topic)}
+          hint={topic.tier ? t.tier.segments(formatCount(topic.tier.remote_segments)) : blank}
+        />
+      )}
       <Stat
         label={t.recordsIn}
         value={formatRate(rate?.records_in)}
@@ -60,7 +69,7 @@ type Action = { kind: 'grow' | 'delete' } | { kind: 'erase'; partition?: number 
 export function TopicPage({ topic, tab }: { topic: string; tab: string }) {
   const list = useList<SortOf<'/api/topics/{topic}'>>({ sort: 'partition', limit: 100 });
   const { sort, offset, limit } = list;
-  const paging = tab === 'partitions' ? { sort, offset, limit, order: orderOf(list) } : { limit };
+  const paging = tab === 'partitions' || tab === 'tier' ? { sort, offset, limit, order: orderOf(list) } : { limit };
   const query = useQuery('/api/topics/{topic}', { topic, ...paging }, { keepPrevious: true });
   const { data, error } = query;
   const summary = data?.summary;
@@ -99,8 +108,10 @@ export function TopicPage({ topic, tab }: { topic: string; tab: string }) {
     <>
       <Health topic={summary} />
       {summary.is_internal && <Badge>{t.internal}</Badge>}
+      <TierMark topic={summary} />
     </>
   );
+  const tabs = Object.entries(TABS).filter(([id]) => id !== 'tier' || id === tab || summary?.is_tiered);
   const body = (
     <>
       <Numbers topic={summary} />
@@ -108,7 +119,7 @@ export function TopicPage({ topic, tab }: { topic: string; tab: string }) {
       <Tabs
         label={t.sections}
         current={tab}
-        tabs={Object.entries(TABS).map(([id, label]) => ({ id, label, to: ['topics', topic, id] }))}
+        tabs={tabs.map(([id, label]) => ({ id, label, to: ['topics', topic, id] }))}
       />
       {tab === 'records' && <RecordsTab key={deletions} topic={topic} />}
       {tab === 'partitions' && (
@@ -125,6 +136,7 @@ export function TopicPage({ topic, tab }: { topic: string; tab: string }) {
       {tab === 'groups' && <GroupsTab topic={topic} />}
       {tab === 'producers' && <ProducersTab topic={topic} />}
       {tab === 'configs' && <ConfigTable kind="topic" name={topic} />}
+      {tab === 'tier' && <Loaded query={query}>{(page) => <TierTab page={page} list={list} />}</Loaded>}
       {!Object.hasOwn(TABS, tab) && <Empty title={t.noTab} />}
     </>
   );

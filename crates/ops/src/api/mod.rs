@@ -1,5 +1,6 @@
 //! The JSON API, with one module per resource. The console gets all its data from here.
 
+mod authorized;
 mod call;
 mod clients;
 mod command;

@@ -5,6 +5,7 @@ mod facts;
 mod problems;
 #[cfg(test)]
 mod tests;
+mod tier;
 mod tolerance;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ use crate::auth::ConsoleUser;
 use crate::cluster_client::ClusterClient;
 use crate::health::Node;
 use crate::route::Shared;
+pub(super) use facts::fetch_min_isr;
 
 pub(super) fn routes() -> Vec<super::Route> {
     use super::{Call, Route};

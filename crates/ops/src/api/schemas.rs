@@ -2,6 +2,7 @@
 
 mod access;
 mod changes;
+mod decoding;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,8 @@ use tokio::time::{Instant, timeout_at};
 use super::{ApiError, Call, Route};
 use crate::schemas::{RegistryClient, RegistryError, SchemaFormat, SchemaReference, subject_path};
 pub(super) use access::check_readable;
-use access::{Access, SubjectRole, topic_of};
+use access::{Access, SubjectRole, is_record_name, topic_of};
+pub(super) use decoding::UserSchemas;
 
 const DEFAULT_PAGE_SIZE: usize = 50;
 /// Each row takes one request to the registry.
@@ -95,7 +97,7 @@ async fn list(call: Call, params: SubjectListParams) -> Result<SubjectList, ApiE
         return Ok(SubjectList::default());
     }
     let client = call.shared.schemas.client()?;
-    let access = Access::load(&call, params.topic.as_deref().as_ref().map(std::slice::from_ref)).await?;
+    let mut access = Access::load(&call, params.topic.as_deref().as_ref().map(std::slice::from_ref)).await?;
     let mut found: Vec<SubjectVersion> = match params.id {
         Some(id) => optional(client.get(&format!("/schemas/ids/{id}/versions")).await)?.unwrap_or_default(),
         None => {
@@ -106,10 +108,12 @@ async fn list(call: Call, params: SubjectListParams) -> Result<SubjectList, ApiE
     let search = params.search.unwrap_or_default().to_lowercase();
     found.retain(|SubjectVersion { subject, .. }| {
         let is_of = |topic: &str| topic_of(subject).is_some_and(|(own, _)| own == topic);
-        access.may_read(subject)
-            && params.topic.as_deref().is_none_or(is_of)
-            && subject.to_lowercase().contains(&search)
+        params.topic.as_deref().is_none_or(is_of) && subject.to_lowercase().contains(&search)
     });
+    let record_names: Vec<&str> =
+        found.iter().map(|it| it.subject.as_str()).filter(|it| is_record_name(it)).collect();
+    access.extend(&call, record_names).await?;
+    found.retain(|it| access.may_read(&it.subject));
     found.sort_unstable_by(|a, b| (&a.subject, b.version).cmp(&(&b.subject, a.version)));
     found.dedup_by(|a, b| a.subject == b.subject);
     let all = found.len();

@@ -7,20 +7,19 @@ mod fan_out;
 mod list;
 mod partitions;
 mod producers;
+mod tier;
 
 use std::time::Duration;
 
 use hyper::StatusCode;
 use ottla_client::{Cluster, ClusterError, exception};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::MetadataRequest;
-use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::time::{sleep, timeout};
 
-use super::{ApiError, Call, Command, Route};
+use super::{ApiError, Call, Command, Route, authorized};
 
 /// The time limit of a route that sends several requests in sequence, each with a limit of its own.
 pub(super) const ROUTE_TIMEOUT: Duration = Duration::from_secs(25);
@@ -83,17 +82,7 @@ fn name_of(topic: &MetadataResponseTopic) -> &str {
 /// Returns whether an ACL on the topic lets the caller delete it or its records. Neither request has a
 /// `validate_only` mode.
 async fn may_delete(cluster: &Cluster, name: &str) -> Result<bool, ApiError> {
-    const DELETE: i32 = 1 << 6;
-    const NOT_REPORTED: i32 = i32::MIN;
-    let request = MetadataRequest {
-        topics: Some(vec![MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() }]),
-        allow_auto_topic_creation: false,
-        include_topic_authorized_operations: true,
-        ..Default::default()
-    };
-    let topics = cluster.any(&request).await?.topics;
-    let operations = topics.first().map_or(NOT_REPORTED, |topic| topic.topic_authorized_operations);
-    Ok(operations == NOT_REPORTED || operations & DELETE != 0)
+    Ok(authorized::denied_topic(cluster, &[name], authorized::DELETE).await?.is_none())
 }
 
 /// An admin operation, described for error messages.

@@ -1,4 +1,4 @@
-//! A bounded cache of compiled schemas by ID. It also remembers failures, and outages of the registry.
+//! A bounded cache of compiled schemas, or their subjects, by ID. It also remembers failures, and outages of the registry.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,26 +16,36 @@ const SCHEMA_LIFETIME: Duration = Duration::from_secs(300);
 /// How long a missing or broken schema, or an outage, is reported without a new request.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(10);
 
-/// A compiled schema, or the message that explains why there is none.
-pub(super) type Loaded = Result<Arc<Codec>, String>;
+/// A compiled schema or other value, or the message that explains why there is none.
+pub(super) type Loaded<T = Codec> = Result<Arc<T>, String>;
 
-#[derive(Default)]
-pub(super) struct Cache {
-    entries: HashMap<i32, Entry>,
+pub(super) struct Cache<T = Codec> {
+    entries: HashMap<i32, Entry<T>>,
+    lifetime: Duration,
     /// The end and the description of the current outage.
     outage: Option<(Instant, String)>,
 }
 
-struct Entry {
-    loaded: Loaded,
+struct Entry<T> {
+    loaded: Loaded<T>,
     bytes: usize,
     expires: Instant,
     used: Instant,
 }
 
-impl Cache {
+impl Default for Cache {
+    fn default() -> Cache {
+        Cache::new(SCHEMA_LIFETIME)
+    }
+}
+
+impl<T> Cache<T> {
+    pub(super) fn new(lifetime: Duration) -> Cache<T> {
+        Cache { entries: HashMap::new(), lifetime, outage: None }
+    }
+
     /// Returns the result for an ID, or `None` if it must be fetched. Expired schemas serve during an outage.
-    pub(super) fn get(&mut self, id: i32, now: Instant) -> Option<Loaded> {
+    pub(super) fn get(&mut self, id: i32, now: Instant) -> Option<Loaded<T>> {
         let outage = self.outage.as_ref().filter(|(until, _)| now < *until);
         match self.entries.get_mut(&id) {
             Some(entry) if now < entry.expires || (outage.is_some() && entry.loaded.is_ok()) => {
@@ -47,14 +57,14 @@ impl Cache {
     }
 
     /// Starts an outage, and returns the result for the ID whose request failed.
-    pub(super) fn set_down(&mut self, id: i32, why: String, now: Instant) -> Loaded {
+    pub(super) fn set_down(&mut self, id: i32, why: String, now: Instant) -> Loaded<T> {
         self.outage = Some((now + FAILURE_LIFETIME, why.clone()));
         self.get(id, now).unwrap_or(Err(why))
     }
 
     /// Adds an entry. Failures are evicted first, so that records with arbitrary IDs do not displace schemas.
-    pub(super) fn insert(&mut self, id: i32, loaded: Loaded, bytes: usize, now: Instant) {
-        let expires = now + if loaded.is_ok() { SCHEMA_LIFETIME } else { FAILURE_LIFETIME };
+    pub(super) fn insert(&mut self, id: i32, loaded: Loaded<T>, bytes: usize, now: Instant) {
+        let expires = now + if loaded.is_ok() { self.lifetime } else { FAILURE_LIFETIME };
         self.entries.insert(id, Entry { loaded, bytes, expires, used: now });
         loop {
             let is_too_large = self.entries.values().map(|entry| entry.bytes).sum::<usize>() > MAX_BYTES;

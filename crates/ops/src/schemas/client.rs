@@ -146,6 +146,18 @@ impl RegistryClient {
         self.get(&format!("/schemas/ids/{id}")).await
     }
 
+    /// Fetches the subjects of a schema. Soft-deleted versions count, because old records still use them.
+    pub(super) async fn subjects_of(&self, id: i32) -> Result<Vec<String>, RegistryError> {
+        #[derive(Deserialize)]
+        struct Use {
+            subject: String,
+        }
+        match self.get::<Vec<Use>>(&format!("/schemas/ids/{id}/versions?deleted=true")).await {
+            Err(error) if error.is_not_found() => Ok(Vec::new()),
+            uses => Ok(uses?.into_iter().map(|it| it.subject).collect()),
+        }
+    }
+
     /// Fetches a version of a subject, by default the latest.
     pub(crate) async fn version(
         &self,

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::described::{Description, Member, clients, described};
 use super::{CLASSIC, CONSUMER, GroupPath, SHARE, STREAMS, TopicIndex, check, progress, tool};
-use crate::api::{ApiError, Call, Change, Empty};
+use crate::api::{ApiError, Call, Change, Empty, authorized};
 
 /// The offsets that are deleted.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -38,6 +38,7 @@ pub(super) async fn group(
 ) -> Result<Change<DeletedGroupOffsets>, ApiError> {
     let (cluster, name) = (call.brokers().await?, path.group.as_str());
     let group = described(&cluster, name).await?;
+    group.authorize(&cluster, "delete the group", authorized::DELETE, &[]).await?;
     group.require_empty("delete the group")?;
     let known = TopicIndex::of(&cluster.metadata(None).await?);
     let offsets = progress::of_group(&cluster, &group, &known).await?.offsets;
@@ -70,6 +71,7 @@ pub(super) async fn offsets(
     if partitions.is_empty() {
         return Err(ApiError::not_found(format!("the group has no offsets in topic {topic}")));
     }
+    group.authorize(&cluster, "delete the offsets", authorized::DELETE, &[&topic]).await?;
     let deleted =
         DeletedGroupOffsets { topics: BTreeSet::from([topic.clone()]), partitions: partitions.len() };
     let command = (call.command(tool(group.group_type)).await?.flag("--delete-offsets"))

@@ -18,7 +18,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{CLASSIC, CONSUMER, EMPTY, SHARE, STREAMS, check};
-use crate::api::ApiError;
+use crate::api::{ApiError, authorized};
 
 /// A group without its offsets.
 #[derive(Debug, Default)]
@@ -34,6 +34,8 @@ pub(super) struct Description {
     pub(super) members: Vec<Member>,
     /// The source topics of a streams group's topology, without its repartition topics.
     pub(super) input_topics: Option<BTreeSet<String>>,
+    /// The caller's operations on the group. Only [`described`] requests them.
+    pub(super) authorized_operations: i32,
 }
 
 #[derive(Debug, Default)]
@@ -60,6 +62,25 @@ pub(super) struct StreamsTasks {
 }
 
 impl Description {
+    /// Rejects a change unless the caller has `operation` on the group and may read `topics`. `action` completes
+    /// "cannot ...".
+    pub(super) async fn authorize(
+        &self,
+        cluster: &Cluster,
+        action: &str,
+        operation: i32,
+        topics: &[&str],
+    ) -> Result<(), ApiError> {
+        let needed = if authorized::is_denied(self.authorized_operations, operation) {
+            format!("{} ACL on the group", if operation == authorized::DELETE { "Delete" } else { "Read" })
+        } else if let Some(topic) = authorized::denied_topic(cluster, topics, authorized::READ).await? {
+            format!("Read ACL on topic {topic}")
+        } else {
+            return Ok(());
+        };
+        Err(ApiError::new(StatusCode::FORBIDDEN, format!("cannot {action}: that needs the {needed}")))
+    }
+
     /// Rejects a change that Kafka allows only in a group without members. `action` completes "cannot ...".
     pub(super) fn require_empty(&self, action: &str) -> Result<(), ApiError> {
         if self.state == EMPTY {
@@ -117,7 +138,8 @@ pub(super) async fn describe(
     // The four requests and responses have the same shape, but no common trait.
     macro_rules! send {
         ($request:ident, $field:ident, $convert:ident) => {{
-            let request = $request { $field: ids, ..Default::default() };
+            let mut request = $request { $field: ids, ..Default::default() };
+            request.include_authorized_operations = node.is_none();
             let response = match node {
                 Some(node) => cluster.node(node, &request).await?,
                 None => cluster.coordinator(CoordinatorKind::Group, &first, &request).await?,
@@ -153,6 +175,7 @@ fn of_classic(group: classic::DescribedGroup) -> Description {
         members: members.collect(),
         name: group.group_id,
         group_type: CLASSIC,
+        authorized_operations: group.authorized_operations,
         state: group.group_state,
         protocol: group.protocol_type,
         assignor: group.protocol_data,
@@ -182,6 +205,7 @@ fn of_consumers(group: consumers::DescribedGroup) -> Description {
         members: members.collect(),
         name: group.group_id,
         group_type: CONSUMER,
+        authorized_operations: group.authorized_operations,
         state: group.group_state,
         protocol: CONSUMER.to_owned(),
         assignor: group.assignor_name,
@@ -222,6 +246,7 @@ fn of_streams(group: tasks::DescribedGroup) -> Description {
         members,
         name: group.group_id,
         group_type: STREAMS,
+        authorized_operations: group.authorized_operations,
         state: group.group_state,
         protocol: STREAMS.to_owned(),
         assignor: group.assignor_name.unwrap_or_else(|| "sticky".to_owned()),
@@ -246,6 +271,7 @@ fn of_shares(group: shares::DescribedGroup) -> Description {
         members: members.collect(),
         name: group.group_id,
         group_type: SHARE,
+        authorized_operations: group.authorized_operations,
         state: group.group_state,
         protocol: SHARE.to_owned(),
         assignor: group.assignor_name,

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::described::described;
 use super::progress::{self, Offsets};
 use super::{SHARE, TopicIndex, by_topic, check};
-use crate::api::{ApiError, Call, Change, offset_ranges};
+use crate::api::{ApiError, Call, Change, authorized, offset_ranges};
 use plan::{Plan, Position};
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -89,6 +89,12 @@ pub(super) async fn reset(
     let old = progress::of_group(&cluster, &group, &known).await?.offsets;
     let plan = Plan { group: &group, known: &known, old: &old, position };
     let scope = plan.scope(&params, &body)?;
+    // In the reset itself the coordinator decides, for each partition.
+    if call.dry_run {
+        let mut topics: Vec<&str> = scope.iter().map(|at| &*at.topic).collect();
+        topics.dedup();
+        group.authorize(&cluster, "reset the offsets", authorized::READ, &topics).await?;
+    }
 
     let new = resolve(&cluster, &plan, &scope).await?;
     let left_out: Vec<String> =

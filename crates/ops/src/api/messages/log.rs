@@ -16,12 +16,14 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use super::batches::Chunk;
-use super::merge::{Extent, Plan};
+use super::merge::{Extent, Plan, Read};
 use crate::api::ApiError;
 
 /// The timestamps by which ListOffsets requests the two ends of a log.
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
+/// The timestamp that requests the first offset on the leader's disk (KIP-405).
+const EARLIEST_LOCAL: i64 = -4;
 const LIST_OFFSETS_TIMEOUT_MS: i32 = 4_000;
 /// The first version of Fetch that identifies topics by ID.
 const TOPIC_IDS_FROM: i16 = 13;
@@ -32,7 +34,7 @@ pub(super) type ByPartition<T> = BTreeMap<i32, Result<T, String>>;
 /// The partitions of a topic that a request reads.
 pub(super) struct TopicLog {
     cluster: Cluster,
-    name: String,
+    pub(super) name: String,
     pub(super) id: Uuid,
     /// The number of partitions of the whole topic.
     pub(super) partitions: usize,
@@ -199,12 +201,37 @@ impl TopicLog {
         }
         Ok(chunks)
     }
+
+    /// Removes the chunks that are empty because the leader is still loading them from tiered storage, and returns
+    /// their partitions. They would otherwise be taken for offsets that compaction has removed, and be skipped.
+    pub(super) async fn take_loading(&self, plan: &Plan, chunks: &mut ByPartition<Chunk>) -> Vec<i32> {
+        let is_gap = |read: &&Read| matches!(chunks.get(&read.partition), Some(Ok(chunk)) if chunk.is_first && chunk.bytes.is_empty());
+        let gaps: BTreeMap<i32, i64> =
+            plan.reads.iter().filter(is_gap).map(|read| (read.partition, read.from)).collect();
+        let wanted = gaps.keys().map(|partition| (*partition, EARLIEST_LOCAL)).collect();
+        let mut loading = Vec::new();
+        // This follows the Fetch, because the local log start offset can advance at any time.
+        for (partition, local_start) in self.offsets(wanted, false).await {
+            match local_start {
+                Ok(local_start) if gaps.get(&partition).is_some_and(|from| *from < local_start) => {
+                    chunks.remove(&partition);
+                    loading.push(partition);
+                }
+                Ok(_) => {}
+                Err(why) => drop(chunks.insert(partition, Err(why))),
+            }
+        }
+        loading
+    }
 }
 
 fn checked(code: i16) -> Result<(), String> {
     match ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(()),
         ErrorCode::OffsetOutOfRange => Err("records were deleted while they were being read".to_owned()),
+        ErrorCode::UnknownServerError => Err(
+            "the leader returned UNKNOWN_SERVER_ERROR; see its log, or the Tiered storage tab of a tiered topic".to_owned(),
+        ),
         code => Err(exception::message(code).to_owned()),
     }
 }

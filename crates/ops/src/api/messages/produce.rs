@@ -17,7 +17,7 @@ use super::merge::Selection;
 use super::read::{PageRequest, Positions, read};
 use super::{Origin, RecordsPath};
 use crate::api::command::quote;
-use crate::api::{ApiError, Call, Change};
+use crate::api::{ApiError, Call, Change, authorized};
 use crate::cluster_client::properties;
 
 /// The largest key, value or set of headers that can be resent.
@@ -196,6 +196,11 @@ async fn send(call: &Call, record: Outgoing, source: String) -> Result<Change<Pr
     let cluster = call.brokers().await?;
     // This also keeps the producer from creating the topic.
     TopicLog::find(cluster.clone(), &record.topic, record.partition).await?;
+    if let Some(topic) = authorized::denied_topic(&cluster, &[&record.topic], authorized::WRITE).await? {
+        let why =
+            format!("you are not authorized to produce to {topic}: that needs the Write ACL on the topic");
+        return Err(ApiError::new(StatusCode::FORBIDDEN, why));
+    }
     let mut command = call.command("ottla produce").await?.option("-t", &record.topic).flag("-J");
     if let Some(partition) = record.partition {
         command = command.option("-p", partition);

@@ -8,9 +8,11 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::Origin;
-use super::log::TopicLog;
-use super::merge::{Extent, Lane, Merge, Opened, Selection};
+use super::batches::Chunk;
+use super::log::{ByPartition, TopicLog};
+use super::merge::{Extent, Lane, Merge, Opened, Plan, Selection};
 use super::record::RecordRow;
+use crate::api::schemas::UserSchemas;
 use crate::api::{ApiError, Call};
 use crate::schemas::Decoders;
 
@@ -18,6 +20,9 @@ use crate::schemas::Decoders;
 const GIVE_UP_AFTER: Duration = Duration::from_secs(8);
 /// The pause after a response that a quota left empty.
 const THROTTLE_BACKOFF: Duration = Duration::from_millis(200);
+/// How long a partition may wait for tiered storage, and the pause between its fetches.
+const LOADING_TIMEOUT: Duration = Duration::from_secs(6);
+const LOADING_BACKOFF: Duration = Duration::from_millis(50);
 /// The number of partitions that an error message lists.
 const LISTED_PARTITIONS: usize = 20;
 
@@ -67,6 +72,29 @@ pub(super) struct Page {
     pub(super) is_partial: bool,
     /// The partitions that could not be read, with the reasons.
     pub(super) troubles: Vec<String>,
+}
+
+/// The partitions that wait for tiered storage, each with the time at which it began to.
+#[derive(Default)]
+struct Loading(BTreeMap<i32, Instant>);
+
+impl Loading {
+    /// Records the result of a Fetch, and fails the partitions that have waited too long.
+    fn update(&mut self, loading: Vec<i32>, chunks: &mut ByPartition<Chunk>, now: Instant) {
+        self.0.retain(
+            |partition, _| !matches!(chunks.get(partition), Some(Ok(chunk)) if !chunk.bytes.is_empty()),
+        );
+        for partition in loading {
+            if now >= *self.0.entry(partition).or_insert(now) + LOADING_TIMEOUT {
+                let why = "tiered storage did not deliver the records in time: the store is slow or down, or a quota applies; try again";
+                chunks.insert(partition, Err(why.to_owned()));
+            }
+        }
+    }
+
+    fn is_awaited_by(&self, plan: &Plan) -> bool {
+        plan.reads.iter().any(|read| self.0.contains_key(&read.partition))
+    }
 }
 
 /// Resolves a position. `found` is the result of the timestamp lookup, and `end` is where the reader's log ends.
@@ -134,9 +162,13 @@ pub(super) async fn read(call: &Call, log: &TopicLog, request: PageRequest) -> R
 
     let decodes = selection.decodes;
     let (mut merge, began) = (Merge::new(selection, lanes), Instant::now());
+    let (mut schemas, mut loading) = (UserSchemas::new(call, &log.name), Loading::default());
     while let Some(plan) = merge.plan() {
         let has_moved = merge.lanes.values().any(|lane| lane.position != lane.start);
-        if began.elapsed() >= if has_moved { time_limit } else { GIVE_UP_AFTER } {
+        // A page that ended while a partition is loading would lack its records without saying so.
+        if began.elapsed()
+            >= if has_moved && !loading.is_awaited_by(&plan) { time_limit } else { GIVE_UP_AFTER }
+        {
             page.is_partial = has_moved;
             if !has_moved {
                 page.troubles
@@ -146,8 +178,11 @@ pub(super) async fn read(call: &Call, log: &TopicLog, request: PageRequest) -> R
         }
         // The permit bounds memory. It is held for one round, so that a long search takes turns with other readers.
         let permit = call.caller.client_handle.readers.acquire().await;
-        let chunks = log.fetch(&plan).await?;
-        let is_throttled = chunks.is_empty();
+        let mut chunks = log.fetch(&plan).await?;
+        let backoff = if chunks.is_empty() { THROTTLE_BACKOFF } else { LOADING_BACKOFF };
+        let partitions = log.take_loading(&plan, &mut chunks).await;
+        loading.update(partitions, &mut chunks, Instant::now());
+        let is_idle = chunks.is_empty();
         // It moves with the work, which goes on even if the client disconnects.
         let (mut opening, opened, schema_ids, permit) = off_thread(move || {
             let opened = merge.open(&plan, chunks);
@@ -155,16 +190,15 @@ pub(super) async fn read(call: &Call, log: &TopicLog, request: PageRequest) -> R
             (merge, opened, schema_ids, permit)
         })
         .await?;
-        let decoders =
-            if decodes { call.shared.schemas.decoders(schema_ids).await } else { Decoders::default() };
+        let decoders = if decodes { schemas.decoders(schema_ids).await? } else { Decoders::default() };
         merge = off_thread(move || {
             opening.absorb(opened, &decoders);
             drop(permit);
             opening
         })
         .await?;
-        if is_throttled {
-            sleep(THROTTLE_BACKOFF).await;
+        if is_idle {
+            sleep(backoff).await;
         }
     }
 
@@ -211,6 +245,19 @@ mod tests {
         assert_eq!((at(Origin::Earliest, None), at(Origin::Latest, None)), (10, 80));
         assert_eq!([3, 40, 85].map(|offset| at(Origin::Offset(offset), None)), [10, 40, 80]);
         assert_eq!([Some(50), Some(-1), None].map(|found| at(Origin::Time(1), found)), [50, 80, 80]);
+    }
+
+    #[test]
+    fn only_a_partition_that_keeps_loading_fails() {
+        let (mut loading, start) = (Loading::default(), Instant::now());
+        let chunk =
+            Chunk { bytes: "batch".into(), aborted: Vec::new(), is_committed: true, end: 9, is_first: true };
+        let mut chunks = ByPartition::new();
+        loading.update(vec![0, 1], &mut chunks, start);
+        loading.update(vec![0], &mut [(1, Ok(chunk))].into(), start);
+        assert!(chunks.is_empty());
+        loading.update(vec![0, 1], &mut chunks, start + LOADING_TIMEOUT);
+        assert!(chunks.len() == 1 && chunks[&0].is_err());
     }
 
     #[test]

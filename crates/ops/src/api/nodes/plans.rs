@@ -1,7 +1,7 @@
 //! Previews and starts rebalances and drains, with the code of `ottla rebalance` and `ottla node drain`.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hyper::StatusCode;
 use ottla_client::Cluster;
@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::runs::{Run, Warnings};
 use super::worker::{self, Connector};
 use super::{ALTER, ALTER_CONFIGS, DESCRIBE, authorize};
+use crate::api::overview::fetch_min_isr;
 use crate::api::{ApiError, Call, Change, Command, Empty};
 
 const MAX_LISTED_MOVES: usize = 1_000;
@@ -55,6 +56,8 @@ pub(super) struct PlanPreview {
     moves: Vec<PlanMove>,
     /// Problems that make the plan less exact, such as a broker that did not report its disks.
     warnings: Vec<String>,
+    /// The topics that reject `acks=all` while they move, because `min.insync.replicas` exceeds their replication factor.
+    blocked_topics: Vec<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -149,6 +152,7 @@ impl PlanPreview {
             brokers: brokers.collect(),
             moves: moves.collect(),
             warnings,
+            blocked_topics: Vec::new(),
         }
     }
 }
@@ -163,10 +167,24 @@ pub(super) async fn create(call: Call, _: Empty, request: PlanRequest) -> Result
             if let Goal::Drain { ids, .. } = plan.goal() {
                 warnings.0.extend(hidden_topics(&cluster, ids).await?);
             }
-            Ok((PlanPreview::of(&plan, warnings.0), plan))
+            let blocked_topics = blocked_topics(&cluster, plan.moves()).await.map_err(|error| error.why)?;
+            Ok((PlanPreview { blocked_topics, ..PlanPreview::of(&plan, warnings.0) }, plan))
         })
         .await?;
     Ok(PlanPreview { id: call.shared.runs.save(call.caller.user.clone(), plan), ..preview })
+}
+
+/// A leader caps `min.insync.replicas` at the number of replicas, and a replica counts as soon as a move adds it.
+async fn blocked_topics(cluster: &Cluster, moves: Vec<Move>) -> Result<Vec<String>, ApiError> {
+    let mut fewest_replicas = BTreeMap::new();
+    for one in moves.iter().filter(|one| one.to.iter().any(|id| !one.from.contains(id))) {
+        let fewest = fewest_replicas.entry(one.partition.topic.to_string()).or_insert(usize::MAX);
+        *fewest = one.from.len().min(*fewest);
+    }
+    let mut topics: Vec<String> = fewest_replicas.keys().cloned().collect();
+    let min_isr = fetch_min_isr(cluster, &topics).await?;
+    topics.retain(|topic| min_isr.get(topic).copied().flatten() > fewest_replicas.get(topic).copied());
+    Ok(topics)
 }
 
 /// Returns a warning for each of the brokers `ids` that has topics which ACLs hide from the caller, and so from the plan.

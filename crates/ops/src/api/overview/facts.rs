@@ -10,8 +10,9 @@ use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use ottla_protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, DescribeQuorumRequest, DescribeQuorumResponse,
-    MetadataResponse, describe_quorum_request,
+    ListPartitionReassignmentsRequest, MetadataResponse, describe_quorum_request,
 };
+use ottla_tools::native::tier::TierReport;
 use tokio::time::{Instant, timeout};
 
 use crate::api::{ApiError, Call};
@@ -35,7 +36,13 @@ pub(super) struct Facts {
     pub(super) min_isr: HashMap<String, Option<usize>>,
     pub(super) quorum: QuorumFacts,
     pub(super) reports: BTreeMap<i32, Result<NodeReport, MissingNode>>,
+    /// The reports of the brokers that have tiered storage.
+    pub(super) tiers: BTreeMap<i32, TierReport>,
+    pub(super) adding: AddingReplicas,
 }
+
+/// The replicas that reassignments are adding, by topic and partition.
+type AddingReplicas = HashMap<String, HashMap<i32, Vec<i32>>>;
 
 #[derive(Debug, Default)]
 pub(super) struct BrokerFacts {
@@ -84,6 +91,16 @@ impl Facts {
         self.brokers.get(&id).is_some_and(|broker| !broker.is_down)
     }
 
+    /// Returns whether the only replicas outside the ISR are healthy ones that a reassignment is adding.
+    pub(super) fn is_only_moving(&self, partition: &PartitionFacts<'_>) -> bool {
+        let PartitionFacts { topic, metadata, isr, .. } = partition;
+        let adding = self.adding.get(*topic).and_then(|topic| topic.get(&metadata.partition_index));
+        adding.is_some_and(|adding| {
+            let mut behind = metadata.replica_nodes.iter().filter(|id| !isr.contains(id));
+            metadata.offline_replicas.is_empty() && behind.all(|id| adding.contains(id) && self.is_up(*id))
+        })
+    }
+
     pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionFacts<'_>> {
         self.topics.iter().flat_map(move |topic| {
             let name = topic.name.as_deref().unwrap_or_default();
@@ -108,11 +125,13 @@ impl Facts {
             let mut cache = call.caller.overview_cache.min_isr.lock().await;
             facts.min_isr = cache.refresh(cluster, &facts.topics).await?;
         }
-        let ids = nodes.brokers.iter().map(|node| node.broker_id).collect();
-        let (reports, response) = tokio::join!(
-            node_report::fetch_each::<NodeReport>(cluster, ids),
+        let ids: Vec<i32> = nodes.brokers.iter().map(|node| node.broker_id).collect();
+        let (reports, tiers, response) = tokio::join!(
+            node_report::fetch_each::<NodeReport>(cluster, ids.clone()),
+            node_report::fetch_each::<Option<TierReport>>(cluster, ids),
             describe_quorum(call, cluster, own)
         );
+        facts.tiers = tiers.into_iter().filter_map(|(id, report)| Some((id, report.ok()??))).collect();
         let is_denied =
             response.as_ref().is_some_and(|it| it.error_code == ErrorCode::ClusterAuthorizationFailed.code());
         let view_of = |nodes: &_| {
@@ -153,6 +172,7 @@ impl Facts {
             facts.brokers.clear();
         }
         facts.reports = reports;
+        facts.adding = adding_replicas(call, cluster, &facts).await.unwrap_or_default();
         Ok(facts)
     }
 }
@@ -164,6 +184,28 @@ fn is_behind(quorum: &Quorum, id: i32) -> bool {
     caught_up_ms(quorum.leader)
         .zip(caught_up_ms(id))
         .is_none_or(|(leader, own)| leader.saturating_sub(own) > SILENT_MS)
+}
+
+/// Lists the reassignments if a running replica is out of sync. Without the list, such replicas count as lagging.
+async fn adding_replicas(call: &Call, cluster: &Cluster, facts: &Facts) -> Option<AddingReplicas> {
+    facts.quorum.spare()?;
+    facts.partitions().find(|partition| {
+        partition.metadata.replica_nodes.iter().any(|id| facts.is_up(*id) && !partition.isr.contains(id))
+    })?;
+    let request =
+        ListPartitionReassignmentsRequest { timeout_ms: QUORUM_TIMEOUT.as_millis() as i32, topics: None };
+    let response = timeout(QUORUM_TIMEOUT, cluster.any(&request)).await;
+    if response.is_err() {
+        // As in `describe_quorum`.
+        call.caller.client_handle.forget().await;
+    }
+    let topics = response.ok()?.ok()?.topics.into_iter().map(|topic| {
+        (
+            topic.name,
+            topic.partitions.into_iter().map(|it| (it.partition_index, it.adding_replicas)).collect(),
+        )
+    });
+    Some(topics.collect())
 }
 
 async fn describe_quorum(call: &Call, cluster: &Cluster, own: &NodeStatus) -> Option<DescribeQuorumResponse> {
@@ -208,19 +250,31 @@ impl MinIsrCache {
         }
         let names = topics.iter().filter_map(|topic| topic.name.clone());
         let unknown: Vec<String> = names.filter(|name| !self.values.contains_key(name)).collect();
+        // Each batch is kept, so that a request that times out still makes progress.
         for batch in unknown.chunks(TOPIC_BATCH) {
-            let resources = batch.iter().map(|name| DescribeConfigsResource {
-                resource_type: TOPIC,
-                resource_name: name.clone(),
-                configuration_keys: Some(vec![MIN_ISR.to_owned()]),
-            });
-            let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
-            for result in cluster.any(&request).await?.results {
-                let value = result.configs.iter().find(|config| config.name == MIN_ISR);
-                self.values
-                    .insert(result.resource_name, value.and_then(|it| it.value.as_deref()?.parse().ok()));
-            }
+            self.values.extend(fetch_min_isr(cluster, batch).await?);
         }
         Ok(self.values.clone())
     }
+}
+
+/// Fetches `min.insync.replicas` of each topic. It is `None` if the user may not read it.
+pub(in crate::api) async fn fetch_min_isr(
+    cluster: &Cluster,
+    topics: &[String],
+) -> Result<HashMap<String, Option<usize>>, ApiError> {
+    let mut values = HashMap::new();
+    for batch in topics.chunks(TOPIC_BATCH) {
+        let resources = batch.iter().map(|name| DescribeConfigsResource {
+            resource_type: TOPIC,
+            resource_name: name.clone(),
+            configuration_keys: Some(vec![MIN_ISR.to_owned()]),
+        });
+        let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
+        for result in cluster.any(&request).await?.results {
+            let value = result.configs.iter().find(|config| config.name == MIN_ISR);
+            values.insert(result.resource_name, value.and_then(|it| it.value.as_deref()?.parse().ok()));
+        }
+    }
+    Ok(values)
 }

@@ -46,6 +46,19 @@ pub(super) enum ProblemDetails {
     UnderMinIsr { partitions: AffectedPartitions },
     /// Partitions have replicas outside the ISR.
     UnderReplicated { partitions: AffectedPartitions },
+    /// Partitions are being reassigned, and only their new replicas are outside the ISR.
+    PartitionsMoving { partitions: AffectedPartitions },
+    /// Moving partitions reject `acks=all`: `min.insync.replicas` exceeds their replication factor, and the cap on it
+    /// counts the new replicas.
+    MovingUnderMinIsr { partitions: AffectedPartitions },
+    /// Brokers cannot use the store of tiered storage. `store` and `error` are those of the first.
+    TierStoreFailing { nodes: Vec<i32>, store: String, error: String },
+    /// Brokers lead tiered partitions, but have not caught up with `__remote_log_metadata`.
+    TierMetadataLoading { nodes: Vec<i32> },
+    /// Tiered partitions have errors although the store works. `error` is that of the first.
+    TierPartitionsFailing { partitions: AffectedPartitions, error: String },
+    /// Segments have waited more than 15 minutes for their upload, the oldest for `lag_ms`.
+    TierUploadLag { partitions: AffectedPartitions, lag_bytes: u64, lag_ms: i64 },
     /// A broker is fenced, or responds neither to this node nor to the controller.
     BrokerDown { node: i32, address: String, is_fenced: bool },
     /// This node cannot reach a broker that is not known to be down.
@@ -120,12 +133,14 @@ impl ProblemDetails {
             | Kind::NoQuorum { .. }
             | Kind::PartitionsOffline { .. }
             | Kind::UnderMinIsr { .. }
+            | Kind::MovingUnderMinIsr { .. }
             | Kind::DiskSpace { disk: NodeDisk { level: DiskLevel::Full, .. }, .. } => {
                 ProblemSeverity::Critical
             }
             Kind::DiskSpace { disk: NodeDisk { level: DiskLevel::Ok, .. }, .. }
             | Kind::LagGrowing { has_members: false, .. }
             | Kind::MoreLagGrowing { .. }
+            | Kind::PartitionsMoving { .. }
             | Kind::NodeNotice { .. }
             | Kind::MixedVersions { .. } => ProblemSeverity::Notice,
             _ => ProblemSeverity::Warning,
@@ -148,6 +163,7 @@ pub(super) fn find(facts: &Facts, growing: Vec<(&str, GroupLag, LagGrowth)>) -> 
     let reports = || facts.reports.iter().filter_map(|(node, report)| Some((*node, report.as_ref().ok()?)));
     all.extend(reports().flat_map(|(node, report)| of_node(node, report)));
     all.extend(of_partitions(facts));
+    all.extend(super::tier::problems(facts));
     all.extend(of_groups(growing));
     let versions: BTreeSet<String> = reports().map(|(_, report)| report.version.clone()).collect();
     if versions.len() > 1 {
@@ -190,22 +206,27 @@ fn of_node(node: i32, report: &NodeReport) -> Vec<ProblemDetails> {
 
 /// Counts each partition under its worst problem only.
 fn of_partitions(facts: &Facts) -> impl Iterator<Item = ProblemDetails> + use<> {
-    let [mut offline, mut under_min_isr, mut under_replicated] = [Vec::new(), Vec::new(), Vec::new()];
+    let mut all: [Vec<PartitionFacts<'_>>; 5] = Default::default();
+    let [offline, under_min_isr, blocked, under_replicated, moving] = &mut all;
     for partition in facts.partitions() {
-        if !partition.has_leader {
-            offline.push(partition);
-        } else if partition.isr.len() < partition.min_isr {
-            under_min_isr.push(partition);
-        } else if partition.isr.len() < partition.metadata.replica_nodes.len() {
-            under_replicated.push(partition);
+        let in_sync = partition.isr.len();
+        match (in_sync < partition.min_isr, facts.is_only_moving(&partition)) {
+            _ if !partition.has_leader => offline.push(partition),
+            _ if in_sync >= partition.metadata.replica_nodes.len() => {}
+            (true, false) => under_min_isr.push(partition),
+            (true, true) => blocked.push(partition),
+            (false, false) => under_replicated.push(partition),
+            (false, true) => moving.push(partition),
         }
     }
-    let [offline, under_min_isr, under_replicated] =
-        [offline, under_min_isr, under_replicated].map(|all| AffectedPartitions::of(facts, all.into_iter()));
+    let [offline, under_min_isr, blocked, under_replicated, moving] =
+        all.map(|partitions| AffectedPartitions::of(facts, partitions.into_iter()));
     let problems = [
         offline.map(|partitions| ProblemDetails::PartitionsOffline { partitions }),
         under_min_isr.map(|partitions| ProblemDetails::UnderMinIsr { partitions }),
+        blocked.map(|partitions| ProblemDetails::MovingUnderMinIsr { partitions }),
         under_replicated.map(|partitions| ProblemDetails::UnderReplicated { partitions }),
+        moving.map(|partitions| ProblemDetails::PartitionsMoving { partitions }),
     ];
     problems.into_iter().flatten()
 }

@@ -2,6 +2,7 @@
 
 use ottla_client::overview::{self, Survey};
 use ottla_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+use ottla_tools::native::tier::{PartitionTier, TierReport};
 use serde_json::{Value, json};
 
 use super::ClusterView;
@@ -100,6 +101,45 @@ fn a_failed_disk_is_told_apart_from_a_slow_follower() {
     let partitions = &problems(&facts)[0]["details"]["partitions"];
     let causes = ["down_brokers", "failed_disk_brokers", "lagging_brokers"].map(|it| partitions[it].clone());
     assert_eq!(causes, [json!([9]), json!([2]), json!([3])]);
+}
+
+#[test]
+fn a_reassignment_is_a_notice_unless_it_blocks_writes_or_a_replica_fails() {
+    let moving = |replicas: &[i32], min_isr| {
+        let mut facts = three_nodes();
+        add_topic(&mut facts, "t", replicas, &[1], min_isr);
+        facts.adding.insert("t".to_owned(), [(0, vec![replicas[0]])].into());
+        kinds(&facts)
+    };
+    assert_eq!(moving(&[2, 1], 1), ["notice partitions_moving"]);
+    assert_eq!(moving(&[2, 1], 2), ["critical moving_under_min_isr"]);
+    assert_eq!(moving(&[2, 1, 3], 1), ["warning under_replicated"], "an old replica lags");
+    assert_eq!(moving(&[9, 1], 2), ["critical under_min_isr"], "the target is down");
+}
+
+#[test]
+fn tier_reports_become_problems_of_visible_topics() {
+    let (mut facts, mut report) = (three_nodes(), TierReport::default());
+    for (name, lag_ms, error) in
+        [("hidden", 9_000_000, Some("x")), ("slow", 900_001, None), ("broken", 900_000, Some("y"))]
+    {
+        let mut one = PartitionTier::default();
+        (one.topic, one.lag_ms, one.error) = (name.to_owned(), lag_ms, error.map(str::to_owned));
+        report.partitions.push(one);
+    }
+    ["slow", "broken"].into_iter().for_each(|name| add_topic(&mut facts, name, &[1], &[1], 1));
+    report.metadata_loaded = true;
+    facts.tiers = [(1, report.clone()), (2, TierReport::default())].into();
+    assert_eq!(kinds(&facts), ["warning tier_partitions_failing", "warning tier_upload_lag"]);
+    let all = problems(&facts);
+    assert_eq!(all[0]["details"]["error"], "y");
+    assert_eq!(all[1]["details"]["partitions"]["topics"], json!(["slow"]));
+    (report.store_error, report.metadata_loaded) = (Some("denied".to_owned()), false);
+    facts.tiers.insert(1, report);
+    assert_eq!(
+        kinds(&facts),
+        ["warning tier_store_failing", "warning tier_metadata_loading", "warning tier_upload_lag"]
+    );
 }
 
 #[test]

@@ -29,6 +29,9 @@ pub(super) struct RecordDeletion {
     before_offset: Option<String>,
     /// Deletes up to the first record with this timestamp or a later one.
     before_ms: Option<i64>,
+    /// The `new_start_offset` of each partition in a preview, in decimal. If given, records from these offsets on and
+    /// in other partitions are kept, so nothing that arrived after the preview is deleted.
+    previewed_offsets: Option<BTreeMap<String, String>>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -72,6 +75,16 @@ impl RecordDeletion {
         };
         Err(ApiError::bad_request(why))
     }
+
+    fn limits(&self) -> Result<Option<BTreeMap<i32, i64>>, ApiError> {
+        let parse = |(partition, offset): (&String, &String)| match (partition.parse(), offset.parse()) {
+            (Ok(partition @ 0..), Ok(offset @ 0..)) => Ok((partition, offset)),
+            _ => Err(ApiError::bad_request(
+                "previewed_offsets must map partitions to whole numbers, 0 or more",
+            )),
+        };
+        self.previewed_offsets.as_ref().map(|offsets| offsets.iter().map(parse).collect()).transpose()
+    }
 }
 
 pub(super) async fn delete(
@@ -79,7 +92,7 @@ pub(super) async fn delete(
     at: TopicNamePath,
     body: RecordDeletion,
 ) -> Result<Change<RecordsDeleted>, ApiError> {
-    let (bound, name) = (body.bound()?, at.topic);
+    let (bound, limits, name) = (body.bound()?, body.limits()?, at.topic);
     let cluster = call.brokers().await?;
     let mut topic = user_topic(&cluster, &name).await?;
     if let Some(index) = body.partition {
@@ -93,7 +106,7 @@ pub(super) async fn delete(
     if !may_delete(&cluster, &name).await? {
         return Err(operation.denied());
     }
-    let partitions = plan(&call, &cluster, &topic, bound).await?;
+    let partitions = plan(&call, &cluster, &topic, bound, limits.as_ref()).await?;
     let entries: Vec<_> = partitions
         .iter()
         .map(|row| json!({"topic": name, "partition": row.partition, "offset": row.new_start_offset}))
@@ -113,6 +126,7 @@ async fn plan(
     cluster: &Cluster,
     topic: &MetadataResponseTopic,
     bound: Bound,
+    limits: Option<&BTreeMap<i32, i64>>,
 ) -> Result<Vec<RecordsDeletedInPartition>, ApiError> {
     let (name, topics) = (name_of(topic), std::slice::from_ref(topic));
     let mut details = Details::default();
@@ -157,6 +171,8 @@ async fn plan(
                 "offset {found} is beyond the end of partition {index}, which is {end}"
             ))
         })?;
+        let limit = limits.map_or(i64::MAX, |limits| limits.get(&index).copied().unwrap_or(start));
+        let new_start_offset = new_start_offset.min(limit).max(start);
         let records = new_start_offset.saturating_sub(start);
         rows.push(RecordsDeletedInPartition {
             partition: index,

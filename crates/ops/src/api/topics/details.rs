@@ -1,4 +1,4 @@
-//! The facts about topics that their metadata lacks: sizes, offsets, policies and rates.
+//! The facts about topics that their metadata lacks: sizes, offsets, policies, rates and tiered storage.
 
 use std::collections::HashMap;
 
@@ -11,13 +11,15 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::fan_out::{self, ByPartition, EARLIEST, Gaps, LATEST, TopicData, TopicGap, TopicGapReason};
+use super::tier::{Tiers, TopicTier};
 use super::{cause_of, name_of};
 use crate::api::Call;
 use crate::api::configs::TOPIC;
 use crate::api::history::{TopicRate, TopicRates, topic_rates};
 use crate::node_report::MissingNode;
 
-const POLICY_KEYS: [&str; 4] = ["cleanup.policy", "retention.ms", "retention.bytes", "min.insync.replicas"];
+const POLICY_KEYS: [&str; 5] =
+    ["cleanup.policy", "retention.ms", "retention.bytes", "min.insync.replicas", "remote.storage.enable"];
 /// The most topics in one DescribeConfigs request, so that it does not occupy a broker's thread for long.
 const CONFIG_BATCH: usize = 1_000;
 
@@ -48,6 +50,10 @@ pub(super) struct TopicRow {
     retention_bytes: Option<i64>,
     min_in_sync: Option<usize>,
     rate: Option<TopicRate>,
+    /// `remote.storage.enable`. Null if the user may not read it.
+    is_tiered: Option<bool>,
+    /// Null unless the topic is tiered and a leader reported it.
+    tier: Option<TopicTier>,
 }
 
 /// The settings of a topic that its summary shows.
@@ -57,6 +63,7 @@ pub(super) struct Policy {
     retention_ms: Option<i64>,
     retention_bytes: Option<i64>,
     min_in_sync: Option<usize>,
+    is_tiered: Option<bool>,
 }
 
 /// A kind of detail, which has a request of its own.
@@ -66,6 +73,8 @@ pub(super) enum Detail {
     Offsets,
     Policies,
     Rates,
+    /// Requires `Policies`.
+    Tiers,
 }
 
 #[derive(Default)]
@@ -77,11 +86,13 @@ pub(super) struct Details {
     ends: ByPartition<i64>,
     policies: HashMap<String, Policy>,
     rates: Option<TopicRates>,
+    pub(super) tiers: Tiers,
     pub(super) gaps: Vec<TopicGap>,
 }
 
 impl Details {
-    pub(super) const ALL: &[Detail] = &[Detail::Sizes, Detail::Offsets, Detail::Policies, Detail::Rates];
+    pub(super) const ALL: &[Detail] =
+        &[Detail::Sizes, Detail::Offsets, Detail::Policies, Detail::Rates, Detail::Tiers];
 
     /// Fetches the wanted details concurrently, except those of an earlier call.
     pub(super) async fn fetch(
@@ -104,13 +115,21 @@ impl Details {
             policies(cluster, configured),
             async { if wants_rates { Some(topic_rates(call, cluster).await) } else { None } },
         );
-        self.fetched.extend(new);
         self.sizes.extend(sizes.0);
         self.starts.extend(starts.0);
         self.ends.extend(ends.0);
         self.policies.extend(policies.0);
         self.rates = self.rates.take().or(rates);
-        for gap in [sizes.1, starts.1, ends.1, policies.1].into_iter().flat_map(|gaps| gaps.found) {
+        let mut gaps = vec![sizes.1, starts.1, ends.1, policies.1];
+        if new.contains(&Detail::Tiers) {
+            let tiered: Vec<_> =
+                topics.iter().filter(|topic| self.policy(name_of(topic)).is_tiered == Some(true)).collect();
+            let (tiers, missing) = Tiers::fetch(cluster, &tiered).await;
+            self.tiers = tiers;
+            gaps.push(missing);
+        }
+        self.fetched.extend(new);
+        for gap in gaps.into_iter().flat_map(|gaps| gaps.found) {
             if !self.gaps.contains(&gap) {
                 self.gaps.push(gap);
             }
@@ -197,6 +216,8 @@ impl Details {
             retention_bytes: policy.retention_bytes,
             min_in_sync: policy.min_in_sync,
             rate: self.rate(name),
+            is_tiered: policy.is_tiered,
+            tier: self.tiers.topic(topic),
         }
     }
 }
@@ -257,13 +278,14 @@ async fn policies(cluster: &Cluster, topics: &[MetadataResponseTopic]) -> (HashM
         };
         for result in results {
             if gaps.is_ok(None, result.error_code) {
-                let [cleanup, ms, bytes, least] = POLICY_KEYS
+                let [cleanup, ms, bytes, least, tiered] = POLICY_KEYS
                     .map(|key| result.configs.iter().find(|config| config.name == key)?.value.clone());
                 let policy = Policy {
                     cleanup,
                     retention_ms: ms.and_then(|text| text.parse().ok()),
                     retention_bytes: bytes.and_then(|text| text.parse().ok()),
                     min_in_sync: least.and_then(|text| text.parse().ok()),
+                    is_tiered: tiered.and_then(|text| text.parse().ok()),
                 };
                 policies.insert(result.resource_name, policy);
             }

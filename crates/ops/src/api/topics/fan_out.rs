@@ -45,6 +45,7 @@ pub(super) enum TopicData {
     Configs,
     Producers,
     Transactions,
+    Tier,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]

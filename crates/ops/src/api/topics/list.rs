@@ -37,6 +37,7 @@ enum TopicSort {
     #[serde(alias = "trouble")]
     Status,
     Size,
+    RemoteSize,
     Records,
     CleanupPolicy,
     RecordsIn,
@@ -92,6 +93,7 @@ impl TopicSort {
         match self {
             Self::Name | Self::Partitions | Self::ReplicationFactor | Self::Status => &[],
             Self::Size => &[Detail::Sizes],
+            Self::RemoteSize => &[Detail::Policies, Detail::Tiers],
             Self::Records => &[Detail::Offsets],
             Self::CleanupPolicy => &[Detail::Policies],
             Self::RecordsIn | Self::BytesIn | Self::BytesOut => &[Detail::Rates],
@@ -121,6 +123,9 @@ fn sort(topics: &mut [MetadataResponseTopic], details: &Details, by: TopicSort, 
         }
         TopicSort::Status => sort_known_first(topics, order, |topic| Some(unhealthy(topic))),
         TopicSort::Size => sort_known_first(topics, order, |topic| details.size(topic).0),
+        TopicSort::RemoteSize => {
+            sort_known_first(topics, order, |topic| Some(details.tiers.topic(topic)?.remote_bytes))
+        }
         TopicSort::Records => sort_known_first(topics, order, |topic| details.records(topic)),
         TopicSort::CleanupPolicy => {
             sort_known_first(topics, order, |topic| details.policy(name_of(topic)).cleanup)

@@ -8,6 +8,7 @@ use super::details::{Details, TopicRow};
 use super::fan_out::TopicGap;
 use super::found;
 use super::list::{TopicOrder, sort_known_first};
+use super::tier::TopicPartitionTier;
 use crate::api::{ApiError, Call, page};
 use crate::node_report::MissingNode;
 
@@ -32,6 +33,8 @@ enum TopicPartitionSort {
     Status,
     Records,
     Size,
+    RemoteSize,
+    UploadLag,
 }
 
 /// A topic and one page of its partitions.
@@ -70,6 +73,8 @@ struct TopicPartitionRow {
     size_bytes: Option<i64>,
     /// The size of each replica, in the order of `replicas`.
     replica_bytes: Vec<Option<i64>>,
+    /// Null unless the topic is tiered and the leader reported the partition.
+    tier: Option<TopicPartitionTier>,
 }
 
 pub(super) async fn describe(call: Call, parameters: TopicPageParameters) -> Result<TopicPage, ApiError> {
@@ -93,6 +98,7 @@ pub(super) async fn describe(call: Call, parameters: TopicPageParameters) -> Res
             records: details.partition_records(&name, index),
             size_bytes: replica_bytes.iter().flatten().copied().max(),
             replica_bytes,
+            tier: details.tiers.partition(&name, index).cloned(),
         });
     }
     let by = parameters.sort.unwrap_or(TopicPartitionSort::Partition);
@@ -103,6 +109,8 @@ pub(super) async fn describe(call: Call, parameters: TopicPageParameters) -> Res
         TopicPartitionSort::Status => Some(row.replicas.len() as i64 - row.in_sync.len() as i64),
         TopicPartitionSort::Records => row.records,
         TopicPartitionSort::Size => row.size_bytes,
+        TopicPartitionSort::RemoteSize => row.tier.as_ref()?.remote_bytes.try_into().ok(),
+        TopicPartitionSort::UploadLag => Some(row.tier.as_ref()?.lag_ms),
     });
     let (all, partitions) = page(&call.target, 1_000, 200, rows)?;
     let missing_rates = details.take_missing_rates();
