@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod cache;
+mod doomed;
 mod follower;
 mod leader;
 mod lineage;
@@ -10,6 +11,7 @@ mod segment;
 mod task;
 
 pub use cache::{Ignored, MetadataCache};
+pub use doomed::DoomedSegments;
 pub use leader::{ABANDONED_AFTER_MS, LeaderView};
 pub use lineage::Lineage;
 pub use record::{MetadataRecord, PartitionDelete, RecordError, SegmentUpdate};

@@ -191,3 +191,11 @@ fn a_topic_name_cannot_leave_the_prefix() {
     let decoded = MetadataRecord::decode(&MetadataRecord::Segment(segment).encode());
     assert!(matches!(decoded, Err(RecordError::Invalid("topic name"))));
 }
+
+#[test]
+fn segments_left_from_before_tiering_was_disabled_are_not_relied_on_at_first() {
+    let left = in_epoch_0(&[0..100, 100..200]);
+    let doomed = DoomedSegments::new(&left, NOW);
+    assert!(doomed.affect(&left, NOW + 1) && !doomed.affect(&left, NOW + 60_000));
+    assert!(!doomed.affect(&in_epoch_0(&[0..90, 90..200]), NOW + 1));
+}

@@ -94,6 +94,8 @@ struct State {
     idle_at: i64,
     /// The leader epoch in which fetched records were dropped because the disk was full.
     disk_full_epoch: Option<i32>,
+    /// Set when tiering is enabled again after `remote.log.delete.on.disable`.
+    doomed_segments: Option<Box<ottla_tiering::DoomedSegments>>,
 }
 
 impl Partition {
@@ -222,6 +224,7 @@ impl Partition {
     /// Applies a new topic configuration.
     pub(crate) fn configure(self: &Arc<Self>, config: Arc<TopicRules>) {
         let mut state = self.state.lock();
+        self.prepare_config(&mut state, &config);
         self.call(&mut state, |replica, host| replica.configure(config, host));
         self.update_summary(&state);
         self.dispatch_effects(state);

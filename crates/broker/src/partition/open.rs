@@ -103,6 +103,7 @@ impl Partition {
                 flushes: Flushes::default(),
                 idle_at: -1,
                 disk_full_epoch: None,
+                doomed_segments: None,
             }),
             pending_resignations: AtomicU32::new(0),
             write_turn: tokio::sync::Mutex::new(()),

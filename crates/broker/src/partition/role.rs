@@ -13,6 +13,7 @@ impl Partition {
     /// Becomes leader, or updates the replicas and ISR if already leader (Kafka's `makeLeader`).
     pub(crate) fn lead(self: &Arc<Self>, assignment: Assignment, config: Arc<TopicRules>) {
         let mut state = self.state.lock();
+        self.prepare_config(&mut state, &config);
         self.call(&mut state, |replica, host| replica.lead(assignment, config, host));
         self.summary.lock().measure(&state.replica);
         self.dispatch_effects(state);
@@ -21,7 +22,10 @@ impl Partition {
 
     /// Becomes a follower of `leader` (Kafka's `makeFollower`).
     pub(crate) fn follow(self: &Arc<Self>, leader: BrokerId, leader_epoch: i32, config: Arc<TopicRules>) {
-        self.with_replica(|replica, host| replica.follow(leader, leader_epoch, config, host));
+        let mut state = self.state.lock();
+        self.prepare_config(&mut state, &config);
+        self.call(&mut state, |replica, host| replica.follow(leader, leader_epoch, config, host));
+        self.dispatch_effects(state);
     }
 
     /// Stops leading or following, because the partition has no leader.

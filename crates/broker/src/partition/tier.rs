@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::task::Wake;
 use std::time::Duration;
 
+use ottla_config::TopicRules;
 use ottla_protocol::ErrorCode;
 use ottla_replica::{FetchRead, Replica};
 use ottla_replication::follower::Fetch;
-use ottla_tiering::{LeaderView, RemoteLog, TopicIdPartition};
+use ottla_tiering::{DoomedSegments, LeaderView, RemoteLog, TopicIdPartition};
 use tokio::sync::oneshot;
 
 use super::replica_host::ReplicaHost;
@@ -109,7 +110,20 @@ impl Partition {
     /// Returns the remote segments for local retention: none while they are loading, and `None` without tiered storage.
     pub(super) fn known_remote_log(&self, state: &State) -> Option<Arc<RemoteLog>> {
         let tier = self.brokers.tier().filter(|_| state.replica.config().remote.enabled);
-        tier.map(|tier| tier.remote_log(self).unwrap_or_default())
+        let is_reliable = |remote: &Arc<RemoteLog>| {
+            state.doomed_segments.as_ref().is_none_or(|doomed| !doomed.affect(remote, self.brokers.now_ms()))
+        };
+        tier.map(|tier| tier.remote_log(self).filter(is_reliable).unwrap_or_default())
+    }
+
+    /// Call this before the replica gets `config`.
+    pub(super) fn prepare_config(&self, state: &mut State, config: &TopicRules) {
+        let before = &state.replica.config().remote;
+        if config.remote.enabled && !before.enabled && before.delete_on_disable {
+            let remote = self.brokers.tier().and_then(|tier| tier.remote_log(self));
+            state.doomed_segments =
+                remote.map(|remote| Box::new(DoomedSegments::new(&remote, self.brokers.now_ms())));
+        }
     }
 
     /// Notifies tiered storage of a roll, an election, a new configuration or a new log start offset.

@@ -80,7 +80,9 @@ impl RemoteLogManager {
         // The metadata is taken under the partition's lock, so that it includes whatever local retention has relied on.
         let expired = partition.in_disk_queue(move |partition, replica, host| {
             let remote = manager.remote_log(partition)?;
-            Some(replica.expire_remote(&remote, DELETIONS_PER_TURN, host))
+            // Tiering may be enabled again at any moment, and the segments are then needed.
+            let limit = if replica.config().remote.enabled { DELETIONS_PER_TURN } else { 1 };
+            Some(replica.expire_remote(&remote, limit, host))
         });
         let mut result = Ok(false);
         for segment in expired.await.flatten().unwrap_or_default() {
