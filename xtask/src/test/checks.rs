@@ -42,8 +42,10 @@ pub fn unit() -> Result<()> {
     cargo_test("unit", &["--workspace", "--no-fail-fast"])
 }
 
-/// Tests the log without its compression codecs, which an embedding program may omit.
+/// Checks the broker without tiered storage and tests the log without its codecs. An embedding program may omit both.
 pub fn features() -> Result<()> {
+    let lint = ["clippy", "--quiet", "--package", "ottla-server", "--no-default-features"];
+    process::stream(process::cargo().args(lint).args(["--", "--deny", "warnings"]))?;
     let packages = ["--package", "ottla-records", "--package", "ottla-log"];
     cargo_test("features", &[&packages[..], &["--no-default-features", "--lib", "disabled_codec"]].concat())
 }
