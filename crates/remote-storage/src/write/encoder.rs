@@ -150,6 +150,10 @@ impl Encoder {
         Ok(Part { index: position / size, position: position as u64, bytes: buffer.into() })
     }
 
+    pub(super) fn is_done(&self) -> bool {
+        self.unread() == 0 && self.taken == self.chunk.len()
+    }
+
     fn unread(&self) -> usize {
         self.segment.size as usize - self.read
     }
@@ -246,10 +250,10 @@ impl Encoder {
 
 /// Sets the length of a buffer that is about to be overwritten. Fresh pages need no zeroing.
 fn resize(buffer: &mut Vec<u8>, length: usize) {
-    if buffer.len() < length {
+    if buffer.capacity() < length {
         *buffer = vec![0; length];
     }
-    buffer.truncate(length);
+    buffer.resize(length, 0);
 }
 
 fn failed(segment: &RemoteSegment, error: impl std::fmt::Display) -> Error {

@@ -1,5 +1,6 @@
 //! Uploads and deletions.
 
+mod buffers;
 pub(crate) mod check;
 pub(crate) mod encoder;
 mod journal;
@@ -14,6 +15,7 @@ use ottla_tiering::RemoteSegment;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
 
+use self::buffers::BufferPool;
 use self::encoder::{Encoder, SegmentData};
 use self::journal::Journal;
 use crate::error::if_found;
@@ -31,6 +33,7 @@ pub(crate) struct Writer {
     pub journal: Journal,
     client: Arc<Client>,
     memory: Semaphore,
+    buffers: BufferPool,
     /// The time at which the bytes sent so far are within the rate limit.
     paid_until: parking_lot::Mutex<Instant>,
 }
@@ -40,7 +43,13 @@ type SharedEncoder = Arc<Mutex<Encoder>>;
 impl Writer {
     pub(crate) fn new(client: Arc<Client>, journal_dir: PathBuf) -> Writer {
         let journal = Journal::new(journal_dir, client.runtime.clone());
-        Writer { journal, client, memory: Semaphore::new(MEMORY_BYTES), paid_until: Instant::now().into() }
+        Writer {
+            journal,
+            client,
+            buffers: BufferPool::default(),
+            memory: Semaphore::new(MEMORY_BYTES),
+            paid_until: Instant::now().into(),
+        }
     }
 
     pub(crate) async fn upload(
@@ -56,16 +65,17 @@ impl Writer {
         let size = segment.size as usize;
         let lanes = (PIPELINE_BYTES / config.part_size).clamp(1, MAX_PARTS_IN_FLIGHT);
         let transforms = config.compression || config.key_ring.active.is_some();
-        let memory =
-            size.min(lanes * config.part_size) + if transforms { 2 * size.min(config.chunk_size) } else { 0 };
+        let lanes = lanes.min(size.div_ceil(config.part_size));
+        let memory = lanes * config.part_size + if transforms { 2 * size.min(config.chunk_size) } else { 0 };
         let _memory = self.memory.acquire_many(memory.min(MEMORY_BYTES) as u32).await;
 
         let (client, owned) = (self.client.clone(), segment.clone());
         let encoder =
             Arc::new(Mutex::new(blocking(runtime, move || Encoder::new(&client.config, owned, data)).await?));
         if size <= config.part_size {
-            let whole = self.next_part(&encoder, usize::MAX, Vec::new()).await?;
-            self.client.put(&format!("{stem}{}", keys::LOG), whole.bytes).await?;
+            let whole = self.next_part(&encoder, usize::MAX).await?;
+            self.client.put(&format!("{stem}{}", keys::LOG), whole.bytes.clone()).await?;
+            self.recycle(whole);
         } else {
             self.upload_multipart(segment, &stem, &encoder, lanes).await?;
         }
@@ -96,16 +106,16 @@ impl Writer {
         self.client.call("write", key, work, |store| store.complete_multipart(key, id, &tags)).await
     }
 
-    /// Sends parts one at a time from one buffer until none is left. Returns their indexes and tags.
+    /// Sends parts one at a time until none is left. Returns their indexes and tags.
     async fn send_parts(
         &self,
         key: &str,
         id: &str,
         encoder: &SharedEncoder,
     ) -> Result<Vec<(usize, String)>, Error> {
-        let (mut sent, mut buffer) = (Vec::new(), Vec::new());
+        let mut sent = Vec::new();
         loop {
-            let part = self.next_part(encoder, self.client.config.part_size, buffer).await?;
+            let part = self.next_part(encoder, self.client.config.part_size).await?;
             if part.bytes.is_empty() {
                 return Ok(sent);
             }
@@ -113,15 +123,23 @@ impl Writer {
                 .client
                 .call("write", key, part.bytes.len(), |store| store.put_part(key, id, part.clone()));
             sent.push((part.index, tag.await?));
-            buffer = part.bytes.try_into_mut().map(Vec::from).unwrap_or_default();
+            self.recycle(part);
         }
     }
 
-    async fn next_part(&self, encoder: &SharedEncoder, size: usize, buffer: Vec<u8>) -> Result<Part, Error> {
+    async fn next_part(&self, encoder: &SharedEncoder, size: usize) -> Result<Part, Error> {
         let mut encoder = encoder.clone().lock_owned().await;
+        let buffer =
+            if encoder.is_done() { Vec::new() } else { self.buffers.take(self.client.config.part_size) };
         let part = blocking(&self.client.runtime, move || encoder.next_part(size, buffer)).await?;
         self.throttle(part.bytes.len()).await;
         Ok(part)
+    }
+
+    fn recycle(&self, part: Part) {
+        if let Ok(buffer) = part.bytes.try_into_mut() {
+            self.buffers.put(buffer.into(), &self.client.runtime);
+        }
     }
 
     async fn throttle(&self, bytes: usize) {
