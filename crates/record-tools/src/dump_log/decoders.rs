@@ -2,7 +2,7 @@
 
 use ottla_records::Record;
 
-use super::thrown;
+use super::{remote_metadata, thrown};
 use crate::args::jopt::ParsedOptions;
 use crate::record_json::{self, CoordinatorError, Family, Json};
 use crate::runtime::Stop;
@@ -54,7 +54,7 @@ pub(super) enum Decoders {
     Plain(PlainDecoders),
     Coordinator(Family),
     Metadata,
-    /// Remote log metadata records, whose schema is not supported.
+    /// The records of `__remote_log_metadata`.
     Remote,
 }
 
@@ -110,13 +110,11 @@ impl Decoders {
                 );
                 (None, text(shown))
             }
-            Decoders::Remote => (
-                None,
-                text(format!(
-                    "Error at offset {}, skipping. Records of tiered storage are not read by this release",
-                    record.offset
-                )),
-            ),
+            Decoders::Remote => {
+                let shown = remote_metadata::show(record.value.unwrap_or_default())
+                    .unwrap_or_else(|why| format!("Error at offset {}, skipping. {why}", record.offset));
+                (None, text(shown))
+            }
             Decoders::Coordinator(family) => {
                 let Some(key) = record.key else {
                     return Err(thrown(

@@ -5,6 +5,7 @@ mod batches;
 mod decoders;
 mod index;
 mod producers;
+mod remote_metadata;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

@@ -174,16 +174,7 @@ pub enum MetadataRecordError {
 /// The frame version, type or version is unknown, or the record is malformed.
 pub fn decode_metadata(value: &[u8]) -> Result<Json, MetadataRecordError> {
     let mut rest = value;
-    let mut next = |field: &'static str| -> Result<i16, MetadataRecordError> {
-        let number = uvarint(&mut rest).ok_or(MetadataRecordError::UnreadableHeader(field))?;
-        i16::try_from(number).map_err(|_| MetadataRecordError::HeaderTooLarge(field))
-    };
-    match next("frame version")? {
-        0 => return Err(MetadataRecordError::PreviewFrameVersion),
-        1 => {}
-        other => return Err(MetadataRecordError::UnknownFrameVersion(other)),
-    }
-    let (key, version) = (next("type")?, next("version")?);
+    let (key, version) = frame_header(&mut rest)?;
     let message = Family::Metadata.keyed("metadata", key).ok_or(MetadataRecordError::UnknownType(key))?;
     if !message.versions.has(version) {
         return Err(MetadataRecordError::Malformed(key));
@@ -197,6 +188,20 @@ pub fn decode_metadata(value: &[u8]) -> Result<Json, MetadataRecordError> {
         ("version", Json::Int(version.into())),
         ("data", data),
     ]))
+}
+
+/// Reads the frame version, and returns the record type and its version.
+pub(crate) fn frame_header(rest: &mut &[u8]) -> Result<(i16, i16), MetadataRecordError> {
+    let mut next = |field: &'static str| -> Result<i16, MetadataRecordError> {
+        let number = uvarint(rest).ok_or(MetadataRecordError::UnreadableHeader(field))?;
+        i16::try_from(number).map_err(|_| MetadataRecordError::HeaderTooLarge(field))
+    };
+    match next("frame version")? {
+        0 => return Err(MetadataRecordError::PreviewFrameVersion),
+        1 => {}
+        other => return Err(MetadataRecordError::UnknownFrameVersion(other)),
+    }
+    Ok((next("type")?, next("version")?))
 }
 
 fn uvarint(bytes: &mut &[u8]) -> Option<u32> {

@@ -57,15 +57,6 @@ pub const ENTRIES: &[Expected] = &[
         ]),
         "the exception says what is wrong",
     ),
-    tool(
-        "kafka-dump-log",
-        "*--remote-log-metadata-decoder",
-        What::Lines(&[
-            "-out| | offset: * Error at offset *",
-            "+out| | offset: * Records of tiered storage are not read *",
-        ]),
-        "records of tiered storage are not read",
-    ),
     // kafka-server-start
     tool(
         "kafka-server-start",
