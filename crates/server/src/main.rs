@@ -27,7 +27,7 @@ const USAGE: &str = "\
 usage: ottla COMMAND [ARGUMENTS]
 
   dev [--nodes N] [--controllers M] [--port N] [--data-dir DIR] [--ephemeral] [--ready-file FILE]
-      [--secure] [--ready json] [--until-eof] [--override property=value]*
+      [--secure] [--tiered] [--ready json] [--until-eof] [--override property=value]*
                                                     run a local development cluster in ./ottla-data
   status, health [-b HOST:PORT,...] [-o json]       show cluster status; report health as an exit status
   doctor [-b ...] | doctor --before-move FILE       diagnose a cluster; check an Apache Kafka node before migration
@@ -36,6 +36,7 @@ usage: ottla COMMAND [ARGUMENTS]
   group list | describe | members | reset | delete
   rebalance --plan | --execute                      balance replicas and leaders across the brokers
   node check | drain | undrain | remove             check one node; move its replicas away; remove it from the cluster
+  tier status | verify                              show local and remote data; check the objects of tiered storage
   produce, consume -t TOPIC                         produce from stdin, consume to stdout (kcat's options)
   config init | check | explain | migrate           create, validate, explain and migrate configuration files
   completion bash | zsh | fish, man [NAME]          print shell completions and manual pages

@@ -12,6 +12,7 @@ mod ready;
 mod secure;
 mod single_node;
 mod supervisor;
+mod tiered;
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -58,6 +59,10 @@ struct Arguments {
     /// created with this option always stays secured.
     #[arg(long)]
     secure: bool,
+    /// Enable tiered storage, with a folder in the data directory as the store. It then stays enabled for that
+    /// data directory.
+    #[arg(long)]
+    tiered: bool,
     /// Format of standard output. With json, one line is printed when the cluster is ready. Commands can then
     /// be written to standard input, one per line: `restart`, `stop`, `kill`, `pause` or `resume`, followed
     /// by node ids. Each gets one line of JSON in response.
@@ -88,6 +93,11 @@ impl DevOptions<'_> {
     /// Creates the notifier that announces that the cluster is ready.
     fn ready(&self) -> Result<Ready, String> {
         Ready::new(self.arguments.ready_file.as_deref(), self.arguments.ready)
+    }
+
+    /// Returns the properties that the options set on every node of the cluster in `dir`. Later ones win.
+    fn settings(&self, dir: &Path) -> Vec<(String, String)> {
+        [tiered::settings(dir, self.arguments), self.arguments.overrides.clone()].concat()
     }
 }
 
@@ -237,8 +247,9 @@ fn existing(dir: &Path) -> Result<Option<Layout>, String> {
     let (mut brokers, mut controllers, mut combined, mut others) = (0, 0, 0, 0);
     for entry in entries {
         let path = entry.map_err(|error| format!("cannot read {}: {error}", dir.display()))?.path();
-        if path.file_name().is_some_and(|name| name == ".lock" || name == "lost+found" || name == secure::DIR)
-        {
+        if path.file_name().is_some_and(|name| {
+            [".lock", "lost+found", secure::DIR, tiered::DIR].iter().any(|own| name == *own)
+        }) {
             continue;
         }
         let text = std::fs::read_to_string(path.join("server.properties")).unwrap_or_default();

@@ -11,7 +11,7 @@ use ottla_tools::storage::{FormatPlan, Voters, format};
 use rustix::process::{Signal, getpid, kill_process};
 
 use super::ready::{self, ClusterState, Format, NodeState};
-use super::{DataDir, DevOptions};
+use super::{DataDir, DevOptions, tiered};
 use crate::signals::Signals;
 use crate::{logging, start};
 
@@ -28,6 +28,7 @@ pub(super) fn serve(data_dir: &DataDir, fresh: bool, options: &DevOptions<'_>) -
     }
     // Only a check: the node takes the lock itself.
     drop(super::lock_data_dir(dir)?);
+    tiered::create_folder(dir, options.arguments)?;
     let ready = options.ready()?;
     logging::start(Some(&dir.join("server.log")), false).map_err(|e| e.to_string())?;
     let mut signals = Signals::listen();
@@ -43,6 +44,7 @@ pub(super) fn serve(data_dir: &DataDir, fresh: bool, options: &DevOptions<'_>) -
     outln!("  kcat -b localhost:{} -L", port);
     outln!("  echo hello | kcat -b localhost:{} -t greetings -P", port);
     outln!("  kcat -b localhost:{} -t greetings -C -e\n", port);
+    tiered::print_hints(dir, options.arguments, &format!("localhost:{port}"));
     outln!("Ctrl-C stops the node; {}.", data_dir.after_shutdown());
     let bootstrap = format!("localhost:{port}");
     let own = NodeState {
@@ -105,7 +107,7 @@ fn config(
     );
     let ops_listener = options.ports.ops_listener().map(|(key, value)| (key.to_owned(), value.to_owned()));
     let settings: Vec<(String, String)> =
-        ops_listener.into_iter().chain(options.arguments.overrides.iter().cloned()).collect();
+        ops_listener.into_iter().chain(options.settings(Path::new(dir))).collect();
     NodeConfig::load("ottla dev", text.as_bytes(), &settings).map(|l| l.config).map_err(|p| p.to_string())
 }
 

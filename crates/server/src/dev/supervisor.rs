@@ -80,8 +80,9 @@ pub(super) fn serve(
     // Temporary data does not need to survive a power loss.
     let unsynced = data_dir.temporary.iter().map(|_| ("ottla.disk.sync", "false"));
     let topology = unsynced.fold(topology, |topology, (key, value)| topology.with(key, value));
-    let overrides = options.arguments.overrides.iter();
-    let topology = overrides.fold(topology, |topology, (key, value)| topology.with(key, value));
+    super::tiered::create_folder(&data_dir.dir, options.arguments)?;
+    let settings = options.settings(&data_dir.dir);
+    let topology = settings.iter().fold(topology, |topology, (key, value)| topology.with(key, value));
     let observer = secrets.as_ref().map_or(Observer::Plain, |secrets| Observer::Admin(secrets.admin()));
     let mut cluster = Cluster::create_at(&binary, &data_dir.dir, topology, ports).map_err(to_message)?;
     cluster.start_all().map_err(to_message)?;
@@ -89,7 +90,7 @@ pub(super) fn serve(
     if let (Some(Secrets { is_new: true, .. }), Observer::Admin(admin)) = (&secrets, &observer) {
         admin.prepare(ports[0])?;
     }
-    print_banner(&cluster, &data_dir, (layout, secrets.as_ref()), options.started)?;
+    print_banner(&cluster, &data_dir, (layout, secrets.as_ref()), &options)?;
     let bootstrap = cluster.bootstrap();
     ready.announce(&commands::cluster_state(&cluster, &bootstrap))?;
     on_lines(sender.clone(), options.arguments.until_eof);
@@ -169,11 +170,11 @@ fn print_banner(
     cluster: &Cluster,
     data_dir: &DataDir,
     (layout, secrets): (Layout, Option<&Secrets>),
-    started: Instant,
+    options: &DevOptions<'_>,
 ) -> Result<(), String> {
     let bootstrap = cluster.bootstrap();
     let first = bootstrap.split(',').next().unwrap_or_default();
-    outln!("Ottla is ready in {} ms: {}.\n", started.elapsed().as_millis(), layout.describe());
+    outln!("Ottla is ready in {} ms: {}.\n", options.started.elapsed().as_millis(), layout.describe());
     outln!("  bootstrap    {bootstrap}");
     if let Some(console) = cluster.nodes().first().and_then(console) {
         outln!("  console      {console}");
@@ -192,6 +193,7 @@ fn print_banner(
         outln!("  echo hello | kcat -b {first} -t greetings -P");
         outln!("  kcat -b {first} -t greetings -C -e\n");
     }
+    super::tiered::print_hints(&data_dir.dir, options.arguments, first);
     outln!("To see a failover, kill -9 a node: the changes are printed below. Enter starts it again.");
     outln!("Ctrl-C stops all nodes; {}.\n", data_dir.after_shutdown());
     Ok(())

@@ -15,6 +15,7 @@ mod notices;
 mod outcomes;
 mod rebalance;
 mod status;
+pub mod tier;
 mod topic;
 
 pub(crate) use handbook::OWN;
@@ -43,6 +44,7 @@ pub fn find(name: &str) -> Option<Tool> {
         "produce" => cat::produce,
         "rebalance" => rebalance::run,
         "status" => status::status,
+        "tier" => tier::run,
         "topic" => topic::run,
         "zookeeper-server-start" | "zookeeper-server-stop" => no_zookeeper,
         _ => return None,

@@ -65,7 +65,10 @@ pub(super) async fn metrics_of_all(cluster: &Cluster) -> Vec<(i32, Result<String
 }
 
 /// Calls `query` concurrently with the ID and host of each live broker. The results are sorted by ID.
-async fn of_each<F>(cluster: &Cluster, query: impl Fn(Cluster, i32, String) -> F) -> Vec<(i32, F::Output)>
+pub(super) async fn of_each<F>(
+    cluster: &Cluster,
+    query: impl Fn(Cluster, i32, String) -> F,
+) -> Vec<(i32, F::Output)>
 where
     F: Future<Output: Send> + Send + 'static,
 {

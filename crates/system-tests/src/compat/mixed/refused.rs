@@ -70,7 +70,14 @@ const LINES: &[Line] = &[
         &[("create.topic.policy.class.name", "com.example.Policy")],
         "create.topic.policy.class.name",
     ),
-    ("tiered storage", &[("remote.log.storage.system.enable", "true")], "remote.log.storage.system.enable"),
+    (
+        "a remote storage manager",
+        &[
+            ("remote.log.storage.system.enable", "true"),
+            ("remote.log.storage.manager.class.name", "com.example.Storage"),
+        ],
+        "remote.log.storage.manager.class.name",
+    ),
     ("a value that is none", &[("num.network.threads", "many")], "num.network.threads"),
 ];
 

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use ottla_config::Problem;
 use serde::Serialize;
 
-use super::super::OutputFormat;
+use super::super::{OutputFormat, tier};
 use super::{Check, tls_check};
 use crate::{config_file, json_output};
 
@@ -39,7 +39,8 @@ pub(super) fn run(arguments: &Check) -> Result<ExitCode, String> {
         .collect::<Result<Vec<_>, _>>()?;
     let (errors, warnings) = match config_file::read(&arguments.file, &overrides)? {
         Ok(loaded) if loaded.unserved.is_empty() => {
-            let stores = tls_check::problems(&loaded.config);
+            let mut stores = tls_check::problems(&loaded.config);
+            stores.errors.extend(tier::store_problem(&loaded.config));
             (stores.errors, [loaded.warnings, stores.warnings].concat())
         }
         Ok(loaded) => (loaded.unserved, loaded.warnings),

@@ -9,9 +9,10 @@ use crate::native::{COMMAND_CONFIG_FILE, notices, runtime, status};
 
 /// File names and the commands that produce them. Never add a command that prints records or delegation
 /// tokens, or `doctor --config`, which names the users with guessable passwords.
-const COMMANDS: [(&str, &str); 13] = [
+const COMMANDS: [(&str, &str); 14] = [
     ("status.json", "status --json"),
     ("doctor.txt", "doctor"),
+    ("tier.txt", "tier status"),
     ("groups.txt", "group list"),
     ("topics.txt", "kafka-topics --describe"),
     ("quorum.txt", "kafka-metadata-quorum describe --replication"),

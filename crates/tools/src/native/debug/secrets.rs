@@ -12,6 +12,10 @@ const HIDDEN: &str = "[hidden]";
 /// old passwords).
 pub(super) fn settings(file: &Properties) -> String {
     let line = |key: &str, value: &str| match node_key(listener_base(key).unwrap_or(key)) {
+        // A node rejects such a URL, but a bundle is also made for a node that does not start.
+        Some(known) if known.name == "ottla.tiered.url" && value.contains(['@', '?', '#']) => {
+            format!("{key}={HIDDEN}\n")
+        }
         Some(known) if !known.is_sensitive() => format!("{key}={}\n", value.replace('\n', "\\n")),
         None if AUTHORIZER_KEYS.contains(&key) => format!("{key}={value}\n"),
         None if !looks_like_a_key(key) => format!("# {HIDDEN}\n"),
@@ -48,6 +52,19 @@ mod tests {
             "node.id=1\nssl.key.password=[hidden]\nlistener.name.a.ssl.keystore.location=/k.p12\n\
              listener.name.a.plain.sasl.jaas.config=[hidden]\n# [hidden]\n# [hidden]\nmy.plugin.word=[hidden]\n"
         );
+    }
+
+    #[test]
+    fn hides_the_credentials_of_tiered_storage() {
+        let shown = |line: &str| settings(&Properties::parse("f", line.as_bytes()).unwrap());
+        for line in [
+            "ottla.tiered.url=az://c?sig=s",
+            "ottla.tiered.url=s3://k:a/b@c",
+            "rsm.config.storage.azure.sas.token=s",
+        ] {
+            assert!(shown(line).ends_with("=[hidden]\n"), "{line}");
+        }
+        assert_eq!(shown("ottla.tiered.url=s3://b/p"), "ottla.tiered.url=s3://b/p\n");
     }
 
     #[test]

@@ -14,12 +14,16 @@ use ottla_quorum::{format, survey};
 
 use super::Findings;
 use crate::config_file;
+use crate::native::tier;
 
 pub(super) fn check(file: &Path) -> Result<Findings, String> {
     let shown = file.display().to_string();
     let mut findings = Findings::default();
     match config_file::read(file, &[])? {
-        Ok(loaded) => {
+        Ok(mut loaded) => {
+            if loaded.unserved.is_empty() {
+                loaded.unserved.extend(tier::store_problem(&loaded.config));
+            }
             check_config_file(&mut findings, &shown, &loaded.unserved, &loaded.warnings);
             directories(&mut findings, &loaded.config);
         }
@@ -117,7 +121,7 @@ fn metadata(findings: &mut Findings, config: &NodeConfig) {
         "the metadata is supported: metadata.version {version}, {} topics",
         image.topics.len()
     ));
-    check_topics(findings, image, config.node_id);
+    check_topics(findings, image, config);
 }
 
 /// Checks the bootstrap metadata that formatting wrote for the first leader. Every startup reads it.
@@ -130,21 +134,27 @@ fn check_bootstrap_metadata(dir: &Path, feature_set: FeatureSet) -> Result<(), S
 }
 
 /// Reports topics that Ottla cannot serve, or that are unavailable during the migration.
-fn check_topics(findings: &mut Findings, image: &Image, node: i32) {
+fn check_topics(findings: &mut Findings, image: &Image, config: &NodeConfig) {
     let set =
         |topic: &str, key: &str| image.configs.get(&ConfigResource::topic(topic), key).map(str::to_owned);
     let names = |predicate: &dyn Fn(&str) -> bool| {
         let all = image.topics.iter_by_name().map(|topic| topic.name.to_string());
         all.filter(|name| !name.starts_with("__") && predicate(name)).collect::<Vec<_>>()
     };
-    let tiered = names(&|name| set(name, "remote.storage.enable").as_deref() == Some("true"));
-    if !tiered.is_empty() {
-        findings.block(format_args!("topics with tiered storage: {}", abbreviate(&tiered)));
+    let tiered = names(&|name| {
+        set(name, "remote.storage.enable").is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+    });
+    if !tiered.is_empty() && config.roles.broker {
+        let topics = abbreviate(&tiered);
+        match config.tiered() {
+        Some(_) => findings.good(format_args!("topics with tiered storage: {topics}; ottla tier verify --config FILE tests the access to their store")),
+        None => findings.block(format_args!("tiered storage is off on this broker, but these topics use it: {topics}")),
+        }
     }
     let unreplicated: Vec<String> = image
         .topics
         .iter_by_name()
-        .filter(|topic| topic.partitions.iter().any(|(_, p)| p.replicas[..] == [node]))
+        .filter(|topic| topic.partitions.iter().any(|(_, p)| p.replicas[..] == [config.node_id]))
         .map(|topic| topic.name.to_string())
         .collect();
     if !unreplicated.is_empty() {
@@ -241,6 +251,25 @@ mod tests {
         assert_eq!(std::fs::read_dir(file.with_file_name("data")).unwrap().count(), before);
     }
 
+    #[cfg(feature = "tiered-storage")]
+    #[test]
+    fn accepts_the_aiven_plugin_unless_it_writes_another_format() {
+        let (dir, file) = formatted("");
+        let plugin = format!(
+            "{}remote.log.storage.system.enable=true\n\
+             remote.log.storage.manager.class.name=io.aiven.kafka.tieredstorage.RemoteStorageManager\n\
+             rsm.config.storage.backend.class=io.aiven.kafka.tieredstorage.storage.filesystem.FileSystemStorage\n\
+             rsm.config.chunk.size=4194304\nrsm.config.storage.root={}\n",
+            std::fs::read_to_string(&file).unwrap(),
+            dir.path().display()
+        );
+        for (line, blocking) in [("", 0), ("rsm.config.segment.format=iceberg", 1)] {
+            std::fs::write(&file, format!("{plugin}{line}")).unwrap();
+            let findings = check(&file).unwrap();
+            assert_eq!(findings.count(Severity::Blocking), blocking, "{:?}", findings.lines(false));
+        }
+    }
+
     #[test]
     fn reports_blocking_problems() {
         let (_dir, file) = formatted("");
@@ -265,7 +294,8 @@ mod tests {
             ("authorizer.class.name=com.example.Authorizer", "authorizer.class.name"),
             ("create.topic.policy.class.name=com.example.Policy", "plug-in classes"),
             ("principal.builder.class=com.example.Builder", "plug-in classes"),
-            ("remote.log.storage.system.enable=true", "tiered storage"),
+            ("remote.log.storage.system.enable=true", "no store is configured"),
+            ("ottla.tiered.url=file:///tier\nremote.log.storage.manager.class.name=a.B", "Java class"),
             ("num.network.threads=many", "num.network.threads"),
         ] {
             let (_dir, file) = formatted(&format!("{line}\n"));

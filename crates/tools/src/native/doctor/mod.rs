@@ -7,6 +7,7 @@
 mod cluster;
 mod migration;
 mod security;
+mod tier;
 
 use std::ffi::OsString;
 use std::fmt::Display;

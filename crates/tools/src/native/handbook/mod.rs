@@ -25,7 +25,7 @@ use crate::storage;
 use page::Page;
 
 /// The native commands. `dev` is implemented in the server crate.
-pub(crate) const OWN: [&str; 14] = [
+pub(crate) const OWN: [&str; 15] = [
     "completion",
     "config",
     "consume",
@@ -39,6 +39,7 @@ pub(crate) const OWN: [&str; 14] = [
     "produce",
     "rebalance",
     "status",
+    "tier",
     "topic",
 ];
 

@@ -199,7 +199,7 @@ fn change(before: String, after: String) -> String {
     if before == after { before } else { format!("{before} -> {after}") }
 }
 
-pub(super) fn bytes(count: u64) -> String {
+pub(in crate::native) fn bytes(count: u64) -> String {
     match count as f64 {
         kb if kb < 1e6 => format!("{:.0} kB", kb / 1e3),
         mb if mb < 1e9 => format!("{:.0} MB", mb / 1e6),

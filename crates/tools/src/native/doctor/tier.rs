@@ -1,0 +1,89 @@
+//! The tiered storage checks of `ottla doctor`.
+
+use std::collections::BTreeSet;
+
+use ottla_client::Cluster;
+
+use super::Findings;
+use crate::native::tier::{TierReport, fetch_reports};
+
+/// The upload lag that gets a warning. The alert rule has the same threshold.
+const MAX_LAG_MS: i64 = 15 * 60 * 1000;
+
+pub(super) async fn check(findings: &mut Findings, cluster: &Cluster) {
+    let (mut reports, mut failures) = (Vec::new(), Vec::new());
+    for (id, report) in fetch_reports(cluster).await {
+        match report {
+            Ok(report) => reports.extend(report.map(|report| (id, report))),
+            Err(error) => failures.push(format!("cannot check tiered storage on broker {id}: {error}")),
+        }
+    }
+    // Without any report there is no sign of tiered storage, and other checks cover unreachable brokers.
+    if !reports.is_empty() {
+        failures.iter().for_each(|failure| findings.warn(failure));
+        assess(findings, &reports);
+    }
+}
+
+fn assess(findings: &mut Findings, reports: &[(i32, TierReport)]) {
+    const NEXT: &str = "\n        next: ottla tier status";
+    let before = findings.all.len();
+    for (id, report) in reports {
+        let mut failed = report.partitions.iter().filter_map(|it| Some((it, it.error.as_ref()?)));
+        if let Some(error) = &report.store_error {
+            findings.block(format_args!("broker {id} cannot use the store {}: {error}", report.store));
+        } else if let Some((first, error)) = failed.next() {
+            let (count, topic, partition) = (failed.count() + 1, &first.topic, first.partition);
+            findings.block(format_args!("broker {id} has tiered storage errors in {count} partition(s); {topic}-{partition}: {error}{NEXT}"));
+        }
+        if !report.metadata_loaded && !report.partitions.is_empty() {
+            findings.warn(format_args!(
+                "broker {id} is still loading __remote_log_metadata, so uploads and remote reads wait"
+            ));
+        }
+        if let Some(worst) = report.partitions.iter().max_by_key(|it| it.lag_ms)
+            && worst.lag_ms > MAX_LAG_MS
+        {
+            let (topic, partition, minutes) = (&worst.topic, worst.partition, worst.lag_ms / 60_000);
+            findings.warn(format_args!("broker {id}: uploads of {topic}-{partition} are {minutes} minutes behind, so its local log grows{NEXT}"));
+        }
+    }
+    let stores =
+        Vec::from_iter(reports.iter().map(|(_, report)| report.store.as_str()).collect::<BTreeSet<_>>());
+    if stores.len() > 1 {
+        findings.warn(format_args!(
+            "the brokers name different stores, but each must read the others' uploads: {}",
+            stores.join(", ")
+        ));
+    }
+    if findings.all.len() == before {
+        let count: usize = reports.iter().map(|(_, report)| report.partitions.len()).sum();
+        findings.good(format_args!("tiered storage in {}: {count} partitions", stores.concat()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Severity::{Blocking, Good, Warning};
+    use super::*;
+    use crate::native::tier::PartitionTier;
+
+    #[test]
+    fn errors_block_and_lag_warns() {
+        let severities = |change: fn(&mut TierReport)| {
+            let partitions = vec![PartitionTier::default()];
+            let healthy = TierReport { metadata_loaded: true, partitions, ..TierReport::default() };
+            let mut reports = [(1, healthy.clone()), (2, healthy)];
+            change(&mut reports[1].1);
+            let mut findings = Findings::default();
+            assess(&mut findings, &reports);
+            findings.all.iter().map(|finding| finding.kind).collect::<Vec<_>>()
+        };
+        assert_eq!(severities(|it| it.partitions[0].lag_ms = MAX_LAG_MS), [Good]);
+        assert_eq!(severities(|it| it.partitions[0].lag_ms = MAX_LAG_MS + 1), [Warning]);
+        assert_eq!(severities(|it| it.metadata_loaded = false), [Warning]);
+        assert_eq!(severities(|it| it.store = "s3://other/".into()), [Warning]);
+        assert_eq!(severities(|it| it.store_error = Some("denied".into())), [Blocking]);
+        assert_eq!(severities(|it| it.partitions[0].error = Some("missing".into())), [Blocking]);
+    }
+}
