@@ -87,6 +87,22 @@ scram:
   secretName: ""
   superUsers: [admin]
 
+# Tiered storage; see docs/guides/tiered-storage.md. Put further rsm.config.* keys under config, but no secrets.
+tieredStorage:
+  # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. It enables tiered storage on every node.
+  url: ""
+  # For S3: the bucket's region, and the URL of a compatible server such as http://minio:9000.
+  region: ""
+  endpoint: ""
+  # A Secret whose keys become environment variables of the brokers. For S3, it needs AWS_ACCESS_KEY_ID and
+  # AWS_SECRET_ACCESS_KEY. Leave it empty to use the identity of the service account.
+  secretName: ""
+
+# The nodes' ServiceAccount, which has the name of the release.
+serviceAccount:
+  # For a workload identity, such as eks.amazonaws.com/role-arn.
+  annotations: {}
+
 # A listener for clients outside Kubernetes, with one Service for each broker and one for bootstrapping.
 external:
   enabled: false

@@ -109,6 +109,8 @@ bad_values() {
   refused "belong to cluster" "${upgrade[@]}" clusterId=5L6g3nShT-eMCtK--X86sw
   refused "console.allowAnonymous=true" "${upgrade[@]}" console.enabled=true
   refused "external.host" "${upgrade[@]}" external.enabled=true,external.type=LoadBalancer
+  refused "apply only to S3" "${upgrade[@]}" tieredStorage.region=eu-west-1
+  refused "/tieredStorage/url" "${upgrade[@]}" tieredStorage.url=bucket
   refused "Prometheus Operator" "${upgrade[@]}" monitoring.rules=true
 }
 

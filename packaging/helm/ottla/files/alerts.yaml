@@ -136,3 +136,31 @@ groups:
         annotations:
           summary: "Group {{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}."
           runbook_url: docs/guides/troubleshooting.md#consumer-lag-is-high
+  - name: ottla-tiered-storage
+    rules:
+      - alert: OttlaRemoteStoreDown
+        expr: ottla_tier_store_up == 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the remote store, so uploads and reads of old records wait."
+          runbook_url: docs/guides/troubleshooting.md#the-remote-store-is-unavailable
+      - alert: OttlaUploadLagHigh
+        expr: ottla_tier_upload_lag_seconds > 900
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Uploads from {{ $labels.instance }} are {{ $value | humanizeDuration }} behind."
+          runbook_url: docs/guides/troubleshooting.md#uploads-are-behind
+      - alert: OttlaRemoteReadsFailing
+        expr: >-
+          sum by (namespace, job, instance)
+          (rate({__name__=~"kafka_server_brokertopicmetrics_remotefetcherrors(persec)?(_total)?",topic=""}[5m])) > 0
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} fails to read remote segments."
+          runbook_url: docs/guides/troubleshooting.md#remote-reads-fail

@@ -60,6 +60,11 @@ ottla.ops.anonymous={{ ternary "all" "local" (and $values.console.enabled $value
 {{- $name := printf "%s-console" $root.Release.Name }}{{ $namespaced := printf "%s.%s" $name $root.Release.Namespace }}
 ottla.ops.hosts={{ list $name $namespaced (printf "%s.svc" $namespaced) (printf "%s.%s" $name (include "ottla.domain" $root)) $values.console.ingress.host | compact | join "," }}
 {{- end }}
+{{- range $key, $value := dict "ottla.tiered.url" $values.tieredStorage.url
+    "rsm.config.storage.s3.region" $values.tieredStorage.region
+    "rsm.config.storage.s3.endpoint.url" $values.tieredStorage.endpoint }}
+{{- if $value }}{{ include "ottla.lines" (dict $key $value) }}{{ end }}
+{{- end }}
 {{- if $values.tls.secretName }}
 ssl.keystore.type=PEM
 ssl.keystore.location=/tmp/keystore.pem

@@ -3,6 +3,9 @@ kind: ServiceAccount
 metadata:
   name: {{ .Release.Name }}
   labels: {{- include "ottla.labels" . | nindent 4 }}
+  {{- with .Values.serviceAccount.annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 automountServiceAccountToken: false
 {{- if .Values.rack.enabled }}
 {{- $name := printf "ottla:%s:%s" .Release.Namespace .Release.Name }}

@@ -90,6 +90,10 @@ spec:
             {{- end }}
             {{- end }}
             {{- include "ottla.env" $ | nindent 12 }}
+          {{- if and $pool.isBroker $.Values.tieredStorage.secretName }}
+          envFrom:
+            - secretRef: {name: {{ quote $.Values.tieredStorage.secretName }}}
+          {{- end }}
           ports:
             - {name: operations, containerPort: 8781}
             {{- if $pool.isBroker }}

@@ -18,6 +18,7 @@
     {{- if $.Values.tls.secretName }}{{ $owned = print $owned "|ssl\\.(key|trust)store\\..*" }}{{ end }}
     {{- if $.Values.scram.secretName }}{{ $owned = print $owned "|super\\.users|authorizer\\.class\\.name|sasl\\.mechanism\\..*" }}{{ end }}
     {{- if $.Values.rack.enabled }}{{ $owned = print $owned "|broker\\.rack" }}{{ end }}
+    {{- if $.Values.tieredStorage.url }}{{ $owned = print $owned "|ottla\\.tiered\\.url|rsm\\.config\\.storage\\.s3\\.(region|endpoint\\.url)" }}{{ end }}
     {{- if regexMatch (printf "^(%s)$" $owned) $key }}
       {{- fail (printf "config sets %s, which the chart derives from its other values. Remove it; helm show values lists them." $key) }}
     {{- end }}
@@ -44,6 +45,10 @@
 {{- end }}
 
 {{- /* Features */}}
+{{- $isS3 := hasPrefix "s3://" .Values.tieredStorage.url }}
+{{- if and (or .Values.tieredStorage.region .Values.tieredStorage.endpoint) (not $isS3) }}
+  {{- fail "tieredStorage.region and tieredStorage.endpoint apply only to S3. Set tieredStorage.url to s3://BUCKET/PREFIX, or remove them." }}
+{{- end }}
 {{- if and .Values.scram.secretName (not .Values.tls.secretName) }}
   {{- fail "scram.secretName needs TLS, because the nodes send their password to each other. Set tls.secretName too." }}
 {{- end }}
@@ -65,11 +70,12 @@
   {{- range $secret := list
       (dict "value" "tls.secretName" "name" .Values.tls.secretName "keys" (list "tls.crt" "tls.key" "ca.crt"))
       (dict "value" "scram.secretName" "name" .Values.scram.secretName "keys" (list "node"))
+      (dict "value" "tieredStorage.secretName" "name" .Values.tieredStorage.secretName "keys" (ternary (list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY") list $isS3))
       (dict "value" "monitoring.basicAuthSecretName" "name" .Values.monitoring.basicAuthSecretName "keys" (list "username" "password")) }}
     {{- if $secret.name }}
       {{- $found := lookup "v1" "Secret" $namespace $secret.name }}
       {{- if not $found }}
-        {{- fail (printf "%s names the Secret %s, which does not exist in the namespace %s. Create it with these keys: %s." $secret.value $secret.name $namespace (join ", " $secret.keys)) }}
+        {{- fail (printf "%s names the Secret %s, which does not exist in the namespace %s. Create it with these keys: %s." $secret.value $secret.name $namespace (join ", " $secret.keys | default "the store's environment variables")) }}
       {{- end }}
       {{- range $secret.keys }}
         {{- if not (dig "data" . "" $found) }}

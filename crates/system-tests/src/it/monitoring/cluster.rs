@@ -95,8 +95,8 @@ pub fn commit(rig: &Rig, group: &str, topic: &str, offset: i64) -> Result<()> {
     })
 }
 
-/// Runs every query of the dashboard, as Grafana would with all nodes selected.
-fn dashboard(rig: &Rig, prometheus: &Prometheus) -> Result<()> {
+/// Returns every query of the dashboard, as Grafana would send it with all nodes selected.
+pub fn dashboard_queries() -> Result<Vec<String>> {
     let text = fs::read_to_string(super::packaged("dashboard.json"))?;
     let variables =
         [("$job", NODE_JOB), ("$groups_job", CLUSTER_JOB), ("$instance", ".*"), ("$__rate_interval", "5m")];
@@ -115,6 +115,13 @@ fn dashboard(rig: &Rig, prometheus: &Prometheus) -> Result<()> {
             queries.push(format!("label_replace({series}, \"found\", \"$1\", \"{label}\", \"(.+)\")"));
         }
     }
+    Ok(queries)
+}
+
+/// Runs the dashboard's queries, except those that the check `tier` runs.
+fn dashboard(rig: &Rig, prometheus: &Prometheus) -> Result<()> {
+    let mut queries = dashboard_queries()?;
+    queries.retain(|query| !super::tier::needs_tiering(query));
     let mut client = rig.node(1).client()?;
     for query in &queries {
         wait_for(query, || {

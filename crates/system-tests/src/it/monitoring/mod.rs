@@ -6,6 +6,7 @@ mod names;
 mod node;
 mod prometheus;
 mod scale;
+mod tier;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -36,6 +37,7 @@ pub fn run(tally: &mut Tally, system: System) {
     );
     tally.check("cluster: the dashboard finds data, and stopped brokers fire their alerts", cluster::run);
     tally.check("node: disk faults and a shortage of files fire their alerts", node::run);
+    tally.check("tier: its panels find data, and store faults fire their alerts", tier::run);
     tally.check("scale: scrapes of 100,000 partitions need bounded memory", scale::run);
 }
 
@@ -58,7 +60,8 @@ fn rules() -> Result<()> {
         ensure!(links.iter().any(|link| rule.contains(link)), "{name} links to no section of {GUIDE}");
         alerts.insert(name);
     }
-    let tested: BTreeSet<&str> = cluster::ALERTS.iter().chain(node::ALERTS).copied().collect();
+    let tested: BTreeSet<&str> =
+        cluster::ALERTS.iter().chain(node::ALERTS).chain(tier::ALERTS).copied().collect();
     ensure!(alerts == tested, "not both shipped and tested: {:?}", &alerts ^ &tested);
     Ok(())
 }

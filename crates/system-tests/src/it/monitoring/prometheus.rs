@@ -38,6 +38,7 @@ impl Prometheus {
     /// a fault must last seconds instead of minutes.
     pub fn start(dir: &Path, rig: &Rig) -> Result<Prometheus> {
         let shipped = fs::read_to_string(super::packaged("alerts.yaml"))?;
+        let shipped = shipped.replace("upload_lag_seconds > 900", "upload_lag_seconds > 3");
         let rules = shipped.lines().map(|line| match line.split_once(" for: ") {
             Some((indent, _)) => format!("{indent} for: 3s\n"),
             None => format!("{line}\n"),
