@@ -9,6 +9,7 @@ use ottla_records::crc::crc32c;
 use ottla_records::{BatchHeader, Compression, HEADER_SIZE};
 use ottla_tiering::RemoteSegment;
 
+use super::checked_log::CheckedLog;
 use crate::format::chunks::{ChunkIndexJson, MAX_CHUNKS};
 use crate::format::crypto::{self, DataKey, WrappedKey};
 use crate::format::manifest::{Extension, Extent, MAX_INDEX_BYTES, ManifestJson, SegmentIndexes};
@@ -74,8 +75,7 @@ pub(super) struct Encoder {
     chunk_size: usize,
     zstd: Option<zstd::bulk::Compressor<'static>>,
     key: Option<(DataKey, WrappedKey)>,
-    /// The position in the segment.
-    read: usize,
+    log: CheckedLog,
     /// The position in the `.log` object.
     written: usize,
     crc: Digest,
@@ -108,12 +108,12 @@ impl Encoder {
                 BatchHeader::parse(&header).is_ok_and(|first| first.compression() == Some(Compression::None));
         }
         Ok(Encoder {
+            log: CheckedLog::new(data.log.clone(), &segment),
             segment,
             data,
             chunk_size: config.chunk_size.max(size.div_ceil(MAX_CHUNKS)),
             zstd: compress.then(Default::default),
             key: config.key_ring.new_data_key()?,
-            read: 0,
             written: 0,
             crc: Digest::new(CrcAlgorithm::Crc32Iscsi),
             chunk_sizes: Vec::new(),
@@ -126,18 +126,14 @@ impl Encoder {
     /// Returns the next `size` bytes of the `.log` object in `buffer`. At the end, the part is short or empty.
     pub(super) fn next_part(&mut self, size: usize, mut buffer: Vec<u8>) -> Result<Part, Error> {
         if self.zstd.is_none() && self.key.is_none() {
-            resize(&mut buffer, size.min(self.unread()));
+            resize(&mut buffer, size.min(self.log.unread()));
             for piece in buffer.chunks_mut(READ_SIZE) {
-                self.data
-                    .log
-                    .read_at(self.read as u64, piece)
-                    .map_err(|error| failed(&self.segment, error))?;
+                self.log.read(piece).map_err(|error| failed(&self.segment, error))?;
                 self.crc.update(piece);
-                self.read += piece.len();
             }
         } else {
             buffer.clear();
-            buffer.reserve_exact(size.min(self.unread() + self.unread() / 64));
+            buffer.reserve_exact(size.min(self.log.unread() + self.log.unread() / 64));
             while buffer.len() < size && (self.taken < self.chunk.len() || self.next_chunk()?) {
                 let length = (self.chunk.len() - self.taken).min(size - buffer.len());
                 buffer.extend_from_slice(&self.chunk[self.taken..][..length]);
@@ -151,22 +147,18 @@ impl Encoder {
     }
 
     pub(super) fn is_done(&self) -> bool {
-        self.unread() == 0 && self.taken == self.chunk.len()
-    }
-
-    fn unread(&self) -> usize {
-        self.segment.size as usize - self.read
+        self.log.unread() == 0 && self.taken == self.chunk.len()
     }
 
     /// Reads and transforms a chunk. Returns false at the end of the segment.
     fn next_chunk(&mut self) -> Result<bool, Error> {
-        let length = self.chunk_size.min(self.unread());
+        let length = self.chunk_size.min(self.log.unread());
         if length == 0 {
             return Ok(false);
         }
         let Encoder { chunk, scratch, segment, .. } = self;
         resize(chunk, length);
-        self.data.log.read_at(self.read as u64, chunk).map_err(|error| failed(segment, error))?;
+        self.log.read(chunk).map_err(|error| failed(segment, error))?;
         if let Some(zstd) = &mut self.zstd {
             scratch.clear();
             scratch.reserve_exact(zstd::zstd_safe::compress_bound(length));
@@ -181,7 +173,6 @@ impl Encoder {
             std::mem::swap(chunk, scratch);
         }
         self.chunk_sizes.push(chunk.len() as u32);
-        self.read += length;
         self.taken = 0;
         Ok(true)
     }

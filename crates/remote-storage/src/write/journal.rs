@@ -28,6 +28,9 @@ pub(super) struct Entry {
     segment: String,
     pub stem: String,
     pub multipart_id: Option<String>,
+    /// Whether no version of the entry can be on the disk.
+    #[serde(skip)]
+    never_written: bool,
 }
 
 impl Entry {
@@ -47,7 +50,7 @@ pub(crate) struct Journal {
 
 struct State {
     dir: PathBuf,
-    /// Entries that did not fit on the disk.
+    /// Entries whose latest version could not be written.
     unwritten: LruCache<Uuid, Entry>,
 }
 
@@ -88,7 +91,8 @@ impl Journal {
         multipart_id: Option<&str>,
     ) -> Result<(), Error> {
         let (id, record) = (segment.id, MetadataRecord::Segment(segment.clone()).encode());
-        let entry = Entry {
+        let mut entry = Entry {
+            never_written: false,
             segment: BASE64_STANDARD.encode(record),
             stem: stem.into(),
             multipart_id: multipart_id.map(Into::into),
@@ -96,16 +100,18 @@ impl Journal {
         self.run(move |state| {
             let (path, json) = (state.path(id), serde_json::to_vec(&entry)?);
 // A log directory that has disappeared must not be recreated.
-fs::metadata(&state.dir)?;
-            state.unwritten.insert(id, entry);
-            match write_durably(&path, &json) {
-                // Uploads are what frees a full disk, so they must go on.
-                Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
-                    tracing::warn!("failed to write {}: {error}; uploading anyway, so a crash may leave orphaned objects", path.display());
-                    Ok(())
-                }
-                result => result.inspect(|()| _ = state.unwritten.remove(&id)),
-            }
+match fs::metadata(&state.dir).and_then(|_| write_durably(&path, &json)) {
+Ok(()) => state.unwritten.remove(&id),
+// Uploads are what frees a full disk, and one failed disk must not stop those of the others.
+Err(error) => {
+tracing::warn!("failed to write {}: {error}; uploading anyway, so a crash may leave orphaned objects", path.display());
+let is_first = entry.multipart_id.is_none();
+let absent_before = state.unwritten.peek(&id).map_or(is_first, |earlier| earlier.never_written);
+entry.never_written = absent_before && !path.exists();
+state.unwritten.insert(id, entry)
+}
+};
+Ok(())
         })
         .await
     }
@@ -113,16 +119,23 @@ fs::metadata(&state.dir)?;
     pub(super) async fn get(&self, id: Uuid) -> Result<Option<Entry>, Error> {
         self.run(move |state| match state.unwritten.peek(&id) {
             Some(entry) => Ok(Some(entry.clone())),
-            None => read(&state.path(id)),
+            None => Ok(or_warn(read(&state.path(id)), &state.dir)),
         })
         .await
     }
 
     pub(crate) async fn remove(&self, id: Uuid) -> Result<(), Error> {
         self.run(move |state| {
+            let path = state.path(id);
+            // A staging file is never read, and the next listing removes it.
+            let _ = fs::remove_file(staging(&path));
+            // An entry that reappears after a crash would mark a finished segment for deletion.
+            if !state.unwritten.peek(&id).is_some_and(|entry| entry.never_written) {
+                fs::metadata(&state.dir)?;
+                remove_durably(&path)?;
+            }
             state.unwritten.remove(&id);
-            remove_durably(&staging(&state.path(id)))?;
-            remove_durably(&state.path(id))
+            Ok(())
         })
         .await
     }
@@ -131,20 +144,36 @@ fs::metadata(&state.dir)?;
         self.run(|state| {
             let mut segments: Vec<_> =
                 state.unwritten.iter().filter_map(|(_, entry)| entry.segment()).collect();
-            for file in if_exists(fs::read_dir(&state.dir))?.into_iter().flatten() {
-                let path = file?.path();
-                if is_entry(&path) && path.is_file() {
-                    segments.extend(read(&path)?.and_then(|entry| entry.segment()));
-                } else if is_staging(&path) && is_entry(&path.with_extension("")) {
-                    remove_durably(&path)?;
-                }
-            }
+            or_warn(list(&state.dir, &mut segments), &state.dir);
             segments.sort_by_key(|segment| segment.id);
             segments.dedup_by_key(|segment| segment.id);
             Ok(segments)
         })
         .await
     }
+}
+
+/// An unreadable journal must not stop deletions. Its entries are found when the disk is back.
+fn or_warn<T: Default>(result: io::Result<T>, dir: &Path) -> T {
+    result.unwrap_or_else(|error| {
+        tracing::warn!(
+            "failed to read the upload journal in {}: {error}; continuing without it",
+            dir.display()
+        );
+        T::default()
+    })
+}
+
+fn list(dir: &Path, segments: &mut Vec<RemoteSegment>) -> io::Result<()> {
+    for file in if_exists(fs::read_dir(dir))?.into_iter().flatten() {
+        let path = file?.path();
+        if is_entry(&path) && path.is_file() {
+            segments.extend(read(&path)?.and_then(|entry| entry.segment()));
+        } else if is_staging(&path) && is_entry(&path.with_extension("")) {
+            remove_durably(&path)?;
+        }
+    }
+    Ok(())
 }
 
 fn is_entry(path: &Path) -> bool {

@@ -2,6 +2,7 @@
 
 mod buffers;
 pub(crate) mod check;
+mod checked_log;
 pub(crate) mod encoder;
 mod journal;
 

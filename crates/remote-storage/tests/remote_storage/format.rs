@@ -18,6 +18,7 @@ fn with_log(log: Vec<u8>) -> Sample {
     let segment = Arc::make_mut(&mut sample.segment);
     segment.partition.topic_id = uuid_text::decode("zbHfGKNVTwuzzZGwHCVu6Q").unwrap();
     segment.id = uuid_text::decode("XGwViJ9MSTKzRZRi6hkEsQ").unwrap();
+    segment.end_offset = 9999;
     segment.size = log.len() as u32;
     sample.log = Arc::new(log);
     sample.data.log = sample.log.clone();
@@ -27,7 +28,7 @@ fn with_log(log: Vec<u8>) -> Sample {
 #[tokio::test]
 async fn plain_objects_match_the_plugins() {
     let fixture = Fixture::new();
-    let mut sample = with_log(vec![1; 1_019_406]);
+    let mut sample = with_log(sample(9072, &[1_019_327]).log.to_vec());
     let data = &mut sample.data;
     [data.offset_index, data.time_index, data.producer_snapshot] =
         [200, 132, 56].map(|size| vec![0; size].into());
@@ -125,6 +126,17 @@ async fn all_forms_round_trip() {
             assert_eq!((fixture.store.objects.lock().len(), storage.stats().cache_bytes), (0, 0));
         }
     }
+}
+
+#[tokio::test]
+async fn messages_of_magic_0_round_trip() {
+    let body = b"\0\0\xff\xff\xff\xff\xff\xff\xff\xff";
+    let crc = ottla_records::crc::crc32(body).to_be_bytes();
+    let log =
+        (9072..9080i64).flat_map(|offset| [&offset.to_be_bytes()[..], &[0, 0, 0, 14], &crc, body].concat());
+    let fixture = Fixture::new();
+    let storage = fixture.open("storage.s3.multipart.upload.part.size=7");
+    with_log(log.collect()).upload(&storage).await.assert_readable(&storage).await;
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ottla_remote_storage::{ErrorKind, FindingKind, RemoteStorage};
+use tokio::runtime::Handle;
 
 use crate::support::*;
 
@@ -67,18 +68,60 @@ async fn a_full_disk_does_not_stop_uploads() {
 }
 
 #[tokio::test]
-async fn nothing_is_written_without_a_journal() {
+async fn a_read_only_handle_does_not_write() {
     let (fixture, sample) = (Fixture::new(), sample(0, &[1]));
-    for (dir, text) in [(None, "read-only"), (Some(fixture.dir.path().join("gone")), "gone")] {
-        let storage =
-            RemoteStorage::open(fixture.config("").unwrap(), "a", dir, tokio::runtime::Handle::current());
-        assert_error(
-            storage.unwrap().upload(&sample.segment, sample.data.clone()).await.err(),
-            ErrorKind::Local,
-            text,
-        );
-    }
+    let storage = RemoteStorage::open(fixture.config("").unwrap(), "a", None, Handle::current()).unwrap();
+    assert_error(storage.upload(&sample.segment, sample.data).await.err(), ErrorKind::Local, "read-only");
     assert_eq!(fixture.store.count(""), 0);
+}
+
+#[tokio::test]
+async fn a_failed_journal_folder_does_not_stop_uploads_or_deletions() {
+    for is_unreadable in [false, true] {
+        let fixture = Fixture::new();
+        let dir = fixture.dir.path().join("log");
+        fs::create_dir(&dir).unwrap();
+        let storage = RemoteStorage::open(
+            fixture.config(MULTIPART).unwrap(),
+            "a",
+            Some(dir.clone()),
+            Handle::current(),
+        )
+        .unwrap();
+        let before = sample(0, &[2500]).upload(&storage).await;
+        fs::rename(&dir, dir.with_extension("away")).unwrap();
+        if is_unreadable {
+            fs::write(&dir, "").unwrap();
+        }
+        // This entry comes back with the disk, so it must not count as removed.
+        assert_error(storage.forget_upload(&before.segment).await.err(), ErrorKind::Local, "journal");
+        storage.delete(&before.segment).await.unwrap();
+        let after = sample(0, &[2500]).upload(&storage).await;
+        assert_eq!(storage.journaled_uploads().await.unwrap(), [(*after.segment).clone()]);
+        storage.forget_upload(&after.segment).await.unwrap();
+        assert!(storage.journaled_uploads().await.unwrap().is_empty() && !dir.is_dir());
+    }
+}
+
+#[tokio::test]
+async fn a_corrupt_local_segment_is_not_uploaded() {
+    for settings in ["", "storage.s3.multipart.upload.part.size=13", "compression.enabled=true chunk.size=7"]
+    {
+        let fixture = Fixture::new();
+        let (storage, mut sample) = (fixture.open(settings), sample(0, &[1, 1]));
+        let start = sample.positions[1];
+        // No checksum covers the leader epoch.
+        for at in (start..start + 12).chain(start + 16..sample.log.len()) {
+            let mut log = sample.log.to_vec();
+            log[at] ^= 1 << (at % 8);
+            sample.data.log = Arc::new(log);
+            let error = finishes(storage.upload(&sample.segment, sample.data.clone())).await.err();
+            assert_error(error, ErrorKind::Local, &format!("position {start} is corrupt"));
+        }
+        Arc::make_mut(&mut sample.segment).size = start as u32 + 5;
+        assert_error(storage.upload(&sample.segment, sample.data).await.err(), ErrorKind::Local, "truncated");
+        assert!(fixture.store.objects.lock().is_empty());
+    }
 }
 
 #[tokio::test]
