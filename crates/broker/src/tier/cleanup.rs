@@ -53,16 +53,19 @@ impl RemoteLogManager {
         let mut leftovers = self.storage.journaled_uploads().await.map_err(failed)?;
         leftovers.retain(|segment| ended.contains(&segment.id));
         rounds.retain(|id, _| leftovers.iter().any(|segment| segment.id == *id));
+        let mut result = Ok(());
         for segment in leftovers {
             let (found, done) = rounds.entry(segment.id).or_insert((Instant::now(), 0));
+            self.until_store_is_up().await;
             if CLEAN_UP_AFTER.get(*done).is_some_and(|age| found.elapsed() >= *age) {
-                self.delete(SegmentTask::clean_up(segment.clone())).await?;
-                *done += 1;
+                result = result
+                    .and(self.delete(SegmentTask::clean_up(segment.clone())).await.map(|()| *done += 1));
             }
             if *done == CLEAN_UP_AFTER.len() {
                 self.storage.forget_upload(&segment).await.map_err(failed)?;
             }
         }
+        result?;
         Ok(rounds.values().filter_map(|(found, done)| Some(*found + *CLEAN_UP_AFTER.get(*done)?)).min())
     }
 
@@ -121,15 +124,22 @@ impl RemoteLogManager {
         {
             let manager = self.clone();
             tasks.spawn(async move {
-                let oldest =
-                    |log: Arc<RemoteLog>| log.segments().next().map(|segment| RemoteSegment::clone(segment));
-                loop {
+                let (listed, mut result) =
+                    (manager.metadata.remote_log(&partition).unwrap_or_default(), Ok(()));
+                for segment in listed.segments() {
+                    manager.until_store_is_up().await;
                     let _permit = manager.expirers.acquire().await;
-                    let Some(segment) = manager.metadata.remote_log(&partition).and_then(oldest) else {
-                        return Ok(());
-                    };
-                    Box::pin(manager.delete(SegmentTask::delete(segment))).await?;
+                    // Another broker may have deleted it meanwhile.
+                    let current = manager
+                        .metadata
+                        .remote_log(&partition)
+                        .and_then(|log| log.segment(segment.id).cloned());
+                    if let Some(segment) = current {
+                        let task = SegmentTask::delete(RemoteSegment::clone(&segment));
+                        result = result.and(Box::pin(manager.delete(task)).await);
+                    }
                 }
+                result
             });
         }
         let mut result = Ok(());

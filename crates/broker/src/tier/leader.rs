@@ -9,7 +9,7 @@ use ottla_tiering::SegmentTask;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::manager::{RemoteLogManager, key};
+use super::manager::{Key, RemoteLogManager, key};
 use super::metrics::Counter;
 use super::steps::UploadSource;
 use crate::partition::Partition;
@@ -25,7 +25,7 @@ const QUOTA_CHECK_SECONDS: f64 = 0.5;
 impl RemoteLogManager {
     pub(super) fn schedule_leader(self: &Arc<Self>, partition: &Arc<Partition>) {
         if self.has_work(partition) && self.leader_tasks.lock().insert(key(partition), true).is_none() {
-            self.spawn(self.clone().lead(partition.clone()));
+            self.spawn(self.clone().lead(key(partition)));
         }
     }
 
@@ -34,15 +34,17 @@ impl RemoteLogManager {
             && (partition.is_tiered() || self.remote_log(partition).is_some_and(|log| !log.is_empty()))
     }
 
-    async fn lead(self: Arc<Self>, partition: Arc<Partition>) {
+    async fn lead(self: Arc<Self>, key: Key) {
         let mut failures = 0u32;
-        while self.take_request(&partition) {
+        while self.take_request(key) {
             sleep(START_DELAY).await;
-            while self.has_work(&partition) {
+            while let Some(partition) =
+                self.replicas.partitions().by_id(key.0, key.1).filter(|it| self.has_work(it))
+            {
                 let (progressed, error) = self.turn(&partition).await;
                 error.iter().for_each(|why| self.log_error(why));
                 failures = if error.is_some() && !progressed { failures.saturating_add(1) } else { 0 };
-                self.statuses.lock().entry(key(&partition)).or_default().task_error = error;
+                self.statuses.lock().entry(key).or_default().task_error = error;
                 if failures > 0 {
                     sleep(self.backoff(failures)).await;
                 } else if !progressed {
@@ -53,11 +55,11 @@ impl RemoteLogManager {
     }
 
     /// Returns whether the task has been scheduled since it last asked. If not, it must end.
-    fn take_request(&self, partition: &Partition) -> bool {
+    fn take_request(&self, key: Key) -> bool {
         let mut tasks = self.leader_tasks.lock();
-        let is_requested = tasks.remove(&key(partition)) == Some(true);
+        let is_requested = tasks.remove(&key) == Some(true);
         if is_requested {
-            tasks.insert(key(partition), false);
+            tasks.insert(key, false);
         }
         is_requested
     }
@@ -75,6 +77,11 @@ impl RemoteLogManager {
     }
 
     async fn expire(self: &Arc<Self>, partition: &Arc<Partition>) -> Result<bool, String> {
+        // If partitions were ever added to the metadata topic, earlier segments are in another one. Until that is read, they
+        // would look expired.
+        if !self.metadata.is_loaded() {
+            return Ok(false);
+        }
         let _permit = self.expirers.acquire().await;
         let manager = self.clone();
         // The metadata is taken under the partition's lock, so that it includes whatever local retention has relied on.
@@ -89,10 +96,8 @@ impl RemoteLogManager {
             if !self.is_store_up() || !partition.is_leader() {
                 break;
             }
-            result = self.delete(SegmentTask::delete(segment)).await.map(|()| true);
-            if result.is_err() {
-                break;
-            }
+            // One object that cannot be deleted must not hold up the others.
+            result = result.and(self.delete(SegmentTask::delete(segment)).await.map(|()| true));
         }
         result
     }

@@ -32,6 +32,8 @@ use crate::quota::replication::Throttle;
 
 /// The interval at which a working store is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// The task interval while the metadata is loading.
+const LOADING_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest pause between two checks of a failing store.
 const MAX_CHECK_BACKOFF: Duration = Duration::from_secs(5);
 /// The lookups by timestamp that run at once, and those that may wait.
@@ -80,7 +82,7 @@ pub(super) struct RemoteLogManager {
     pub(super) followers: Semaphore,
     pub(super) running_lookups: Semaphore,
     pub(super) queued_lookups: Arc<Semaphore>,
-    /// The time at which the copy quota allows the next upload, as the bytes still owed at an instant.
+    /// The uploaded bytes that the copy quota had not covered yet at that instant.
     pub(super) copy_debt: tokio::sync::Mutex<(f64, tokio::time::Instant)>,
     pub(super) fetch_quota: Throttle,
     pub(super) counters: Counters,
@@ -229,7 +231,8 @@ impl RemoteLogManager {
                 .retain(|(id, index), _| partitions.by_id(*id, *index).is_some_and(|it| it.is_leader()));
             self.counters.retain(|topic| partitions.name(topic).is_some());
             let interval = millis(self.config.load().task_interval_ms);
-            sleep(interval).await;
+            // Remote retention waits for the whole metadata topic.
+            sleep(if self.metadata.is_loaded() { interval } else { interval.min(LOADING_INTERVAL) }).await;
         }
     }
 

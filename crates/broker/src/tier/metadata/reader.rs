@@ -21,7 +21,8 @@ use crate::controller::ControllerHost;
 use crate::lifecycle::supervise::Supervised;
 use crate::tier::peers::{BrokerClient, CONSUMER, EARLIEST, LATEST, Route, check};
 
-const MAX_WAIT_MS: i32 = 5_000;
+/// A consumer's default. A longer poll would dominate the brokers' Fetch latency metrics.
+const MAX_WAIT_MS: i32 = 500;
 const PARTITION_BYTES: i32 = 256 << 10;
 const RESPONSE_BYTES: i32 = 16 << 20;
 const DECOMPRESSED_BYTES: usize = 64 << 20;
