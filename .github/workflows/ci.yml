@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [tidy, unit, sim, lint, it, chaos, wire, disk, mixed, console, rustdoc, features, members, sim-long, fuzz, packages, promise, deny, docs, it-features, it-clusters, console-pages, portable, config, clients, newer-kafka]
+        stage: [tidy, unit, sim, lint, it, chaos, wire, disk, mixed, console, rustdoc, features, members, sim-long, fuzz, packages, promise, deny, docs, it-features, it-clusters, console-pages, portable, config, clients, tiered-faults, tiered-kafka, newer-kafka]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
@@ -33,7 +33,7 @@ jobs:
         with:
           stage: ${{ matrix.stage }}
       # These stages mount file systems or create network namespaces, which needs root.
-      - if: contains(fromJSON('["it", "chaos", "docs", "it-features", "it-clusters", "portable"]'), matrix.stage)
+      - if: contains(fromJSON('["it", "chaos", "docs", "it-features", "it-clusters", "portable", "tiered-faults"]'), matrix.stage)
         run: echo "AS_ROOT=true" >> "$GITHUB_ENV"
       - run: ${AS_ROOT:+sudo -E env "PATH=$PATH"} cargo xtask ci ${{ matrix.stage }}
 

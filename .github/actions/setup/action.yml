@@ -41,8 +41,8 @@ runs:
       run: |
         sudo apt-get install -y -q --no-install-recommends buildah debian-archive-keyring mmdebstrap prometheus
         sudo systemctl disable --now prometheus
+    # The tests install MinIO, Garage, Kubernetes and Helm with it.
     - uses: mamba-org/setup-micromamba@v2
-      if: contains(fromJSON('["docs", "it-features", "it-long"]'), inputs.stage)
       with:
         init-shell: none
     - uses: taiki-e/install-action@v2

@@ -1,4 +1,4 @@
-//! Installs Python and npm packages under `target/peers`, once for each list of requirements.
+//! Installs Python, npm and conda-forge packages under `target/peers`, once for each list of requirements.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -47,6 +47,20 @@ pub fn python_environment(name: &str, python: &Path, requirements: &Path) -> Res
         process::checked(&mut pip, TIMEOUT).map(drop)
     })?;
     Ok(interpreter)
+}
+
+/// Installs a conda-forge package, given as `NAME=VERSION`, and returns the path of its `program`.
+pub fn conda_program(program: &str, package: &str) -> Result<PathBuf> {
+    let dir = process::target().join("peers").join(program);
+    once(&dir, package, || {
+        eprintln!("installing {package} with micromamba");
+        let need = machine::Need::Micromamba;
+        let mut micromamba =
+            Command::new(need.find().with_context(|| format!("{}{}", machine::MISSING, need.how()))?);
+        micromamba.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]);
+        process::checked(micromamba.arg(dir.join("conda")).arg(package), TIMEOUT).map(drop)
+    })?;
+    Ok(dir.join("conda/bin").join(program))
 }
 
 /// Returns a directory with the dependencies of a `package.json`.

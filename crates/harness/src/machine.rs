@@ -54,7 +54,7 @@ pub enum Need {
     Mmdebstrap,
     /// `rpmbuild`, with `rpm` beside it.
     Rpm,
-    /// Installs Kubernetes and Helm from conda-forge.
+    /// Installs MinIO, Garage, Kubernetes and Helm from conda-forge.
     Micromamba,
 }
 

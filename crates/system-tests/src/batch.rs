@@ -72,6 +72,13 @@ pub fn record(offset_delta: i32, value: &[u8]) -> Vec<u8> {
     signed(Bytes::new(), body.len() as i64).raw(&body).0
 }
 
+/// The first record of a batch, with a key.
+pub fn keyed_record(key: &[u8], value: &[u8]) -> Vec<u8> {
+    let body = signed(Bytes::new().raw(&[0, 0, 0]), key.len() as i64).raw(key);
+    let body = signed(body, value.len() as i64).raw(value).varint(0).0;
+    signed(Bytes::new(), body.len() as i64).raw(&body).0
+}
+
 /// Appends a zigzag varint.
 pub fn signed(bytes: Bytes, value: i64) -> Bytes {
     bytes.varint(((value << 1) ^ (value >> 63)) as u64)

@@ -22,6 +22,7 @@ pub mod programs;
 pub mod results;
 pub mod server;
 pub mod share_members;
+pub mod store;
 pub mod word_count;
 
 use ottla_harness::{build, dist, fixtures, install, machine, process, schema, tally};

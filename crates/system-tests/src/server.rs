@@ -19,6 +19,10 @@ use crate::{build, process};
 /// The cluster id of every test cluster.
 pub const CLUSTER: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 
+/// The environment of every cluster node. A node with tiered storage must contact only the test's own store: neither an
+/// instance metadata service nor an HTTP proxy.
+pub const NODE_ENVIRONMENT: [(&str, &str); 2] = [("AWS_EC2_METADATA_DISABLED", "true"), ("NO_PROXY", "*")];
+
 /// The server implementation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum System {

@@ -116,6 +116,8 @@ pub const STAGES: &[Stage] = {
         Stage { lane: ReleaseTree, ..compute("portable", Full, checks::portable) },
         system("config", Full, Peers, &["compat config"]).after(Build::Workspace).needs(JAVA),
         system("clients", Full, Peers, &["compat clients"]),
+        system("tiered-faults", Full, ReleaseTree, &["it --set tiered-faults"]),
+        system("tiered-kafka", Full, ReleaseTree, &["it --set tiered-kafka"]),
         system(
             "newer-kafka",
             Full,

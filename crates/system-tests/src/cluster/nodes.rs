@@ -13,7 +13,7 @@ use ottla_local_cluster::Process;
 use super::wire::{self, View};
 use crate::peers::{self, HEAP_OF_SERVER};
 use crate::process;
-use crate::server::{CLUSTER, System, free_ports, no_panic};
+use crate::server::{CLUSTER, NODE_ENVIRONMENT, System, free_ports, no_panic};
 
 /// The most ports that any test cluster needs.
 const MOST_PORTS: usize = 8;
@@ -277,7 +277,7 @@ impl Nodes {
             System::Ottla => node.system.program("kafka-server-start")?,
         };
         let log = File::options().create(true).append(true).open(node.dir.join("output.log"))?;
-        command.arg(node.file()).current_dir(&node.dir).env_remove("LOG_DIR");
+        command.arg(node.file()).current_dir(&node.dir).env_remove("LOG_DIR").envs(NODE_ENVIRONMENT);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         node.process = Some(Process::start(command).context("cannot start a node")?);
         Ok(())

@@ -35,6 +35,8 @@ mod start;
 mod storage;
 mod streams_groups;
 mod telemetry;
+mod tier_tools;
+mod tiered;
 mod transcript;
 
 use std::collections::BTreeMap;
@@ -65,6 +67,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("scripts", scripts::run),
     ("packages", packages::run),
     ("dev", dev::run),
+    ("tier-tools", tier_tools::run),
     ("recovery", recovery::run),
     ("directories", directories::run),
     ("misuse", misuse::run),
@@ -129,6 +132,9 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("logs", logs::run, logs::NEEDS),
     group("monitoring", monitoring::run, monitoring::NEEDS),
     group("nodes", nodes::run, nodes::NEEDS),
+    group("tiered", tiered::run, tiered::NEEDS),
+    group("tiered-faults", tiered::faults, tiered::FAULTS_NEED),
+    group("tiered-kafka", tiered::kafka, tiered::KAFKA_NEEDS),
     group("seeds", seeds::run, seeds::NEEDS),
 ];
 
@@ -141,6 +147,7 @@ const SETS: &[(&str, &[&str])] = &[
             "start",
             "scripts",
             "dev",
+            "tier-tools",
             "recovery",
             "directories",
             "misuse",
@@ -148,6 +155,7 @@ const SETS: &[(&str, &[&str])] = &[
             "frames",
             "batches",
             "compaction",
+            "tiered",
             "cluster-kills",
             "cluster-rolling",
             "cluster-dev",
@@ -204,6 +212,8 @@ const SETS: &[(&str, &[&str])] = &[
     ),
     ("console", &["console"]),
     ("console-pages", &["console-pages"]),
+    ("tiered-faults", &["tiered-faults"]),
+    ("tiered-kafka", &["tiered-kafka"]),
     ("tutorials", &["seeds"]),
 ];
 

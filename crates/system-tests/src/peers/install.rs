@@ -103,6 +103,19 @@ pub fn tester() -> Result<Jars> {
     fetch("compacted/tester.xml", "tester", &[])
 }
 
+/// Installs Aiven's tiered storage plug-in with the S3 back end of `programs/tiered`, and returns its class path.
+pub fn tiered_plugin() -> Result<String> {
+    let (plugin, kafka) = (fetch("tiered/pom.xml", "tiered-plugin", &[])?, install()?);
+    let source = process::root().join("crates/system-tests/programs/tiered/S3Storage.java");
+    let classes = process::target().join("peers/classes/tiered");
+    crate::install::once(&classes, &fs::read_to_string(&source)?, || {
+        let mut javac = Command::new(plugin.javac());
+        javac.args(["-proc:none", "-cp", &format!("{}:{}", plugin.class_path(), kafka.class_path()), "-d"]);
+        process::checked(javac.arg(&classes).arg(&source), Duration::from_secs(600)).map(drop)
+    })?;
+    Ok(format!("{}:{}", classes.display(), plugin.class_path()))
+}
+
 /// Apicurio Registry's release, unpacked, and a JDK that runs it.
 pub fn registry() -> Result<Jars> {
     let jdk = machine::jdk_of(21).with_context(|| format!("lacking: {}", Need::NewerJdk.how()))?;

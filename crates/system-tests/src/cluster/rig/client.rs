@@ -1,6 +1,8 @@
 //! A light blocking client for one connection. It reuses its buffer and never decodes records, so it uses
 //! little CPU even in an unoptimized build.
 
+pub mod partition;
+
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddrV4, TcpStream};
@@ -442,10 +444,6 @@ impl Client {
 
     /// Sets a dynamic configuration of one broker.
     pub fn configure(&mut self, broker: i32, key: &str, value: &str) -> Result<()> {
-        let body = Bytes::new().i32(1).i8(4).string(&broker.to_string());
-        let body = body.i32(1).string(key).i8(0).string(value).i8(0);
-        let mut at = self.call(INCREMENTAL_ALTER_CONFIGS, 0, body)?;
-        at.take(8)?;
-        at.success_with_message("IncrementalAlterConfigs")
+        self.set_configs(partition::Resource::Broker, &broker.to_string(), &[(key, value)])
     }
 }

@@ -17,7 +17,7 @@ use anyhow::{Context, Result, bail, ensure};
 use ottla_local_cluster::Process;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::server::{self, CLUSTER, System, free_ports, no_panic};
+use crate::server::{self, CLUSTER, NODE_ENVIRONMENT, System, free_ports, no_panic};
 use crate::{frame, peers, process};
 use client::{Client, Layout};
 use host::Cgroup;
@@ -227,7 +227,11 @@ impl Rig {
             let log = File::options().create(true).append(true).open(node.dir.join("server.log"))?;
             let mut command = Command::new("sh");
             command.args(["-c", &script, "sh"]).arg(server.get_program()).args(server.get_args());
-            command.arg("server.properties").current_dir(&node.dir).env_remove("LOG_DIR");
+            command
+                .arg("server.properties")
+                .current_dir(&node.dir)
+                .env_remove("LOG_DIR")
+                .envs(NODE_ENVIRONMENT);
             command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
             node.process = Some(Process::start(command).context("failed to start a node")?);
         }

@@ -1,0 +1,162 @@
+//! Wrong configuration and damaged objects. Each gives an error that names its cause, and loses nothing local.
+
+use std::fs;
+
+use anyhow::{Context, Result, bail, ensure};
+
+use super::cluster::{Env, SUFFIXES, client, partition_report, rejected, report, start};
+use super::topic::{OFFSET_OUT_OF_RANGE, SEGMENT_BATCHES, SEGMENT_RECORDS, TIERED, Topic};
+use crate::cluster::nodes::Nodes;
+use crate::cluster::rig::client::Layout;
+use crate::cluster::rig::client::partition::{EARLIEST_LOCAL, LATEST_TIERED, ReadOptions, Resource};
+use crate::cluster::rig::{TIMEOUT, wait_for};
+use crate::server::CLUSTER;
+use crate::store::{Bucket, SECRET_KEY};
+
+const COMMITTED: ReadOptions = ReadOptions { committed: true, ..ReadOptions::DEFAULT };
+
+/// Fills a topic on a node that cannot use its store. The report and the log must contain all of `words`.
+fn with_unusable_store(nodes: &Nodes, words: &[&str]) -> Result<Topic> {
+    let topic = Topic::filled(nodes, "orders", 2)?;
+    let has_words = |text: &str| words.iter().all(|word| text.contains(word));
+    wait_for(&format!("an error with {words:?}"), || {
+        let report = report(nodes)?;
+        ensure!(report["store_error"].as_str().is_some_and(has_words), "the report is {report}");
+        ensure!(nodes.node(1).log().lines().any(has_words), "it is not in the log");
+        ensure!(partition_report(nodes, &topic)?["lag_segments"] == 2, "the lag is not in {report}");
+        Ok(())
+    })?;
+    topic.verify_from(0)?;
+    topic.expect_offset(EARLIEST_LOCAL, 0)?;
+    topic.expect_offset(LATEST_TIERED, -1)?;
+    Ok(topic)
+}
+
+pub fn wrong_credentials(env: &Env) -> Result<()> {
+    const KEY: &str = "rsm.config.storage.aws.secret.access.key";
+    const WRONG: &str = "a-wrong-dummy-secret";
+    let mut nodes = env.node(&[(KEY, WRONG)])?;
+    let topic = with_unusable_store(&nodes, &[&format!("{}/", env.prefix), "denied"])?;
+    ensure!(!format!("{}{}", report(&nodes)?, nodes.node(1).log()).contains(WRONG), "the secret is shown");
+    nodes.stop(1)?;
+    nodes.configure(1, &[(KEY, SECRET_KEY)])?;
+    start(&mut nodes)?;
+    topic.wait_for_offload(&nodes)?;
+    topic.verify_from(0)
+}
+
+pub fn missing_bucket(env: &Env) -> Result<()> {
+    let nodes = env.node(&[("ottla.tiered.url", "s3://absent/prefix")])?;
+    let topic = with_unusable_store(&nodes, &["absent", "bucket", "not exist"])?;
+    Bucket { name: "absent", ..env.bucket }.create()?;
+    topic.wait_for_offload(&nodes)?;
+    topic.verify_from(0)
+}
+
+pub fn foreign_prefix(env: &Env) -> Result<()> {
+    let mut nodes = env.node(&[])?;
+    let first = Topic::offloaded(&nodes, "orders", 2)?;
+    let objects = env.objects(&first, "")?;
+    nodes.stop(1)?;
+    let (data, aside) = (nodes.node(1).data(), env.dir.join("first-cluster"));
+    fs::rename(&data, &aside)?;
+    nodes.format_as(1, "AnotherCluster00000000", &[])?;
+    start(&mut nodes)?;
+    with_unusable_store(&nodes, &[&format!("{}/", env.prefix), CLUSTER, "cluster"])?;
+    client(&nodes, 1)?.delete_topic_if_present("orders")?;
+    nodes.stop(1)?;
+    ensure!(env.objects(&first, "")? == objects, "the second cluster changed the objects of the first");
+
+    fs::remove_dir_all(&data)?;
+    fs::rename(&aside, &data)?;
+    start(&mut nodes)?;
+    Topic::offloaded(&nodes, "more", 1)?;
+    first.verify_from(0)
+}
+
+pub fn damaged_objects(env: &Env) -> Result<()> {
+    type Damage = fn(&[u8]) -> Option<Vec<u8>>;
+    let missing: Damage = |_| None;
+    let truncated: Damage = |bytes| Some(bytes[..10].to_vec());
+    let flipped: Damage = |bytes| {
+        let (head, last) = bytes.split_at(bytes.len() - 1);
+        Some([head, &[last[0] ^ 1]].concat())
+    };
+    let mut cases = vec![("flipped", flipped, ".log"), ("flipped", flipped, ".rsm-manifest")];
+    cases
+        .extend(SUFFIXES.into_iter().flat_map(|it| [("missing", missing, it), ("truncated", truncated, it)]));
+    let nodes = env.node(&[])?;
+    for (name, damage, suffix) in cases {
+        let mut topic = Topic::filled(&nodes, &format!("{name}{suffix}"), 1)?;
+        // With an aborted transaction, a read_committed fetch needs all three objects of the second segment.
+        topic.transaction(false, |_| Ok(()))?;
+        topic.write(2 * SEGMENT_BATCHES)?;
+        topic.wait_for_offload(&nodes)?;
+        let key = &env.objects(&topic, suffix)?[1];
+        let original = env.bucket.get(key)?;
+        match damage(&original) {
+            Some(bytes) => env.bucket.put(key, &bytes)?,
+            None => env.bucket.delete(key)?,
+        }
+        expect_read_error(&nodes, &topic, key).with_context(|| format!("{name} {key}"))?;
+        topic.compare(&topic.fetch_records(ReadOptions::DEFAULT, 0)?, 0)?;
+        topic.verify_from(2 * SEGMENT_RECORDS + 1)?;
+        env.bucket.put(key, &original)?;
+        wait_for(&format!("the restored {key}"), || {
+            topic.fetch_records(COMMITTED, SEGMENT_RECORDS)?;
+            topic.verify_from(0)
+        })?;
+    }
+    Ok(())
+}
+
+/// Reads the last batch of the second segment, whose object `key` is damaged.
+fn expect_read_error(nodes: &Nodes, topic: &Topic, key: &str) -> Result<()> {
+    let data = wait_for("a response", || match topic.fetch(COMMITTED, 2 * SEGMENT_RECORDS)? {
+        data if data.error == 0 && data.records.is_empty() => bail!("it is empty"),
+        data => Ok(data),
+    })?;
+    ensure!(data.records.is_empty(), "the fetch returned records");
+    ensure!(data.error != OFFSET_OUT_OF_RANGE, "OFFSET_OUT_OF_RANGE would make consumers skip the records");
+    wait_for("an error that names the object", || {
+        let report = partition_report(nodes, topic)?;
+        ensure!(report["error"].as_str().is_some_and(|error| error.contains(key)), "the report is {report}");
+        ensure!(nodes.node(1).log().contains(key), "it is not in the log");
+        Ok(())
+    })
+}
+
+pub fn invalid_configs(env: &Env) -> Result<()> {
+    const COMPACT: (&str, &str) = ("cleanup.policy", "compact");
+    let mut nodes = env.node(&[])?;
+    let topic = Topic::offloaded(&nodes, "orders", 1)?;
+    Topic::create(&nodes, "table", &[1], &[COMPACT])?;
+    let mut client = client(&nodes, 1)?;
+    rejected(client.create_topic("both", Layout::On(&[1]), &[TIERED, COMPACT]), "cleanup.policy")?;
+    for (name, configs, word) in [
+        ("table", &[TIERED][..], "cleanup.policy"),
+        ("orders", &[("cleanup.policy", "compact,delete")], "cleanup.policy"),
+        ("orders", &[("retention.ms", "1000"), ("local.retention.ms", "2000")], "local.retention.ms"),
+        ("orders", &[("retention.bytes", "1000"), ("local.retention.bytes", "-1")], "local.retention.bytes"),
+    ] {
+        rejected(client.set_configs(Resource::Topic, name, configs), word)?;
+    }
+
+    nodes.stop(1)?;
+    let (file, valid) = (nodes.node(1).file(), fs::read_to_string(nodes.node(1).file())?);
+    let off = valid.replace("ottla.tiered.url=", "# ");
+    for (text, word) in [
+        (format!("{off}ottla.tiered.url=nonsense://127.0.0.1/prefix\n"), "ottla.tiered.url"),
+        (format!("{valid}rsm.config.encryption.enabled=true\n"), "encryption.key.pair"),
+        (format!("{valid}rsm.config.segment.format=iceberg\n"), "segment.format"),
+        (off, "orders"),
+    ] {
+        fs::write(&file, text)?;
+        let before = nodes.node(1).log().len();
+        let log = nodes.refuses(1, TIMEOUT).context(word)?;
+        ensure!(log[before..].contains(word), "the error does not name {word}: {}", &log[before..]);
+    }
+    fs::write(&file, valid)?;
+    start(&mut nodes)?;
+    topic.verify_from(0)
+}
