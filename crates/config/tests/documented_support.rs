@@ -14,7 +14,7 @@ mod keys_doc;
 ///
 /// Before adding one, check that the value is read from the current configuration on each use, or is passed on by
 /// `reconfigure_broker` in the broker's metadata publisher.
-const RELOADED: [&str; 27] = [
+const RELOADED: [&str; 30] = [
     "cordoned.log.dirs",
     "errors.deadletterqueue.",
     "follower.fetch.last.tiered.offset.enable",
@@ -35,8 +35,11 @@ const RELOADED: [&str; 27] = [
     "ottla.topics.max.bytes",
     "remote.fetch.max.wait.ms",
     "remote.list.offsets.request.timeout.ms",
+    "remote.log.manager.copier.thread.pool.size",
     "remote.log.manager.copy.max.bytes.per.second",
+    "remote.log.manager.expiration.thread.pool.size",
     "remote.log.manager.fetch.max.bytes.per.second",
+    "remote.log.manager.follower.thread.pool.size",
     "replica.alter.log.dirs.io.max.bytes.per.second",
     "sasl.enabled.mechanisms",
     "ssl.",

@@ -11,7 +11,7 @@ keys! {
         "Bytes that must follow a rolled segment before it is copied to remote storage; -1 uses log.local.retention.bytes.";
     Long "log.remote.copy.lag.ms" = "0", AtLeast(-1.0), Medium, ClusterWide, Served,
         "Age in ms at which a rolled segment is copied to remote storage; -1 uses log.local.retention.ms.";
-    Long internal "ottla.tiered.cache.bytes" = "268435456", AtLeast(1.0), Medium, ReadOnly, Served,
+    Long internal "ottla.tiered.cache.bytes" = "268435456", AtLeast(1_048_576.0), Medium, ReadOnly, Served,
         "Not in Kafka. Memory in bytes for records and indexes read from remote storage.";
     String internal "ottla.tiered.url" = null, NonEmpty, Medium, ReadOnly, Served,
         "Not in Kafka. Turns tiered storage on and names the store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY. Set it on controllers too.";

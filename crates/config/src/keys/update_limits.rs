@@ -28,21 +28,6 @@ pub const UPDATE_LIMITS: &[(&str, &str, &str)] = &[
          file and restart",
     ),
     (
-        "remote.log.manager.copier.thread.pool.size",
-        "restart",
-        "a dynamic update is accepted but ignored, so edit the properties file",
-    ),
-    (
-        "remote.log.manager.expiration.thread.pool.size",
-        "restart",
-        "a dynamic update is accepted but ignored, so edit the properties file",
-    ),
-    (
-        "remote.log.manager.follower.thread.pool.size",
-        "restart",
-        "a dynamic update is accepted but ignored, so edit the properties file",
-    ),
-    (
         "sasl.jaas.config",
         "per-broker, partly",
         "a dynamic update applies to new incoming connections, but the node's own credentials for \
