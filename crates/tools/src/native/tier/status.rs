@@ -219,11 +219,14 @@ pub(super) async fn tiered_partitions(
             check(result.error_code, format_args!("DescribeConfigs for topic {name}"))?;
             let is_enabled =
                 result.configs.iter().any(|it| it.name == KEY && it.value.as_deref() == Some("true"));
-            if is_enabled && !topic.is_internal {
+            let is_internal = topic.is_internal || name == "__remote_log_metadata";
+            if is_enabled && !is_internal {
                 for partition in &topic.partitions {
                     let key = TopicPartition::new(name.as_str(), partition.partition_index);
                     found.insert(key, (topic.topic_id, partition.leader_id));
                 }
+            } else if !only.is_empty() && is_internal {
+                return Err(TierError(format!("topic {name} is internal, and is never tiered")));
             } else if !only.is_empty() {
                 return Err(TierError(format!(
                     "topic {name} does not use tiered storage\n    next: ottla topic set {name} {KEY}=true"
