@@ -57,6 +57,15 @@ pub const ENTRIES: &[Expected] = &[
         ]),
         "the exception says what is wrong",
     ),
+    tool(
+        "kafka-dump-log",
+        "*--remote-log-metadata-decoder",
+        What::Lines(&[
+            "-out| | offset: * valueSize: -1 * skipping. Cannot invoke *",
+            "+out| | offset: * valueSize: -1 * skipping. Error while reading frame version",
+        ]),
+        "for a null value, Kafka prints the JVM's description of a NullPointerException",
+    ),
     // kafka-server-start
     tool(
         "kafka-server-start",
