@@ -56,6 +56,7 @@ impl Replica {
         let deleted =
             self.maintain(host, |log| match remote.filter(|_| rules.enabled && !rules.copy_disabled) {
                 Some(remote) => {
+                    log.restore_leader_epochs()?;
                     let uploaded_end = uploaded_end(log, remote);
                     log.apply_local_retention(
                         uploaded_end,
@@ -121,6 +122,9 @@ impl Replica {
         host: &impl Host,
     ) -> Result<Option<(RemoteSegment, ExportedSegment)>, Error> {
         let rules = self.config.remote;
+        if let Some(log) = self.log.as_mut().filter(|_| rules.enabled) {
+            log.restore_leader_epochs()?;
+        }
         let Some(view) = self.leader_view(host).filter(|_| rules.enabled && !rules.copy_disabled) else {
             return Ok(None);
         };

@@ -109,8 +109,14 @@ impl RemoteLog {
     }
 
     /// Returns the first offset from `offset` on that is not in the store. Local segments before it may be deleted.
+    ///
+    /// A segment of which this log has only a part counts once a whole one follows it. If this replica becomes the leader,
+    /// its followers can [start](RemoteLog::starting_points) only after a whole one.
     pub fn uploaded_end(&self, lineage: &Lineage, offset: Offset) -> Offset {
-        self.contiguous_extents(lineage, offset).last().map_or(offset, |extent| extent.offsets.end)
+        self.contiguous_extents(lineage, offset)
+            .filter(|extent| extent.offsets.end == extent.segment.next_offset())
+            .last()
+            .map_or(offset, |extent| extent.offsets.end)
     }
 
     /// Returns the log's highest offset in the store (Kafka's `highestOffsetInRemoteStorage`).

@@ -60,7 +60,10 @@ impl Log {
     pub(super) fn raise_start(&mut self, offset: Offset) {
         self.start = offset;
         self.high_watermark = self.high_watermark.max(offset);
-        self.recovery_point = self.recovery_point.max(offset);
+        // Recovery trusts the segments below the recovery point, and those of a tiered log may stay unflushed on the disk.
+        if !self.is_tiered {
+            self.recovery_point = self.recovery_point.max(offset);
+        }
         self.epochs.truncate_start(offset);
         self.producers.on_log_start(offset);
     }
@@ -160,6 +163,11 @@ impl Log {
         let start = self.segments[count].base;
         if start > self.start {
             self.raise_start(start);
+        }
+        // These segments may not be uploaded, so a crash must not bring back the remote ones before them. The first leader
+        // epoch records the log start offset.
+        if self.is_tiered {
+            self.write_epochs().or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })?;
         }
         let later = self.segments.split_off(count);
         let to_delete = std::mem::replace(&mut self.segments, later);

@@ -3,10 +3,10 @@
 //! Its log start offset and leader epochs reach back before its first segment. Recovery cannot rebuild those epochs or
 //! the producer state at that segment, so both are durable before a segment is deleted.
 
-use ottla_records::ids::{Offset, TimestampMs};
-use ottla_records::mutant;
+use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
+use ottla_records::{Entry, mutant};
 
-use super::Log;
+use super::{Log, ReadUpTo};
 use crate::dir::{decode_pairs, encode_pairs};
 use crate::error::Error;
 use crate::fs::{read_file, replace_file};
@@ -75,6 +75,41 @@ impl Log {
     #[inline]
     pub fn is_remote(&self, offset: Offset) -> bool {
         self.is_tiered && (self.start..self.segments[0].base).contains(&offset)
+    }
+
+    /// Restores the leader epochs of the local records before the first known epoch, which an upload needs.
+    ///
+    /// The epochs are saved more often than the log start offset. So a crash can bring back deleted records without them.
+    pub fn restore_leader_epochs(&mut self) -> Result<(), Error> {
+        let known_from = self.epochs().first().map_or(self.end, |first| first.start_offset);
+        let (mut from, mut restored) = (self.local_log_start(), Vec::new());
+        while from < known_from && !mutant::is("tier-epochs-not-restored") {
+            let epoch = self.stored_epoch(from)?;
+            restored.extend(epoch.map(|epoch| (epoch, from)));
+            // Binary search for the end of this epoch.
+            let mut end = known_from;
+            while end - from > 1 {
+                let middle = from.midpoint(end);
+                if self.stored_epoch(middle)? == epoch { from = middle } else { end = middle }
+            }
+            from = end;
+        }
+        if !restored.is_empty() {
+            restored.extend(self.epochs().iter().map(|entry| (entry.epoch, entry.start_offset)));
+            self.epochs.clear();
+            restored.into_iter().for_each(|(epoch, start)| self.epochs.assign(epoch, start));
+            self.write_epochs()?;
+        }
+        Ok(())
+    }
+
+    /// Reads the leader epoch of the first batch that ends after `offset`. The old message formats have none.
+    fn stored_epoch(&self, offset: Offset) -> Result<Option<LeaderEpoch>, Error> {
+        let slice = self.read(offset, 1, true, ReadUpTo::LogEnd)?.slice;
+        let bytes = slice.to_vec().map_err(|source| Error::io("read", &self.path, source))?;
+        let epoch =
+            Entry::parse(&bytes).ok().and_then(|entry| Some(entry.as_batch()?.partition_leader_epoch));
+        Ok(epoch.filter(|epoch| *epoch >= 0))
     }
 
     /// Returns the files of the rolled segment at `base`, or `None` if there is no such segment.

@@ -81,11 +81,10 @@ impl Log {
                 }
                 written => written,
             });
-        // The log needs a segment even if that failed.
-        let segment = self.new_segment(offset, now_ms);
-        match (removed, segment) {
-            (Ok(()), Ok(segment)) => self.segments.push(segment),
-            (Err(error), _) | (_, Err(error)) => {
+        // Beside the old leader epochs, a new segment would look like the local part of a tiered log.
+        match removed.and_then(|()| self.new_segment(offset, now_ms)) {
+            Ok(segment) => self.segments.push(segment),
+            Err(error) => {
                 // The old segments' files may or may not exist. Only recovery at startup can resolve that.
                 self.dir.mark_offline(|| error.to_string());
                 let key = self.dir.handles().new_keys(4);
