@@ -27,6 +27,8 @@ pub enum Kind {
     Shares,
     /// Principals that read and write subject to ACLs.
     Principals,
+    /// A cluster whose topic uses tiered storage (KIP-405).
+    Tiered,
 }
 
 impl fmt::Display for Kind {
@@ -41,6 +43,7 @@ impl fmt::Display for Kind {
             Kind::Streams => "streams",
             Kind::Shares => "shares",
             Kind::Principals => "principals",
+            Kind::Tiered => "tiered",
         })
     }
 }

@@ -40,6 +40,10 @@ const fn in_consumers(name: &'static str, bug: &'static str, seeds: u64) -> Muta
     Mutant { name, bug, seeds, kind: Kind::Consumers }
 }
 
+const fn in_tiered(name: &'static str, bug: &'static str, seeds: u64) -> Mutant {
+    Mutant { name, bug, seeds, kind: Kind::Tiered }
+}
+
 const fn in_streams(name: &'static str, bug: &'static str, seeds: u64) -> Mutant {
     Mutant { name, bug, seeds, kind: Kind::Streams }
 }
@@ -291,6 +295,55 @@ pub const MUTANTS: &[Mutant] = &[
     in_principals("denial-overlooked", "security: DENY ACLs are ignored", 200),
     in_principals("prefixes-overlooked", "security: prefixed ACLs are ignored", 200),
     in_principals("snapshot-without-acls", "metadata: a snapshot omits the ACLs", 400),
+    in_tiered(
+        "tier-deletes-before-upload",
+        "replica: local retention deletes segments that are not uploaded",
+        400,
+    ),
+    in_tiered("tier-trusts-started-upload", "tiering: an unfinished upload counts as finished", 400),
+    in_tiered("tier-uploads-unstable", "tiering: a segment above the last stable offset is uploaded", 400),
+    in_tiered(
+        "tier-epochs-not-restored",
+        "log: records that a crash brings back stay without leader epochs",
+        2000,
+    ),
+    in_tiered("tier-ignores-epochs", "tiering: remote segments are matched by offset alone", 400),
+    in_tiered(
+        "tier-counts-size-twice",
+        "tiering: retention counts segments twice that are both local and remote",
+        400,
+    ),
+    in_tiered("tier-forgets-deletion", "tiering: an interrupted deletion is not resumed", 400),
+    in_tiered(
+        "tier-ignores-journal",
+        "tiering: the objects of an interrupted upload are not cleaned up",
+        400,
+    ),
+    in_tiered(
+        "tier-skips-confirmation",
+        "tiering: an upload finishes although its leadership or its segment is gone",
+        400,
+    ),
+    in_tiered(
+        "tier-misses-later-aborts",
+        "replica: a remote fetch ignores abort markers in later segments",
+        400,
+    ),
+    in_tiered(
+        "tier-follower-forgets-producers",
+        "log: a follower that starts from the tier has no producer state",
+        400,
+    ),
+    in_tiered(
+        "tier-deletes-unflushed",
+        "log: an uploaded segment is deleted before its leader epochs are durable",
+        400,
+    ),
+    in_tiered(
+        "tier-truncation-raises-start",
+        "log: truncation to a remote offset raises the log start offset",
+        400,
+    ),
 ];
 
 /// Enables the named mutant on this thread, or disables it for `None`.

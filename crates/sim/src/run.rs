@@ -161,6 +161,7 @@ fn live_cluster(world: &mut Cluster) {
         world.run_until(world.now() + 250);
     }
     world.audit(true);
+    world.settle_tier();
 }
 
 fn live(world: &mut World) {

@@ -45,6 +45,7 @@ impl World {
                 let dir_id = Uuid::from_u128((0x3000 << 64) | u128::from(self.random.bits()));
                 self.down(node);
                 self.nodes[node].swap_disk(dir_id);
+                self.remote.lost_journal.extend(self.nodes[node].tier.wipe());
             }
             FaultKind::Isolate => {
                 (0..self.nodes.len()).for_each(|other| self.network.cut(node, other));
@@ -91,6 +92,17 @@ impl World {
                 self.administer(NodeRequest::Elect(request));
             }
             FaultKind::Refusal => self.post(1, Event::PeerRefused { node, peer: other }),
+            FaultKind::StoreOutage
+            | FaultKind::StoreDelay
+            | FaultKind::StoreErrors
+            | FaultKind::MetadataLag
+            | FaultKind::MetadataErrors => self.disturb_remote(kind, node),
+            FaultKind::StaleUploader => {
+                self.isolate_uploader(node);
+                self.schedule_unblock(8_000);
+            }
+            FaultKind::LowDisk => _ = self.free_uploaded(node),
+            FaultKind::DeleteRecords => _ = self.delete_records(node),
             FaultKind::Kill | FaultKind::Shutdown => {}
         }
     }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ottla_controller::{LocalBroker, LocalRole, QuorumEvent};
-use ottla_log::{DirKind, PartitionDir};
+use ottla_log::{CheckpointKind, DirKind, PartitionDir};
 use ottla_metadata::delta::LocalPartition;
 use ottla_metadata::{Delta, Image};
 use ottla_quorum::Time;
@@ -161,7 +161,7 @@ impl World {
                         if let Some(before) = unflushed.remove(&key) {
                             before.are_whole_in(partition.log());
                         }
-                        self.rules.opened(&partition);
+                        self.rules.opened(node, &partition);
                         process.partitions.insert(key, partition);
                     }
                     Err(error) => {
@@ -237,6 +237,9 @@ fn discard(
             let log = partition.replica.end().expect("SIM: it is open");
             let is_there = log.rename_for_deletion(&doomed)?;
             process.checkpoints.borrow_mut().lower(topic, index, 0, 0)?;
+            if process.checkpoints.borrow().offset(CheckpointKind::LogStart, topic, index).is_some() {
+                process.checkpoints.borrow_mut().reset(&[(topic, index)])?;
+            }
             is_there
         }
         None if process.unopened.holds(topic, index) => {
@@ -269,7 +272,7 @@ fn open(
         found: is_held.then_some(checkpointed),
         closed: None,
     };
-    let Opened::Log(log, _) = opening.open()? else { panic!("SIM: topic names are never reused") };
+    let Opened::Log(log, _) = opening.open_tiered()? else { panic!("SIM: topic names are never reused") };
     process.checkpoints.borrow_mut().opened(&checkpointed, &log, &local.topic, local.index)?;
     let key = (local.topic_id, local.index);
     let mut partition = Partition::new(local.topic.clone(), key, *log, config);

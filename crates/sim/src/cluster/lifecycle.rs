@@ -123,6 +123,7 @@ impl World {
         self.tick_shares(node);
         self.run_flushes(node);
         self.compact(node);
+        self.tick_tier(node);
         self.write_checkpoints(node);
     }
 
@@ -312,6 +313,9 @@ impl World {
             Purpose::BrokerLifecycle => self.handle_lifecycle_response(node, number, answer),
             Purpose::Proposals => self.handle_isr_response(node, number, answer),
             Purpose::Fetch { key, asked } => {
+                if matches!(answer, NodeResponse::Fetched(Err(ErrorCode::OffsetMovedToTieredStorage))) {
+                    self.begin_follower_start(node, key, asked);
+                }
                 let reached = matches!(answer, NodeResponse::Fetched(_));
                 self.answered_follower(node, key, number, reached, |replica, around| {
                     let NodeResponse::Fetched(answer) = answer else { return };
@@ -377,6 +381,9 @@ impl World {
             }
             let kinds = [CheckpointKind::RecoveryPoint, CheckpointKind::HighWatermark];
             process.to_checkpoint = kinds.map(|kind| process.collect_checkpoint(kind)).into();
+            if self.plan.tier.is_some() {
+                process.to_checkpoint.push(process.collect_checkpoint(CheckpointKind::LogStart));
+            }
         }
         if let Err(error) = done {
             self.failed(node, &error.to_string());

@@ -25,6 +25,7 @@
 //! | `compact`, `flush` | log compaction and background flushes |
 //! | `worker`, `workers` | transactional consume-transform-produce workers |
 //! | `reader` | a `read_committed` consumer of their output |
+//! | `tier/` | tiered storage: the object store, the metadata topic and the brokers' tasks |
 //! | `faults` | crashes, power loss, partitions, replaced disks, reassignments and more |
 //! | `rules/` | the invariants, one per file |
 
@@ -52,6 +53,7 @@ mod shards;
 mod sharers;
 mod shares;
 mod threads;
+mod tier;
 mod topics;
 mod txn_requests;
 mod worker;

@@ -29,11 +29,12 @@ use super::rpc::Key;
 use super::rules::recovery::Unflushed;
 use super::shards::ShardSlot;
 use super::shares::Shares;
+use super::tier::NodeTier;
 use super::txn_requests::TxnRequests;
 use super::world::{CHANGELOG, OFFSETS, OUTPUT, SHARES, STATES, TOPIC};
 
 /// Wall clock at the beginning of every run.
-const EPOCH_MS: i64 = 1_700_000_000_000;
+pub const EPOCH_MS: i64 = 1_700_000_000_000;
 /// Ports of controllers.
 pub const PORT: u16 = 9000;
 /// The limit on metadata that is decoded but not yet applied.
@@ -84,6 +85,7 @@ pub struct Node {
     pub skew_ms: i64,
     /// Each log's unflushed segments at the last crash, kept until it is reopened.
     pub unflushed: BTreeMap<Key, Unflushed>,
+    pub tier: NodeTier,
     /// The index of the last disk call that was scheduled to fail.
     failing_call: Option<u64>,
 }
@@ -103,6 +105,10 @@ pub struct Process {
     pub partitions: BTreeMap<Key, Partition>,
     /// The configuration of topics that are not compacted, and of those that are.
     configs: [Arc<TopicRules>; 2],
+    /// The configuration of the tiered topic. Metadata that is not current shows the topic without tiering.
+    tiered_config: Option<Arc<TopicRules>>,
+    /// Whether the metadata has reached this process's registration.
+    pub has_current_metadata: bool,
     /// The compaction that is under way.
     pub cleaning: Option<ActiveCompaction>,
     pub compactor: Compactor,
@@ -150,6 +156,7 @@ impl Node {
             sync_ms: 0,
             skew_ms: 0,
             unflushed: BTreeMap::new(),
+            tier: NodeTier::default(),
             failing_call: None,
         })
     }
@@ -177,6 +184,7 @@ impl Node {
     /// Starts the process from the state on disk.
     pub fn start(&mut self, plan: &Plan, now: i64, seed: u64) -> anyhow::Result<()> {
         self.incarnation += 1;
+        self.tier.start();
         self.held_until = now;
         self.outbox.lock().clear();
         let options = DirOptions { disk: Arc::new(self.disk.clone()), ..DirOptions::default() };
@@ -213,6 +221,8 @@ impl Node {
             lifecycle: BrokerLifecycle::new(plan.is_broker(self.index), incarnation_id, previous_epoch, now),
             partitions: BTreeMap::new(),
             configs: [false, true].map(|compact| topic_config(plan, compact)),
+            tiered_config: plan.tiered_config(),
+            has_current_metadata: false,
             cleaning: None,
             compactor: Compactor::new(24 * (plan.map_keys + 2), 0.9, 4_096),
             shards: BTreeMap::new(),
@@ -308,12 +318,15 @@ impl Process {
         if !self.image.acls.is_same(&image.acls) {
             self.acls = Arc::new(Acls::new(image.acls.values().map(|entry| &**entry)));
         }
+        self.has_current_metadata |=
+            image.brokers.values().any(|it| it.incarnation_id == self.lifecycle.incarnation_id);
         self.image = image;
     }
 
     /// The configuration of a topic.
     pub fn config(&self, plan: &Plan, topic: &str) -> Arc<TopicRules> {
-        self.configs[usize::from(plan.compacted.contains(&topic))].clone()
+        let tiered = self.tiered_config.as_ref().filter(|_| self.has_current_metadata);
+        tiered.unwrap_or(&self.configs[usize::from(plan.compacted.contains(&topic))]).clone()
     }
 
     /// Collects the entries of a checkpoint, with the current truncation count.
@@ -359,6 +372,7 @@ pub fn around<'a>(
         now_ms: time.monotonic,
         wall_ms: time.wall,
         lag_ms: plan.lag_ms,
+        has_current_metadata: partition.has_current_metadata,
     }
 }
 

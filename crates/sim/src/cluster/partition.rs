@@ -31,6 +31,7 @@ pub struct ReplicaHost<'a> {
     pub now_ms: i64,
     pub wall_ms: i64,
     pub lag_ms: i64,
+    pub has_current_metadata: bool,
 }
 
 impl Brokers for ReplicaHost<'_> {
@@ -58,6 +59,10 @@ impl Host for ReplicaHost<'_> {
 
     fn fetch_backoff_ms(&self) -> i64 {
         BACKOFF_MS
+    }
+
+    fn has_current_metadata(&self) -> bool {
+        self.has_current_metadata
     }
 
     fn lower_checkpoints(&self, recovery_point: i64, first_dirty: i64) -> Result<(), Error> {
@@ -124,6 +129,8 @@ pub struct Partition {
     /// Whether the log has been reconciled with a leader's. After an unclean shutdown it may diverge: a power
     /// loss can undo a truncation without the high watermark checkpoint reflecting it.
     pub is_compared: bool,
+    /// Whether its configuration is from metadata that has reached the process's registration.
+    pub has_current_metadata: bool,
 }
 
 /// Returns the config of compacted or of other topics.
@@ -158,6 +165,7 @@ impl Partition {
             high_watermark,
             opened_end,
             is_compared: true,
+            has_current_metadata: false,
         }
     }
 

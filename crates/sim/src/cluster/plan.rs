@@ -2,6 +2,7 @@
 
 use ottla_groups::modern::OFFLOAD_FROM;
 
+use super::tier::plan::TierPlan;
 use super::world::{OFFSETS, OUTPUT, SHARES, STATES, TOPIC};
 use crate::case::Kind;
 use crate::random::Random;
@@ -49,8 +50,25 @@ pub enum FaultKind {
     Prefer,
     /// A live listener refuses a connection.
     Refusal,
+    /// The object store is unreachable.
+    StoreOutage,
+    /// The object store is slow.
+    StoreDelay,
+    /// Requests to the object store fail, and some take effect later.
+    StoreErrors,
+    /// A broker reads no remote log metadata for a while.
+    MetadataLag,
+    /// Writes of remote log metadata are slow or fail, and some take effect later.
+    MetadataErrors,
+    /// A broker deletes its uploaded segments to free space.
+    LowDisk,
+    /// A client raises the log start offset of a tiered partition.
+    DeleteRecords,
+    /// A leader is isolated during a slow upload, which the other brokers take for abandoned.
+    StaleUploader,
 }
 
+/// The fault types that need no tiered storage.
 const ALL: [FaultKind; 20] = [
     FaultKind::Kill,
     FaultKind::PowerCut,
@@ -179,6 +197,8 @@ pub struct Plan {
     pub compacts: u64,
     /// Background fsyncs alternately run for this many milliseconds and hang for twice as long; 0 if they never hang.
     pub stall_ms: i64,
+    /// Set if the producers' topic is tiered.
+    pub tier: Option<TierPlan>,
 }
 
 impl Plan {
@@ -193,6 +213,7 @@ impl Plan {
                 Kind::Streams => 0x1071_1071_1071_1071,
                 Kind::Shares => 0x0932_0932_0932_0932,
                 Kind::Principals => 0xac1a_ac1a_ac1a_ac1a,
+                Kind::Tiered => 0x0405_0405_0405_0405,
                 Kind::Quorum | Kind::Cluster => 0xc1c1_c1c1_c1c1_c1c1,
             },
         )
@@ -216,6 +237,7 @@ impl Plan {
             Kind::Streams => plan.add_streams(random),
             Kind::Shares => plan.add_shares(random),
             Kind::Principals => plan.add_principals(random),
+            Kind::Tiered => plan.add_tiering(random),
         }
         if plan.members > 0 || plan.shows_topics() {
             plan.vary_coordinators(&mut beside);
@@ -395,6 +417,7 @@ impl Plan {
             map_keys: 0,
             compacts: 0,
             stall_ms: 0,
+            tier: None,
         }
     }
 

@@ -25,6 +25,8 @@ pub struct Producer {
     in_flight: Option<(u64, i64)>,
     /// The highest leader epoch seen. Metadata with a lower epoch is ignored.
     known_epoch: i32,
+    /// The end of the pause after the last acknowledgement.
+    paused_until: i64,
     /// The number of acknowledged writes.
     pub acknowledged: u64,
 }
@@ -47,6 +49,7 @@ impl World {
                 batch: None,
                 in_flight: None,
                 known_epoch: -1,
+                paused_until: 0,
                 acknowledged: 0,
             });
             self.post(500, Event::Write { client: index });
@@ -63,6 +66,10 @@ impl World {
         let now = self.now;
         if !self.writing {
             return self.post(200, Event::Write { client });
+        }
+        // Old timeout events also start writes, so the rate grows during a run. Uploads could not keep up with that.
+        if self.plan.tier.is_some() && now < self.producers[client].paused_until {
+            return;
         }
         if let Some((_, since)) = self.producers[client].in_flight {
             if now - since <= REQUEST_TIMEOUT_MS {
@@ -137,6 +144,7 @@ impl World {
             NodeResponse::Produced(Ok(_)) => {
                 self.producers[client].batch = None;
                 self.producers[client].acknowledged += 1;
+                self.producers[client].paused_until = self.now + pause;
                 self.post(pause, Event::Write { client });
             }
             NodeResponse::Produced(Err(

@@ -26,6 +26,7 @@ use super::reader::Reader;
 use super::rpc::{Key, NodeRequest, NodeResponse, Party, Purpose, Route};
 use super::rules::Rules;
 use super::sharers::Sharer;
+use super::tier::remote::Remote;
 use super::worker::Worker;
 use crate::case::Kind;
 use crate::network::Network;
@@ -182,6 +183,7 @@ pub struct World {
     pub(super) authorizer: Arc<Authorizer>,
     pub(super) workers: Vec<Worker>,
     pub(super) reader: Reader,
+    pub(super) remote: Remote,
     pub(super) producers: Vec<Producer>,
     pub(super) producer_ids: i64,
     pub(super) numbers: u64,
@@ -220,6 +222,7 @@ impl World {
             principals: Vec::new(),
             workers: Vec::new(),
             reader: Reader::default(),
+            remote: Remote::new(),
             producers: Vec::new(),
             producer_ids: 1_000,
             numbers: 0,
@@ -681,6 +684,7 @@ impl World {
                 }
             }
         }
+        (0..self.nodes.len()).filter(|node| all || *node == chosen).for_each(|node| self.audit_tier(node));
     }
 
     /// Returns true if every partition has a leader and all its replicas are in sync and caught up.
@@ -771,9 +775,11 @@ impl World {
                     _ => "idle".to_owned(),
                 };
                 out += &format!(
-                    "\n     -{}: epoch {} {role}, end {}, committed {}, asking {:?}",
+                    "\n     -{}: epoch {} {role}, start {}, local start {}, end {}, committed {}, asking {:?}",
                     key.1,
                     partition.replica.leader_epoch(),
+                    partition.log().log_start(),
+                    partition.log().local_log_start(),
                     partition.log().log_end(),
                     partition.log().high_watermark(),
                     partition.in_flight

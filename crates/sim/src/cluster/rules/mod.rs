@@ -18,6 +18,7 @@ mod registrations;
 mod rights;
 mod sequences;
 mod shares;
+pub(super) mod tier;
 mod transactions;
 mod watermarks;
 
@@ -63,6 +64,8 @@ pub struct Rules {
     tombstone_ms: i64,
     transactions: transactions::Transactions,
     pub shares: shares::Shares,
+    /// For tiered partitions only.
+    pub tier: BTreeMap<Key, tier::TierHistory>,
     acknowledged: u64,
 }
 
@@ -79,6 +82,7 @@ impl Rules {
             tombstone_ms: plan.tombstone_ms,
             transactions: transactions::Transactions::default(),
             shares: shares::Shares::new(plan.delivery_limit, plan.lock_ms),
+            tier: BTreeMap::new(),
             acknowledged: 0,
         }
     }
@@ -122,6 +126,9 @@ impl Rules {
     /// Checks a replica that may have changed. `trusted` means that the broker's current incarnation is
     /// registered.
     pub fn look(&mut self, node: usize, partition: &mut Partition, trusted: bool) {
+        if partition.log().is_tiered() {
+            self.tier.entry(partition.key).or_default().record(partition);
+        }
         let history = self.histories.entry(partition.key).or_default();
         history.is_compacted = partition.replica.is_compacted();
         for news in std::mem::take(&mut partition.news) {
@@ -260,7 +267,10 @@ impl Rules {
     }
 
     /// Checks a newly opened partition: everything below its cleaner checkpoint must be committed.
-    pub fn opened(&self, partition: &Partition) {
+    pub fn opened(&self, node: usize, partition: &Partition) {
+        if let Some(tier) = self.tier.get(&partition.key) {
+            tier.check_replica(node, partition.log());
+        }
         self.keys_are_in(partition, partition.log().first_dirty(), "a newly opened log");
     }
 

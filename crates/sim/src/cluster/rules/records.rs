@@ -36,6 +36,8 @@ pub struct PartitionHistory {
     /// The batches as stored in a log. `begins` has each batch's position and base offset.
     bytes: Vec<u8>,
     begins: Vec<(usize, i64)>,
+    /// The first offset of `records`.
+    start: i64,
     end: i64,
     sequences: super::sequences::Sequences,
     /// The epoch of an unclean election whose leader has not started yet.
@@ -50,6 +52,8 @@ pub struct PartitionHistory {
     pub suspect: Option<i32>,
     /// Compaction removes records, so the losses of an unclean election cannot be determined.
     pub is_compacted: bool,
+    /// Whether the log start offset has risen. A new replica does not know the producers of the deleted records.
+    pub has_deletions: bool,
 }
 
 /// Batches of a log between two offsets.
@@ -60,8 +64,8 @@ pub fn read(log: &Log, from: i64, to: i64) -> Vec<Record> {
 }
 
 /// Visits the batches between two offsets, with their bytes.
-fn each(log: &Log, from: i64, to: i64, mut see: impl FnMut(Record, &[u8])) {
-    let mut at = from.max(log.log_start());
+pub fn each(log: &Log, from: i64, to: i64, mut see: impl FnMut(Record, &[u8])) {
+    let mut at = from.max(log.local_log_start());
     while at < to {
         let read =
             log.read(at, 1 << 20, true, ReadUpTo::LogEnd).expect("invariant 17 broken: a log cannot be read");
@@ -140,6 +144,15 @@ impl PartitionHistory {
     /// Truncates the history to the log of an uncleanly elected leader.
     fn settle_anew(&mut self, log: &Log) {
         self.open = None;
+        if log.is_tiered() && self.start.max(log.local_log_start()) > 0 {
+            // The history restarts at the local records. Invariant 51 covers the remote ones.
+            let mut local = read(log, 0, log.log_end()).into_iter();
+            let kept = local.rfind(|it| self.records.get(&it.base) == Some(it)).map_or(0, |it| it.next);
+            (self.records, self.bytes, self.begins) = Default::default();
+            (self.start, self.end) = (log.local_log_start(), log.local_log_start());
+            self.sequences.forget();
+            return self.committed(self.newest, kept, log);
+        }
         let has: BTreeMap<i64, Record> =
             read(log, 0, self.end.min(log.log_end())).into_iter().map(|it| (it.base, it)).collect();
         let lost =
@@ -186,8 +199,13 @@ impl PartitionHistory {
         if self.has_bytes(log, to) {
             return;
         }
-        let mut has = read(log, 0, to).into_iter();
-        for record in self.records.range(..to).map(|(_, record)| record) {
+        let from = if log.is_tiered() || self.has_deletions {
+            self.start.max(log.local_log_start()).min(to)
+        } else {
+            self.start.min(to)
+        };
+        let mut has = read(log, from, to).into_iter();
+        for record in self.records.range(from..to).map(|(_, record)| record) {
             let other = has.next();
             assert!(
                 other.as_ref() == Some(record),
@@ -235,7 +253,7 @@ impl PartitionHistory {
         each(log, from, high_watermark, |record, bytes| {
             hold!(12, record.base == self.end, "{record:?} is committed at {}", self.end);
             self.end = record.next;
-            if !self.producers_are_unsure {
+            if !self.producers_are_unsure && !self.has_deletions {
                 self.sequences.committed(&record);
             }
             self.begins.push((self.bytes.len(), record.base));
@@ -250,7 +268,7 @@ impl PartitionHistory {
 
     /// Checks a write that was acknowledged at offset `base`.
     pub fn acknowledged(&self, epoch: i32, base: i64, number: u64) {
-        if epoch < self.unclean || self.is_open() || self.producers_are_unsure {
+        if epoch < self.unclean || self.is_open() || self.producers_are_unsure || base < self.start {
             return;
         }
         let found = self.records.get(&base).map(|record| record.number);

@@ -46,8 +46,8 @@ impl Sequences {
     }
 }
 
-/// Checks that a sequence error can be explained by an unclean election.
+/// Checks that a sequence error can be explained by an unclean election or by deleted records.
 pub fn refused(history: Option<&PartitionHistory>, error: ErrorCode) {
-    let lost = history.is_some_and(PartitionHistory::had_unclean_election);
+    let lost = history.is_some_and(|it| it.had_unclean_election() || it.has_deletions);
     hold!(25, lost, "an idempotent producer received {error:?} without an unclean election");
 }
