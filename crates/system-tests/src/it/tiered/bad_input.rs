@@ -1,8 +1,9 @@
 //! Wrong configuration and damaged objects. Each gives an error that names its cause, and loses nothing local.
 
 use std::fs;
+use std::time::Instant;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
 use super::cluster::{Env, SUFFIXES, client, partition_report, rejected, report, start};
 use super::topic::{OFFSET_OUT_OF_RANGE, SEGMENT_BATCHES, SEGMENT_RECORDS, TIERED, Topic};
@@ -110,13 +111,18 @@ pub fn damaged_objects(env: &Env) -> Result<()> {
     Ok(())
 }
 
-/// Reads the last batch of the second segment, whose object `key` is damaged.
+/// Reads the second segment, whose object `key` is damaged. Intact batches may come before the error.
 fn expect_read_error(nodes: &Nodes, topic: &Topic, key: &str) -> Result<()> {
-    let data = wait_for("a response", || match topic.fetch(COMMITTED, 2 * SEGMENT_RECORDS)? {
-        data if data.error == 0 && data.records.is_empty() => bail!("it is empty"),
-        data => Ok(data),
-    })?;
-    ensure!(data.records.is_empty(), "the fetch returned records");
+    let (mut offset, start) = (SEGMENT_RECORDS, Instant::now());
+    let data = loop {
+        let data = topic.fetch(COMMITTED, offset)?;
+        if data.error != 0 {
+            break data;
+        }
+        offset = topic.compare(&data, offset)?;
+        ensure!(offset <= 2 * SEGMENT_RECORDS, "the whole segment was read");
+        ensure!(start.elapsed() < TIMEOUT, "fetches at offset {offset} return neither records nor an error");
+    };
     ensure!(data.error != OFFSET_OUT_OF_RANGE, "OFFSET_OUT_OF_RANGE would make consumers skip the records");
     wait_for("an error that names the object", || {
         let report = partition_report(nodes, topic)?;
