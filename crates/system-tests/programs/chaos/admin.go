@@ -35,6 +35,10 @@ func (a admin) createTopics() error {
 			set("segment.ms", "500")
 			set("min.cleanable.dirty.ratio", "0.2")
 		}
+		if name == "source" || name == "middle" || name == "queue" {
+			set("remote.storage.enable", "true")
+			set("local.retention.ms", "2000")
+		}
 		if name == "log" && *unclean {
 			set("unclean.leader.election.enable", "true")
 		}

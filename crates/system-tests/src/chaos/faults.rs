@@ -101,6 +101,12 @@ pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
             cluster.node(id).start()?;
             wait_until_serving(cluster.node(id), || ())
         }),
+        Fault::Store(fault) => {
+            cluster.proxy.inject(fault, &[]);
+            hold();
+            cluster.proxy.heal();
+            Ok(())
+        }
         Fault::Reassign { seed } => {
             let random = &mut Random::new(seed);
             for _ in 0..3 {

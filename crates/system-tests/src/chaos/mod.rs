@@ -22,12 +22,19 @@ use crate::clients::go;
 use crate::cluster::bridge::Bridge;
 use crate::machine::{self, Need};
 use crate::tally::Tally;
-use crate::{process, server};
+use crate::{process, server, store};
 use round::Weakening;
 use schedule::Random;
 
-pub const NEEDS: &[Need] =
-    &[Need::Namespaces, Need::Sandbox, Need::Xfs, Need::Nftables, Need::Strace, Need::NewerGo];
+pub const NEEDS: &[Need] = &[
+    Need::Namespaces,
+    Need::Sandbox,
+    Need::Xfs,
+    Need::Nftables,
+    Need::Strace,
+    Need::NewerGo,
+    Need::Micromamba,
+];
 
 const USAGE: &str = "usage: cargo xtask chaos [--seed N] [--minutes M] [--faults N] [--program FILE] \
                      [--acks 1] [--unclean] [--self-test]";
@@ -111,6 +118,8 @@ pub fn run(words: &[&str]) -> Result<()> {
     let missing: Vec<&str> = machine::lacking(NEEDS).into_iter().map(Need::how).collect();
     ensure!(missing.is_empty(), "chaos lacks {}", missing.join("; "));
     server::build()?;
+    // The sandbox has no network.
+    store::Kind::Minio.install()?;
     let client = go::program(&process::root().join(CLIENT_SOURCES), "chaos-client")?;
     sandbox::run(&[&["chaos"], words, &["--sandboxed-client", &client.to_string_lossy()]].concat())
 }
@@ -125,7 +134,7 @@ pub fn stage() -> Result<()> {
         let mut vet = go::go(&process::root().join(CLIENT_SOURCES))?;
         process::checked(vet.args(["vet", "."]), Duration::from_secs(600)).map(drop)
     });
-    tally.check("25 faults: no anomaly, equal replicas", || run(&["--seed", "1", "--faults", "25"]));
+    tally.check("28 faults: no anomaly, equal replicas", || run(&["--seed", "1", "--faults", "28"]));
     tally.close()
 }
 

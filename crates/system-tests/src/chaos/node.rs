@@ -14,7 +14,8 @@ use super::schedule::VOTERS;
 use crate::cluster::bridge::Bridge;
 use crate::cluster::wire::{self, View};
 use crate::process;
-use crate::server::{CLUSTER, System};
+use crate::server::{CLUSTER, NODE_ENVIRONMENT, System};
+use crate::store::{Proxy, url_settings};
 
 /// The longest wait for anything that must happen. It is generous because the machine may be overloaded.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
@@ -24,7 +25,7 @@ pub const CONTROLLER_PORT: u16 = 9093;
 const DISK_BYTES: u64 = 320 << 20;
 
 /// Short timeouts and intervals, so that a fault of a few seconds causes failover, ISR changes, segment rolls,
-/// compaction, checkpoints and snapshots.
+/// compaction, uploads, checkpoints and snapshots.
 const SETTINGS: &str = "\
 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
 controller.listener.names=CONTROLLER
@@ -74,6 +75,12 @@ group.share.session.timeout.ms=4000
 group.share.min.record.lock.duration.ms=4000
 group.share.record.lock.duration.ms=4000
 group.share.max.delivery.count.limit=25
+log.initial.task.delay.ms=500
+log.retention.check.interval.ms=1000
+remote.log.manager.task.interval.ms=1000
+remote.log.manager.task.retry.backoff.max.ms=1000
+rlmm.config.remote.log.metadata.topic.num.partitions=2
+rlmm.config.remote.log.metadata.topic.replication.factor=3
 ";
 
 /// Runs a helper program, which must succeed.
@@ -93,7 +100,7 @@ pub struct Node {
 
 impl Node {
     /// Creates the node's configuration and an empty disk. With `flush`, the node flushes every record.
-    pub fn create(bridge: &Bridge, dir: &Path, id: i32, flush: bool) -> Result<Node> {
+    pub fn create(bridge: &Bridge, dir: &Path, id: i32, flush: bool, store: &Proxy) -> Result<Node> {
         let host = bridge.address(id);
         let node = Node {
             id,
@@ -124,6 +131,8 @@ impl Node {
             lines.push("process.roles=broker".into());
             lines.push(format!("listeners=PLAINTEXT://{}", node.address));
         }
+        let tier = url_settings(store, "chaos");
+        lines.extend(tier.iter().map(|(key, value)| format!("{key}={value}")));
         if flush {
             lines.push("log.flush.interval.messages=1".into());
         }
@@ -188,7 +197,7 @@ impl Node {
         let log = File::options().create(true).append(true).open(self.home.join("server.log"))?;
         let mut command = self.nsenter();
         command.arg(server.get_program()).args(server.get_args()).arg(self.configuration());
-        command.current_dir(&self.home).env_remove("LOG_DIR");
+        command.current_dir(&self.home).env_remove("LOG_DIR").envs(NODE_ENVIRONMENT);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         *self.process() = Some(Process::start(command).context("failed to start a node")?);
         Ok(())

@@ -2,6 +2,7 @@
 //!
 //! Replicas of an uncompacted log must hold the same batches without a gap. Each replica of a compacted log is cleaned
 //! on its own schedule, so those must agree on every offset they share and on the last committed record of every key.
+//! Replicas of a tiered log start at different offsets, so each is first completed from the remote segments.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
@@ -13,6 +14,7 @@ use super::history::TABLE;
 use crate::batch::{crc32c, read_signed, take};
 
 const COMPACTED: [&str; 3] = [TABLE, "__consumer_offsets", "__transaction_state"];
+pub const TIERED: [&str; 3] = ["source", "middle", "queue"];
 const METADATA: &str = "__cluster_metadata";
 const HEADER_BYTES: usize = 61;
 const COMPRESSION: i16 = 0x07;
@@ -128,6 +130,30 @@ fn nullable_bytes(rest: &mut &[u8]) -> Result<Option<Vec<u8>>> {
     }
 }
 
+/// Adds the records of remote segments below each replica's local start. Returns a finding for each segment that is
+/// corrupt, or that disagrees with a replica or with an earlier segment.
+pub fn add_remote(name: &str, replicas: &mut [Replica], segments: &[Vec<u8>]) -> Vec<String> {
+    let mut add = |bytes: &[u8]| {
+        let mut segment = Replica { node: -1, start: 0, records: BTreeMap::new() };
+        segment.add_segment(bytes)?;
+        for (offset, record) in &segment.records {
+            for replica in replicas.iter_mut() {
+                let agrees = replica.records.get(offset).is_none_or(|known| known == record);
+                ensure!(agrees, "offset {offset} differs from another segment or from node {}", replica.node);
+                if *offset < replica.start {
+                    replica.records.insert(*offset, record.clone());
+                }
+            }
+        }
+        Ok(())
+    };
+    segments
+        .iter()
+        .filter_map(|bytes| add(bytes).err())
+        .map(|error| format!("remote-diverges: {name}: {error:#}"))
+        .collect()
+}
+
 /// Returns the differences between the replicas of the partition `name` (`TOPIC-INDEX`).
 pub fn compare(name: &str, replicas: &[Replica], high_watermark: i64) -> Vec<String> {
     let topic = name.rsplit_once('-').map_or(name, |(topic, _)| topic);
@@ -225,6 +251,20 @@ mod tests {
         assert_eq!(first_name("table-0", "a a c", "a _ c", 3), "replica-key-differs");
         // Without its abort marker, the first transaction is committed with the second.
         assert_eq!(first_name("table-0", "+a A +b C", "+a _ +b C", 4), "replica-key-differs");
+    }
+
+    #[test]
+    fn remote_segments_must_reach_the_local_start() {
+        let batch =
+            |base_offset, value| Batch { base_offset, ..Batch::of(batch::record(0, &[value]), 1) }.bytes();
+        let findings = |remote: &[Vec<u8>]| {
+            let mut local = [Replica { node: 1, start: 2, records: BTreeMap::new() }];
+            local[0].add_segment(&batch(2, b'c')).unwrap();
+            [add_remote("source-0", &mut local, remote), compare("source-0", &local, 3)].concat().concat()
+        };
+        assert_eq!(findings(&[batch(0, b'a'), batch(1, b'b'), batch(1, b'b'), batch(2, b'c')]), "");
+        assert!(findings(&[batch(0, b'a')]).starts_with("replica-hole"));
+        assert!(findings(&[batch(0, b'a'), batch(1, b'b'), batch(2, b'x')]).starts_with("remote-diverges"));
     }
 
     #[test]

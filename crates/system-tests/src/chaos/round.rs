@@ -22,6 +22,7 @@ use crate::cluster::bridge::Bridge;
 use crate::cluster::wire::View;
 use crate::process;
 use crate::server::no_panic;
+use crate::store::{Kind, Proxy, Store};
 
 const FAULTS_FILE: &str = "faults.log";
 /// Every workload must complete an operation after this many episodes.
@@ -56,6 +57,9 @@ pub struct Cluster<'a> {
     pub bridge: &'a Bridge,
     pub client: Client,
     pub nodes: Vec<Node>,
+    /// The nodes reach the store through this proxy on the bridge.
+    pub proxy: Proxy,
+    store: Store,
     /// Whether the brokers flush every record.
     pub flush: bool,
     /// All partitions, including those of the internal topics.
@@ -131,8 +135,10 @@ fn print_findings(findings: &[String]) {
 
 impl<'a> Cluster<'a> {
     fn create(bridge: &'a Bridge, dir: &Path, settings: &Settings, flush: bool) -> Result<Cluster<'a>> {
+        let store = Store::start(Kind::Minio, &dir.join("store"))?;
+        let proxy = Proxy::start_on(bridge.own_address().parse()?, &store)?;
         let nodes: Vec<Node> =
-            NODES.iter().map(|id| Node::create(bridge, dir, *id, flush)).collect::<Result<_>>()?;
+            NODES.iter().map(|id| Node::create(bridge, dir, *id, flush, &proxy)).collect::<Result<_>>()?;
         let voters = VOTERS.map(|id| {
             format!(
                 "{id}@{}:{CONTROLLER_PORT}:{}",
@@ -147,6 +153,8 @@ impl<'a> Cluster<'a> {
             bridge,
             client: Client::start(settings.client, dir, &nodes, settings.weakening)?,
             nodes,
+            proxy,
+            store,
             flush,
             partitions: Vec::new(),
             outside_guarantees: AtomicBool::new(false),
@@ -268,6 +276,16 @@ impl<'a> Cluster<'a> {
     /// Ends the workloads, stops the nodes and runs all checks. Returns a summary of what was checked.
     fn check(&self, dir: &Path, findings: &mut Vec<String>) -> Result<String> {
         self.nodes.iter().try_for_each(|node| node.pid().map(drop))?;
+        // Otherwise the final read might not need the store.
+        wait_until("a freed segment of each tiered topic", || {
+            let is_local = |topic: &&&str| {
+                self.nodes.iter().any(|node| node.data().join(format!("{topic}-0/{:020}.log", 0)).exists())
+            };
+            Ok(replicas::TIERED
+                .iter()
+                .find(is_local)
+                .map(|topic| format!("a replica of {topic}-0 has its first segment")))
+        })?;
         self.note("finishing");
         self.client.call("finish")?;
         let history = History::parse(&fs::read_to_string(dir.join(client::HISTORY_FILE))?)?;
@@ -277,7 +295,7 @@ impl<'a> Cluster<'a> {
         self.nodes.iter().try_for_each(|node| node.with_process(Process::terminate))?;
         self.nodes.iter().try_for_each(Node::wait_for_exit)?;
         self.note("stopped");
-        let mut compared = 0;
+        let (mut compared, objects) = (0, self.store.bucket().list("")?);
         for ((topic, index), high_watermark) in &history.high_watermarks {
             let name = format!("{topic}-{index}");
             let ids = match view.partitions.get(&(topic.clone(), *index)) {
@@ -285,13 +303,20 @@ impl<'a> Cluster<'a> {
                 None => &NODES[..],
             };
             let read = |id: &i32| replicas::Replica::read(*id, &self.node(*id).data().join(&name));
+            let is_ours =
+                |key: &&String| key.contains(&format!("/{topic}-")) && key.contains(&format!("/{index}/"));
+            let remote = objects.iter().filter(is_ours).filter(|key| key.ends_with(".log"));
+            let remote = remote.map(|key| self.store.bucket().get(key)).collect::<Result<Vec<_>>>()?;
             match ids.iter().map(read).collect::<Result<Vec<_>>>() {
-                Ok(logs) => findings.extend(replicas::compare(&name, &logs, *high_watermark)),
+                Ok(mut logs) => {
+                    findings.extend(replicas::add_remote(&name, &mut logs, &remote));
+                    findings.extend(replicas::compare(&name, &logs, *high_watermark));
+                }
                 Err(error) => findings.push(format!("corrupt-replica: {name}: {error:#}")),
             }
             compared += ids.len();
         }
-        Ok(format!("{}, {compared} replicas compared", history.summary()))
+        Ok(format!("{}, {compared} replicas compared, {} remote objects", history.summary(), objects.len()))
     }
 
     /// Copies the round's files out of the sandbox and returns their directory.
@@ -300,6 +325,7 @@ impl<'a> Cluster<'a> {
         let to = process::target().join("system-tests/chaos").join(format!("{}-{now}", report.seed));
         fs::create_dir_all(&to)?;
         fs::write(to.join("findings.txt"), report.findings.join("\n") + "\n")?;
+        fs::write(to.join("store-requests.log"), self.proxy.requests(&[]).join("\n"))?;
         for node in &self.nodes {
             // A running node would delete files during the copy.
             let _ = node.kill();

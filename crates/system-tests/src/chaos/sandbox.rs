@@ -60,6 +60,8 @@ pub fn enter() -> Result<()> {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         std::process::exit(130);
     });
+    // The store listens on loopback.
+    execute(Command::new("ip").args(["link", "set", "lo", "up"]))?;
     // This also makes the names in /run/netns private.
     execute(Command::new("mount").args(["-t", "tmpfs", "tmpfs", "/run"]))
 }

@@ -13,6 +13,8 @@
 
 use std::time::Duration;
 
+use crate::store;
+
 /// All nodes are brokers. The fourth gives reassignments a destination.
 pub const NODES: [i32; 4] = [1, 2, 3, 4];
 /// The nodes that are also controllers.
@@ -111,6 +113,8 @@ pub enum Fault {
     Reassign {
         seed: u64,
     },
+    /// Applies to every node's requests to the object store.
+    Store(store::Fault),
 }
 
 impl Fault {
@@ -131,6 +135,7 @@ impl Fault {
             Fault::Wipe(_) => "disk wipe",
             Fault::RollingRestart(_) => "rolling restart",
             Fault::Reassign { .. } => "reassignment",
+            Fault::Store(_) => "store fault",
         }
     }
 
@@ -147,7 +152,7 @@ impl Fault {
             | Fault::Wipe(node) => vec![node],
             Fault::DoublePowerLoss { nodes, .. } => nodes.to_vec(),
             Fault::KillAll | Fault::RollingRestart(_) => NODES.to_vec(),
-            Fault::Partition { .. } | Fault::Reassign { .. } => Vec::new(),
+            Fault::Partition { .. } | Fault::Reassign { .. } | Fault::Store(_) => Vec::new(),
         }
     }
 }
@@ -171,9 +176,14 @@ impl Schedule {
     /// A schedule of exactly `faults` faults. A shorter schedule of the same seed is a prefix of a longer one.
     pub fn new(seed: u64, mut faults: usize) -> Schedule {
         let random = &mut Random::new(seed);
+        let store_random = &mut Random::new(!seed);
         let mut schedule = Schedule { flush: random.one_in(5), episodes: Vec::new() };
         while faults > 0 {
             let mut episode = episode(random, schedule.flush);
+            // An episode of one step is a double power loss, which stays alone.
+            if episode.len() > 1 && !store_random.one_in(3) {
+                episode.push(store_fault(store_random));
+            }
             episode.truncate(faults);
             faults -= episode.len();
             schedule.episodes.push(episode);
@@ -231,6 +241,18 @@ fn step(random: &mut Random, fault: Fault) -> Step {
     Step { delay: random.millis(0, 2000), duration: random.millis(shortest, longest), fault }
 }
 
+/// It lasts long enough to meet the roll of a segment.
+fn store_fault(random: &mut Random) -> Step {
+    let fault = match random.below(5) {
+        0 => store::Fault::Down,
+        1 => store::Fault::Hang,
+        2 => store::Fault::LoseResponse,
+        3 => store::Fault::Status(503),
+        _ => store::Fault::Latency(random.millis(50, 1000)),
+    };
+    Step { delay: random.millis(0, 1000), duration: random.millis(2000, 5000), fault: Fault::Store(fault) }
+}
+
 fn power_loss(random: &mut Random, node: i32) -> Fault {
     let stall = if random.one_in(2) { random.millis(800, 2500) } else { Duration::ZERO };
     let again = random.one_in(3).then(|| random.millis(10, 900));
@@ -282,7 +304,7 @@ mod tests {
     #[test]
     fn every_kind_of_fault_is_scheduled() {
         let steps = Schedule::new(1, 500).episodes.concat();
-        assert_eq!(steps.iter().map(|step| step.fault.kind()).collect::<BTreeSet<_>>().len(), 14);
+        assert_eq!(steps.iter().map(|step| step.fault.kind()).collect::<BTreeSet<_>>().len(), 15);
     }
 
     #[test]
