@@ -199,3 +199,10 @@ fn segments_left_from_before_tiering_was_disabled_are_not_relied_on_at_first() {
     assert!(doomed.affect(&left, NOW + 1) && !doomed.affect(&left, NOW + 60_000));
     assert!(!doomed.affect(&in_epoch_0(&[0..90, 90..200]), NOW + 1));
 }
+
+#[test]
+fn local_segments_stay_until_a_follower_could_start_after_them() {
+    let remote = in_epoch_0(&[0..50, 50..200]);
+    let view = leader(&[(0, 0), (1, 120)], &[0, 100, 130]);
+    assert_eq!((view.uploaded_end(&remote), view.next_upload(&remote)), (50, Some(0..100)));
+}

@@ -115,7 +115,10 @@ impl RemoteLogMetadata {
         self.state.read().cache.logs().filter(is_wanted).cloned().collect()
     }
 
-    /// Appends a record, and waits until this broker has read it back. A retry may write it twice, which changes nothing.
+    /// Appends a record, and waits until this broker has read it back.
+    ///
+    /// An update is retried, since a duplicate changes nothing. A new segment is sent once: a late duplicate would bring it
+    /// back after its deletion. Its upload is retried under a new id instead.
     pub(super) async fn publish(&self, record: &MetadataRecord) -> Result<(), String> {
         let mut batch = BatchBuilder::new(0);
         batch.append(&NewRecord {
@@ -124,17 +127,23 @@ impl RemoteLogMetadata {
             value: Some(&record.encode()),
             headers: &[],
         });
-        self.read_to_end(record.partition(), Some(batch.build().into())).await
+        let retry_for = if matches!(record, MetadataRecord::Segment(_)) { Duration::ZERO } else { TIMEOUT };
+        self.read_to_end(record.partition(), Some(batch.build().into()), retry_for).await
     }
 
     /// Waits until this broker has read all records about a partition that are committed now.
     pub(super) async fn catch_up(&self, partition: &TopicIdPartition) -> Result<(), String> {
-        self.read_to_end(partition, None).await
+        self.read_to_end(partition, None, TIMEOUT).await
     }
 
-    async fn read_to_end(&self, partition: &TopicIdPartition, batch: Option<Bytes>) -> Result<(), String> {
+    async fn read_to_end(
+        &self,
+        partition: &TopicIdPartition,
+        batch: Option<Bytes>,
+        retry_for: Duration,
+    ) -> Result<(), String> {
         let index = self.wait_for(|state| state.index_of(partition)).await?;
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + retry_for;
         let end = loop {
             match self.end_offset(index, batch.clone()).await {
                 Ok(end) => break end,

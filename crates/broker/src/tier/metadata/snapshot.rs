@@ -2,12 +2,13 @@
 //!
 //! It is a plain file in the first log directory, because Apache Kafka ignores those and rejects unknown directories.
 
-use std::io::{self, Write};
+use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ottla_log::fs::{Disk, OpenMode};
 use ottla_records::crc::crc32c;
 use ottla_tiering::{METADATA_TOPIC, MetadataCache};
 use tokio::task::spawn_blocking;
@@ -20,8 +21,9 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(300);
 
 impl RemoteLogMetadata {
     pub(super) async fn load_snapshot(&self) {
-        let Some(path) = self.replicas.dirs().first().map(|dir| dir.path().join(FILE)) else { return };
-        let Ok((loaded, path)) = spawn_blocking(move || (read(&path), path)).await else { return };
+        let Some(dir) = self.replicas.dirs().first() else { return };
+        let (disk, path) = (dir.log().disk().clone(), dir.path().join(FILE));
+        let Ok((loaded, path)) = spawn_blocking(move || (read(&*disk, &path), path)).await else { return };
         match loaded {
             Ok(cache) => {
                 let segments: usize = cache.logs().map(|log| log.segments().len()).sum();
@@ -53,7 +55,7 @@ impl RemoteLogMetadata {
             return;
         }
         let (cache, path) = (self.state.read().cache.clone(), dir.path().join(FILE));
-        if let Err(error) = write(&path, &cache) {
+        if let Err(error) = write(&**dir.log().disk(), &path, &cache) {
             self.is_unsaved.store(true, Ordering::Release);
             warn!(
                 "failed to write {}: {error}; the next start will read more of {METADATA_TOPIC}",
@@ -63,8 +65,10 @@ impl RemoteLogMetadata {
     }
 }
 
-fn read(path: &Path) -> io::Result<MetadataCache> {
-    let bytes = std::fs::read(path)?;
+fn read(disk: &dyn Disk, path: &Path) -> io::Result<MetadataCache> {
+    let file = disk.open(path, OpenMode::Read)?;
+    let mut bytes = vec![0; file.len()? as usize];
+    file.read_at(&mut bytes, 0)?;
     let intact =
         bytes.split_first_chunk().filter(|(crc, content)| u32::from_be_bytes(**crc) == crc32c(content));
     let (_, content) = intact.ok_or_else(|| io::Error::other("its checksum is wrong"))?;
@@ -72,17 +76,18 @@ fn read(path: &Path) -> io::Result<MetadataCache> {
 }
 
 /// The directory is not synced: the previous snapshot is as correct as this one.
-fn write(path: &Path, cache: &MetadataCache) -> io::Result<()> {
+fn write(disk: &dyn Disk, path: &Path, cache: &MetadataCache) -> io::Result<()> {
     let (content, temporary) = (cache.encode(), path.with_extension("tmp"));
-    let mut file = std::fs::File::create(&temporary)?;
-    file.write_all(&crc32c(&content).to_be_bytes())?;
-    file.write_all(&content)?;
-    file.sync_all()?;
-    std::fs::rename(temporary, path)
+    let file = disk.open(&temporary, OpenMode::Replace)?;
+    file.write_at(&mut [IoSlice::new(&crc32c(&content).to_be_bytes()), IoSlice::new(&content)], 0)?;
+    file.sync()?;
+    disk.rename(&temporary, path)
 }
 
 #[cfg(test)]
 mod tests {
+    use ottla_log::fs::RealDisk;
+
     use super::*;
 
     #[test]
@@ -90,14 +95,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (path, mut cache) = (dir.path().join(FILE), MetadataCache::default());
         cache.set_position(7, 42);
-        write(&path, &cache).unwrap();
-        assert_eq!(read(&path).unwrap().position(7), 42);
+        write(&RealDisk, &path, &cache).unwrap();
+        assert_eq!(read(&RealDisk, &path).unwrap().position(7), 42);
         let bytes = std::fs::read(&path).unwrap();
         for at in 0..bytes.len() {
             let mut damaged = bytes.clone();
             damaged[at] ^= 1;
             std::fs::write(&path, damaged).unwrap();
-            assert!(read(&path).is_err(), "byte {at}");
+            assert!(read(&RealDisk, &path).is_err(), "byte {at}");
         }
     }
 }

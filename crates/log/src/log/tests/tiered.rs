@@ -148,3 +148,16 @@ fn a_restart_from_the_tier_is_atomic_under_power_loss() {
     let log = with_power_loss(Bench::create, |log| log.restart_after(&prefix, 0, NOW), &[0, 40]);
     assert_eq!((log.local_log_start(), log.high_watermark()), (40, 40));
 }
+
+#[test]
+fn epochs_of_deleted_records_that_a_crash_brought_back_are_restored() {
+    let bench = bench();
+    let mut log = filled(&bench);
+    log.delete_records_before(35).unwrap();
+    log.flush(NOW).unwrap();
+    drop(log);
+    let (mut log, _) = bench.open(false, END);
+    assert_eq!((log.log_start(), log.epochs()[0].start_offset), (0, 35));
+    log.restore_leader_epochs().unwrap();
+    assert_whole(&log, "restored");
+}
