@@ -163,7 +163,9 @@ impl World {
                 return None;
             }
             let uses_topic = matches!(step, Step::Publish(_) | Step::CatchUp);
-            let is_retried = !response.is_ok && uses_topic && self.random.chance(700);
+            // A late duplicate of a segment's first record would bring it back after its deletion.
+            let is_first = matches!(step, Step::Publish(ottla_tiering::MetadataRecord::Segment(_)));
+            let is_retried = !response.is_ok && uses_topic && !is_first && self.random.chance(700);
             if !response.is_ok && !is_retried {
                 return Some(false);
             }
