@@ -14,7 +14,7 @@ use crate::cluster::rig::load::{Work, percentile};
 use crate::cluster::rig::threads;
 use crate::server::cpu_seconds;
 
-/// The command line options of the parts `paired` and `growth`.
+/// The command line options of the parts `paired`, `growth` and `tiered`.
 #[derive(Default)]
 pub struct Options {
     pub seconds: Option<Duration>,
@@ -234,7 +234,7 @@ fn median(values: &[f64]) -> f64 {
     (sorted[(sorted.len() - 1) / 2] + sorted[sorted.len() / 2]) / 2.0
 }
 
-/// Compares every value of two sides' runs. `runs` describes their number and length.
+/// Compares the values that both sides' runs have. `runs` describes their number and length.
 pub fn compare(table: Table, title: &str, sides: [&[Run]; 2], runs: &str) -> Vec<Comparison> {
     let comparison = |(index, (name, unit, first)): (usize, &(String, &str, Value))| {
         let numbers =
@@ -261,7 +261,7 @@ pub fn compare(table: Table, title: &str, sides: [&[Run]; 2], runs: &str) -> Vec
         }
         comparison
     };
-    sides[1][0].values.iter().enumerate().map(comparison).collect()
+    sides[1][0].values.iter().take(sides[0][0].values.len()).enumerate().map(comparison).collect()
 }
 
 /// Prints comparisons, grouped by table.

@@ -17,6 +17,7 @@ mod security;
 mod share;
 mod still;
 mod tables;
+mod tiered;
 mod tools;
 
 use std::time::Duration;
@@ -38,13 +39,14 @@ usage: cargo xtask bench [--quick] [--only PART] [--against apache|ottla] [--pro
 
   --quick          smoke test with a tenth of the records and partitions; results are not representative
   --only PART      run one part: start, load, floor, partitions, cluster, compaction, security, share, groups (or its
-                   halves group-joins and group-kills) or tools; paired, growth and scale run only with this option
+                   halves group-joins and group-kills) or tools; paired, growth, tiered and scale run only with
+                   this option
   --program FILE   measure this ottla binary instead of building one
   --write          write the results to docs/results/tables.md
 
-with --only paired or --only growth:
+with --only paired, growth or tiered:
   --rows NAME,...  run these rows; an unknown name lists all
-  --runs N         the runs of each side (5 for paired, 3 for growth)
+  --runs N         the runs of each side (5 for paired, otherwise 3)
 
 with --only paired:
   --seconds S      the length of a run (10)
@@ -52,7 +54,7 @@ with --only paired:
   --baseline FILE  also compare with this ottla binary; with --against ottla, only with it
 ";
 
-const PARTS: [&str; 13] = [
+const PARTS: [&str; 14] = [
     "start",
     "load",
     "floor",
@@ -66,6 +68,7 @@ const PARTS: [&str; 13] = [
     "scale",
     "paired",
     "growth",
+    "tiered",
 ];
 
 /// The workload size.
@@ -121,25 +124,31 @@ pub fn run(words: &[&str]) -> Result<()> {
         !(options.quick && options.write),
         "--write cannot be combined with --quick, whose results are not representative"
     );
-    let (is_paired, is_growth) = (only == Some("paired"), only == Some("growth"));
+    let (is_paired, has_rows) =
+        (only == Some("paired"), matches!(only, Some("paired" | "growth" | "tiered")));
     ensure!(
         is_paired || (options.seconds.is_none() && options.warm.is_none() && options.baseline.is_none()),
         "--seconds, --warm and --baseline need --only paired"
     );
     ensure!(
-        is_paired || is_growth || (options.runs.is_none() && options.rows.is_empty()),
-        "--runs and --rows need --only paired or --only growth"
+        has_rows || (options.runs.is_none() && options.rows.is_empty()),
+        "--runs and --rows need --only paired, growth or tiered"
     );
-    if is_paired || is_growth {
+    ensure!(
+        systems.len() == 2 || only != Some("tiered"),
+        "--only tiered measures both systems; omit --against"
+    );
+    if has_rows {
         ensure!(
             systems.contains(&System::Ottla),
             "paired and growth always measure Ottla; omit --against apache"
         );
         server::build()?;
         let mut report = Report::default();
-        match is_paired {
-            true => paired::measure(&load_tools(scale)?, &systems, &options, &mut report.paired)?,
-            false => growth::measure(&options, &mut report.paired)?,
+        match only {
+            Some("tiered") => tiered::measure(&load_tools(scale)?, &options, &mut report.paired)?,
+            Some("paired") => paired::measure(&load_tools(scale)?, &systems, &options, &mut report.paired)?,
+            _ => growth::measure(&options, &mut report.paired)?,
         }
         println!();
         method::print(&report.paired.comparisons);
