@@ -178,11 +178,11 @@ test('shows the lag and the owner of each partition, and explains idle members a
 
 test('explains offsets outside the log, and lag that grows without members', async ({ page, cluster }) => {
   await createTopic(cluster, 'expiring', 2);
-  await commit(cluster, [{ group: 'slow', topic: 'expiring', offsets: [2, 2n ** 62n + 1n] }]);
   const plan = JSON.stringify({ version: 1, partitions: [{ topic: 'expiring', partition: 0, offset: 6 }] });
   await cluster.shell(
     `echo '${plan}' > plan.json; kafka-delete-records.sh --bootstrap-server ${cluster.bootstrap} --offset-json-file plan.json`,
   );
+  await commit(cluster, [{ group: 'slow', topic: 'expiring', offsets: [2, 2n ** 62n + 1n] }]);
   await open(page, 'slow');
   await expect(page.getByRole('alert').filter({ hasText: '4 records deleted before being read' })).toContainText(
     'expiring-0',
@@ -191,6 +191,8 @@ test('explains offsets outside the log, and lag that grows without members', asy
   await expect(cells(page, 'Lag by partition', 5).last()).toContainText('4,611,686,018,427,387,905');
   await expect(page.getByText('No members, and 8 records to read')).toBeVisible();
   await expect(page.getByRole('img', { name: /^Lag in records.* 8\b/ })).toBeVisible();
+  // A sample replaces an earlier one of the same step, so the first step must be over.
+  await expect.poll(async () => (await cluster.api('/api/groups/slow/history')).records.length).toBeGreaterThan(1);
   await append(cluster, 'expiring', 0, 5);
   await expect(page.getByRole('alert').filter({ hasText: 'the lag is growing' })).toContainText('grown by 5 records', {
     timeout: 60_000,

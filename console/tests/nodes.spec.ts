@@ -122,6 +122,8 @@ test.describe('three brokers', () => {
     await expect(page.getByRole('row', { name: /broker\.rack/ })).toContainText(RACK);
     await page.goto('/#/nodes/77');
     await expect(page.getByText('The cluster has no node 77')).toBeVisible();
+    // The consumer would create the topic again.
+    await cluster.stopTools();
     await remove(cluster, 'listed');
   });
 

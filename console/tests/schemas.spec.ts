@@ -134,8 +134,11 @@ test('registers, checks compatibility and deletes, with a hostile name', async (
 
   await page.getByRole('button', { name: 'New version' }).click();
   await schema.fill(avro('Parcel', ...fields, { name: 'weight', type: 'int' }).schema);
-  await dialog.getByRole('button', { name: 'Review' }).click();
-  await expect(dialog.getByRole('alert')).toContainText('not compatible with version 1');
+  await reviewChange(page);
+  await expect(dialog).toContainText('could not check this schema and its references in advance');
+  await dialog.getByRole('button', { name: 'Register schema' }).click();
+  await expect(dialog.getByRole('alert')).toContainText('responded with 409');
+  await dialog.getByRole('button', { name: 'Back' }).click();
   await schema.fill(avro('Parcel', ...fields, NOTE).schema);
   const registration = await reviewChange(page);
   await screenshot(page, 'schemas-review');
@@ -157,8 +160,20 @@ test('registers, checks compatibility and deletes, with a hostile name', async (
   await expect(page.getByRole('heading', { level: 1 })).toHaveText('Schemas');
   expect(await registry.subjects()).not.toContain(HOSTILE);
 
-  await run((await cluster.api('/api/schemas/addresses/delete?dry_run', { body: {} })).command);
-  expect(await registry.subjects()).not.toContain('addresses');
+  await registry.call('PUT', ['config', 'addresses'], { compatibility: 'BACKWARD' });
+  await page.goto('/#/schemas/addresses');
+  await page.getByRole('button', { name: 'New version' }).click();
+  await schema.fill(avro('Address', ID).schema);
+  await dialog.getByRole('button', { name: 'Review' }).click();
+  await expect(dialog.getByRole('alert')).toContainText('not compatible with version 1');
+  await schema.fill(avro('Address', NOTE).schema);
+  await reviewChange(page);
+  await expect(dialog).toContainText('finds this schema compatible with version 1');
+
+  // Apicurio would keep `addresses`, which soft-deleted versions still reference.
+  await registry.register('unused', avro('Unused', ID));
+  await run((await cluster.api('/api/schemas/unused/delete?dry_run', { body: {} })).command);
+  expect(await registry.subjects()).not.toContain('unused');
 });
 
 test('explains a broken schema and a failing registry in place', async ({ page, registry }) => {
@@ -213,7 +228,8 @@ function framed(id: number, payload: Buffer) {
 
 function write(cluster: Cluster, topic: string, values: Buffer[]) {
   const input = values.map((value) => `${JSON.stringify({ payload: { base64: value.toString('base64') } })}\n`);
-  return cluster.run(['produce', '-b', cluster.bootstrap, '-t', topic, '-J'], { input: input.join('') });
+  const login = cluster.options.secure ? ['--command-config', 'client.properties'] : [];
+  return cluster.run(['produce', '-b', cluster.bootstrap, '-t', topic, '-J', ...login], { input: input.join('') });
 }
 
 async function read(cluster: Cluster, topic: string): Promise<Buffer[]> {

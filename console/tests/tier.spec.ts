@@ -46,6 +46,11 @@ test('shows local and remote data, and browses and searches remote records', asy
   await page.getByRole('button', { name: 'Remote size' }).click();
   await expect(page.locator('tbody tr').first()).toContainText('events');
   await screenshot(page, 'tier-list');
+  await expect(page.getByRole('row', { name: /^__remote_log_metadata/ })).toHaveCount(0);
+  for (const action of ['delete', 'records/produce']) {
+    const change = cluster.api(`/api/topics/__remote_log_metadata/${action}`, { body: {} });
+    await expect(change).rejects.toThrow(/400.*internal topic/);
+  }
 
   await page.getByRole('link', { name: 'events' }).click();
   await page.getByRole('link', { name: 'Tiered storage' }).click();
@@ -65,6 +70,10 @@ test('shows local and remote data, and browses and searches remote records', asy
   await expect(values(page).first()).toContainText('event-0 ');
   await page.goto('/#/topics/events/records?contains=500');
   await expect(values(page)).toContainText(['event-2500 ', 'event-1500 ', 'event-500 ']);
+
+  await page.getByRole('button', { name: 'Actions' }).click();
+  await page.getByRole('button', { name: 'Delete topic' }).click();
+  await expect(page.getByRole('dialog')).toContainText(/Remote size[23](\.\d+)? MiB/);
 });
 
 test('remote records that do not arrive are reported, not skipped', async ({ page, cluster }) => {
@@ -95,10 +104,11 @@ test('a store that is gone is explained until it returns', async ({ page, cluste
   await expect(page.getByRole('alert')).toContainText('partition 0 could not be read');
 
   renameSync(`${store}-away`, store);
+  // The failed read stays a problem until it succeeds.
+  const oldest = () => cluster.api('/api/topics/outage/messages?from=earliest&limit=1');
+  await expect.poll(oldest).toMatchObject({ messages: [{ offset: 0 }] });
   await page.goto('/');
   await expect(page.getByText('The cluster is healthy')).toBeVisible();
-  await page.goto('/#/topics/outage/records?from=earliest');
-  await expect(values(page).first()).toContainText('event-0 ');
 });
 
 test.describe('in Korean', () => {

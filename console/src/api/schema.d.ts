@@ -3475,6 +3475,8 @@ export interface components {
              * @description The version that the schema was checked against, or null for a new subject.
              */
             previous_version: number | null;
+            /** @description Whether the registry could not check compatibility in this dry run. It checks when the schema is registered. */
+            is_unchecked: boolean;
             /**
              * Format: int32
              * @description The schema's ID. Null in a dry run.
@@ -3529,6 +3531,11 @@ export interface components {
              * @description Only in a preview.
              */
             size_bytes: number | null;
+            /**
+             * Format: uint64
+             * @description The size in tiered storage. Only in the preview of a tiered topic.
+             */
+            remote_bytes: number | null;
             /**
              * @description False if the caller lacks the Delete permission on the topic. The same permission on the cluster also
              *     suffices, but brokers do not report it.

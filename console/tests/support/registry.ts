@@ -40,6 +40,8 @@ class Imitation {
     }
     if (!subject) return [200, [...new Set(live.map((it) => it.subject))]];
     const own = live.filter((it) => it.subject === subject);
+    // Like Apicurio, whose check ignores references.
+    if (isCheck && body.references?.length) return [422, { error_code: 42201, message: 'Invalid schema' }];
     if (method === 'POST') {
       const messages = this.conflicts(subject, own.at(-1)?.id, body);
       if (isCheck) return [200, { is_compatible: messages.length === 0, messages }];

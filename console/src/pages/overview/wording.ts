@@ -91,7 +91,7 @@ const en: Wordings = {
   }),
   tier_store_failing: ({ nodes, store, error }) => ({
     title: `${listed('Broker', nodes)} cannot use tiered storage`,
-    cause: `Segments stay on disk, and consumers of remote records may wait. The error: ${error}`,
+    cause: `Segments stay on disk, and reads of remote records may wait or fail. The error: ${error}`,
     fix: `Check that ${store} exists, is reachable with the configured credentials, and belongs to this cluster. Uploads resume by themselves.`,
   }),
   tier_metadata_loading: ({ nodes }) => ({
@@ -103,7 +103,7 @@ const en: Wordings = {
   tier_partitions_failing: ({ partitions, error }) => ({
     title: `Tiered storage fails in ${counted(partitions.count, 'partition')}`,
     cause: error,
-    fix: 'See the leader’s log, and run ottla tier verify. Restore missing or corrupt objects, or delete the records up to their end.',
+    fix: 'See the leader’s log, and run ottla tier verify. Restore the objects that it finds missing or corrupt. A failed read is reported until it succeeds, or for 10 minutes.',
   }),
   tier_upload_lag: ({ partitions, lag_bytes, lag_ms }) => ({
     title: `Uploads are behind in ${counted(partitions.count, 'partition')}`,
@@ -243,7 +243,7 @@ const ko: Wordings = {
   }),
   tier_store_failing: ({ nodes, store, error }) => ({
     title: `${nodes.join(', ')}번 브로커가 계층형 스토리지를 사용하지 못합니다`,
-    cause: `세그먼트가 디스크에 남고, 원격 레코드를 읽는 컨슈머는 대기할 수 있습니다. 오류: ${error}`,
+    cause: `세그먼트가 디스크에 남고, 원격 레코드 읽기는 대기하거나 실패할 수 있습니다. 오류: ${error}`,
     fix: `${store} 저장소가 있는지, 설정한 자격 증명으로 접근할 수 있는지, 이 클러스터의 것인지 확인하세요. 업로드는 자동으로 재개됩니다.`,
   }),
   tier_metadata_loading: ({ nodes }) => ({
@@ -254,7 +254,7 @@ const ko: Wordings = {
   tier_partitions_failing: ({ partitions, error }) => ({
     title: `파티션 ${formatCount(partitions.count)}개에서 계층형 스토리지 오류가 발생했습니다`,
     cause: error,
-    fix: '리더의 로그를 확인하고 ottla tier verify를 실행하세요. 없거나 손상된 객체는 복원하거나, 그 끝까지의 레코드를 삭제하세요.',
+    fix: '리더의 로그를 확인하고 ottla tier verify를 실행하세요. 없거나 손상되었다고 나온 객체는 복원하세요. 실패한 읽기는 다시 성공할 때까지, 최대 10분 동안 표시됩니다.',
   }),
   tier_upload_lag: ({ partitions, lag_bytes, lag_ms }) => ({
     title: `파티션 ${formatCount(partitions.count)}개의 업로드가 밀려 있습니다`,

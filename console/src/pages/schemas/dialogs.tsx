@@ -38,7 +38,7 @@ export function RegisterDialog({ from, onClose }: { from?: Details; onClose: () 
       title={from ? t.newVersion : t.register}
       action={t.register}
       run={(dryRun) => change('/api/schemas/{subject}/versions', { subject }, body, dryRun)}
-      preview={({ previous_version: previous }) => (
+      preview={({ previous_version: previous, is_unchecked }) => (
         <>
           <Facts
             items={[
@@ -46,8 +46,8 @@ export function RegisterDialog({ from, onClose }: { from?: Details; onClose: () 
               [t.format, FORMAT_NAMES[format]],
             ]}
           />
-          <Notice tone={previous === null ? 'info' : 'good'}>
-            {previous === null ? t.newSubject : t.compatibleWith(previous)}
+          <Notice tone={previous === null || is_unchecked ? 'info' : 'good'}>
+            {previous === null ? t.newSubject : is_unchecked ? t.unchecked : t.compatibleWith(previous)}
           </Notice>
         </>
       )}

@@ -149,6 +149,7 @@ export function DeleteTopicDialog({ topic, onClose }: DialogProps) {
               [t.partitions, formatCount(result.partitions)],
               [t.records, formatCount(result.records)],
               [t.sizeOnDisk, formatBytes(result.size_bytes)],
+              result.remote_bytes != null && [t.tier.remoteSize, formatBytes(result.remote_bytes)],
             ]}
           />
         </>

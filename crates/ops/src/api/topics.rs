@@ -25,6 +25,8 @@ use super::{ApiError, Call, Command, Route, authorized};
 pub(super) const ROUTE_TIMEOUT: Duration = Duration::from_secs(25);
 /// The longest topic name that Kafka accepts.
 const MAX_NAME: usize = 249;
+/// Brokers do not mark it as internal, but every remote record depends on it.
+pub(super) const REMOTE_LOG_METADATA: &str = "__remote_log_metadata";
 
 pub(super) fn routes() -> Vec<Route> {
     let routes = [
@@ -73,6 +75,10 @@ pub(super) async fn found(cluster: &Cluster, name: &str) -> Result<MetadataRespo
         ))),
         _ => Err(unknown()),
     }
+}
+
+pub(super) fn is_internal(topic: &MetadataResponseTopic) -> bool {
+    topic.is_internal || name_of(topic) == REMOTE_LOG_METADATA
 }
 
 fn name_of(topic: &MetadataResponseTopic) -> &str {

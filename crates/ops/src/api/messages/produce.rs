@@ -17,6 +17,7 @@ use super::merge::Selection;
 use super::read::{PageRequest, Positions, read};
 use super::{Origin, RecordsPath};
 use crate::api::command::quote;
+use crate::api::topics::REMOTE_LOG_METADATA;
 use crate::api::{ApiError, Call, Change, authorized};
 use crate::cluster_client::properties;
 
@@ -193,6 +194,12 @@ pub(super) async fn resend(
 
 /// Sends the record unless this is a dry run. `source` is a command that prints it for `ottla produce -J`.
 async fn send(call: &Call, record: Outgoing, source: String) -> Result<Change<ProducedRecord>, ApiError> {
+    // Brokers reject records for the other internal topics themselves.
+    if record.topic == REMOTE_LOG_METADATA {
+        return Err(ApiError::bad_request(format!(
+            "{REMOTE_LOG_METADATA} is an internal topic: only the brokers write to it"
+        )));
+    }
     let cluster = call.brokers().await?;
     // This also keeps the producer from creating the topic.
     TopicLog::find(cluster.clone(), &record.topic, record.partition).await?;

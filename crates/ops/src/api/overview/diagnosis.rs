@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use super::facts::Facts;
 use super::problems::{self, ClusterProblem, MAX_NAMED, ProblemDetails};
 use super::tolerance::FaultTolerance;
+use crate::api::topics::is_internal;
 use crate::api::{ApiError, Call, Empty};
 use crate::node_report::{MissingNode, NodeReport};
 use crate::offset_metrics::{GroupLag, LagPoint, OffsetSnapshot};
@@ -125,7 +126,7 @@ pub(super) async fn get(call: Call, _: Empty) -> Result<Diagnosis, ApiError> {
 
 impl ClusterFigures {
     fn of(facts: &Facts) -> ClusterFigures {
-        let topics = || facts.topics.iter().filter(|topic| !topic.is_internal);
+        let topics = || facts.topics.iter().filter(|topic| !is_internal(topic));
         let up = || facts.brokers.values().filter(|broker| !broker.is_down);
         let sum =
             |rate: fn(&NodeReport) -> f64| facts.reports.values().flatten().map(rate).reduce(|a, b| a + b);

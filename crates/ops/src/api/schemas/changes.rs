@@ -68,6 +68,8 @@ pub(super) struct NewSchema {
 pub(super) struct SchemaRegistration {
     /// The version that the schema was checked against, or null for a new subject.
     previous_version: Option<i32>,
+    /// Whether the registry could not check compatibility in this dry run. It checks when the schema is registered.
+    is_unchecked: bool,
     /// The schema's ID. Null in a dry run.
     id: Option<i32>,
 }
@@ -89,19 +91,25 @@ pub(super) async fn register(
     access.check_change(&subject)?;
     referenced.into_iter().try_for_each(|subject| access.check_read(subject))?;
 
+    let has_references = !references.is_empty();
     let source = SchemaSource { format, schema, references };
     let body = json!(source).to_string();
     if let Some(problem) = call.shared.schemas.problem(source).await? {
         return Err(ApiError::bad_request(format!("the {format} schema is invalid: {problem}")));
     }
     let previous_version = optional(client.version(&subject, None).await)?.map(|latest| latest.version);
+    let mut is_unchecked = false;
     // In the real run the registry checks for itself, and also accepts a schema that the subject already has.
     if let Some(version) = previous_version.filter(|_| call.dry_run) {
-        check_compatible(&client, &path, version, body.clone()).await?;
+        match check_compatible(&client, &path, version, body.clone()).await {
+            // Apicurio ignores references in this request, and so rejects a schema that compiled above.
+            Err(error) if has_references && error.status == StatusCode::BAD_REQUEST => is_unchecked = true,
+            result => result?,
+        }
     }
     let request = Request { method: "POST", target: format!("{path}/versions"), body: Some(body) };
     let id = request.send::<Registered>(&call, &client).await?.map(|registered| registered.id);
-    Ok(call.change(request.command(&client), SchemaRegistration { previous_version, id }))
+    Ok(call.change(request.command(&client), SchemaRegistration { previous_version, is_unchecked, id }))
 }
 
 async fn check_compatible(

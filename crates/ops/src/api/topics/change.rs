@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::details::{Detail, Details};
-use super::{MAX_NAME, Operation, TopicNamePath, await_visible, found, may_delete};
+use super::{MAX_NAME, Operation, TopicNamePath, await_visible, found, is_internal, may_delete};
 use crate::api::configs::check_entry;
 use crate::api::{ApiError, Call, Change};
 
@@ -158,6 +158,8 @@ pub(super) struct TopicDeleted {
     records: Option<i64>,
     /// Only in a preview.
     size_bytes: Option<i64>,
+    /// The size in tiered storage. Only in the preview of a tiered topic.
+    remote_bytes: Option<u64>,
     /// False if the caller lacks the Delete permission on the topic. The same permission on the cluster also
     /// suffices, but brokers do not report it.
     has_permission: bool,
@@ -176,11 +178,14 @@ pub(super) async fn delete(
         partitions: topic.partitions.len(),
         records: None,
         size_bytes: None,
+        remote_bytes: None,
         has_permission: true,
     };
     if call.dry_run {
         let mut details = Details::default();
-        details.fetch(&call, &cluster, std::slice::from_ref(&topic), &[Detail::Sizes, Detail::Offsets]).await;
+        let wanted = [Detail::Sizes, Detail::Offsets, Detail::Policies, Detail::Tiers];
+        details.fetch(&call, &cluster, std::slice::from_ref(&topic), &wanted).await;
+        deleted.remote_bytes = details.tiers.topic(&topic).map(|tier| tier.remote_bytes);
         (deleted.records, deleted.size_bytes) = (details.records(&topic), details.size(&topic).0);
         deleted.has_permission = may_delete(&cluster, &name).await?;
         return Ok(call.change(command, deleted));
@@ -203,10 +208,10 @@ pub(super) async fn delete(
 /// Fetches the metadata of a topic that the console may resize, empty or delete.
 pub(super) async fn user_topic(cluster: &Cluster, name: &str) -> Result<MetadataResponseTopic, ApiError> {
     let topic = found(cluster, name).await?;
-    match topic.is_internal {
+    match is_internal(&topic) {
         false => Ok(topic),
         true => Err(ApiError::bad_request(format!(
-            "{name} is an internal topic, and the coordinators depend on its partitions and records: only its configuration can be changed here"
+            "{name} is an internal topic, and the brokers depend on its partitions and records: only its configuration can be changed here"
         ))),
     }
 }

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::fan_out::{self, ByPartition, EARLIEST, Gaps, LATEST, TopicData, TopicGap, TopicGapReason};
 use super::tier::{Tiers, TopicTier};
-use super::{cause_of, name_of};
+use super::{cause_of, is_internal, name_of};
 use crate::api::Call;
 use crate::api::configs::TOPIC;
 use crate::api::history::{TopicRate, TopicRates, topic_rates};
@@ -27,7 +27,7 @@ const CONFIG_BATCH: usize = 1_000;
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct TopicRow {
     name: String,
-    is_internal: bool,
+    pub(super) is_internal: bool,
     partitions: usize,
     pub(super) replication_factor: usize,
     /// The number of partitions without a leader.
@@ -202,7 +202,7 @@ impl Details {
         let under_min_isr = topic.partitions.iter().filter(is_under_min_isr).count();
         TopicRow {
             name: name.to_owned(),
-            is_internal: topic.is_internal,
+            is_internal: is_internal(topic),
             partitions: topic.partitions.len(),
             replication_factor: replication_factor(topic),
             offline,

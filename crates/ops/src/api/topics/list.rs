@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::details::{Detail, Details, TopicRow, replication_factor, unhealthy};
 use super::fan_out::TopicGap;
-use super::name_of;
+use super::{is_internal, name_of};
 use crate::api::{ApiError, Call, page};
 use crate::node_report::MissingNode;
 
@@ -73,7 +73,7 @@ pub(super) async fn list(call: Call, parameters: TopicListParameters) -> Result<
     let internal = parameters.internal.is_some() || call.target.has("internal");
     let mut topics = cluster.metadata(None).await?.topics;
     topics
-        .retain(|topic| (internal || !topic.is_internal) && name_of(topic).to_lowercase().contains(&search));
+        .retain(|topic| (internal || !is_internal(topic)) && name_of(topic).to_lowercase().contains(&search));
     let partitions = topics.iter().map(|topic| topic.partitions.len()).sum();
     let unhealthy = topics.iter().filter(|topic| unhealthy(topic) != (0, 0)).count();
 

@@ -117,7 +117,7 @@ pub(super) async fn describe(call: Call, parameters: TopicPageParameters) -> Res
     Ok(TopicPage {
         name,
         id: uuid_text::encode(&topic.topic_id),
-        is_internal: topic.is_internal,
+        is_internal: summary.is_internal,
         replication_factor: summary.replication_factor,
         all,
         partitions,
