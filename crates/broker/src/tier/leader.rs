@@ -111,6 +111,7 @@ impl RemoteLogManager {
         if !self.is_store_up() {
             return Ok(false);
         }
+        self.check_store_identity().await?;
         let manager = self.clone();
         let next = partition.in_disk_queue(move |partition, replica, host| {
             let remote = manager.remote_log(partition)?;

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -69,6 +70,7 @@ pub(super) struct RemoteLogManager {
     pub(super) brokers: BrokerClient,
     runtime: Handle,
     pub(super) store: watch::Sender<StoreState>,
+    pub(super) is_store_identified: AtomicBool,
     pub(super) check_store: Notify,
     pub(super) check_journal: Notify,
     /// The partitions that have a leader task, each with whether it must run once more.
@@ -102,6 +104,7 @@ impl RemoteLogManager {
             metadata: Arc::new(RemoteLogMetadata::new(replicas.clone())),
             brokers: BrokerClient::new(&replicas),
             store: watch::Sender::new(StoreState::Unchecked),
+            is_store_identified: AtomicBool::new(false),
             check_store: Notify::new(),
             check_journal: Notify::new(),
             leader_tasks: Mutex::default(),

@@ -14,6 +14,7 @@ mod peers;
 mod read;
 mod status;
 mod steps;
+mod store_identity;
 
 use std::sync::Arc;
 use std::time::Duration;

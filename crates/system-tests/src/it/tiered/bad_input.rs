@@ -75,6 +75,30 @@ pub fn foreign_prefix(env: &Env) -> Result<()> {
     first.verify_from(0)
 }
 
+pub fn changed_prefix(env: &Env) -> Result<()> {
+    let mut nodes = env.node(&[])?;
+    let mut topic = Topic::offloaded(&nodes, "orders", 2)?;
+    nodes.stop(1)?;
+    let (file, valid) = (nodes.node(1).file(), fs::read_to_string(nodes.node(1).file())?);
+    nodes.configure(1, &[("ottla.tiered.url", &format!("s3://{}/mistyped", env.bucket.name))])?;
+    start(&mut nodes)?;
+    topic.write(SEGMENT_BATCHES)?;
+    wait_for("suspended uploads", || {
+        let report = partition_report(&nodes, &topic)?;
+        ensure!(
+            report["error"].as_str().is_some_and(|it| it.contains("mistyped/ lacks")),
+            "the report is {report}"
+        );
+        Ok(())
+    })?;
+    topic.expect_offset(LATEST_TIERED, 2 * SEGMENT_RECORDS - 1)?;
+    nodes.stop(1)?;
+    fs::write(file, valid)?;
+    start(&mut nodes)?;
+    topic.wait_for_offload(&nodes)?;
+    topic.verify_from(0)
+}
+
 pub fn damaged_objects(env: &Env) -> Result<()> {
     type Damage = fn(&[u8]) -> Option<Vec<u8>>;
     let missing: Damage = |_| None;

@@ -77,6 +77,7 @@ const FAULTS: &[Check] = &[
     ("credentials: wrong ones are reported, and lose nothing", bad_input::wrong_credentials),
     ("bucket: a missing one is reported, and loses nothing", bad_input::missing_bucket),
     ("foreign-prefix: another cluster's objects are left alone", bad_input::foreign_prefix),
+    ("changed-prefix: nothing is uploaded to a store without the segments", bad_input::changed_prefix),
     ("damage: a missing or corrupt object is an error that names it", bad_input::damaged_objects),
     ("configs: compaction and other invalid configurations are rejected", bad_input::invalid_configs),
 ];
