@@ -43,6 +43,9 @@ const SETTINGS: &[(&str, &str)] = &[
     ("ottla.disk.low.bytes", "16777216"),
     ("ottla.disk.refuse.bytes", "2097152"),
     ("ottla.disk.hold.bytes", "1048576"),
+    // The plug-in would fail a read after ten seconds.
+    ("rsm.config.fetch.manifest.cache.get.timeout.ms", "120000"),
+    ("rsm.config.fetch.indexes.cache.get.timeout.ms", "120000"),
 ];
 
 /// The settings for a metadata topic without replication.
