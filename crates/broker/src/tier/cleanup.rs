@@ -146,9 +146,9 @@ impl RemoteLogManager {
         while let Some(deleted) = tasks.join_next().await {
             match deleted {
                 Ok(deleted) => result = result.and(deleted),
-                Err(error) => {
-                    error.try_into_panic().into_iter().for_each(|panic| std::panic::resume_unwind(panic))
-                }
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                // The node is stopping.
+                Err(_) => {}
             }
         }
         result
