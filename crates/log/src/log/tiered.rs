@@ -258,13 +258,12 @@ impl Log {
         let flushed = if mutant::is("tier-deletes-unflushed") { self.end } else { self.recovery_point };
         let limit = uploaded_end.min(self.high_watermark).min(flushed);
         let mut count = self.segments[1..].partition_point(|next| next.base <= limit).min(count);
-        if count > 0 && !self.has_durable_snapshot(count) {
-            let prefix = self.prefix(self.segments[count].base, now_ms)?;
+        // If the deletion is interrupted, any of these segments becomes the first.
+        while let Some(at) = (1..=count).find(|at| !self.has_durable_snapshot(*at)) {
+            let prefix = self.prefix(self.segments[at].base, now_ms)?;
             match self.write_durable_snapshot(&prefix) {
-                // Freeing space must not need any.
-                Err(error) if error.is_transient() => {
-                    count = (1..count).rfind(|at| self.has_durable_snapshot(*at)).ok_or(error)?;
-                }
+                // Deleting the earlier segments makes space for the next attempt.
+                Err(error) if error.is_transient() && at > 1 => count = at - 1,
                 written => written?,
             }
         }
