@@ -1,9 +1,10 @@
 //! The implementation for Linux: its own system calls, `/proc` and `/sys`.
 
 mod data;
+mod sync;
 
 use std::collections::BTreeSet;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
@@ -20,22 +21,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::{Memory, PortOwner, PortUsage, ProcessInfo, ReservedPorts};
 pub use data::{limit_unsent_bytes, load_sequentially, read_cached, send, send_file, start_writeback};
-
-/// Makes all writes to the file system that holds `file` durable (`syncfs`).
-///
-/// Returns `None` on systems without such a call; the caller must then sync each file.
-pub fn sync_file_system(file: &File) -> Option<io::Result<()>> {
-    Some(rustix::fs::syncfs(file).map_err(io::Error::from))
-}
-
-/// Makes the contents and names of all files in and below `dir` durable, by syncing its whole file system.
-///
-/// `is_locked` must return `true` for files on which this process holds an `fcntl` lock. The portable implementation does not open
-/// those, because closing any descriptor of a file releases the lock.
-pub fn sync_tree(dir: &Path, is_locked: impl Fn(&Metadata) -> bool) -> io::Result<()> {
-    let _ = is_locked;
-    Ok(rustix::fs::syncfs(File::open(dir)?)?)
-}
+pub use sync::{sync_file_system, sync_tree};
 
 /// Allocates disk blocks for bytes that will be written soon, without changing the file's length.
 ///
