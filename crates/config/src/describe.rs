@@ -114,35 +114,76 @@ pub struct BrokerConfigs {
     cluster: Overrides,
     broker: Overrides,
     current: NodeConfig,
+    /// The stored dynamic settings that `current` lacks.
+    ignored: std::collections::BTreeSet<String>,
 }
 
 impl BrokerConfigs {
     /// Creates a configuration with no dynamic values.
     #[must_use]
     pub fn new(file: NodeConfig) -> Self {
-        Self { current: file.clone(), file, cluster: Overrides::new(), broker: Overrides::new() }
+        Self {
+            current: file.clone(),
+            file,
+            cluster: Overrides::new(),
+            broker: Overrides::new(),
+            ignored: Default::default(),
+        }
     }
 
     /// Replaces the dynamic levels with the values from the metadata. Entries that cannot be applied are
     /// skipped and returned for logging.
     pub fn set_dynamic(&mut self, cluster: &Overrides, broker: &Overrides) -> Vec<Problem> {
         let mut problems = Vec::new();
-        let over = dynamic::applicable(self.file.settings(), cluster, false, &mut problems);
-        let own = dynamic::applicable(self.file.settings(), broker, true, &mut problems);
+        let mut over = dynamic::applicable(self.file.settings(), cluster, false, &mut problems);
+        let mut own = dynamic::applicable(self.file.settings(), broker, true, &mut problems);
         // Keep the values as written, so that DescribeConfigs shows a provider reference and not the secret
         // it resolves to.
         let set = |values: &Overrides, applied: &Overrides| -> Overrides {
             let applied = values.iter().filter(|(name, _)| applied.contains_key(*name));
             applied.map(|(name, value)| (name.clone(), value.clone())).collect()
         };
-        match self.file.overlaid(&over, &own, &mut problems) {
-            Ok(current) => {
-                (self.cluster, self.broker) = (set(cluster, &over.values), set(broker, &own.values));
-                self.current = current;
+        loop {
+            let errors = match self.file.overlaid(&over, &own, &mut problems) {
+                Ok(current) => {
+                    (self.cluster, self.broker) = (set(cluster, &over.values), set(broker, &own.values));
+                    self.current = current;
+                    break;
+                }
+                Err(errors) => errors,
+            };
+            // Try again without the settings at fault. If none is named, the previous levels stay.
+            let at_fault = errors.iter().filter_map(|error| error.key.as_ref());
+            let dropped = at_fault.filter(|key| own.remove(key) || over.remove(key)).count();
+            problems.extend(errors);
+            if dropped == 0 {
+                break;
             }
-            Err(errors) => problems.extend(errors),
+        }
+        // A per-broker value hides the cluster's.
+        let levels = [(cluster, &self.cluster), (broker, &self.broker)];
+        self.ignored.clear();
+        for (stored, applied) in levels {
+            for (name, value) in stored {
+                match applied.get(name) == Some(value) {
+                    true => self.ignored.remove(name),
+                    false => self.ignored.insert(name.clone()),
+                };
+            }
         }
         problems
+    }
+
+    /// Returns the rules of a topic whose `overrides` come from the metadata, and a description of each setting that cannot
+    /// be read. Such a setting gets its default. If it governs deletion, or is a broker default that does, then
+    /// [deletion is suspended](crate::TopicRules::suspend_deletion).
+    #[must_use]
+    pub fn topic_rules(&self, overrides: &Overrides) -> (crate::TopicRules, Vec<String>) {
+        let settings = self.current.settings();
+        if overrides.is_empty() && self.ignored.is_empty() {
+            return (crate::TopicRules::of_node(settings, self.current.topic_defaults.clone()), Vec::new());
+        }
+        crate::TopicRules::of_stored(settings, &self.ignored, overrides)
     }
 
     /// The configuration from the file.

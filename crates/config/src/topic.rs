@@ -3,6 +3,7 @@
 
 mod remote;
 mod rules;
+mod stored;
 
 use std::collections::BTreeMap;
 

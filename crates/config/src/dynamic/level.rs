@@ -37,6 +37,12 @@ impl Level {
         (level, errors)
     }
 
+    /// Removes a value, and returns whether there was one.
+    pub(crate) fn remove(&mut self, key: &str) -> bool {
+        self.provided.remove(key);
+        self.values.remove(key).is_some()
+    }
+
     /// Returns `below` with this level's values on top.
     pub(crate) fn over(&self, below: &Settings) -> Settings {
         let mut settings = below.overlaid(&self.values);

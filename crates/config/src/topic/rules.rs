@@ -21,6 +21,8 @@ pub struct TopicRules {
     pub takes_dead_letters: bool,
     /// The tiered storage settings.
     pub remote: RemoteRules,
+    /// Whether a setting that governs deletion cannot be read, so that nothing may be deleted or compacted.
+    pub is_deletion_suspended: bool,
 }
 
 impl TopicRules {
@@ -43,7 +45,11 @@ impl TopicRules {
             }
         }
         let value = |key: &str| own.get(key).cloned().or_else(|| default_value(settings, key));
-        Ok(TopicRules::read(TopicConfig::read(&value), &value))
+        Ok(TopicRules::of_values(&value))
+    }
+
+    pub(super) fn of_values(value: &dyn Fn(&str) -> Option<Value>) -> TopicRules {
+        TopicRules::read(TopicConfig::read(value), value)
     }
 
     fn read(config: TopicConfig, value: &dyn Fn(&str) -> Option<Value>) -> TopicRules {
@@ -51,6 +57,7 @@ impl TopicRules {
         TopicRules {
             remote: RemoteRules::read(&config, &read),
             config,
+            is_deletion_suspended: false,
             max_decompressed_message_bytes: read.int("max.decompressed.message.bytes"),
             takes_dead_letters: read.boolean("errors.deadletterqueue.group.enable"),
         }
