@@ -7,6 +7,7 @@
 mod coordinators;
 mod dir_queues;
 mod local_logs;
+mod strays;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -16,9 +17,10 @@ use ottla_metadata::delta::LocalPartition;
 use ottla_metadata::image::Broker;
 use ottla_metadata::image::config::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
 use ottla_metadata::{Delta, Image};
-use tracing::{error, info};
+use tracing::error;
 use uuid::Uuid;
 
+use crate::alarms::Alarm;
 use crate::config::dynamic::DynamicConfig;
 use crate::config::stores;
 use crate::fetcher::ReplicaFetcherManager;
@@ -68,7 +70,8 @@ impl BrokerMetadataPublisher {
             incarnation_id: lifecycle.incarnation_id(),
             is_leaving: lifecycle.phase() >= Phase::Leaving,
         };
-        let roles = me.roles(&delta);
+        let is_registered =
+            image.broker(me.id).is_some_and(|known| known.incarnation_id == me.incarnation_id);
         self.queues.refresh();
         self.logs.replicas.brokers().update(&image);
         let level = |image: &Image| image.features.level(TRANSACTION_VERSION);
@@ -83,16 +86,32 @@ impl BrokerMetadataPublisher {
         if let Some(changed) = self.coordinators.groups.publish(&delta, &image, &self.config.current()) {
             self.configure_groups(changed);
         }
-        if !roles.deletes.is_empty() {
-            self.delete(roles.deletes);
+        // The broker defaults come first, because a log that is opened inherits them.
+        if delta.changes().configs.iter().any(|resource| resource.kind == BROKER) {
+            self.reconfigure_broker(&image);
         }
-        self.apply_roles(&image, roles.partitions);
-        self.reconfigure(&delta, &image);
+        // A starting node replays old images. They would delete or set aside logs that a later one assigns to it again.
+        if self.logs.replicas.has_begun() {
+            let roles = me.roles(&delta);
+            self.delete(&image, roles.deletes);
+            self.apply_roles(&image, roles.partitions);
+            self.reconfigure(&delta, &image);
+        } else if is_registered || self.logs.controller.is_initial_load_complete(&image) {
+            self.logs.replicas.begin();
+            self.apply_roles(
+                &image,
+                me.roles(&Delta::between(Image::default(), (*image).clone())).partitions,
+            );
+        }
+        for topic in delta.changes().deleted_topics().filter(|it| image.topics.id_of(&it.name).is_none()) {
+            self.logs.replicas.brokers().alarms.clear(Alarm::InvalidSetting, &topic.name);
+        }
         // Only now does every partition have the configuration of this image.
-        if image.broker(me.id).is_some_and(|known| known.incarnation_id == me.incarnation_id)
-            && self.queues.behind().is_empty()
-        {
+        if is_registered && self.queues.behind().is_empty() {
             self.logs.replicas.brokers().set_has_current_metadata();
+        }
+        if self.queues.behind().is_empty() {
+            self.logs.replicas.brokers().deletions.applied(image.provenance.offset);
         }
         if !delta.changes().quotas.is_empty() {
             self.quotas.apply_image(&image);
@@ -188,26 +207,31 @@ impl BrokerMetadataPublisher {
         });
     }
 
-    /// Deletes partitions. Each has its topic's name and id, its index, and whether the whole topic is gone.
-    fn delete(&self, deleted: Vec<(Arc<str>, Uuid, i32, bool)>) {
-        let (logs, coordinators) = (self.logs.clone(), self.coordinators.clone());
+    /// Removes the partitions that `image` no longer assigns to this broker. Each has its topic's name and id, its index,
+    /// and whether the whole topic is gone. Their logs are deleted only on a recorded decision.
+    fn delete(&self, image: &Arc<Image>, deleted: Vec<(Arc<str>, Uuid, i32, bool)>) {
+        if deleted.is_empty() {
+            return;
+        }
+        self.logs.remove_offline(&self.queues, image, &deleted);
+        let (logs, coordinators, image) = (self.logs.clone(), self.coordinators.clone(), image.clone());
         let table = self.logs.replicas.partitions();
         // A partition stays in the table until its queue gets to it, because an earlier change there would open it again.
-        let deleted = deleted.into_iter().map(|(topic, id, index, is_gone)| {
+        let deleted = deleted.into_iter().map(|(topic, id, index, _)| {
             let resignation = table.by_id(id, index).map(|partition| partition.begin_resignation());
-            ((id, index), (topic, id, index, is_gone, resignation))
+            ((id, index), (topic, id, index, resignation))
         });
         self.queues.run(deleted, move |_, deleted| {
             let mut by_dir: HashMap<usize, Vec<(&str, i32)>> = HashMap::new();
-            for (topic, id, index, is_gone, _resignation) in &deleted {
+            for (topic, id, index, _resignation) in &deleted {
                 coordinators.resign(topic, *id, *index);
                 let Some(partition) = logs.replicas.partitions().remove(*id, *index) else {
                     continue;
                 };
-                match partition.delete(wall_ms()) {
-                    Ok(()) if *is_gone => info!("deleted partition {topic}-{index}"),
-                    Ok(()) => info!("deleted partition {topic}-{index}: it was reassigned to other brokers"),
-                    Err(error) => error!("cannot delete {topic}-{index}: {error}"),
+                let (me, deletions) = (logs.replicas.node_id(), &logs.replicas.brokers().deletions);
+                let reason = deletions.decision(&image, me, (*id, *index), partition.latest_epoch());
+                if let Err(error) = partition.remove(reason, wall_ms()) {
+                    error!("cannot remove {topic}-{index}: {error}");
                 }
                 by_dir.entry(partition.dir()).or_default().push((topic, *index));
             }
@@ -255,7 +279,6 @@ impl BrokerMetadataPublisher {
         let (replicas, is_broker) =
             (&self.logs.replicas, changed.iter().any(|resource| resource.kind == BROKER));
         let partitions = if is_broker {
-            self.reconfigure_broker(image);
             replicas.partitions().all()
         } else {
             let topics = changed.iter().filter(|resource| resource.kind == TOPIC);

@@ -168,7 +168,7 @@ impl Node {
         if services.config.file().roles.broker {
             controller.join_cluster()?;
             parts::check_tiered_topics(services)?;
-            publisher.logs.rename_strays();
+            publisher.logs.resolve_strays();
             self.start_tasks(parts::run_broker);
         }
         services.lifecycle.run();

@@ -203,6 +203,12 @@ impl Epochs {
         self.changed(Offset::MIN);
     }
 
+    /// Drops all entries, and has the file written again even if none is added.
+    pub(crate) fn forget_file(&mut self) {
+        self.entries.clear();
+        self.changed(Offset::MIN);
+    }
+
     pub(crate) fn clear(&mut self) {
         if !self.entries.is_empty() {
             self.changed(Offset::MIN);

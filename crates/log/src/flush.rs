@@ -8,7 +8,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use ottla_platform::device_id;
 use ottla_records::ids::Offset;
+use ottla_records::mutant;
 use parking_lot::{Condvar, Mutex};
 use smallvec::SmallVec;
 
@@ -149,6 +151,9 @@ impl FlushWork {
 
     /// Syncs a file, unless it has been deleted since the work was created.
     fn sync(&self, file: FlushFile, handle: &Handle) -> Result<(), Error> {
+        if self.files.len() >= Costs::MIN_FILES_FOR_SYNCFS && mutant::is("syncfs-reaches-nothing") {
+            return Ok(());
+        }
         let Some(open) = handle.open_file().map_or_else(|| self.reopen(file), |open| Ok(Some(open)))? else {
             return Ok(());
         };
@@ -173,7 +178,7 @@ pub type FlushDone = Box<dyn FnOnce(Result<Flushed, Error>) + Send>;
 
 /// The group commit queue of one directory, returned by [`LogDir::flusher`]. Thread-safe.
 ///
-/// Each round syncs every queued file once, or the whole file system if that has recently been faster.
+/// Each round syncs every queued file once, or the whole file system if that is equivalent and has recently been faster.
 /// Rolled segments alone never cause the latter.
 #[derive(Debug, Default)]
 pub struct Flusher {
@@ -308,7 +313,12 @@ fn run_together(works: Vec<FlushWork>, costs: &mut Costs) -> Vec<Result<Flushed,
     let mut syncfs = None;
     // `syncfs` writes the dirty pages of every partition, which a background flush does not justify.
     let urgent: usize = good().filter(|work| !work.is_background).map(|work| work.files.len()).sum();
-    if costs.syncfs_is_cheaper(count.min(urgent)) {
+    // A partition's directory can be a mount point, or a link to another file system.
+    let is_on_one_device = || {
+        let device = good().next().and_then(|work| device_id(work.dir.path()));
+        good().all(|work| device_id(&work.path) == device)
+    };
+    if costs.syncfs_is_cheaper(count.min(urgent)) && is_on_one_device() {
         syncfs = good().next().and_then(|work| {
             let synced = work.dir.handle().sync_file_system()?;
             Some(work.dir.changed("sync", work.dir.path(), synced).is_ok())

@@ -38,7 +38,7 @@ pub use config::LogConfig;
 pub use deprecated::{Pace, room};
 pub use dir::{
     CheckpointEntry, CheckpointKind, CleanShutdown, ClosedLog, ClosedLogs, DirError, DirKind, DirOptions,
-    LOCK_FILE, LogDir, MetaProperties, MetaPropertiesError, NameError, PartitionDir,
+    LOCK_FILE, LogDir, MetaProperties, MetaPropertiesError, NameError, PartitionDir, Removal, RemovalReason,
 };
 pub use epochs::EpochEntry;
 pub use error::{AppendError, Error};
@@ -47,8 +47,8 @@ pub use handles::Handles;
 pub use index::AbortedTxn;
 pub use log::{
     Appended, Compaction, CompactionCounts, CompactionRules, CompactionStep, CompactionThrottle, Compactor,
-    Deleted, Dirtiness, ExportedSegment, Fetched, LeaderAppend, LoadReport, Log, LogPrefix, OpenOptions,
-    ReadUpTo, Repair, Replaced, Replicated, Rewritten, TimestampOffset,
+    Deleted, Dirtiness, ExportedSegment, Fetched, LeaderAppend, LoadReport, Log, LogIdentity, LogPrefix,
+    OpenOptions, ReadUpTo, Repair, Replaced, Replicated, Rewritten, TimestampOffset,
 };
 /// Re-exported so that users of [`CommitLog`] need no direct dependency on `ottla-records`.
 pub use ottla_records::{Compression, Header, NewRecord, Record};

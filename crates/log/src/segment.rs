@@ -4,7 +4,7 @@
 use ottla_records::ids::{NO_TIMESTAMP, Offset, TimestampMs};
 
 use crate::config::LogConfig;
-use crate::dir::LogDir;
+use crate::dir::{LogDir, RemovalReason};
 use crate::error::Error;
 use crate::index::{AbortedIndex, Entry, FileKind, Index, OffsetEntry, SegmentFiles, TimeEntry};
 use crate::walk::{Head, Heads};
@@ -299,6 +299,32 @@ impl Segment {
         }
     }
 
+    /// Returns the largest timestamp in the batches that the time index should reflect last: the one that its last entry
+    /// names, and those at the end of the file. Damaged batches are skipped.
+    pub(crate) fn sampled_timestamp(
+        &mut self,
+        files: SegmentFiles<'_>,
+    ) -> Result<Option<TimestampMs>, Error> {
+        let (_, named) = self.max_timestamp(files)?;
+        let (file, mut largest) = (files.file(FileKind::Log)?, None);
+        for offset in [named, Offset::MAX] {
+            let position = self.floor(files, offset)?;
+            let mut heads = Heads::new(files, &*file, position, self.size);
+            loop {
+                let head = match heads.next() {
+                    Ok(Some(head)) => head,
+                    Ok(None) | Err(Error::Corrupt { .. }) => break,
+                    Err(error) => return Err(error),
+                };
+                largest = largest.max(Some(head.max_timestamp).filter(|timestamp| *timestamp >= 0));
+                if head.last_offset >= offset {
+                    break;
+                }
+            }
+        }
+        Ok(largest)
+    }
+
     /// Returns the indexed position from which to scan for `offset`.
     pub(crate) fn floor(&self, files: SegmentFiles<'_>, offset: Offset) -> Result<u32, Error> {
         let Some(target) = offset.checked_sub(self.base).filter(|target| *target > 0) else { return Ok(0) };
@@ -390,6 +416,8 @@ impl Segment {
         let cut = match located {
             None => 0,
             Some(Located { position, .. }) => {
+                let (file, reason) = (files.path_of(FileKind::Log), RemovalReason::Truncation);
+                files.dir.report_removal(&file, Some(position.into()), reason);
                 files.truncate(FileKind::Log, position.into())?;
                 std::mem::replace(&mut self.size, position) - position
             }

@@ -50,6 +50,8 @@ impl MetadataLog {
             segment_ms: limits.segment_ms,
             retention_ms: -1,
             retention_bytes: -1,
+            // Every append is flushed, so recovery takes an altered batch before others for damage.
+            flush_messages: 1,
             ..LogConfig::default()
         };
         let partition = PartitionDir::parse(METADATA_DIRECTORY).expect("the metadata directory's name");

@@ -7,7 +7,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use ottla_log::{CheckpointEntry, CheckpointKind, Error, Log, LogDir};
+use ottla_log::{CheckpointEntry, CheckpointKind, Error, Log, LogDir, OpenOptions};
 use ottla_records::mutant;
 
 const KINDS: [CheckpointKind; 4] = [
@@ -16,6 +16,9 @@ const KINDS: [CheckpointKind; 4] = [
     CheckpointKind::HighWatermark,
     CheckpointKind::Cleaner,
 ];
+
+/// The files that exist from a node's first start on. If one is missing, its offsets are unknown rather than 0.
+const REQUIRED: [CheckpointKind; 2] = [CheckpointKind::RecoveryPoint, CheckpointKind::LogStart];
 
 /// A topic name and a partition index.
 type Name = (Arc<str>, i32);
@@ -39,7 +42,7 @@ impl Checkpoints {
     pub fn of(log: &Log) -> Checkpoints {
         let first = log.segments().next().map_or(0, |(base, _)| base);
         Checkpoints {
-            recovery_point: log.recovery_point(),
+            recovery_point: log.recovery_point().min(log.stored_end()),
             log_start: (log.log_start() > first || log.is_tiered()).then(|| log.log_start()),
             high_watermark: log.high_watermark(),
             first_dirty: Some(log.first_dirty())
@@ -101,6 +104,18 @@ impl Unopened {
         self.present.keys().map(|(topic, index)| (&**topic, *index))
     }
 
+    /// Returns the checkpoints of a partition, which stay until [`Unopened::take`].
+    #[must_use]
+    pub fn get(&self, topic: &Arc<str>, index: i32) -> Checkpoints {
+        let name = (topic.clone(), index);
+        self.present.get(&name).or_else(|| self.absent.get(&name)).copied().unwrap_or_default()
+    }
+
+    /// Records that the directory now has a partition without checkpoints.
+    pub fn insert(&mut self, topic: &Arc<str>, index: i32) {
+        self.present.insert((topic.clone(), index), Checkpoints::default());
+    }
+
     /// Removes and returns the checkpoints of a partition that is about to be opened or created. Pass them to
     /// [`CheckpointFiles::opened`].
     pub fn take(&mut self, topic: &Arc<str>, index: i32) -> Checkpoints {
@@ -124,7 +139,7 @@ impl Unopened {
     /// Returns the entries that a checkpoint file must keep for the unopened partitions.
     pub fn entries(&self, kind: CheckpointKind) -> impl Iterator<Item = CheckpointEntry> {
         self.present.iter().filter_map(move |((topic, index), checkpoints)| {
-            let offset = checkpoints.of_kind(kind).filter(|offset| *offset > 0)?;
+            let offset = checkpoints.of_kind(kind).filter(|offset| *offset != 0)?;
             Some(CheckpointEntry { topic: topic.clone(), partition: *index, offset })
         })
     }
@@ -136,6 +151,8 @@ pub struct CheckpointFiles {
     dir: LogDir,
     /// The last content read from or written to each file.
     contents: HashMap<CheckpointKind, Vec<CheckpointEntry>>,
+    /// The [required](REQUIRED) files that were missing or blank when they were read.
+    missing: Vec<CheckpointKind>,
     /// The number of log truncations so far.
     truncations: u64,
 }
@@ -149,7 +166,12 @@ impl CheckpointFiles {
         dir: &LogDir,
         partitions: impl IntoIterator<Item = Name>,
     ) -> Result<(CheckpointFiles, Unopened), Error> {
-        let mut files = CheckpointFiles { dir: dir.clone(), contents: HashMap::new(), truncations: 0 };
+        let mut files = CheckpointFiles {
+            dir: dir.clone(),
+            contents: HashMap::new(),
+            missing: Vec::new(),
+            truncations: 0,
+        };
         let present = partitions.into_iter().map(|name| (name, Checkpoints::default())).collect();
         let mut unopened = Unopened { present, absent: HashMap::new() };
         for kind in KINDS {
@@ -164,6 +186,10 @@ impl CheckpointFiles {
                 }
                 entries => entries?,
             };
+            if entries.is_empty() && REQUIRED.contains(&kind) && !dir.has_checkpoint(kind)? {
+                unopened.present.values_mut().for_each(|it| *it.of_kind_mut(kind) = OpenOptions::LOST);
+                files.missing.push(kind);
+            }
             for CheckpointEntry { topic, partition, offset } in &entries {
                 let name = (topic.clone(), *partition);
                 let checkpoints = match unopened.present.get_mut(&name) {
@@ -177,6 +203,18 @@ impl CheckpointFiles {
             }
         }
         Ok((files, unopened))
+    }
+
+    /// Creates the recovery point and log start checkpoints if they are missing, with [`OpenOptions::LOST`] for the
+    /// partitions of `unopened`. Call it before the first partition is created. Returns the files that were missing.
+    ///
+    /// # Errors
+    /// A file could not be written.
+    pub fn create_missing(&mut self, unopened: &Unopened) -> Result<Vec<CheckpointKind>, Error> {
+        for kind in self.missing.clone() {
+            self.write(kind, unopened.entries(kind).collect(), self.truncations)?;
+        }
+        Ok(std::mem::take(&mut self.missing))
     }
 
     /// Returns a partition's offset in one checkpoint file.

@@ -144,10 +144,10 @@ impl Replica {
         })
     }
 
-    /// Returns whether the topic has `cleanup.policy=compact` and the replica is still open.
+    /// Returns whether the topic has `cleanup.policy=compact`, deletion is not suspended, and the replica is still open.
     #[must_use]
     pub fn is_compacted(&self) -> bool {
-        self.config.cleanup.compact && self.log.is_some()
+        self.config.cleanup.compact && !self.config.is_deletion_suspended && self.log.is_some()
     }
 
     /// Returns the pending compaction work, or `None` if the topic is not compacted.

@@ -1,7 +1,7 @@
 //! The follower side of a partition: builds requests to the leader and applies the responses to the local log
 //! (the per-partition part of Kafka's `ReplicaFetcherThread`).
 
-use ottla_log::{AppendError, Log};
+use ottla_log::{AppendError, Error, Log};
 use ottla_protocol::ErrorCode;
 use ottla_records::{Entry, mutant};
 use ottla_replication::EpochEnd;
@@ -190,19 +190,21 @@ impl Replica {
     fn truncate(&mut self, to: i64, host: &impl Host) {
         let (Some(log), Role::Follows(follower)) = (&mut self.log, &mut self.role) else { return };
         let end = log.log_end();
-        let done = log.truncate_to(to, host.wall_ms()).and_then(|changed| {
-            let first_dirty = match mutant::is("compaction-outlives-truncation") {
-                true => i64::MAX,
-                false => log.first_dirty(),
-            };
-            if !mutant::is("checkpoint-outlives-truncation") {
-                host.lower_checkpoints(log.recovery_point(), first_dirty)?;
-            }
-            if log.unverified_gap().is_some_and(|gap| to <= gap) {
-                log.accept_gaps()?;
-            }
-            Ok(changed)
-        });
+        let done = prepare_truncation(log, to, host)
+            .and_then(|()| log.truncate_to(to, host.wall_ms()))
+            .and_then(|changed| {
+                let first_dirty = match mutant::is("compaction-outlives-truncation") {
+                    true => i64::MAX,
+                    false => log.first_dirty(),
+                };
+                if !mutant::is("checkpoint-outlives-truncation") {
+                    host.lower_checkpoints(log.recovery_point(), first_dirty)?;
+                }
+                if log.unverified_gap().is_some_and(|gap| to <= gap) {
+                    log.accept_gaps()?;
+                }
+                Ok(changed)
+            });
         match done {
             Ok(changed) => {
                 let now = follower_ends(log);
@@ -211,7 +213,7 @@ impl Replica {
                     info!("[UnifiedLog partition={self:?}] truncated from {end} to {}", now.end);
                 }
             }
-            // The log is truncated, but its checkpoint could not be lowered. Retry until there is disk space.
+            // Retry until there are disk space and file descriptors for the checkpoints.
             Err(error) if error.is_transient() => follower.delay(host.now_ms()),
             Err(error) => {
                 follower.truncation_failed();
@@ -223,8 +225,14 @@ impl Replica {
     /// Truncates the whole log and restarts it at `offset`. Returns whether that succeeded.
     fn empty_at(&mut self, offset: i64, host: &impl Host) -> bool {
         let (Some(log), Role::Follows(follower)) = (&mut self.log, &mut self.role) else { return false };
-        let emptied = log
-            .truncate_fully(offset, host.wall_ms())
+        let prepared = prepare_truncation(log, -1, host);
+        if prepared.as_ref().is_err_and(Error::is_transient) {
+            // The log is unchanged, so the same request leads here again.
+            follower.retry_append_later(host.now_ms());
+            return false;
+        }
+        let emptied = prepared
+            .and_then(|()| log.truncate_fully(offset, host.wall_ms()))
             .and_then(|()| host.lower_checkpoints(log.recovery_point(), log.first_dirty()));
         if let Err(error) = &emptied {
             follower.truncation_failed();
@@ -234,6 +242,17 @@ impl Replica {
         }
         emptied.is_ok()
     }
+}
+
+/// Does what can fail before the records from `offset` on are removed. The recovery point checkpoint is lowered first,
+/// because a log that is found to end below it counts as damaged.
+fn prepare_truncation(log: &Log, offset: i64, host: &impl Host) -> Result<(), Error> {
+    if offset >= log.log_end() || mutant::is("checkpoint-outlives-truncation") {
+        return Ok(());
+    }
+    log.dir().check_descriptors()?;
+    let kept = log.segments().map(|(base, _)| base).take_while(|base| *base <= offset).last();
+    host.lower_checkpoints(kept.unwrap_or(0), i64::MAX)
 }
 
 /// Returns the first and last offset of the complete batches in `records`.

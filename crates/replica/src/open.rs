@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use ottla_log::{ClosedLogs, Error, LoadReport, Log, LogConfig, LogDir, OpenOptions, PartitionDir};
+use ottla_log::{ClosedLogs, Error, LoadReport, Log, LogConfig, LogDir, OpenOptions, PartitionDir, Repair};
+use ottla_records::mutant;
 use uuid::Uuid;
 
 use crate::Checkpoints;
@@ -60,6 +61,25 @@ impl Opening<'_> {
     /// # Errors
     /// As [`Opening::open`].
     pub fn open_tiered(&self) -> Result<Opened, Error> {
+        self.open_log(false)
+    }
+
+    /// Like [`Opening::open_tiered`], but a log that ends below its recovery point is damaged. That holds if only a
+    /// [`Replica`](crate::Replica) truncates it, and if checkpoints are [reset](crate::CheckpointFiles::reset) before a log is
+    /// created under their name.
+    ///
+    /// # Errors
+    /// As [`Opening::open`]. The caller must keep the checkpoints for the next attempt.
+    pub fn open_whole(&self) -> Result<Opened, Error> {
+        match self.open_log(true) {
+            Err(Error::Corrupt { .. }) if mutant::is("damaged-log-opened-as-new") => {
+                Opening { found: None, ..self.clone() }.open_log(true)
+            }
+            opened => opened,
+        }
+    }
+
+    fn open_log(&self, must_be_whole: bool) -> Result<Opened, Error> {
         let Opening { dir, partition, .. } = self;
         let found = self.found.unwrap_or_default();
         let options = OpenOptions {
@@ -70,15 +90,27 @@ impl Opening<'_> {
             log_start: found.log_start.unwrap_or(0),
             high_watermark: found.high_watermark,
         };
-        let (mut log, report) = if self.found.is_none() {
+        let (mut log, mut report) = if self.found.is_none() {
             (Log::create(dir, partition, Some(self.topic_id), &options)?, LoadReport::default())
         } else {
             Log::open_tiered(dir, partition, &options, self.closed)?
         };
         match log.topic_id() {
             Some(topic_id) if topic_id != self.topic_id => return Ok(Opened::OfAnother { topic_id }),
-            Some(_) => {}
-            None => log.set_topic_id(self.topic_id)?,
+            _ => {}
+        }
+        let (end, durable) = (log.log_end(), found.recovery_point);
+        if must_be_whole && end < durable {
+            let reason =
+                format!("the log ends at offset {end}, but the records up to {durable} were durable");
+            return Err(Error::Corrupt { path: log.path().to_owned(), position: log.size(), reason });
+        }
+        if log.topic_id().is_none() {
+            let lost = Repair::LostTopicId { file: log.path().join("partition.metadata") };
+            if log.size() > 0 && !report.repairs.contains(&lost) {
+                report.repairs.push(lost);
+            }
+            log.set_topic_id(self.topic_id)?;
         }
         log.set_first_dirty(found.first_dirty.unwrap_or(0));
         Ok(Opened::Log(Box::new(log), report))

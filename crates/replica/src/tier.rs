@@ -217,7 +217,8 @@ impl Replica {
         if !is_current || !self.config.remote.enabled || prefix.end <= request.offset {
             return Ok(false);
         }
-        host.lower_checkpoints(log_start, log_start)?;
+        log.dir().check_descriptors()?;
+        host.lower_checkpoints(0, log_start)?;
         let restarted = log.restart_after(prefix, log_start, host.wall_ms());
         let lowered = host.lower_checkpoints(log.recovery_point(), log.first_dirty());
         let settings = Settings { fetch_backoff_ms: host.fetch_backoff_ms() };

@@ -75,6 +75,17 @@ pub(crate) fn assign_directory(
 }
 
 impl ControllerHost {
+    /// Reports a replica's directory as lost, so that the controller elects another replica and not this one.
+    pub(crate) fn report_lost(&self, image: &Image, replica: Replica) {
+        let (own, epoch) = (self.replicas.node_id(), self.replicas.lifecycle().broker_epoch());
+        let lost = std::iter::once((ottla_metadata::image::directory::LOST, replica));
+        if let Some(request) =
+            request(own, epoch, lost).filter(|_| image.metadata_version().has_directories())
+        {
+            send_in_background(&self.channel, request);
+        }
+    }
+
     /// Reports the directory of a replica that was opened only after its image had been published.
     pub(crate) fn report_directory(&self, image: &Image, replica: Replica) {
         if let Some(request) = missing(&self.replicas, image, std::iter::once(replica)) {

@@ -125,6 +125,11 @@ impl ImagePublisher {
     }
 
     fn take(&mut self, event: &QuorumEvent, publish: &dyn Fn(Delta)) {
+        if let QuorumEvent::Committed(batch) = event
+            && self.replicas.static_config().roles.broker
+        {
+            self.replicas.brokers().deletions.read(batch.last_offset, &batch.records);
+        }
         match self.loader.handle(event, self.now_ms()) {
             Ok(deltas) => self.publish(deltas, publish),
             Err(error) => {

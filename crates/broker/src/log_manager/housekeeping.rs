@@ -23,6 +23,9 @@ const RELEASE_MS: u64 = 60_000;
 /// The interval for checking `ottla.topics.max.bytes`, unless the retention check interval is shorter.
 const BUDGET_MS: u64 = 10_000;
 
+/// The interval for checking whether an operator has removed the logs that raised alarms.
+const ALARMS_MS: u64 = 10_000;
+
 /// A job for the log directory with this index.
 type DirJob = fn(&ReplicaManager, usize);
 
@@ -77,6 +80,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>) {
         (flush_every.clamp(1, 3_600_000), Job::EachDir(flush)),
         (REMOVAL_MS, Job::EachDir(remove_files)),
         (RELEASE_MS, Job::EachDir(release)),
+        (ALARMS_MS, Job::EachDir(clear_alarms)),
         (BUDGET_MS.min(millis(log.retention_check_interval_ms)), Job::Node(budget::keep)),
     ]
     .into_iter()
@@ -158,6 +162,10 @@ fn release(replicas: &ReplicaManager, dir: usize) {
             debug!("{}-{}: {error}", partition.topic(), partition.index());
         }
     }
+}
+
+fn clear_alarms(replicas: &ReplicaManager, dir: usize) {
+    replicas.dirs()[dir].clear_alarms(&replicas.brokers().alarms);
 }
 
 fn remove_files(replicas: &ReplicaManager, dir: usize) {

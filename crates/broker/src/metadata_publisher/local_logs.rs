@@ -5,11 +5,14 @@ use std::sync::Arc;
 
 use ottla_config::TopicRules;
 use ottla_controller::LocalRole;
+use ottla_log::{Error, PartitionDir};
 use ottla_metadata::Image;
 use ottla_metadata::delta::LocalPartition;
-use tracing::{error, warn};
+use ottla_metadata::image::directory::LOST;
+use tracing::warn;
 
 use super::DirQueues;
+use crate::alarms::Alarm;
 use crate::controller::ControllerHost;
 use crate::lifecycle::clock::wall_ms;
 use crate::movers::LogDirMover;
@@ -23,6 +26,14 @@ struct RoleChange {
     role: LocalRole,
     config: Arc<TopicRules>,
     _resignation: Option<PendingResignation>,
+}
+
+/// Whether broker `me` may start its replica again from an empty log: another broker leads, and no election counts on
+/// this one for committed records.
+fn is_replaceable(local: &LocalPartition, me: i32) -> bool {
+    let partition = &local.partition;
+    let is_electable = [&partition.isr[..], partition.elr()].iter().any(|replicas| replicas.contains(&me));
+    partition.has_leader() && partition.leader != me && !is_electable
 }
 
 /// Opens and creates local logs.
@@ -61,22 +72,33 @@ impl LocalLogs {
         if !fresh.is_empty() {
             planned.extend(self.place(fresh));
         }
-        let (logs, offset) = (self.clone(), image.provenance.offset);
+        let (logs, image, me) = (self.clone(), image.clone(), self.replicas.node_id());
         let planned = planned
             .into_iter()
             .map(|(dir, change)| (dir, (change.local.topic_id, change.local.index), change));
         queues.run_in(planned, move |dir, changes| {
             let mut unopened = Vec::new();
+            let act = |partition: &Arc<Partition>, RoleChange { local, role, config, _resignation }| {
+                act(partition, &local, role, config);
+                if local.partition.directory(me) == Some(LOST) {
+                    logs.controller.report_directory(&image, (local.topic_id, local.index));
+                }
+            };
             for change in changes {
                 match logs.replicas.partitions().by_id(change.local.topic_id, change.local.index) {
-                    Some(partition) => act(&partition, &change.local, change.role, change.config),
+                    Some(partition) => act(&partition, change),
                     None => unopened.push(change),
                 }
             }
             let threads = logs.replicas.config().log.recovery_threads_per_dir.max(1) as usize;
             in_parallel(vec![unopened], threads, |change| {
-                if let Some(partition) = logs.open(&change.local, change.config.clone(), dir, offset) {
-                    act(&partition, &change.local, change.role, change.config);
+                let local = &change.local;
+                if let Some(partition) = logs.open(local, change.config.clone(), dir, image.provenance.offset)
+                {
+                    act(&partition, change);
+                } else if matches!(change.role, LocalRole::Leads { .. }) && local.partition.replicas.len() > 1
+                {
+                    logs.controller.report_lost(&image, (local.topic_id, local.index));
                 }
             });
         });
@@ -128,19 +150,49 @@ impl LocalLogs {
         dir: usize,
         offset: i64,
     ) -> Option<Arc<Partition>> {
-        // A partition that fails to open stays offline, which a lack of descriptors must not cause.
-        self.replicas.dirs()[dir].wait_for_descriptor();
-        let opened = Partition::open(
-            &self.replicas.dirs()[dir],
-            dir,
-            &local.topic,
-            local.topic_id,
-            local.index,
-            config,
-            self.replicas.producer_expiry_ms(),
-            wall_ms(),
-            self.replicas.brokers(),
-        );
+        let replicas = &self.replicas;
+        let (home, name) = (&replicas.dirs()[dir], PartitionDir::current(&*local.topic, local.index));
+        let (alarms, is_replaceable) =
+            (&replicas.brokers().alarms, is_replaceable(local, replicas.node_id()));
+        let opened = loop {
+            if home.is_damaged(&name) {
+                if !is_replaceable {
+                    replicas.partitions().set_offline(local.topic_id, local.index);
+                    return None;
+                }
+                if let Err(error) =
+                    home.set_aside(&name, "it is damaged, and is fetched again from the leader", alarms)
+                {
+                    break Err(OpenError { path: home.log().partition_path(&name), error });
+                }
+            }
+            home.wait_for_descriptor();
+            let opened = Partition::open(
+                home,
+                dir,
+                &local.topic,
+                local.topic_id,
+                local.index,
+                config.clone(),
+                replicas.producer_expiry_ms(),
+                wall_ms(),
+                replicas.brokers(),
+            );
+            match opened {
+                Err(failed) if failed.error.is_out_of_descriptors() && !replicas.is_stopping() => {}
+                Err(OpenError { path, error: error @ Error::Corrupt { .. } })
+                    if home.holds(&local.topic, local.index) =>
+                {
+                    let message = format!(
+                        "cannot open {}: {error}; the replica stays offline with its files until it can be fetched again from a leader; without one, restore the files and restart the node",
+                        path.display()
+                    );
+                    alarms.raise(Alarm::OfflineLog, path.display(), message);
+                    home.mark_damaged(name.clone());
+                }
+                opened => break opened,
+            }
+        };
         match opened {
             Ok(mut partition) => {
                 partition.set_topic_traffic(self.replicas.traffic().of(local.topic_id));
@@ -162,8 +214,12 @@ impl LocalLogs {
                 }
                 Some(partition)
             }
-            Err(OpenError { path, why }) => {
-                error!("cannot open {}: {why}; the partition stays offline", path.display());
+            Err(OpenError { path, error }) => {
+                let message = format!(
+                    "cannot open {}: {error}; the replica stays offline with its files; remove the cause and restart the node",
+                    path.display()
+                );
+                alarms.raise(Alarm::OfflineLog, path.display(), message);
                 self.replicas.partitions().set_offline(local.topic_id, local.index);
                 None
             }
@@ -177,25 +233,5 @@ impl LocalLogs {
             held[partition.dir()] += 1;
         }
         held
-    }
-
-    /// Renames stray partitions (on disk but not in the metadata) instead of deleting them, as Kafka does.
-    pub(crate) fn rename_strays(&self) {
-        for dir in self.replicas.dirs() {
-            for stray in dir.strays() {
-                let (topic, index) = (stray.topic.clone(), stray.partition);
-                match dir.rename_as_stray(&stray) {
-                    Ok(aside) => warn!(
-                        "partition {topic}-{index} in {} is not in the metadata; it was renamed to {aside}",
-                        dir.path().display()
-                    ),
-                    Err(error) => error!("failed to rename stray partition {topic}-{index}: {error}"),
-                }
-            }
-            dir.forget_closed();
-            dir.discard_copies();
-        }
-        // If a partition has future logs in several directories, keep only one.
-        self.movers.discard_cancelled(&self.replicas);
     }
 }

@@ -162,6 +162,7 @@ impl Services {
         self.report_fetching(&held, now, sink);
         report_replicas(&held, sink);
         self.cleaners.report(&self.replicas, sink);
+        self.replicas.brokers().alarms.report(sink);
         self.tier.iter().for_each(|tier| tier.report_metrics(sink));
         const SHRINKS: Family = counter(
             "kafka_server_replicamanager_isrshrinks_total",

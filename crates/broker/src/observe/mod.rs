@@ -87,6 +87,7 @@ impl Services {
         seen.notices.extend(self.stalled_dirs().map(|path| {
             format!("the log directory {} is stalled: its disk is not responding", path.display())
         }));
+        seen.notices.extend(self.replicas.brokers().alarms.notices());
         seen.notices.extend(self.cleaners.warnings());
         seen.notices.extend(self.tier.iter().flat_map(|tier| tier.warnings()));
         let is_fenced = image.broker(seen.node_id).is_some_and(|broker| broker.fenced);

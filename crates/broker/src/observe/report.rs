@@ -103,7 +103,7 @@ impl Services {
             "state": state,
             "obstacles": seen.obstacles,
             "notices": first(seen.notices),
-            "other_notices": first(self.cleaners.warnings()),
+            "other_notices": first([self.replicas.brokers().alarms.notices(), self.cleaners.warnings()].concat()),
             "connections": connections,
             "bytes_in_per_second": rounded(bytes_in),
             "bytes_out_per_second": rounded(bytes_out),

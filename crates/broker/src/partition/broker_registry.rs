@@ -14,6 +14,8 @@ use ottla_replication::{Broker, BrokerId, Brokers};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::alarms::Alarms;
+use crate::metadata::deletions::RecordedDeletions;
 use crate::partition::Partition;
 use crate::partition::fetch_queue::FetchQueue;
 use crate::partition::tier::RemoteTier;
@@ -50,6 +52,8 @@ pub(crate) struct BrokerRegistry {
     /// Whether the metadata has reached this process's registration.
     has_current_metadata: AtomicBool,
     tier: OnceLock<Weak<dyn RemoteTier>>,
+    pub(crate) alarms: Alarms,
+    pub(crate) deletions: RecordedDeletions,
 }
 
 /// An ISR shrink or expansion that a partition leader proposes.
@@ -98,6 +102,8 @@ impl BrokerRegistry {
             last_fetch_ms: ArcSwap::default(),
             has_current_metadata: AtomicBool::new(false),
             tier: OnceLock::new(),
+            alarms: Alarms::default(),
+            deletions: RecordedDeletions::default(),
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_log::{ClosedLog, Error};
+use ottla_log::{ClosedLog, Error, RemovalReason};
 use ottla_replica::{Checkpoints, Replica};
 use ottla_tiering::RemoteLog;
 
@@ -31,6 +31,9 @@ impl Partition {
     /// topics with unlimited retention have none. A tiered topic has those that are uploaded.
     pub(crate) fn deletable_segments(&self) -> Vec<(i64, u32)> {
         let mut state = self.state.lock();
+        if state.replica.config().is_deletion_suspended {
+            return Vec::new();
+        }
         if let Some(remote) = self.known_remote_log(&state) {
             return state.replica.uploaded_segments(&remote).unwrap_or_default();
         }
@@ -84,9 +87,14 @@ impl Partition {
         self.state.lock().replica.log().map(Checkpoints::of)
     }
 
-    /// Renames the partition's directory for deletion. Its files are removed after `file.delete.delay.ms`. The caller
-    /// must then reset its checkpoints.
-    pub(crate) fn delete(self: &Arc<Self>, now_ms: i64) -> Result<(), Error> {
+    /// Returns the latest leader epoch of the log.
+    pub(crate) fn latest_epoch(&self) -> Option<i32> {
+        self.state.lock().replica.log()?.latest_epoch()
+    }
+
+    /// Closes the partition and renames its directory. With a `reason`, its files are removed after `file.delete.delay.ms`,
+    /// and otherwise they are kept as a stray. The caller must then reset its checkpoints.
+    pub(crate) fn remove(self: &Arc<Self>, reason: Option<RemovalReason>, now_ms: i64) -> Result<(), Error> {
         let mut state = self.state.lock();
         let Some(log) = state.replica.end() else { return Ok(()) };
         self.collect_traffic();
@@ -95,7 +103,10 @@ impl Partition {
         }
         let (delay_ms, dir) = (state.replica.config().file_delete_delay_ms, state.dir.clone());
         self.dispatch_effects(state);
-        dir.delete(log, &self.topic, self.index, now_ms + delay_ms)
+        match reason {
+            Some(reason) => dir.delete(log, (&self.topic, self.index), reason, now_ms + delay_ms),
+            None => dir.keep_as_stray(log, (&self.topic, self.index), &self.brokers.alarms),
+        }
     }
 
     /// Drops the log without closing it, as in a crash. The partition serves nothing afterwards.
@@ -117,7 +128,7 @@ impl Partition {
         drop(state);
         // Do not notify the fetcher: it has stopped, and its queue would keep the partition alive.
         self.waiters.wake_all();
-        let checkpoints = Checkpoints { recovery_point: log.log_end(), ..Checkpoints::of(&log) };
+        let checkpoints = Checkpoints { recovery_point: log.stored_end(), ..Checkpoints::of(&log) };
         let closed = log.close_at_shutdown()?;
         Ok(Some((checkpoints, closed)))
     }

@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicU32, AtomicUsize};
 
 use arc_swap::ArcSwap;
 use ottla_config::TopicRules;
-use ottla_log::PartitionDir;
-use ottla_replica::{Checkpoints, Opened, Opening, Replica, log_config};
+use ottla_log::{Error, LogIdentity, PartitionDir, RemovalReason};
+use ottla_replica::{Opened, Opening, Replica, log_config};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::{Flushes, Partition, State, Summary};
+use crate::alarms::Alarm;
 use crate::metrics::TopicTraffic;
 use crate::partition::broker_registry::BrokerRegistry;
 use crate::partition::wait::Waiters;
@@ -23,7 +24,7 @@ use crate::storage::disk_lock::DiskLock;
 #[derive(Debug)]
 pub(crate) struct OpenError {
     pub(crate) path: PathBuf,
-    pub(crate) why: String,
+    pub(crate) error: Error,
 }
 
 impl Partition {
@@ -42,43 +43,59 @@ impl Partition {
     ) -> Result<Partition, OpenError> {
         let name = PartitionDir::current(&**topic, index);
         let path = dir.log().partition_path(&name);
-        let failed = |why: String| OpenError { path: path.clone(), why };
-        let log_error = |error: ottla_log::Error| failed(error.to_string());
-        let exists = dir.holds(topic, index);
-        let checkpointed = dir.take_checkpointed(topic, index);
-        let found = match exists {
-            true => Some(checkpointed),
-            // A promoted future log has no checkpoints.
-            false => dir.promote(topic, index).map_err(log_error)?.then(Checkpoints::default),
-        };
-        let closed = dir.closed();
-        let mut opening = Opening {
-            dir: dir.log(),
-            partition: name.clone(),
-            topic_id,
-            config: Arc::new(log_config(&config, producer_expiry_ms)),
-            now_ms,
-            clean: dir.clean,
-            found,
-            closed: closed.as_deref(),
-        };
+        let log_error = |error: Error| OpenError { path: path.clone(), error };
+        let (config_of_log, closed) = (Arc::new(log_config(&config, producer_expiry_ms)), dir.closed());
+        if !dir.holds(topic, index) {
+            dir.forget_checkpoints(topic, index).map_err(log_error)?;
+            dir.promote(topic, index).map_err(log_error)?;
+        }
+        // The checkpoints stay with the directory until the log is open, so that they outlive a failure.
         let (log, report) = loop {
-            match opening.open_tiered().map_err(log_error)? {
-                Opened::Log(log, report) => break (*log, report),
-                // The topic was deleted and recreated while this node was down.
-                Opened::OfAnother { topic_id: other } => {
-                    let stray_name = dir.rename_as_stray(&name).map_err(log_error)?;
-                    warn!(
-                        "partition {topic}-{index} in {} belongs to another topic of this name: topic id {} in partition.metadata, {} in the metadata; it was renamed to {stray_name}",
-                        dir.path().display(),
-                        ottla_records::uuid_text::encode(&other),
-                        ottla_records::uuid_text::encode(&topic_id)
-                    );
-                    opening.found = None;
+            let opening = Opening {
+                dir: dir.log(),
+                partition: name.clone(),
+                topic_id,
+                config: config_of_log.clone(),
+                now_ms,
+                clean: dir.clean,
+                found: dir.holds(topic, index).then(|| dir.checkpointed(topic, index)),
+                closed: closed.as_deref(),
+            };
+            let identify = || LogIdentity::read(dir.log(), &name).map_err(log_error);
+            if opening.found.is_some() && brokers.deletions.may_reuse_a_name(topic_id) {
+                let identity = identify()?;
+                if identity.topic_id.is_none() && identity.has_records {
+                    let reason =
+                        "it has no topic id, and may belong to a deleted topic of this name".to_owned();
+                    return Err(log_error(Error::Corrupt {
+                        path: path.join("partition.metadata"),
+                        position: 0,
+                        reason,
+                    }));
                 }
             }
+            let other = match opening.open_whole() {
+                Ok(Opened::Log(log, report)) => break (*log, report),
+                Ok(Opened::OfAnother { topic_id: other }) => other,
+                Err(error @ Error::Corrupt { .. }) => {
+                    identify()?.topic_id.filter(|id| *id != topic_id).ok_or_else(|| log_error(error))?
+                }
+                Err(error) => return Err(log_error(error)),
+            };
+            let removed = match brokers.deletions.contains(other) {
+                true => dir.delete_unopened(&name, RemovalReason::TopicDeleted),
+                false => {
+                    let [other, own] = [other, topic_id].map(|id| ottla_records::uuid_text::encode(&id));
+                    let why =
+                        format!("it has the topic id {other}, but the metadata has {own} for this name");
+                    dir.set_aside(&name, &why, &brokers.alarms)
+                }
+            };
+            removed.map_err(log_error)?;
         };
-        dir.opened(&checkpointed, &log, topic, index).map_err(log_error)?;
+        dir.opened(&dir.checkpointed(topic, index), &log, topic, index).map_err(log_error)?;
+        dir.take_checkpointed(topic, index);
+        brokers.alarms.clear(Alarm::OfflineLog, path.display());
         for repair in &report.repairs {
             warn!("[UnifiedLog partition={topic}-{index}] repaired: {repair}");
         }

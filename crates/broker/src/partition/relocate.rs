@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use ottla_log::disk_space::Level;
-use ottla_log::{AppendError, Error, Log, LogConfig, PartitionDir, ReadUpTo};
+use ottla_log::{AppendError, Error, Log, LogConfig, PartitionDir, ReadUpTo, RemovalReason};
 use ottla_records::Entry;
 use ottla_replica::log_config;
 use ottla_replication::{Ends, compare_ends};
@@ -241,8 +241,9 @@ impl Partition {
         self.brokers.notify_fetcher(self);
         // Reads in progress keep the files open.
         let due_ms = wall_ms() + delay_ms;
-        let deleted =
-            previous.map_or(Ok(()), |previous| from.delete(previous, &self.topic, self.index, due_ms));
+        let deleted = previous.map_or(Ok(()), |previous| {
+            from.delete(previous, (&self.topic, self.index), RemovalReason::Moved, due_ms)
+        });
         if let Err(error) = deleted.and_then(|()| from.reset_checkpoints(&[(&self.topic, self.index)])) {
             // The cluster metadata determines which of the two logs is current.
             error!(

@@ -2,18 +2,18 @@
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use ottla_config::{NodeConfig, TopicRules};
+use ottla_config::{NodeConfig, Overrides, TopicRules};
 use ottla_metadata::Image;
 use ottla_metadata::image::{self, ConfigResource};
 use ottla_protocol::ErrorCode;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tracing::warn;
 use uuid::Uuid;
 
 use super::{Partition, PartitionTable};
+use crate::alarms::Alarm;
 use crate::config::dynamic::DynamicConfig;
 use crate::lifecycle::Lifecycle;
 use crate::metadata::cache::MetadataCache;
@@ -46,6 +46,8 @@ pub(crate) struct ReplicaManager {
     traffic: TopicTrafficRegistry,
     isr_shrinks: Count,
     isr_expands: Count,
+    /// See [`ReplicaManager::begin`].
+    begun: OnceLock<()>,
 }
 
 impl ReplicaManager {
@@ -73,7 +75,18 @@ impl ReplicaManager {
             traffic: TopicTrafficRegistry::default(),
             isr_shrinks: Count::default(),
             isr_expands: Count::default(),
+            begun: OnceLock::new(),
         }
+    }
+
+    /// Prepares the log directories. Call it when the metadata has caught up, before the first log is opened.
+    pub(crate) fn begin(&self) {
+        let dirs = self.dirs.iter().filter(|_| self.static_config().roles.broker);
+        self.begun.get_or_init(|| dirs.for_each(|dir| dir.prepare(&self.brokers.alarms)));
+    }
+
+    pub(crate) fn has_begun(&self) -> bool {
+        self.begun.get().is_some()
     }
 
     pub(crate) fn node_id(&self) -> i32 {
@@ -214,23 +227,28 @@ impl ReplicaManager {
         self.config().log.producer_id_expiration_ms.into()
     }
 
-    /// Returns a topic's configuration: its overrides on top of the broker defaults.
+    /// Returns a topic's configuration: its overrides on top of the broker defaults. Raises an alarm if a setting cannot be
+    /// read.
     pub(crate) fn topic_config(&self, image: &Image, topic: &str) -> Arc<TopicRules> {
-        let config = self.config();
-        let broker_defaults =
-            || Arc::new(TopicRules::of_node(config.settings(), config.topic_defaults.clone()));
-        let Some(overrides) = image.configs.of(&ConfigResource::topic(topic)) else {
-            return broker_defaults();
-        };
-        let overrides = overrides.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
-        match TopicRules::of_topic(config.settings(), &overrides) {
-            Ok(config) => Arc::new(config),
-            Err(error) => {
-                // A controller with different validation rules wrote this. Fall back to the defaults.
-                warn!("ignoring the configuration overrides of topic {topic}: {error}");
-                broker_defaults()
-            }
+        let (resource, none) = (ConfigResource::topic(topic), Overrides::new());
+        let overrides = image.configs.of(&resource).map_or(&none, |overrides| &**overrides);
+        let (mut rules, problems) = self.config.levels().topic_rules(overrides);
+        if image.topics.id_of(topic).is_none() {
+            rules.suspend_deletion();
+        } else if problems.is_empty() {
+            self.brokers.alarms.clear(Alarm::InvalidSetting, topic);
+        } else {
+            let effect = match rules.is_deletion_suspended {
+                true => "retention and compaction are suspended",
+                false => "the default applies instead",
+            };
+            let message = format!(
+                "cannot read a setting of topic {topic}: {}; {effect}; correct or delete the setting with kafka-configs.sh",
+                problems.join("; ")
+            );
+            self.brokers.alarms.raise(Alarm::InvalidSetting, topic, message);
         }
+        Arc::new(rules)
     }
 
     /// Returns the per-topic traffic counters.

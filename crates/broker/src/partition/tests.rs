@@ -271,7 +271,7 @@ fn a_deleted_partition_leaves_no_recovery_point_to_one_of_the_same_name() {
     let dir = partitions[0].state.lock().dir.clone();
     let point = |partition| CheckpointEntry { topic: "t".into(), partition, offset: 5 };
     assert!(dir.write_checkpoint(CheckpointKind::RecoveryPoint, vec![point(0), point(1)], dir.truncations()));
-    partitions[0].delete(0).unwrap();
+    partitions[0].remove(Some(ottla_log::RemovalReason::TopicDeleted), 0).unwrap();
     dir.reset_checkpoints(&[("t", 0)]).unwrap();
     assert!(partitions[0].load_range().is_err(), "to a coordinator a log that is gone is not an empty one");
     let points = dir.log().read_checkpoint(CheckpointKind::RecoveryPoint).unwrap();

@@ -4,8 +4,10 @@
 mod copies;
 mod ensemble;
 mod placement;
+mod unopened;
 mod volumes;
 
+use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,7 +18,7 @@ use ottla_log::disk_space::Level;
 use ottla_log::fs::{Disk, OpenMode, RealDisk, UnsyncedDisk};
 use ottla_log::{
     CheckpointEntry, CheckpointKind, ClosedLogs, DirError, DirKind, DirOptions, Error, Handles, Log, LogDir,
-    PartitionDir,
+    PartitionDir, RemovalReason,
 };
 use ottla_replica::{CheckpointFiles, Checkpoints, Unopened};
 use parking_lot::Mutex;
@@ -29,6 +31,7 @@ use crate::storage::watched_disk::{OpenFiles, WatchedDisk};
 use copies::Copies;
 use ensemble::Ensemble;
 pub(crate) use placement::place;
+pub(crate) use unopened::UNASSIGNED;
 pub(crate) use volumes::{DiskEvents, DiskMonitor, VolumeStatus};
 
 /// The [delay](super::activity::Activity::delay) from which a directory is unresponsive.
@@ -49,6 +52,8 @@ pub(crate) struct Dir {
     doomed: Mutex<Vec<(PartitionDir, i64)>>,
     checkpoints: Mutex<CheckpointFiles>,
     unopened: Mutex<Unopened>,
+    /// The partitions whose logs are damaged. They are among `unopened`.
+    damaged: Mutex<HashSet<PartitionDir>>,
     /// The future logs of partitions that are moving here.
     copies: Mutex<Copies>,
     /// Log summaries from the last clean shutdown, which speed up opening.
@@ -147,7 +152,7 @@ impl Dir {
         self.closed.lock().take();
     }
 
-    /// Removes and returns the checkpointed offsets of a partition that is about to be opened.
+    /// Removes and returns the checkpointed offsets of a partition that has been opened.
     pub(crate) fn take_checkpointed(&self, topic: &Arc<str>, index: i32) -> Checkpoints {
         self.unopened.lock().take(topic, index)
     }
@@ -182,7 +187,7 @@ impl Dir {
             due.into_iter().map(|(partition, _): (PartitionDir, i64)| partition).collect()
         };
         for partition in due {
-            if let Err(error) = self.log.remove_partition(&partition) {
+            if let Err(error) = self.log.remove_partition_for(&partition, RemovalReason::MarkedForDeletion) {
                 tracing::error!("cannot remove {partition} in {}: {error}", self.path().display());
             }
         }
@@ -236,9 +241,15 @@ impl Dir {
 
     /// Deletes a partition that is no longer served from here. Its files are removed at `due_ms`. Works on a full disk.
     /// Call [`Dir::reset_checkpoints`] before a partition of the same name is created.
-    pub(crate) fn delete(&self, log: Log, topic: &str, index: i32, due_ms: i64) -> Result<(), Error> {
+    pub(crate) fn delete(
+        &self,
+        log: Log,
+        (topic, index): (&str, i32),
+        reason: RemovalReason,
+        due_ms: i64,
+    ) -> Result<(), Error> {
         let doomed = PartitionDir::current(topic, index).with_kind(DirKind::Delete(Uuid::new_v4()));
-        if log.rename_for_deletion(&doomed)? {
+        if log.mark_for_deletion(&doomed, reason)? {
             self.schedule_deletion(doomed, due_ms);
         }
         Ok(())
@@ -255,14 +266,6 @@ impl Dir {
             }
             result => result,
         }
-    }
-
-    /// Renames a partition's directory to `-stray` and forgets it. Returns the new name.
-    pub(crate) fn rename_as_stray(&self, partition: &PartitionDir) -> Result<PartitionDir, Error> {
-        let aside = partition.with_kind(DirKind::Stray(Uuid::new_v4()));
-        self.log.rename_partition(partition, &aside)?;
-        self.unopened.lock().mark_renamed(&partition.topic.as_str().into(), partition.partition);
-        Ok(aside)
     }
 
     /// Returns the stray partitions: those on disk that were never opened because the metadata does not list
@@ -438,6 +441,7 @@ fn open_dir(
         error @ DirError::Locked { .. } => Unusable::Refused(StartError::Dir(error)),
         error => Unusable::Failed(error.to_string()),
     })?;
+    log.observe_removals(|removal| tracing::info!("{removal}"));
     if !is_data {
         return Ok((log, None));
     }
@@ -461,6 +465,7 @@ fn open_dir(
         clean_broker_epoch: shutdown.and_then(|s| s.broker_epoch),
         checkpoints: Mutex::new(checkpoints),
         unopened: Mutex::new(unopened),
+        damaged: Mutex::default(),
         copies: Mutex::new(copies),
         doomed: Mutex::new(doomed),
         closed: Mutex::new(shutdown.and_then(|_| log.closed_logs()).map(Arc::new)),
@@ -527,6 +532,7 @@ mod tests {
             copies: Mutex::default(),
             closed: Mutex::default(),
             unopened: Mutex::new(unopened),
+            damaged: Mutex::default(),
         }
     }
 
@@ -556,7 +562,7 @@ mod tests {
             crate::partition::tests::append(&partition, 1, &"a record of some size".repeat(100));
         }
         disk.set_free_space(Some(0));
-        partition.delete(1).unwrap();
+        partition.remove(Some(RemovalReason::TopicDeleted), 1).unwrap();
         dir.reset_checkpoints(&[("orders", 0)]).unwrap();
         dir.remove_scheduled(i64::MAX);
         assert_eq!(dir.log().partitions().unwrap(), []);

@@ -15,6 +15,7 @@ mod garbage;
 mod groups;
 mod hostile;
 mod liveness;
+mod lost_state;
 mod metrics;
 mod moves;
 mod offsets;

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 
+use super::LogDir;
+use crate::error::Error;
 use crate::fs::{DirEntry, Disk, DiskFile, LockError, LockGuard, OpenMode, Stamp, Stat};
 use crate::handles::Handles;
 
@@ -19,6 +21,33 @@ const ATTEMPTS: u32 = 500;
 /// Whether the process (`EMFILE`) or the system (`ENFILE`) has no file descriptor left.
 pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
+}
+
+impl LogDir {
+    /// Fails if no file descriptor becomes available within 10 s. Call it before a truncation, which otherwise waits for
+    /// as long as the shortage lasts.
+    pub fn check_descriptors(&self) -> Result<(), Error> {
+        match self.disk().open(self.path(), OpenMode::Read) {
+            Err(source) if is_out_of_descriptors(&source) => Err(Error::io("open", self.path(), source)),
+            // Any other error is met again, and reported, by the work that follows.
+            _ => Ok(()),
+        }
+    }
+
+    /// Repeats `step` while it lacks file descriptors, until [`LogDir::stop_waiting`]. It is for changes that cannot be
+    /// undone, so giving up takes the directory offline.
+    pub(crate) fn with_descriptors<T>(&self, mut step: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
+        loop {
+            match step() {
+                Err(error) if error.is_out_of_descriptors() && self.shared.space.is_closing() => {
+                    self.mark_offline(|| error.to_string());
+                    return Err(error);
+                }
+                Err(error) if error.is_out_of_descriptors() => std::thread::sleep(RETRY_INTERVAL),
+                done => return done,
+            }
+        }
+    }
 }
 
 /// A file system whose calls, when no descriptor is left, close the cached files and try again.
@@ -168,10 +197,15 @@ mod tests {
 
             fail(u32::MAX);
             assert!(write(&dir).unwrap_err().is_out_of_descriptors());
-            // The fallback needs `syncfs`, which only Linux has.
-            if !ottla_platform::IS_PORTABLE {
+            // The fallback needs `syncfs`.
+            if dir.handle().sync_file_system().is_some() {
                 dir.sync_dir(dir.path()).expect("the open directory is enough for a sync");
             }
+
+            assert!(dir.check_descriptors().unwrap_err().is_out_of_descriptors());
+
+            fail(3 * ATTEMPTS);
+            dir.with_descriptors(|| write(&dir)).expect("a step that cannot be undone waits");
 
             fail(3 * ATTEMPTS);
             write(&dir.blocking_when_full()).expect("the metadata log waits as long as it takes");

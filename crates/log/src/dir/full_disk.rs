@@ -58,6 +58,10 @@ impl SpaceState {
         }
     }
 
+    pub(super) fn is_closing(&self) -> bool {
+        self.is_closing.load(Ordering::Acquire)
+    }
+
     pub(super) fn level(&self) -> Level {
         Level::of(self.level.load(Ordering::Relaxed))
     }

@@ -7,12 +7,13 @@ mod full_disk;
 mod meta_properties;
 mod names;
 mod offline;
+mod removal;
 mod shutdown;
 
 use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
@@ -32,6 +33,7 @@ use full_disk::{BlockingDisk, SpaceState, is_full};
 pub use meta_properties::{MetaProperties, MetaPropertiesError};
 pub use names::{DirKind, NameError, PartitionDir};
 use offline::OfflineState;
+pub use removal::{Removal, RemovalReason};
 pub use shutdown::CleanShutdown;
 
 /// The lock file of a log directory.
@@ -148,6 +150,7 @@ struct Shared {
     /// Files written under their temporary name, to be renamed once they are durable.
     pending_renames: Mutex<Vec<PathBuf>>,
     lock: Mutex<Option<LockGuard>>,
+    observer: OnceLock<removal::Observer>,
 }
 
 /// A `.deleted` file that is scheduled for removal.
@@ -199,6 +202,7 @@ impl LogDir {
                 pending_deletions: Mutex::default(),
                 flusher: Flusher::default(),
                 lock: Mutex::new(lock),
+                observer: OnceLock::new(),
             }),
         })
     }
@@ -309,6 +313,13 @@ impl LogDir {
         checkpoint::read(&**self.disk(), &self.path().join(kind.file_name()))
     }
 
+    /// Whether a checkpoint file exists and is long enough to have been written whole.
+    pub fn has_checkpoint(&self, kind: CheckpointKind) -> Result<bool, Error> {
+        let path = self.path().join(kind.file_name());
+        let stat = self.disk().stat(&path).map_err(|source| Error::io("stat", &path, source))?;
+        Ok(stat.is_some_and(|stat| stat.len >= "0\n0\n".len() as u64))
+    }
+
     /// Replaces one of the checkpoint files, durably.
     pub fn write_checkpoint(
         &self,
@@ -355,6 +366,8 @@ impl LogDir {
         self.check()?;
         let disk = &**self.disk();
         self.changed("sync", self.path(), disk.sync_all(self.path()))?;
+        // Only a descriptor that was open during a failed write is sure to report it.
+        self.changed("sync", self.path(), self.handle().sync_file_system().unwrap_or(Ok(())))?;
         let pending_renames = std::mem::take(&mut *self.shared.pending_renames.lock());
         if !pending_renames.is_empty() {
             for path in pending_renames {
@@ -422,10 +435,36 @@ impl LogDir {
         self.changed("sync", self.path(), self.disk().sync_dir(self.path()))
     }
 
-    /// Removes a partition directory and its files. Succeeds if it does not exist.
+    /// Like [`LogDir::remove_partition_for`], with [`RemovalReason::Requested`].
     pub fn remove_partition(&self, partition: &PartitionDir) -> Result<(), Error> {
+        self.remove_partition_for(partition, RemovalReason::Requested)
+    }
+
+    /// Removes a partition directory and its files. Succeeds if it does not exist.
+    pub fn remove_partition_for(&self, partition: &PartitionDir, reason: RemovalReason) -> Result<(), Error> {
         self.check()?;
-        self.remove_partition_at(&self.partition_path(partition))
+        let path = self.partition_path(partition);
+        self.report_removal(&path, None, reason);
+        self.remove_partition_at(&path)
+    }
+
+    /// Durably renames a partition directory that no open [`Log`](crate::Log) uses to `to`, for later removal. If the disk
+    /// is too full for the rename, removes the directory immediately. Returns whether it still exists.
+    pub fn mark_for_deletion(
+        &self,
+        partition: &PartitionDir,
+        to: &PartitionDir,
+        reason: RemovalReason,
+    ) -> Result<bool, Error> {
+        let path = self.partition_path(partition);
+        self.report_removal(&path, None, reason);
+        match self.rename_partition(partition, to) {
+            Err(Error::DiskFull { .. }) => {
+                self.remove_partition_at(&path)?;
+                self.sync_dir(self.path()).map(|()| false)
+            }
+            renamed => renamed.map(|()| true),
+        }
     }
 
     pub(crate) fn remove_partition_at(&self, path: &Path) -> Result<(), Error> {

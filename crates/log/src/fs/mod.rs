@@ -104,7 +104,7 @@ pub trait Disk: Send + Sync + Debug {
     fn create_dir(&self, path: &Path) -> io::Result<()>;
     /// Makes a directory's entries durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Makes all writes in and below `dir` durable. On Linux, the real disk syncs the whole file system that holds `dir`.
+    /// Makes all writes in and below `dir` durable. The real disk may sync the whole file system that holds `dir`.
     fn sync_all(&self, dir: &Path) -> io::Result<()>;
     /// Takes an exclusive lock on a file without blocking, creating the file if needed.
     fn lock(&self, path: &Path) -> Result<LockGuard, LockError>;
@@ -131,7 +131,7 @@ pub trait DiskFile: Send + Sync + Debug {
     /// Makes the file's bytes and length durable.
     fn sync(&self) -> io::Result<()>;
     /// Makes all writes to this file's file system since it was opened durable (`syncfs`), or returns `None`
-    /// if unsupported. One call can replace many fsyncs, but it also waits for other processes' writes.
+    /// unless that is known to equal an fsync of each file. One call can replace many fsyncs, but it also waits for other processes' writes.
     fn sync_file_system(&self) -> Option<io::Result<()>> {
         None
     }

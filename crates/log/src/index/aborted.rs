@@ -2,6 +2,7 @@
 //! producer id i64, first offset i64, last offset (of the marker) i64, last stable offset at that moment i64.
 //! The file is created when the first transaction is aborted.
 
+use ottla_records::crc::crc32c;
 use ottla_records::ids::{Offset, ProducerId};
 
 use super::{FileKind, SegmentFiles};
@@ -36,6 +37,11 @@ impl AbortedTxn {
         out
     }
 
+    /// Adds this entry to a checksum.
+    fn add_to(&self, checksum: u32) -> u32 {
+        checksum.wrapping_add(crc32c(&self.encode()))
+    }
+
     fn decode(bytes: &[u8]) -> Result<AbortedTxn, String> {
         let long = |at: usize| i64::from_be_bytes(bytes[at..at + 8].try_into().expect("LOG-8: 8 bytes"));
         match i16::from_be_bytes([bytes[0], bytes[1]]) {
@@ -59,6 +65,8 @@ pub(crate) struct AbortedIndex {
     stale: u32,
     /// Entries that are not written yet because the disk was full.
     pending: Vec<AbortedTxn>,
+    /// The sum of the entries' CRCs.
+    checksum: u32,
 }
 
 impl AbortedIndex {
@@ -69,14 +77,14 @@ impl AbortedIndex {
             return Ok(None);
         }
         let index = AbortedIndex { entries: (len / SIZE) as u32, ..AbortedIndex::default() };
-        let mut previous = files.base - 1;
+        let (mut previous, mut checksum) = (files.base - 1, 0);
         let sound = index.visit(files, |txn| {
             let ascending = txn.last_offset > previous && txn.first_offset <= txn.last_offset;
-            previous = txn.last_offset;
+            (previous, checksum) = (txn.last_offset, txn.add_to(checksum));
             ascending
         });
         match sound {
-            Ok(sound) => Ok(sound.then_some(index)),
+            Ok(sound) => Ok(sound.then_some(AbortedIndex { checksum, ..index })),
             Err(Error::Corrupt { .. }) => Ok(None),
             Err(error) => Err(error),
         }
@@ -86,7 +94,12 @@ impl AbortedIndex {
         self.entries == 0 && self.pending.is_empty()
     }
 
+    pub(crate) fn checksum(&self) -> u32 {
+        self.checksum
+    }
+
     pub(crate) fn push(&mut self, files: SegmentFiles<'_>, txn: &AbortedTxn) -> Result<(), Error> {
+        self.checksum = txn.add_to(self.checksum);
         self.pending.push(*txn);
         match self.write(files) {
             // The marker is already in the log, so keep the entry in memory, as the other indexes do.
@@ -132,12 +145,15 @@ impl AbortedIndex {
     /// Removes the transactions whose marker is at or after `offset`.
     pub(crate) fn truncate_to(&mut self, files: SegmentFiles<'_>, offset: Offset) -> Result<(), Error> {
         self.pending.retain(|txn| txn.last_offset < offset);
-        let mut keep = 0;
+        let (mut keep, mut checksum) = (0, 0);
         self.visit(files, |txn| {
             let before = txn.last_offset < offset;
-            keep += u32::from(before);
+            if before {
+                (keep, checksum) = (keep + 1, txn.add_to(checksum));
+            }
             before
         })?;
+        self.checksum = checksum;
         if keep < self.entries {
             files.truncate(KIND, u64::from(keep) * SIZE)?;
             self.entries = keep;

@@ -217,9 +217,10 @@ impl<E: Entry> Index<E> {
             self.pending.truncate((len - self.written) as usize);
             return Ok(());
         }
+        files.truncate(E::KIND, u64::from(len) * E::SIZE as u64)?;
         self.pending = Vec::new();
         self.written = len;
-        files.truncate(E::KIND, u64::from(len) * E::SIZE as u64)
+        Ok(())
     }
 
     pub(crate) fn get(&self, files: SegmentFiles<'_>, at: u32) -> Result<E, Error> {

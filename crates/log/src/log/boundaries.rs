@@ -71,7 +71,7 @@ impl Log {
         self.remove_boundaries(|boundary| boundary.base > active)?;
         // Without compaction, recovery treats every offset gap as lost data. The exception is a gap in the leader's
         // batches, which means that the topic was compacted earlier.
-        if !self.config.compact && base == self.end {
+        if !self.config.compact && base == self.stored_end() {
             return Ok(());
         }
         let segment = &self.segments[previous];

@@ -198,7 +198,9 @@ impl Log {
         }
         let name = self.path.file_name().and_then(|name| name.to_str());
         let is_plain = |segment: &Segment| segment.aborted.is_empty() && segment.swapped == 0;
-        let Some(name) = name.filter(|_| self.segments.iter().all(is_plain) && self.boundaries.is_empty())
+        let has_markers = !self.boundaries.is_empty() || !self.seals.is_empty();
+        let Some(name) = name
+            .filter(|_| self.segments.iter().all(is_plain) && !has_markers && self.stored_end() == self.end)
         else {
             return Ok(None);
         };
@@ -229,6 +231,7 @@ impl Log {
         if let Some(active) = segments.last_mut() {
             active.finish(active.files(dir, path))?;
         }
+        self.update_seals()?;
         self.write_snapshot()
     }
 }

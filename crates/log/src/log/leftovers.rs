@@ -5,13 +5,14 @@
 //! then drops the suffix. So at startup `.cleaned` and `.deleted` files are removed, and `.swap` files
 //! replace the old segments.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ottla_records::ids::Offset;
 
 use super::boundaries::Boundary;
 use super::open::{LoadReport, Repair};
-use crate::dir::LogDir;
+use super::seals::Seal;
+use crate::dir::{LogDir, RemovalReason};
 use crate::error::Error;
 use crate::index::{FileKind, SegmentFiles};
 use crate::segment::Segment;
@@ -27,6 +28,10 @@ pub(super) struct Names {
     pub(super) transaction_indexes: Vec<Offset>,
     /// Boundary files, in no order.
     pub(super) boundaries: Vec<Boundary>,
+    /// Seals, in no order.
+    pub(super) seals: Vec<Seal>,
+    /// Indexes without a log file, with their base offsets.
+    pub(super) orphans: Vec<(Offset, PathBuf)>,
 }
 
 /// Splits a file name into its 20-digit offset and the text after the first dot.
@@ -63,7 +68,10 @@ pub(super) fn resolve(dir: &LogDir, path: &Path, report: &mut LoadReport) -> Res
                 indexes.push((offset, FileKind::TxnIndex));
                 names.transaction_indexes.push(offset);
             }
-            Some((offset, rest)) => names.boundaries.extend(Boundary::parse(offset, rest)),
+            Some((offset, rest)) => {
+                names.boundaries.extend(Boundary::parse(offset, rest));
+                names.seals.extend(Seal::parse(offset, rest));
+            }
             None => {}
         }
     }
@@ -73,8 +81,7 @@ pub(super) fn resolve(dir: &LogDir, path: &Path, report: &mut LoadReport) -> Res
         if names.logs.binary_search(&offset).is_err() {
             let orphan =
                 SegmentFiles { dir, path, base: offset, key: 0, suffix: "", swapped: 0 }.path_of(kind);
-            dir.remove_file(&orphan)?;
-            report.repairs.push(Repair::OrphanIndex { file: orphan });
+            names.orphans.push((offset, orphan));
         }
     }
     Ok(names)
@@ -83,8 +90,10 @@ pub(super) fn resolve(dir: &LogDir, path: &Path, report: &mut LoadReport) -> Res
 /// Whether a file is left from an interrupted operation. KRaft snapshots (`.checkpoint.deleted`) are managed
 /// by the raft layer.
 fn is_leftover(name: &str) -> bool {
-    let is_boundary = || offset_of(name).is_some_and(|(base, rest)| Boundary::parse(base, rest).is_some());
-    let deleted = name.ends_with(".deleted") && !name.ends_with(".checkpoint.deleted") && !is_boundary();
+    let is_marker = |(base, rest)| Boundary::parse(base, rest).is_some() || Seal::parse(base, rest).is_some();
+    let deleted = name.ends_with(".deleted")
+        && !name.ends_with(".checkpoint.deleted")
+        && !offset_of(name).is_some_and(is_marker);
     deleted || name.ends_with(".cleaned") || name.ends_with(".swap")
 }
 
@@ -119,6 +128,9 @@ fn resolve_swaps(dir: &LogDir, path: &Path, files: &[String], report: &mut LoadR
     };
     for name in files.iter().filter(|name| !is_leftover(name)) {
         if offset_of(name).is_some_and(is_replaced) {
+            if name.ends_with(".log") {
+                dir.report_removal(&path.join(name), None, RemovalReason::Compaction);
+            }
             dir.remove_file(&path.join(name))?;
             report.repairs.push(Repair::RemovedLeftover { file: path.join(name) });
         }

@@ -4,13 +4,17 @@ mod append;
 mod boundaries;
 mod close;
 mod compact;
+mod damage;
+mod identity;
 mod leftovers;
+mod lost_epochs;
 mod open;
 mod partition_metadata;
 mod read;
 mod recover;
 mod retention;
 mod roll;
+mod seals;
 mod take_over;
 #[cfg(test)]
 mod tests;
@@ -29,6 +33,7 @@ pub use compact::{
     Compaction, CompactionCounts, CompactionRules, CompactionStep, CompactionThrottle, Compactor, Dirtiness,
     Replaced, Rewritten,
 };
+pub use identity::LogIdentity;
 pub use open::{LoadReport, OpenOptions, Repair};
 pub use read::{Fetched, ReadUpTo};
 pub use retention::Deleted;
@@ -36,8 +41,9 @@ pub use tiered::{ExportedSegment, LogPrefix};
 pub use times::TimestampOffset;
 
 use self::boundaries::Boundary;
+use self::seals::Seal;
 use crate::config::LogConfig;
-use crate::dir::{LogDir, PartitionDir};
+use crate::dir::{LogDir, PartitionDir, RemovalReason};
 use crate::epochs::{EpochEntry, Epochs};
 use crate::error::Error;
 use crate::flush::Location;
@@ -81,6 +87,8 @@ pub struct Log {
     is_tiered: bool,
     start: Offset,
     end: Offset,
+    /// The log end offset and the end of the last batch, after a truncation to an offset between the two.
+    truncated_in_gap: Option<(Offset, Offset)>,
     high_watermark: Offset,
     recovery_point: Offset,
     /// See [`Log::first_dirty`].
@@ -101,6 +109,8 @@ pub struct Log {
     unsynced_snapshots: Vec<Offset>,
     /// The boundary files on disk, in no order.
     boundaries: Vec<Boundary>,
+    /// The seals of the transaction indexes on disk, in no order.
+    seals: Vec<Seal>,
     /// See [`Log::unverified_gap`].
     unverified_gap: Option<Offset>,
     /// The partition directory's current path, shared with pending flushes. Created with the first flush.
@@ -178,6 +188,15 @@ impl Log {
     /// Returns the log end offset, which the next record will get.
     pub fn log_end(&self) -> Offset {
         self.end
+    }
+
+    /// Returns the log end offset that opening the files would find. It is below [`Log::log_end`] only after a truncation
+    /// into a batch or a compaction gap, until the next append.
+    pub fn stored_end(&self) -> Offset {
+        match self.truncated_in_gap {
+            Some((end, stored)) if end == self.end => stored.max(self.active().base),
+            _ => self.end,
+        }
     }
 
     /// Returns the high watermark: all in-sync replicas have the records below it.
@@ -333,10 +352,16 @@ impl Log {
         self.dir.sync_dir(self.dir.path())
     }
 
+    /// Like [`Log::mark_for_deletion`], with [`RemovalReason::Requested`].
+    pub fn rename_for_deletion(self, to: &PartitionDir) -> Result<bool, Error> {
+        self.mark_for_deletion(to, RemovalReason::Requested)
+    }
+
     /// Closes a log that is being deleted, and durably renames its directory to `to` for later removal. If
     /// the disk is too full for the rename, removes the directory immediately. Returns whether it still
     /// exists.
-    pub fn rename_for_deletion(mut self, to: &PartitionDir) -> Result<bool, Error> {
+    pub fn mark_for_deletion(mut self, to: &PartitionDir, reason: RemovalReason) -> Result<bool, Error> {
+        self.dir.report_removal(&self.path, None, reason);
         if let Some(location) = &self.location {
             *location.lock() = None;
         }

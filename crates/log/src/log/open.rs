@@ -5,12 +5,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ottla_records::ids::Offset;
+use ottla_records::mutant;
 use uuid::Uuid;
 
+use super::identity::unless_corrupt;
 use super::{Log, RecentBatches, leftovers, partition_metadata};
 use crate::config::LogConfig;
 use crate::dir::closed::ClosedSegment;
-use crate::dir::{ClosedLogs, LogDir, PartitionDir};
+use crate::dir::{ClosedLogs, LogDir, PartitionDir, RemovalReason};
 use crate::epochs::Epochs;
 use crate::error::Error;
 use crate::index::{FileKind, Index, SegmentFiles};
@@ -37,6 +39,16 @@ pub struct OpenOptions {
 }
 
 impl OpenOptions {
+    /// The `recovery_point` or `log_start` to pass if its checkpoint file is lost.
+    ///
+    /// Without a recovery point, any record may have been durable, so recovery deletes no segment that has records. Without
+    /// a log start offset, the log starts where its first leader epoch does.
+    pub const LOST: Offset = -1;
+
+    pub(super) fn is_recovery_point_lost(&self) -> bool {
+        self.recovery_point < 0
+    }
+
     /// Returns options for a log with no checkpointed offsets.
     pub fn new(config: Arc<LogConfig>, now_ms: i64, clean: bool) -> OpenOptions {
         OpenOptions { config, now_ms, clean, recovery_point: 0, log_start: 0, high_watermark: 0 }
@@ -104,7 +116,7 @@ pub enum Repair {
         /// The reason why it is invalid.
         reason: String,
     },
-    /// `partition.metadata` was torn by the crash; the topic id is to be set again.
+    /// `partition.metadata` is missing or was torn by a crash; the topic id is to be set again.
     LostTopicId {
         /// The file.
         file: PathBuf,
@@ -135,6 +147,11 @@ pub enum Repair {
         /// The first missing offset.
         from: Offset,
     },
+    /// `leader-epoch-checkpoint` was missing, empty or damaged, and the epochs were read from the batches.
+    RebuiltEpochs {
+        /// The file.
+        file: PathBuf,
+    },
 }
 
 impl fmt::Display for Repair {
@@ -164,14 +181,15 @@ impl fmt::Display for Repair {
                 "the offsets from {from} up to {} were either compacted or lost in a power failure; a follower fetches them again",
                 file.display()
             ),
+            Repair::RebuiltEpochs { file } => {
+                write!(f, "rebuilt {} from the batches: it was missing, empty or damaged", file.display())
+            }
             Repair::RemovedSnapshot { file, reason } => {
                 write!(f, "removed producer snapshot {}: {reason}", file.display())
             }
-            Repair::LostTopicId { file } => write!(
-                f,
-                "{} was left incomplete by a crash; the topic id will be written again",
-                file.display()
-            ),
+            Repair::LostTopicId { file } => {
+                write!(f, "{} is missing or incomplete; the topic id will be written again", file.display())
+            }
             Repair::StartedAnew { log_start, log_end } => write!(
                 f,
                 "deleted all segments because the log end offset {log_end} is smaller than the log start offset {log_start}; files may have been deleted from the file system"
@@ -207,8 +225,8 @@ impl Log {
     /// reads every segment from the recovery point on.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] for damage that Kafka does not repair either: a corrupt checkpoint file, or
-    /// corruption below the recovery point, where the data was already durable.
+    /// [`Error::Corrupt`] for damage that a crash cannot explain, such as an invalid batch or a missing segment below the
+    /// recovery point. The segments stay as they are.
     pub fn open(
         dir: &LogDir,
         partition: &PartitionDir,
@@ -277,11 +295,13 @@ impl Log {
             }
             id => id?,
         };
-        let epochs = Epochs::load(disk, &path)?;
-        let mut log = Log::empty(dir, path, topic_id, epochs, options);
+        let epochs = unless_corrupt(Epochs::load(disk, &path))?;
+        let is_damaged = epochs.is_none();
+        let mut log = Log::empty(dir, path, topic_id, epochs.unwrap_or_default(), options);
         log.segments.reserve_exact(names.logs.len().max(1));
         log.is_tiered = is_tiered;
-        log.snapshots = names.snapshots;
+        log.snapshots = names.snapshots.clone();
+        log.seals = names.seals;
         log.boundaries = names.boundaries;
         log.dir_changes = u32::from(!report.repairs.is_empty());
         for base in names.logs {
@@ -298,7 +318,46 @@ impl Log {
             let size = size.ok_or_else(|| files.corrupt(FileKind::Log, len, "larger than 2 GiB"))?;
             log.segments.push(Segment::unchecked(files, size, options.now_ms));
         }
-        log.load(&names.transaction_indexes, options, &mut report)?;
+        // The flush that makes a record durable also saves its epoch.
+        let has_durable_records = log.segments.iter().any(|segment| {
+            let is_durable =
+                options.clean || options.is_recovery_point_lost() || segment.base < options.recovery_point;
+            segment.size > 0 && is_durable
+        });
+        let has_lost_epochs = is_damaged || (log.epochs().is_empty() && has_durable_records);
+        let was_compacting =
+            report.repairs.iter().any(|repair| matches!(repair, Repair::FinishedSwap { .. }));
+        let recovered = log.check_segments(&names.transaction_indexes, options, &mut report)?;
+        let known_end = match &recovered {
+            Some(producers) => Some(producers.end_offset),
+            None => log.end_of_last(options, &mut report)?,
+        };
+        if !was_compacting {
+            // Compaction can leave a snapshot in a gap.
+            let snapshots = names.snapshots.iter().filter(|_| !options.config.compact);
+            let bases = names.orphans.iter().map(|(base, _)| base).chain(snapshots);
+            log.check_for_missing_segments(bases.copied(), options)?;
+        }
+        for (_, file) in names.orphans {
+            dir.remove_file(&file)?;
+            log.dir_changes += 1;
+            report.repairs.push(Repair::OrphanIndex { file });
+        }
+        let has_lost_epochs = has_lost_epochs && !mutant::is("lost-epochs-taken-for-none");
+        if has_lost_epochs {
+            log.rebuild_epochs()?;
+        }
+        // The old message formats have no epochs.
+        let has_lost_epochs = is_damaged || (has_lost_epochs && !log.epochs().is_empty());
+        if has_lost_epochs {
+            report.repairs.push(Repair::RebuiltEpochs { file: log.path.join(crate::epochs::FILE) });
+        }
+        log.init_state(known_end, recovered, has_lost_epochs, options, &mut report)?;
+        log.load_boundaries()?;
+        if options.clean {
+            log.prune_boundaries(log.recovery_point)?;
+        }
+        log.update_seals()?;
         Ok((log, report))
     }
 
@@ -355,7 +414,7 @@ impl Log {
             }
         }
         let mut report = LoadReport::default();
-        log.init_state(Some(known.end), None, options, &mut report)?;
+        log.init_state(Some(known.end), None, false, options, &mut report)?;
         Ok(Some(log))
     }
 
@@ -378,10 +437,11 @@ impl Log {
             topic_id,
             topic_id_unsynced: false,
             is_tiered: false,
-            start: options.log_start,
+            start: options.log_start.max(0),
             end: 0,
+            truncated_in_gap: None,
             high_watermark: 0,
-            recovery_point: options.recovery_point,
+            recovery_point: options.recovery_point.max(0),
             first_dirty: 0,
             unconfirmed: Offset::MAX,
             recent: RecentBatches::default(),
@@ -392,25 +452,10 @@ impl Log {
             new_dir: false,
             unsynced_snapshots: Vec::new(),
             boundaries: Vec::new(),
+            seals: Vec::new(),
             unverified_gap: None,
             location: None,
         }
-    }
-
-    fn load(
-        &mut self,
-        transaction_indexes: &[Offset],
-        options: &OpenOptions,
-        report: &mut LoadReport,
-    ) -> Result<(), Error> {
-        let recovered = self.check_segments(transaction_indexes, options, report)?;
-        let known_end = match &recovered {
-            Some(producers) => Some(producers.end_offset),
-            None => self.end_of_last(options, report)?,
-        };
-        self.init_state(known_end, recovered, options, report)?;
-        self.load_boundaries()?;
-        if options.clean { self.prune_boundaries(self.recovery_point) } else { Ok(()) }
     }
 
     /// Initializes the offsets, leader epochs and producer state, once the segments are loaded and end at
@@ -419,11 +464,17 @@ impl Log {
         &mut self,
         known_end: Option<Offset>,
         recovered: Option<Producers>,
+        has_lost_epochs: bool,
         options: &OpenOptions,
         report: &mut LoadReport,
     ) -> Result<(), Error> {
         match known_end {
             Some(end) if end >= self.start => self.end = end,
+            // A log that was closed ends at its recovery point, which is not below its start.
+            Some(end) if options.clean && options.recovery_point != 0 => {
+                let reason = format!("the log ends at offset {end}, below its start offset {}", self.start);
+                return Err(Error::corrupt(&self.path, 0, reason));
+            }
             Some(end) => self.restart_at_log_start(end, options, report)?,
             None => {
                 let segment = self.new_segment(self.start, options.now_ms)?;
@@ -431,8 +482,17 @@ impl Log {
                 self.end = self.start;
             }
         }
+        // The first epoch is moved up with the log start offset. Batches of the old formats may precede it, though.
+        if options.log_start < 0
+            && let Some(first) = self.epochs().first().map(|first| first.start_offset)
+            && self.first_epoch(0)?.is_none_or(|epoch| epoch >= 0)
+        {
+            self.start = first.min(self.end);
+        }
         let local_start = self.local_log_start();
         self.start = match self.epochs().first().filter(|_| self.is_tiered) {
+            // Rebuilt epochs do not tell whether there are remote records.
+            _ if self.is_tiered && has_lost_epochs => self.start,
             Some(first) => first.start_offset.clamp(self.start, local_start),
             None => local_start,
         };
@@ -443,9 +503,17 @@ impl Log {
             true => self.end,
             false => self.recovery_point.min(self.end),
         };
-        self.recovery_point = self.recovery_point.max(local_start);
+        if self.recovery_point < self.segments[0].base {
+            // Segments that were deleted before they were synced must not come back below the recovery point.
+            self.dir.sync_dir(&self.path)?;
+            self.recovery_point = self.segments[0].base;
+        }
         if !options.clean && self.recovery_point < self.end {
-            self.unconfirmed = self.recovery_point;
+            // A killed process may have left names that are not durable.
+            self.dir_changes += 1;
+        }
+        if !options.clean && self.recovery_point.max(local_start) < self.end {
+            self.unconfirmed = self.recovery_point.max(local_start);
         }
         self.high_watermark = options.high_watermark.clamp(local_start, self.end.max(local_start));
         self.load_producers(recovered, options, report)
@@ -479,7 +547,7 @@ impl Log {
     ) -> Result<(), Error> {
         report.repairs.push(Repair::StartedAnew { log_start: self.start, log_end: end });
         let to_delete = std::mem::take(&mut self.segments);
-        self.delete_segments(to_delete, options.now_ms)?;
+        self.delete_segments(to_delete, RemovalReason::BelowLogStart, options.now_ms)?;
         self.remove_snapshots(|_| true)?;
         self.epochs.clear();
         let segment = self.new_segment(self.start, options.now_ms)?;
@@ -498,11 +566,6 @@ impl Log {
         self.remove_snapshots(|offset| offset > end)?;
         self.producers = match recovered {
             Some(producers) if producers.end_offset == end => producers,
-            _ if self.snapshots.is_empty() && options.clean => {
-                // The log is new, or was written by a Kafka version without producer state, so there is
-                // nothing to replay.
-                Producers::none_at(end)
-            }
             _ => self.producers_from_snapshot(end, options.now_ms, report)?,
         };
         self.producers.on_high_watermark(self.high_watermark);

@@ -5,7 +5,9 @@ use ottla_records::ids::Offset;
 use ottla_records::mutant;
 
 use super::Log;
+use super::damage::{InvalidBatch, has_blank_sector};
 use super::open::{LoadReport, OpenOptions, Repair};
+use crate::dir::RemovalReason;
 use crate::error::Error;
 use crate::fs::read_file;
 use crate::index::{AbortedTxn, FileKind, SegmentFiles};
@@ -33,10 +35,15 @@ impl Log {
             let segment = &mut self.segments[at];
             let files = segment.files(&self.dir, &self.path);
             let transactions = transaction_indexes.contains(&segment.base);
-            if let Some(reason) = segment.load_indexes(files, transactions, !options.clean)? {
+            let invalid = segment.load_indexes(files, transactions, !options.clean)?;
+            let broken =
+                || self.has_broken_seal(at).then_some("the transaction index is missing or has changed");
+            if let Some(reason) = invalid.or_else(broken) {
                 let file = files.path_of(FileKind::Log);
                 report.repairs.push(Repair::RebuiltIndexes { file, reason });
                 let recovered = self.recover_segment(at, None, options, report)?;
+                // The segment is below the recovery point, so no flush would sync its new indexes.
+                self.sync_indexes(at)?;
                 if at + 1 == self.segments.len() {
                     producers = Some(recovered);
                 } else if !options.clean {
@@ -63,6 +70,13 @@ impl Log {
                 (None, None) => true,
             };
             if !follows {
+                let previous = &self.segments[at - 1];
+                let files = previous.files(&self.dir, &self.path);
+                let (end, base) = (previous.next_offset(files)?, self.segments[at].base);
+                if !self.may_end_at(at - 1, end, options) {
+                    let reason = format!("it ends at offset {end}, but the next segment starts at {base}");
+                    return Err(files.corrupt(FileKind::Log, previous.size.into(), reason));
+                }
                 self.remove_segments_from(at, options.now_ms, report)?;
                 break;
             }
@@ -75,6 +89,17 @@ impl Log {
             }
         }
         Ok(producers)
+    }
+
+    fn sync_indexes(&self, at: usize) -> Result<(), Error> {
+        let segment = &self.segments[at];
+        let files = segment.files(&self.dir, &self.path);
+        for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TxnIndex] {
+            if files.len(kind)?.is_some() {
+                self.dir.changed("sync", &files.path_of(kind), files.file(kind)?.sync())?;
+            }
+        }
+        self.dir.sync_dir(&self.path)
     }
 
     /// Whether the segment at index `at` continues the one before it, which ends at `end` and may not have been durable.
@@ -122,7 +147,7 @@ impl Log {
         if to_delete.is_empty() {
             return Ok(());
         }
-        self.delete_segments(to_delete, now_ms)?;
+        self.delete_segments(to_delete, RemovalReason::TornTail, now_ms)?;
         // Make the deletion durable. Otherwise another power loss could restore records of an older epoch
         // after newer ones.
         self.dir.sync_dir(&self.path)
@@ -131,9 +156,25 @@ impl Log {
     /// Reads a whole segment, truncates it at the first invalid batch, and rebuilds its indexes. `before` is
     /// the producer state at its start, if known. Returns the producer state at its end.
     ///
-    /// A trusted segment other than the last is never truncated: an invalid batch there is
-    /// [`Error::Corrupt`].
+    /// An invalid batch that is not a [torn tail](Log::is_torn_tail) is [`Error::Corrupt`].
     pub(super) fn recover_segment(
+        &mut self,
+        at: usize,
+        before: Option<Producers>,
+        options: &OpenOptions,
+        report: &mut LoadReport,
+    ) -> Result<Producers, Error> {
+        let recovered = self.rebuild_segment(at, before, options, report);
+        if recovered.is_err() && self.dir.check().is_ok() {
+            // The next attempt would trust the incomplete indexes, and not find the damage again.
+            self.dir.remove_file(
+                &self.segments[at].files(&self.dir, &self.path).path_of(FileKind::OffsetIndex),
+            )?;
+        }
+        recovered
+    }
+
+    fn rebuild_segment(
         &mut self,
         at: usize,
         before: Option<Producers>,
@@ -153,8 +194,6 @@ impl Log {
             report.segments_checked += 1;
             return Ok(producers);
         }
-        let may_cut =
-            !options.clean && base >= self.first_unverified(options) || at + 1 == self.segments.len();
         let Log { dir, path, segments, epochs, config, .. } = self;
         let segment = &mut segments[at];
         let files = segment.files(dir, path);
@@ -164,21 +203,27 @@ impl Log {
         let mut batches = Batches::new(files, &*file, 0, end);
         let mut invalid = None;
         while let Some((position, entry)) = batches.next()? {
-            let entry = match entry.and_then(|entry| entry.verify().map(|()| entry)) {
+            let entry = match entry {
                 Ok(entry) => entry,
                 Err(error) => {
-                    invalid = Some((position, error.to_string()));
+                    invalid = Some(InvalidBatch { position, reason: error.to_string(), altered_until: None });
                     break;
                 }
             };
+            if let Err(error) = entry.verify() {
+                let until = u64::from(position) + entry.bytes().len() as u64;
+                let altered_until = (!has_blank_sector(entry.bytes(), position)).then_some(until);
+                invalid = Some(InvalidBatch { position, reason: error.to_string(), altered_until });
+                break;
+            }
             let last_offset = entry.last_offset();
             let base_offset = entry.as_batch().map_or(last_offset, |batch| batch.base_offset);
             let size = entry.bytes().len() as u32;
             let relative = last_offset.checked_sub(base).unwrap_or(i64::MAX);
             let fits = relative <= i64::from(i32::MAX) && position + size <= MAX_SIZE;
             if base_offset < producers.end_offset || last_offset < base_offset || !fits {
-                let expected = producers.end_offset;
-                invalid = Some((position, format!("batch at offset {base_offset}, expected {expected}")));
+                let reason = format!("batch at offset {base_offset}, expected {}", producers.end_offset);
+                invalid = Some(InvalidBatch { position, reason, altered_until: None });
                 break;
             }
             segment.appended(files, config.index_interval_bytes, size, last_offset, entry.max_timestamp())?;
@@ -191,26 +236,26 @@ impl Log {
         }
         report.segments_checked += 1;
         report.bytes_checked += u64::from(segment.size);
-        if let Some((position, reason)) = invalid {
-            if !may_cut {
+        let files = self.segments[at].files(&self.dir, &self.path);
+        if let Some(invalid) = invalid {
+            let is_torn_tail = self.is_torn_tail((at, end), producers.end_offset, &invalid, options);
+            let InvalidBatch { position, reason, .. } = invalid;
+            if !is_torn_tail {
                 return Err(files.corrupt(FileKind::Log, position.into(), reason));
             }
-            files.truncate(FileKind::Log, position.into())?;
             let file = files.path_of(FileKind::Log);
+            self.dir.report_removal(&file, Some(position.into()), RemovalReason::TornTail);
+            files.truncate(FileKind::Log, position.into())?;
             let bytes = end - u64::from(position);
             report.repairs.push(Repair::CutOff { file, position: position.into(), bytes, reason });
         }
-        match segment.finish(files) {
+        match self.segments[at].finish(files) {
             // On a full disk the index entries stay in memory. The log can still be read, and its segments
             // deleted.
             Err(Error::DiskFull { .. }) => {}
             finished => finished?,
         }
         Ok(producers)
-    }
-
-    fn first_unverified(&self, options: &OpenOptions) -> Offset {
-        self.segments[self.segment_at(options.recovery_point)].base
     }
 
     /// Returns the producer state at `offset`, from the latest snapshot at or before it and the batches that

@@ -3,8 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use ottla_records::ids::Offset;
+use ottla_records::mutant;
 
 use super::Log;
+use crate::dir::RemovalReason;
 use crate::error::Error;
 use crate::index::FileKind;
 use crate::segment::Segment;
@@ -60,8 +62,8 @@ impl Log {
     pub(super) fn raise_start(&mut self, offset: Offset) {
         self.start = offset;
         self.high_watermark = self.high_watermark.max(offset);
-        // Recovery trusts the segments below the recovery point, and those of a tiered log may stay unflushed on the disk.
-        if !self.is_tiered {
+        // The recovery point stays: recovery trusts the segments below it, and these may be on the disk unflushed.
+        if mutant::is("log-start-raises-recovery-point") {
             self.recovery_point = self.recovery_point.max(offset);
         }
         self.epochs.truncate_start(offset);
@@ -79,9 +81,13 @@ impl Log {
         if !self.config.delete {
             return Ok(Deleted { below_start, ..Deleted::default() });
         }
-        let by_size = self.delete_first(self.beyond_size(self.config.retention_bytes), now_ms)?;
+        let by_size = self.delete_first(
+            self.beyond_size(self.config.retention_bytes),
+            RemovalReason::RetentionSize,
+            now_ms,
+        )?;
         let expired = self.expired(self.config.retention_ms, now_ms)?;
-        let by_time = self.delete_first(expired, now_ms)?;
+        let by_time = self.delete_first(expired, RemovalReason::RetentionTime, now_ms)?;
         Ok(Deleted { below_start, by_size, by_time })
     }
 
@@ -89,9 +95,10 @@ impl Log {
     pub(super) fn delete_below_start(&mut self, now_ms: i64) -> Result<usize, Error> {
         self.dir.check()?;
         self.prune_snapshots()?;
+        self.update_seals()?;
         self.prune_boundaries(self.recovery_point)?;
         let below_start = self.segments[1..].iter().take_while(|next| next.base <= self.start).count();
-        self.delete_first(below_start, now_ms)
+        self.delete_first(below_start, RemovalReason::BelowLogStart, now_ms)
     }
 
     /// Returns the largest timestamp and size of each rolled segment below the high watermark, in offset
@@ -109,7 +116,7 @@ impl Log {
     /// Returns the number deleted.
     pub fn delete_oldest(&mut self, count: usize, now_ms: i64) -> Result<usize, Error> {
         self.dir.check()?;
-        self.delete_first(count.min(self.segments.len() - 1), now_ms)
+        self.delete_first(count.min(self.segments.len() - 1), RemovalReason::SizeLimit, now_ms)
     }
 
     /// Returns how many of the oldest segments can be deleted while keeping `retention.bytes`.
@@ -134,8 +141,12 @@ impl Log {
         let Log { dir, path, segments, .. } = self;
         let mut count = 0;
         for segment in segments.iter_mut() {
-            let timestamp = segment.age_timestamp(segment.files(dir, path))?;
-            if now_ms.saturating_sub(timestamp) <= retention_ms {
+            let files = segment.files(dir, path);
+            let is_retained = |timestamp: i64| now_ms.saturating_sub(timestamp) <= retention_ms;
+            // A damaged time index must not make a segment expire.
+            if is_retained(segment.age_timestamp(files)?)
+                || segment.sampled_timestamp(files)?.is_some_and(is_retained)
+            {
                 break;
             }
             count += 1;
@@ -145,7 +156,7 @@ impl Log {
 
     /// Deletes the first `count` segments, stopping at one that extends past the high watermark or at an
     /// empty active segment.
-    fn delete_first(&mut self, count: usize, now_ms: i64) -> Result<usize, Error> {
+    fn delete_first(&mut self, count: usize, reason: RemovalReason, now_ms: i64) -> Result<usize, Error> {
         let passed = |at: usize| {
             let end = self.segments.get(at + 1).map_or(self.end, |next| next.base);
             let empty = at + 1 == self.segments.len() && self.segments[at].size == 0;
@@ -171,7 +182,7 @@ impl Log {
         }
         let later = self.segments.split_off(count);
         let to_delete = std::mem::replace(&mut self.segments, later);
-        self.delete_segments(to_delete, now_ms)?;
+        self.delete_segments(to_delete, reason, now_ms)?;
         Ok(count)
     }
 
@@ -180,7 +191,12 @@ impl Log {
     /// immediately.
     ///
     /// Segments at the end of the log are deleted in reverse order, so that an interruption leaves no hole.
-    pub(super) fn delete_segments(&mut self, mut to_delete: Vec<Segment>, now_ms: i64) -> Result<(), Error> {
+    pub(super) fn delete_segments(
+        &mut self,
+        mut to_delete: Vec<Segment>,
+        reason: RemovalReason,
+        now_ms: i64,
+    ) -> Result<(), Error> {
         let Some(first) = to_delete.first() else { return Ok(()) };
         let bases: Vec<Offset> = to_delete.iter().map(|segment| segment.base).collect();
         if self.segments.first().is_none_or(|kept| kept.base < first.base) {
@@ -190,6 +206,7 @@ impl Log {
         let due_ms = now_ms.saturating_add(self.config.file_delete_delay_ms.max(0));
         for segment in &to_delete {
             let files = segment.files(&self.dir, &self.path);
+            self.dir.report_removal(&files.path_of(FileKind::Log), None, reason);
             for kind in FileKind::ALL {
                 files.close(kind);
                 let path = files.path_of(kind);

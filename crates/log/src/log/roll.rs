@@ -3,6 +3,7 @@
 use ottla_records::ids::{Offset, TimestampMs};
 
 use super::Log;
+use crate::dir::RemovalReason;
 use crate::error::Error;
 use crate::fs::OpenMode;
 use crate::index::SegmentFiles;
@@ -65,6 +66,7 @@ impl Log {
         let Log { dir, path, segments, .. } = self;
         let active = segments.last_mut().expect("LOG-18: a log has a segment");
         active.finish(active.files(dir, path))?;
+        self.update_seals()?;
         self.record_boundary(self.segments.len() - 1, base)?;
         self.begin_segment(base, now_ms)
     }
@@ -90,7 +92,7 @@ impl Log {
         let old = self.segments.pop().expect("LOG-19: a log has a segment");
         self.segments.push(segment);
         self.recent.clear();
-        self.delete_segments(vec![old], now_ms)
+        self.delete_segments(vec![old], RemovalReason::Empty, now_ms)
     }
 
     pub(super) fn new_segment(&mut self, base: Offset, now_ms: i64) -> Result<Segment, Error> {

@@ -3,6 +3,7 @@
 mod closed;
 mod compact;
 mod crash;
+mod damage;
 mod full;
 mod hostile;
 mod kafka_files;

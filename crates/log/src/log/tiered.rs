@@ -268,7 +268,7 @@ impl Log {
             }
         }
         let to_delete = self.segments.drain(..count).collect();
-        self.delete_segments(to_delete, now_ms)?;
+        self.delete_segments(to_delete, crate::RemovalReason::Uploaded, now_ms)?;
         Ok(count)
     }
 

@@ -4,6 +4,7 @@ use ottla_records::ids::Offset;
 use ottla_records::mutant;
 
 use super::Log;
+use crate::dir::RemovalReason;
 use crate::error::Error;
 use crate::producers::Producers;
 
@@ -16,6 +17,9 @@ impl Log {
     ///
     /// The recovery point moves back. The caller must checkpoint it before the next append, or the old
     /// checkpoint would cover records that are not durable.
+    ///
+    /// A truncation cannot stop halfway, so it waits for file descriptors; see
+    /// [`LogDir::check_descriptors`](crate::LogDir::check_descriptors).
     ///
     /// # Panics
     /// If `offset` is negative.
@@ -37,19 +41,23 @@ impl Log {
         let keep = self.segment_at(offset) + 1;
         let to_delete = self.segments.split_off(keep);
         if !to_delete.is_empty() {
-            self.delete_segments(to_delete, now_ms)?;
+            self.delete_segments(to_delete, RemovalReason::Truncation, now_ms)?;
             // Make the deletion durable, so that the segments cannot reappear after newly appended records.
-            self.dir.sync_dir(&self.path)?;
+            self.dir.with_descriptors(|| self.dir.sync_dir(&self.path))?;
         }
         let Log { dir, path, segments, .. } = self;
         let active = segments.last_mut().expect("LOG-21: one segment at least was kept");
-        active.truncate_to(active.files(dir, path), offset, now_ms)?;
+        let files = active.files(dir, path);
+        let stored_end = dir.with_descriptors(|| {
+            active.truncate_to(files, offset, now_ms).and_then(|_| active.next_offset(files))
+        })?;
+        self.truncated_in_gap = Some((offset, stored_end)).filter(|_| stored_end < offset);
         let base = active.base;
         self.end = offset;
         self.start = self.start.min(offset);
         // The next flush must sync the truncation even if later appends go to another segment. Otherwise a
         // power loss could restore records that overlap them.
-        self.recovery_point = self.recovery_point.min(base.max(self.start));
+        self.recovery_point = self.recovery_point.min(base);
         self.high_watermark = self.high_watermark.min(offset);
         self.first_dirty = self.first_dirty.min(base);
         self.epochs.truncate_end(offset);
@@ -69,20 +77,22 @@ impl Log {
         self.recent.clear();
         let to_delete = std::mem::take(&mut self.segments);
         self.epochs.clear();
+        self.truncated_in_gap = None;
+        let dir = self.dir.clone();
         let removed = self
-            .delete_segments(to_delete, now_ms)
-            .and_then(|()| self.dir.sync_dir(&self.path))
+            .delete_segments(to_delete, RemovalReason::Truncation, now_ms)
+            .and_then(|()| dir.with_descriptors(|| dir.sync_dir(&self.path)))
             // Otherwise a power loss could restore the epochs of deleted records.
-            .and_then(|()| match self.write_epochs() {
+            .and_then(|()| match dir.with_descriptors(|| self.write_epochs()) {
                 // Free space by removing the segments that were just deleted.
                 Err(Error::DiskFull { .. }) => {
                     self.dir.remove_deleted_files(i64::MAX)?;
-                    self.write_epochs()
+                    dir.with_descriptors(|| self.write_epochs())
                 }
                 written => written,
             });
         // Beside the old leader epochs, a new segment would look like the local part of a tiered log.
-        match removed.and_then(|()| self.new_segment(offset, now_ms)) {
+        match removed.and_then(|()| dir.with_descriptors(|| self.new_segment(offset, now_ms))) {
             Ok(segment) => self.segments.push(segment),
             Err(error) => {
                 // The old segments' files may or may not exist. Only recovery at startup can resolve that.
@@ -117,7 +127,7 @@ impl Log {
             return Ok(());
         }
         self.producers = Producers::default();
-        self.producers = self.producers_at(end, now_ms)?;
+        self.producers = self.dir.clone().with_descriptors(|| self.producers_at(end, now_ms))?;
         self.write_snapshot_if_space()
     }
 }

@@ -56,8 +56,8 @@ fn a_deposed_leader_truncates_and_lowers_its_checkpoints() {
     assert_eq!(one.end(), common, "cut to where the logs part");
     assert_eq!(
         *one.node.lowered.borrow(),
-        [0],
-        "nothing was flushed, and that is said before the log grows again"
+        [0, 0],
+        "the checkpoint is lowered before the truncation, and again before the log grows"
     );
     one.fetch(&mut two).unwrap();
     assert_eq!(one.bytes(), two.bytes());

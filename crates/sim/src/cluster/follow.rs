@@ -262,6 +262,9 @@ fn open(
     let config = process.config(plan, &local.topic);
     let is_held = process.unopened.holds(&local.topic, local.index);
     let checkpointed = process.unopened.take(&local.topic, local.index);
+    if !is_held {
+        process.checkpoints.borrow_mut().reset(&[(&local.topic, local.index)])?;
+    }
     let opening = Opening {
         dir: &process.dir,
         partition: PartitionDir::current(local.topic.as_ref(), local.index),
@@ -272,7 +275,7 @@ fn open(
         found: is_held.then_some(checkpointed),
         closed: None,
     };
-    let Opened::Log(log, _) = opening.open_tiered()? else { panic!("SIM: topic names are never reused") };
+    let Opened::Log(log, _) = opening.open_whole()? else { panic!("SIM: topic names are never reused") };
     process.checkpoints.borrow_mut().opened(&checkpointed, &log, &local.topic, local.index)?;
     let key = (local.topic_id, local.index);
     let mut partition = Partition::new(local.topic.clone(), key, *log, config);

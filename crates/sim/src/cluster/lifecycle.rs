@@ -404,7 +404,7 @@ impl World {
         process.unchecked = !process.clean && !process.unopened.is_empty();
         let mut done = Ok(());
         for mut partition in std::mem::take(&mut process.partitions).into_values() {
-            recovery_points.push(partition.entry(partition.log().log_end()));
+            recovery_points.push(partition.entry(partition.log().stored_end()));
             high_watermarks.push(partition.entry(partition.log().high_watermark()));
             let log = partition.replica.end().expect("SIM: it is open");
             done = done.and(log.close_at_shutdown().map(drop));

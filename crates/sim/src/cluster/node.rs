@@ -192,9 +192,10 @@ impl Node {
         let shutdown = dir.clean_shutdown()?;
         let lie_here = dir.partitions()?.into_iter();
         let lie_here = lie_here.filter(|it| it.kind == DirKind::Current && is_ours(&it.topic));
-        let (checkpoints, unopened) =
+        let (mut checkpoints, unopened) =
             CheckpointFiles::read(&dir, lie_here.map(|it| (it.topic.into(), it.partition)))?;
         dir.remove_clean_shutdown_marker()?;
+        checkpoints.create_missing(&unopened)?;
         let config = ReplicaConfig {
             log_dir: dir.clone(),
             clean: shutdown.is_some(),

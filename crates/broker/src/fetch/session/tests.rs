@@ -301,7 +301,7 @@ fn missing_and_deleted_partitions_are_due() {
     assert_eq!(in_response(consumer.session.response_partitions(read_due, false)), [0, 1, 2]);
     consumer.run_request(vec![fetch_partition(0, 1), fetch_partition(1, 1), fetch_partition(2, 1)], 1000);
     assert_eq!(consumer.run_request(vec![], 1000).0, [0; 0]);
-    consumer.partitions[1].delete(0).unwrap();
+    consumer.partitions[1].remove(Some(ottla_log::RemovalReason::TopicDeleted), 0).unwrap();
     let (read_due, partitions_read) = consumer.read_due(1000, 3);
     assert_eq!((partitions_read, read_due.must_respond), (vec![1], true), "it is gone");
     assert_eq!(in_response(consumer.session.response_partitions(read_due, false)), [1]);

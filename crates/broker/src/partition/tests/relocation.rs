@@ -133,7 +133,7 @@ fn move_ends_on_cancellation_or_partition_deletion() {
     let second = begin(&partitions[0]);
     assert_eq!(partitions[0].copy(&first, &mut copy, 100).unwrap(), Copied::Cancelled, "it goes elsewhere");
     assert_ne!(partitions[0].copy(&second, &mut copy, 100).unwrap(), Copied::Cancelled);
-    partitions[0].delete(1).unwrap();
+    partitions[0].remove(Some(ottla_log::RemovalReason::TopicDeleted), 1).unwrap();
     assert_eq!(partitions[0].copy(&second, &mut copy, 100).unwrap(), Copied::Cancelled);
     assert!(second.is_cancelled());
 }

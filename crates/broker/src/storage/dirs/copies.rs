@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use ottla_log::{
     CheckpointEntry, CheckpointKind, DirKind, Error, Log, LogConfig, LogDir, OpenOptions, PartitionDir,
+    RemovalReason,
 };
 use ottla_replica::Checkpoints;
 use tracing::warn;
@@ -40,6 +41,11 @@ impl Copies {
             copies.unclosed = copies.found.values().cloned().collect();
         }
         (copies, spare)
+    }
+
+    /// Forgets a future log that was renamed or removed.
+    pub(super) fn forget(&mut self, name: &PartitionDir) {
+        self.unclosed.remove(name);
     }
 
     pub(super) fn are_closed(&self) -> bool {
@@ -86,14 +92,10 @@ impl Dir {
     /// a restart.
     pub(crate) fn discard_future_log(&self, name: &PartitionDir) {
         let path = self.log.partition_path(name);
-        let aside = name.with_kind(DirKind::Delete(Uuid::new_v4()));
         // Renaming a missing directory would count as a disk failure.
         let discarded = match self.log.disk().stat(&path) {
             Ok(None) => Ok(()),
-            _ => match self.log.rename_partition(name, &aside) {
-                Err(Error::DiskFull { .. }) => self.log.remove_partition(name),
-                renamed => renamed.map(|()| self.schedule_deletion(aside, 0)),
-            },
+            _ => self.delete_unopened(name, RemovalReason::MoveAbandoned),
         };
         match discarded {
             Ok(()) => drop(self.copies.lock().unclosed.remove(name)),
@@ -104,10 +106,9 @@ impl Dir {
         }
     }
 
-    /// Removes the future logs that no partition has claimed.
-    pub(crate) fn discard_copies(&self) {
-        let found = std::mem::take(&mut self.copies.lock().found);
-        found.values().for_each(|name| self.discard_future_log(name));
+    /// Claims the future logs that no partition has claimed.
+    pub(crate) fn take_copies(&self) -> Vec<PartitionDir> {
+        std::mem::take(&mut self.copies.lock().found).into_values().collect()
     }
 
     /// Renames a caught-up future log to its partition's name. It is flushed and checkpointed first;
@@ -151,17 +152,20 @@ impl Dir {
         Ok(())
     }
 
-    /// Promotes a future log whose source no longer exists; the rest is fetched from the leader. Returns
-    /// whether there was one.
-    pub(crate) fn promote(&self, topic: &Arc<str>, index: i32) -> Result<bool, Error> {
-        let Some(copy) = self.take_copy(topic, index) else { return Ok(false) };
+    /// Promotes a future log whose source no longer exists, if there is one. The rest is fetched from the leader.
+    pub(crate) fn promote(&self, topic: &Arc<str>, index: i32) -> Result<(), Error> {
+        let Some(copy) = self.copies.lock().found.get(&(topic.clone(), index)).cloned() else {
+            return Ok(());
+        };
         let partition = PartitionDir::current(&**topic, index);
         self.log.rename_partition(&copy, &partition)?;
-        self.copies.lock().unclosed.remove(&copy);
+        self.take_copy(topic, index);
+        self.copies.lock().forget(&copy);
+        self.unopened.lock().insert(topic, index);
         warn!(
             "promoted the future log {copy} in {} to {partition}: its source log is missing",
             self.path().display()
         );
-        Ok(true)
+        Ok(())
     }
 }

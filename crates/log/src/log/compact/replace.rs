@@ -15,7 +15,7 @@ use ottla_records::ids::Offset;
 
 use super::output::{UNFINISHED, files_of};
 use super::{Log, Rewritten};
-use crate::dir::LogDir;
+use crate::dir::{LogDir, RemovalReason};
 use crate::disk_space::Level;
 use crate::error::Error;
 use crate::fs::DiskFile;
@@ -86,6 +86,7 @@ impl Log {
         };
         self.segments.splice(replaced, new);
         self.dir_changes += 1;
+        self.update_seals()?;
         Ok(Some(Replaced { dir: self.dir.clone(), old }))
     }
 
@@ -98,6 +99,7 @@ impl Log {
         let mut held = Vec::new();
         for old in &self.segments[replaced.clone()] {
             let files = self.files_with_suffix(old, "");
+            self.dir.report_removal(&files.path_of(FileKind::Log), None, RemovalReason::Compaction);
             for kind in files_of(old) {
                 if kind == FileKind::Log || held.len() < MAX_HELD_FILES {
                     held.extend(files.file(kind).ok());

@@ -3,13 +3,13 @@
 use super::*;
 use crate::fs::OpenMode;
 
-fn small() -> LogConfig {
+pub(super) fn small() -> LogConfig {
     let size = batch(5, NOW).len() as u32;
     LogConfig { segment_bytes: 4 * size, index_interval_bytes: size / 2, ..LogConfig::default() }
 }
 
 /// A log of 50 records in three segments (base offsets 0, 20, 40), closed.
-fn closed() -> (Bench, Vec<(Offset, i64, u8)>) {
+pub(super) fn closed() -> (Bench, Vec<(Offset, i64, u8)>) {
     let bench = Bench::new(small());
     let mut log = bench.create();
     fill(&mut log, 10, 5);
@@ -79,11 +79,11 @@ fn a_torn_tail_is_cut_off_at_every_length() {
 }
 
 #[test]
-fn corrupt_batch_truncates_the_log_and_deletes_later_segments() {
+fn unwritten_sector_truncates_the_log_and_deletes_later_segments() {
     let (bench, all) = closed();
     let size = batch(5, NOW).len();
     let mut bytes = bench.file(MIDDLE);
-    bytes[size + 200] ^= 4;
+    bytes[1024..2 * size].fill(0);
     bench.overwrite(MIDDLE, &bytes);
     let (mut log, report) = bench.open(false, 0);
     assert_eq!(log.log_end(), 25);
@@ -247,12 +247,8 @@ fn log_without_files_resumes_at_its_log_start_offset() {
 }
 
 #[test]
-fn damaged_checkpoints_are_rejected_or_set_again() {
+fn damaged_topic_id_is_rejected_or_set_again() {
     let (bench, _) = closed();
-    bench.overwrite("leader-epoch-checkpoint", b"0\n2\n0 0\n");
-    let error = Log::open(&bench.dir(), &partition(), &bench.options(true)).unwrap_err();
-    assert!(error.to_string().contains("expected 2 entries, found 1"), "{error}");
-    bench.overwrite("leader-epoch-checkpoint", b"0\n1\n0 0\n");
     bench.overwrite("partition.metadata", b"version: 0\ntopic_");
     Log::open(&bench.dir(), &partition(), &bench.options(true)).unwrap_err();
     let (mut log, report) = bench.open(false, 0);

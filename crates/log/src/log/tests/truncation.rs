@@ -139,7 +139,7 @@ fn segments_that_recovery_removed_do_not_come_back() {
         drop(log);
         let damaged = "00000000000000000020.log";
         let mut bytes = bench.file(damaged);
-        bytes[size as usize + 200] ^= 4;
+        bytes.truncate(size as usize + 200);
         bench.overwrite(damaged, &bytes);
         let (mut log, _) = bench.open(false, 0);
         assert_eq!(log.log_end(), 25);

@@ -1,0 +1,90 @@
+//! Alarms: data that is kept because state is missing, unreadable or invalid, until an operator acts (invariant 60).
+//!
+//! An alarm is logged once as an error, is counted by `ottla_data_alarms`, and is one of the node's health notices.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+use tracing::error;
+
+use crate::metrics::{Family, MetricSink, gauge};
+
+/// Further alarms are only logged.
+const MAX_ALARMS: usize = 100_000;
+/// The most health notices of one kind.
+const MAX_NOTICES: usize = 20;
+
+/// The kind of an alarm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Alarm {
+    /// A partition's log cannot be opened. The subject is its path.
+    OfflineLog,
+    /// A partition directory has been set aside. The subject is its path.
+    StrayLog,
+    /// A stored setting cannot be read. The subject is the topic.
+    InvalidSetting,
+    /// A checkpoint file was lost. The subject is its path.
+    LostCheckpoint,
+}
+
+impl Alarm {
+    const ALL: [(Alarm, &str); 4] = [
+        (Alarm::OfflineLog, "offline_log"),
+        (Alarm::StrayLog, "stray_log"),
+        (Alarm::InvalidSetting, "invalid_setting"),
+        (Alarm::LostCheckpoint, "lost_checkpoint"),
+    ];
+}
+
+/// The alarms of a node, with their messages.
+#[derive(Debug, Default)]
+pub(crate) struct Alarms(Mutex<BTreeMap<(Alarm, String), String>>);
+
+impl Alarms {
+    /// Raises an alarm. `message` names the cause and the remedy.
+    pub(crate) fn raise(&self, kind: Alarm, subject: impl ToString, message: String) {
+        let (mut raised, key) = (self.0.lock(), (kind, subject.to_string()));
+        if raised.get(&key) == Some(&message) {
+            return;
+        }
+        if raised.len() < MAX_ALARMS {
+            raised.insert(key, message.clone());
+        }
+        drop(raised);
+        error!("{message}");
+    }
+
+    pub(crate) fn clear(&self, kind: Alarm, subject: impl ToString) {
+        let mut raised = self.0.lock();
+        if !raised.is_empty() {
+            raised.remove(&(kind, subject.to_string()));
+        }
+    }
+
+    /// Returns the subjects of the alarms of one kind.
+    pub(crate) fn subjects(&self, kind: Alarm) -> Vec<String> {
+        self.0.lock().keys().filter(|(of, _)| *of == kind).map(|(_, subject)| subject.clone()).collect()
+    }
+
+    /// Returns the health notices.
+    pub(crate) fn notices(&self) -> Vec<String> {
+        let raised = self.0.lock();
+        let of = |kind| raised.range((kind, String::new())..).take_while(move |((of, _), _)| *of == kind);
+        Alarm::ALL
+            .iter()
+            .flat_map(|(kind, _)| of(*kind).take(MAX_NOTICES))
+            .map(|(_, it)| it.clone())
+            .collect()
+    }
+
+    pub(crate) fn report(&self, sink: &mut MetricSink<'_>) {
+        const ALARMS: Family = gauge(
+            "ottla_data_alarms",
+            "Logs, settings and files that need an operator, by kind. Their data is kept.",
+        );
+        for (kind, label) in Alarm::ALL {
+            let count = self.0.lock().keys().filter(|(of, _)| *of == kind).count();
+            sink(&ALARMS, &[("kind", label)], count as f64);
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Restarts with damaged logs, lost files and old metadata: the records stay, and the node raises an alarm.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use ottla_metadata::MetadataVersion;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::DeleteTopicsRequest;
+use tempfile::TempDir;
+
+use crate::fetch::{fetch, part, read};
+use crate::support::{Server, TEST_TIMEOUT, batch, code, format};
+
+/// A log directory that survives restarts.
+struct Disk(TempDir);
+
+impl Disk {
+    /// Returns the directory of a stopped node whose topic `t` has three segments of one record each.
+    fn with_topic() -> Disk {
+        let disk = Disk(tempfile::tempdir().unwrap());
+        format(disk.0.path(), MetadataVersion::LATEST);
+        let server = disk.start("");
+        server.topic("t", 1, &[("internal.segment.bytes", "100")]);
+        ["one", "two", "three"].iter().for_each(|value| _ = server.client().append("t", 0, batch(&[value])));
+        disk
+    }
+
+    fn start(&self, extra: &str) -> Server {
+        Server::with(&format!("log.dirs={}\n{extra}", self.0.path().display()))
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn segment(&self, base: i64, extension: &str) -> PathBuf {
+        self.path(&format!("t-0/{base:020}.{extension}"))
+    }
+
+    /// Returns the entries of `dir` whose names end in `suffix`.
+    fn named(&self, dir: &str, suffix: &str) -> Vec<PathBuf> {
+        let all = fs::read_dir(self.path(dir)).unwrap().map(|entry| entry.unwrap().path());
+        all.filter(|path| path.to_string_lossy().ends_with(suffix)).collect()
+    }
+}
+
+fn record_at(server: &Server, offset: i64) -> Result<String, i16> {
+    let response = server.client().call(12, &fetch(&[part("t", 0, offset)]));
+    match &response.responses[0].partitions[0] {
+        data if data.error_code == 0 => Ok(read(data).concat()),
+        data => Err(data.error_code),
+    }
+}
+
+fn has_notice(server: &Server, text: &str) -> bool {
+    server.node.observe().notices.iter().any(|notice| notice.contains(text))
+}
+
+fn delete_topic(server: &Server) {
+    let request =
+        DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 60_000, ..Default::default() };
+    assert_eq!(server.client().call(5, &request).responses[0].error_code, 0);
+}
+
+#[test]
+fn a_damaged_log_stays_offline_with_its_files_until_it_is_repaired() {
+    for lost in
+        [&[][..], &[".kafka_cleanshutdown"], &[".kafka_cleanshutdown", "recovery-point-offset-checkpoint"]]
+    {
+        let disk = Disk::with_topic();
+        let whole = fs::read(disk.segment(0, "log")).unwrap();
+        fs::write(disk.segment(0, "log"), &whole[..30]).unwrap();
+        fs::remove_file(disk.segment(0, "index")).unwrap();
+        lost.iter().for_each(|name| fs::remove_file(disk.path(name)).unwrap());
+        for _ in 0..2 {
+            let server = disk.start("");
+            assert_eq!(record_at(&server, 2), Err(code(ErrorCode::KafkaStorageError)), "{lost:?}");
+            assert!(has_notice(&server, "stays offline with its files"));
+        }
+        fs::write(disk.segment(0, "log"), whole).unwrap();
+        let server = disk.start("");
+        assert_eq!([0, 2].map(|offset| record_at(&server, offset).unwrap()), ["one", "three"]);
+        assert!(!has_notice(&server, "stays offline"));
+    }
+}
+
+#[test]
+fn a_log_without_its_last_segment_does_not_reuse_offsets() {
+    let disk = Disk::with_topic();
+    fs::remove_file(disk.segment(2, "log")).unwrap();
+    let server = disk.start("");
+    assert_eq!(
+        server.client().produce("t", 0, batch(&["four"])).error_code,
+        code(ErrorCode::KafkaStorageError)
+    );
+    delete_topic(&server);
+    assert!(!disk.path("t-0").exists() && disk.named("", "-stray").is_empty(), "a deletion is a decision");
+}
+
+#[test]
+fn logs_that_new_metadata_does_not_know_are_kept() {
+    let disk = Disk::with_topic();
+    fs::remove_dir_all(disk.path("__cluster_metadata-0")).unwrap();
+    for _ in 0..2 {
+        assert!(has_notice(&disk.start(""), "the log of t-0 is kept as"));
+    }
+    let [stray] = &disk.named("", "-stray")[..] else { panic!("one stray") };
+    assert!(stray.join("00000000000000000002.log").exists());
+}
+
+/// The node is put into the state of a broker that was down during the deletion.
+#[test]
+fn the_log_of_a_topic_whose_deletion_is_recorded_is_deleted_at_startup() {
+    let disk = Disk::with_topic();
+    fs::rename(disk.path("t-0"), disk.path(".hidden")).unwrap();
+    delete_topic(&disk.start(""));
+    fs::rename(disk.path(".hidden"), disk.path("t-0")).unwrap();
+    let _server = disk.start("");
+    assert!(!disk.path("t-0").exists() && disk.named("", "-stray").is_empty());
+}
+
+#[test]
+fn a_snapshot_with_an_earlier_topic_of_the_name_does_not_displace_the_log() {
+    let disk = Disk::with_topic();
+    let server = disk.start("metadata.log.max.record.bytes.between.snapshots=1");
+    let started = Instant::now();
+    while disk
+        .named("__cluster_metadata-0", ".checkpoint")
+        .iter()
+        .all(|it| it.to_string_lossy().contains("/00000000000000000000-"))
+    {
+        assert!(started.elapsed() < TEST_TIMEOUT, "a snapshot is written");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    drop(server);
+    let server = disk.start("");
+    delete_topic(&server);
+    server.topic("t", 1, &[]);
+    server.client().append("t", 0, batch(&["new"]));
+    drop(server);
+    assert_eq!(record_at(&disk.start(""), 0), Ok("new".into()));
+    assert!(disk.named("", "-stray").is_empty());
+}

@@ -1,0 +1,91 @@
+//! Tells damage to durable records, which keeps a log from opening, from the torn tail that a crash leaves.
+//!
+//! Recovery removes a torn tail with everything after it. So whatever may have been durable counts as damage.
+
+use ottla_records::ids::Offset;
+use ottla_records::mutant;
+
+use super::Log;
+use super::open::OpenOptions;
+use crate::error::Error;
+use crate::index::{FileKind, SegmentFiles};
+
+/// The smallest unit that a disk writes.
+const SECTOR: usize = 512;
+
+/// The first invalid batch of a segment.
+#[derive(Debug)]
+pub(super) struct InvalidBatch {
+    pub(super) position: u32,
+    pub(super) reason: String,
+    /// The batch's end position, if all of it was written but its CRC does not match.
+    pub(super) altered_until: Option<u64>,
+}
+
+/// Whether a power loss can explain the bytes of a batch at `position`: a sector that was never written reads as zeros.
+pub(super) fn has_blank_sector(bytes: &[u8], position: u32) -> bool {
+    let (head, rest) = bytes.split_at((SECTOR - position as usize % SECTOR).min(bytes.len()));
+    rest.chunks(SECTOR).chain([head]).any(|sector| sector.iter().all(|byte| *byte == 0))
+}
+
+impl Log {
+    /// Whether the segment at index `at`, a file of `len` bytes whose valid batches end at offset `end`, may be truncated at
+    /// `invalid`.
+    pub(super) fn is_torn_tail(
+        &self,
+        (at, len): (usize, u64),
+        end: Offset,
+        invalid: &InvalidBatch,
+        options: &OpenOptions,
+    ) -> bool {
+        let is_last = at + 1 == self.segments.len();
+        let is_trusted = options.clean || at < self.segment_at(options.recovery_point);
+        if !self.may_end_at(at, end, options) || (is_trusted && !is_last) {
+            return false;
+        }
+        let Some(until) = invalid.altered_until else {
+            return !(options.clean && options.is_recovery_point_lost());
+        };
+        if is_last && until < len {
+            // The batches after it may have been synced one by one, or before a checkpoint that is lost.
+            return self.config.flush_messages > 1 && !options.is_recovery_point_lost() && !options.clean;
+        }
+        !options.clean && !self.has_records_after(at)
+    }
+
+    /// Whether recovery may remove everything after offset `end` of the segment at index `at`.
+    pub(super) fn may_end_at(&self, at: usize, end: Offset, options: &OpenOptions) -> bool {
+        match options.is_recovery_point_lost() {
+            true => !self.has_records_after(at) || mutant::is("lost-recovery-point-taken-for-zero"),
+            false => end >= options.recovery_point,
+        }
+    }
+
+    fn has_records_after(&self, at: usize) -> bool {
+        self.segments[at + 1..].iter().any(|segment| segment.size > 0)
+    }
+
+    /// Fails if the log file of a durable segment is missing between two others. `bases` are the offsets of the files that
+    /// such a segment would have left behind.
+    pub(super) fn check_for_missing_segments(
+        &self,
+        bases: impl Iterator<Item = Offset>,
+        options: &OpenOptions,
+    ) -> Result<(), Error> {
+        for base in bases {
+            let at = self.segment_at(base);
+            let [previous, next, ..] = &self.segments[at.min(self.segments.len())..] else { continue };
+            let is_durable = options.clean || base < options.recovery_point;
+            if !is_durable || base <= previous.base || next.base <= self.start {
+                continue;
+            }
+            let files = previous.files(&self.dir, &self.path);
+            if previous.next_offset(files)? <= base {
+                let reason =
+                    format!("the file is missing, and with it the offsets {base} to {}", next.base - 1);
+                return Err(SegmentFiles { base, ..files }.corrupt(FileKind::Log, 0, reason));
+            }
+        }
+        Ok(())
+    }
+}

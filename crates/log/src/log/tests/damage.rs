@@ -1,0 +1,193 @@
+//! Lost and damaged files: no record is deleted, revived, duplicated or exposed.
+
+use parking_lot::Mutex;
+
+use super::recovery::{closed, small};
+use super::*;
+
+const LOST: Offset = OpenOptions::LOST;
+
+fn name(base: Offset, extension: &str) -> String {
+    format!("{base:020}.{extension}")
+}
+
+impl Bench {
+    fn remove(&self, name: &str) {
+        self.disk.remove(&Path::new("/data/t-0").join(name)).unwrap();
+    }
+
+    fn logs(&self) -> Vec<Vec<u8>> {
+        self.names().iter().filter(|name| name.ends_with(".log")).map(|name| self.file(name)).collect()
+    }
+
+    /// Checks that the log does not open, however often it is tried, and keeps its segments.
+    fn assert_damaged(&self, clean: bool, recovery_point: Offset) {
+        let before = self.logs();
+        for attempt in 0..2 {
+            let options = OpenOptions { recovery_point, ..self.options(clean) };
+            let opened = Log::open(&self.dir(), &partition(), &options).map(|(_, report)| report);
+            let case = format!("clean {clean}, recovery point {recovery_point}, attempt {attempt}");
+            assert!(matches!(opened, Err(Error::Corrupt { .. })), "{case}: {opened:?}");
+            assert!(self.logs() == before, "{case}");
+        }
+    }
+}
+
+#[test]
+fn damage_to_records_that_may_be_durable_removes_nothing() {
+    for (clean, recovery_point) in [(true, 50), (true, LOST), (false, 50), (false, 39), (false, LOST)] {
+        let damages: [fn(&mut Vec<u8>); 3] =
+            [|bytes| bytes[100] ^= 4, |bytes| bytes.truncate(100), |bytes| bytes[..1024].fill(0)];
+        for damage in damages {
+            let (bench, _) = closed();
+            let mut bytes = bench.file(&name(20, "log"));
+            damage(&mut bytes);
+            bench.overwrite(&name(20, "log"), &bytes);
+            bench.remove(&name(20, "index"));
+            bench.assert_damaged(clean, recovery_point);
+        }
+    }
+}
+
+#[test]
+fn an_altered_byte_in_a_rolled_segment_is_no_torn_tail() {
+    let (bench, _) = closed();
+    let mut bytes = bench.file(&name(0, "log"));
+    bytes[100] ^= 4;
+    bench.overwrite(&name(0, "log"), &bytes);
+    bench.assert_damaged(false, 0);
+}
+
+#[test]
+fn the_last_segment_is_not_cut_below_the_recovery_point() {
+    for clean in [true, false] {
+        let (bench, _) = closed();
+        bench.overwrite(&name(40, "log"), &bench.file(&name(40, "log"))[..100]);
+        bench.assert_damaged(clean, 50);
+    }
+}
+
+#[test]
+fn a_missing_segment_is_damage() {
+    for lost in [&["log"][..], &["log", "index", "timeindex"]] {
+        for (clean, recovery_point) in [(true, 50), (false, 50), (false, 30), (false, LOST)] {
+            let (bench, _) = closed();
+            lost.iter().for_each(|extension| bench.remove(&name(20, extension)));
+            bench.assert_damaged(clean, recovery_point);
+        }
+    }
+}
+
+#[test]
+fn raising_the_log_start_makes_nothing_durable() {
+    let bench = Bench::new(small());
+    let mut log = bench.create();
+    fill(&mut log, 10, 5);
+    log.delete_records_before(25).unwrap();
+    log.follow_log_start(30);
+    assert_eq!(log.recovery_point(), 0);
+    drop(log);
+    let options = OpenOptions { log_start: 30, ..bench.options(false) };
+    assert_eq!(Log::open(&bench.dir(), &partition(), &options).unwrap().0.recovery_point(), 0);
+}
+
+#[test]
+fn lost_leader_epochs_are_rebuilt_and_saved() {
+    const FILE: &str = "leader-epoch-checkpoint";
+    for content in [None, Some(&b""[..]), Some(b"0\n0\n"), Some(b"0\n3\n0 0\n"), Some(b"\xff")] {
+        for (clean, recovery_point) in [(true, 90), (false, 90), (false, 45)] {
+            let bench = Bench::new(small());
+            let mut log = bench.create();
+            for (epoch, batches) in [(0, 9), (2, 1), (5, 8)] {
+                log.begin_epoch(epoch);
+                fill(&mut log, batches, 5);
+            }
+            log.close().unwrap();
+            let saved = bench.file(FILE);
+            content.map_or_else(|| bench.remove(FILE), |bytes| bench.overwrite(FILE, bytes));
+            let (mut log, report) = bench.open(clean, recovery_point);
+            assert!(matches!(report.repairs[..], [Repair::RebuiltEpochs { .. }]), "{content:?} {report:?}");
+            log.flush(NOW).unwrap();
+            assert_eq!(bench.file(FILE), saved, "{content:?}");
+        }
+    }
+}
+
+#[test]
+fn a_lost_log_start_offset_is_taken_from_the_leader_epochs() {
+    let (bench, _) = closed();
+    let (mut log, _) = bench.open(true, 50);
+    log.delete_records_before(25).unwrap();
+    log.close().unwrap();
+    let options = OpenOptions { log_start: LOST, ..bench.options(true) };
+    assert_eq!(Log::open(&bench.dir(), &partition(), &options).unwrap().0.log_start(), 25);
+}
+
+#[test]
+fn producers_are_replayed_if_all_snapshots_are_lost() {
+    let bench = Bench::new(small());
+    let mut log = bench.create();
+    append(&mut log, &idempotent(7, 0, 0, 5)).unwrap();
+    log.close().unwrap();
+    bench.remove(&name(5, "snapshot"));
+    assert!(append(&mut bench.open(true, 5).0, &idempotent(7, 0, 0, 5)).unwrap().duplicate);
+}
+
+#[test]
+fn a_lost_or_shortened_transaction_index_is_rebuilt() {
+    for (clean, kept) in [(true, None), (true, Some(34)), (false, None), (false, Some(0))] {
+        let bench = Bench::new(small());
+        let mut log = bench.create();
+        for id in [8, 9] {
+            append(&mut log, &build(BatchBuilder::new(0).producer(id, 0, 0).transactional(true), 1, NOW))
+                .unwrap();
+            let marker = ottla_records::control::end_transaction_batch(0, 0, NOW, (id, 0), false, 0);
+            let coordinator =
+                LeaderAppend { origin: Origin::Coordinator, ..LeaderAppend::from_client(NOW, 0) };
+            log.append_as_leader(&coordinator, &[accepted(&marker)]).unwrap();
+        }
+        fill(&mut log, 8, 5);
+        let aborted = log.aborted_transactions(0, 44).unwrap();
+        assert_eq!(aborted.len(), 2);
+        log.close().unwrap();
+        assert_eq!(bench.open(true, 44).1, LoadReport::default());
+        let index = name(0, "txnindex");
+        kept.map_or_else(|| bench.remove(&index), |len| bench.overwrite(&index, &bench.file(&index)[..len]));
+        assert_eq!(bench.open(clean, 44).0.aborted_transactions(0, 44).unwrap(), aborted);
+    }
+}
+
+#[test]
+fn a_shortened_time_index_does_not_expire_a_segment() {
+    let (bench, _) = closed();
+    bench.overwrite(&name(0, "timeindex"), &bench.file(&name(0, "timeindex"))[..12]);
+    let (mut log, _) = bench.open(true, 50);
+    let retention_ms = log.config().retention_ms;
+    assert_eq!(log.apply_retention(NOW + 19 + retention_ms).unwrap().segments(), 0);
+    assert_eq!(log.apply_retention(NOW + 20 + retention_ms).unwrap().segments(), 1);
+}
+
+#[test]
+fn every_removal_is_reported_with_its_reason() {
+    let bench = Bench::new(small());
+    let mut log = bench.create();
+    fill(&mut log, 18, 5);
+    let reported = Arc::new(Mutex::new(Vec::new()));
+    let list = reported.clone();
+    log.dir().observe_removals(move |removal| {
+        list.lock().push(removal.to_string().replace("000000000000000000", ""))
+    });
+    log.delete_records_before(20).unwrap();
+    log.apply_retention(NOW + 40 + log.config().retention_ms).unwrap();
+    log.truncate_to(60, NOW).unwrap();
+    let doomed = partition().with_kind(crate::DirKind::Delete(Uuid::max()));
+    log.mark_for_deletion(&doomed, RemovalReason::TopicDeleted).unwrap();
+    let expected = [
+        "deleting /data/t-0/00.log: it is below the log start offset",
+        "deleting /data/t-0/20.log: it is older than retention.ms",
+        "deleting /data/t-0/80.log: the log is truncated to match its leader",
+        "deleting /data/t-0/60.log from position 0: the log is truncated to match its leader",
+        "deleting /data/t-0: its topic was deleted",
+    ];
+    assert_eq!(*reported.lock(), expected);
+}
