@@ -36,7 +36,10 @@ pub(crate) fn serve(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     }
     let (thread, context, to) = (thread.clone(), context.clone(), call.reply_to());
     let mut usage =
-        RequestUsage { thread, context, to, client_quotas, request_bytes: call.frame().len(), thread_time };
+        RequestUsage { thread, context, to, client_quotas, produce_throttle_ms: 0.0, thread_time };
+    if call.api() == ApiKey::Produce {
+        usage.record_produce(call.frame().len());
+    }
     Ok(match outcome {
         Outcome::Reply(reply) => Outcome::Reply(usage.throttle(reply)?),
         Outcome::Delayed(pending) => Outcome::Delayed(usage.throttle_when_ready(pending)),
@@ -63,12 +66,22 @@ struct RequestUsage {
     context: Arc<RequestContext>,
     to: ReplyTo,
     client_quotas: Option<Arc<Quotas>>,
-    request_bytes: usize,
+    /// The throttle time that the bytes of a Produce request have caused.
+    produce_throttle_ms: f64,
     /// Network thread time spent on the request.
     thread_time: Duration,
 }
 
 impl RequestUsage {
+    /// Records a Produce request and mutes the connection at once, because further ones are appended while it waits.
+    fn record_produce(&mut self, bytes: usize) {
+        let Some(quota) = self.client_quotas.as_ref().and_then(|quotas| quotas.produce.as_ref()) else {
+            return;
+        };
+        self.produce_throttle_ms = quota.spend(bytes as f64, self.thread.services.quotas.now_ms());
+        self.mute(self.produce_throttle_ms as i32);
+    }
+
     fn throttle_when_ready(mut self, mut pending: Pending) -> Pending {
         Box::pin(async move {
             let reply = poll_fn(|cx| -> Poll<_> {
@@ -99,13 +112,12 @@ impl RequestUsage {
     fn record(&self, response_bytes: usize) -> i32 {
         let Some(client_quotas) = &self.client_quotas else { return 0 };
         let now_ms = self.thread.services.quotas.now_ms();
-        let (bytes, count) = match self.to.api {
-            ApiKey::Produce => (client_quotas.produce.as_ref(), self.request_bytes),
+        let (bytes, by_bytes) = match (self.to.api, &client_quotas.fetch) {
+            (ApiKey::Produce, _) => (client_quotas.produce.as_ref(), self.produce_throttle_ms),
             // The member has already acquired the records, so they are returned and the throttling follows.
-            ApiKey::ShareFetch => (client_quotas.fetch.as_ref(), response_bytes),
-            _ => (None, 0),
+            (ApiKey::ShareFetch, Some(quota)) => (Some(quota), quota.spend(response_bytes as f64, now_ms)),
+            _ => (None, 0.0),
         };
-        let by_bytes = bytes.map_or(0.0, |quota| quota.spend(count as f64, now_ms));
         // Inter-broker requests are exempt from the request time quota.
         let is_exempt = self.thread_time.is_zero() || self.to.api == ApiKey::WriteTxnMarkers;
         let time = client_quotas.request.as_ref().filter(|_| !is_exempt);

@@ -29,7 +29,7 @@ use crate::support::{Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, code, large, pr
 const WINDOWS: &str = "quota.window.num=2\ncontroller.quota.window.num=2";
 
 /// Sets or removes an entity's quota.
-fn alter(server: &Server, entity: &[(&str, Option<&str>)], key: &str, value: Option<f64>) -> i16 {
+pub(crate) fn alter(server: &Server, entity: &[(&str, Option<&str>)], key: &str, value: Option<f64>) -> i16 {
     let named = |(kind, name): &(&str, Option<&str>)| EntityData {
         entity_type: (*kind).to_owned(),
         entity_name: name.map(str::to_owned),
@@ -40,7 +40,7 @@ fn alter(server: &Server, entity: &[(&str, Option<&str>)], key: &str, value: Opt
     server.client().call(1, &request).entries[0].error_code
 }
 
-const CLIENT: [(&str, Option<&str>); 1] = [("client-id", Some("test"))];
+pub(crate) const CLIENT: [(&str, Option<&str>); 1] = [("client-id", Some("test"))];
 
 /// Appends a batch of about `bytes` and returns `throttle_time_ms`.
 fn write(client: &mut Client, bytes: usize) -> i32 {

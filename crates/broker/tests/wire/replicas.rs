@@ -17,7 +17,8 @@ use ottla_protocol::messages::{
 use uuid::Uuid;
 
 use crate::fetch::read;
-use crate::support::{CLUSTER, Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, batch, produce};
+use crate::quotas::{CLIENT, alter};
+use crate::support::{CLUSTER, Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, batch, frame, produce};
 
 /// Keeps the follower unfenced and in the ISR for the whole test.
 const SETTINGS: &str = "broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n";
@@ -165,4 +166,18 @@ fn follower_gets_a_new_high_watermark_without_records() {
     assert_eq!(second.responses[0].partitions[0].high_watermark, 1);
     let (_, response) = producer.receive::<ProduceRequest>(11);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+}
+
+#[test]
+fn a_produce_over_quota_holds_back_the_pipelined_ones() {
+    let server = Server::with(SETTINGS);
+    let mut follower = Follower::of(&server, "t");
+    assert_eq!(alter(&server, &CLIENT, "producer_byte_rate", Some(1.0)), 0);
+    let (mut producer, value) = (server.client(), "v".repeat(5_000));
+    let request = frame(1, 11, &produce("t", 0, -1, batch(&[&value])));
+    producer.write(&request.repeat(3));
+    follower.await_log(&[&value]);
+    follower.fetch(1);
+    assert!(producer.receive::<ProduceRequest>(11).1.throttle_time_ms > LONG_WAIT_MS);
+    assert!(read(&follower.fetch(1)).is_empty());
 }
