@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use crate::config::dynamic::DynamicConfig;
 use crate::controller::producer_ids::ProducerIdManager;
-use crate::controller::{ControllerHost, InternalTopics, full_disks};
+use crate::controller::{ControllerHost, InternalTopics};
 use crate::coordinator::{GroupCoordinator, InterBrokerChannel, TransactionCoordinator, partition_for};
 use crate::fetch::FetchSessionCache;
 use crate::fetcher::ReplicaFetcherManager;
@@ -114,7 +114,7 @@ impl DiskEvents for Services {
 
     fn move_leadership(&self) {
         if let Some(controller) = self.controller.get().filter(|_| self.lifecycle.is_serving()) {
-            full_disks::move_leadership(controller);
+            controller.report_unwritable_dirs();
         }
     }
 }

@@ -81,6 +81,7 @@ pub struct Connection(Arc<Inner>);
 
 struct Inner {
     address: SocketAddr,
+    local_address: SocketAddr,
     client_id: String,
     request_timeout: Duration,
     max_frame_bytes: usize,
@@ -146,6 +147,7 @@ impl Connection {
             Err(_) => return Err(late()),
         };
         let address = stream.peer_addr().map_err(|error| io_error(host, port, &error))?;
+        let local_address = stream.local_addr().map_err(|error| io_error(host, port, &error))?;
         let (stream, lifetime_ms) =
             match timeout_at(deadline, security.enter(stream, host, &options.client_id)).await {
                 Ok(entered) => entered.map_err(|error| io_error(host, port, &error))?,
@@ -178,6 +180,7 @@ impl Connection {
         };
         let mut inner = Inner {
             address,
+            local_address,
             client_id: options.client_id.clone(),
             request_timeout: options.request_timeout,
             max_frame_bytes: max,
@@ -203,6 +206,11 @@ impl Connection {
     /// Returns the remote address.
     pub fn address(&self) -> SocketAddr {
         self.0.address
+    }
+
+    /// Returns the local address.
+    pub fn local_address(&self) -> SocketAddr {
+        self.0.local_address
     }
 
     /// Whether both are the same connection.

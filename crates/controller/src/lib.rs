@@ -17,9 +17,13 @@
 //! * [`MetadataLoader`] builds the node's metadata image and decides when a snapshot is due.
 //! * [`Backlog`] limits how much is decoded ahead of being applied.
 //! * [`LocalBroker`] derives a broker's partition roles from a metadata delta.
+//! * [`BrokerLifecycle`] registers a broker, sends its heartbeats and shuts it down.
+//! * [`BrokerWatch`] decides when a broker is dead before its session has expired.
 
 mod assignment;
 mod backlog;
+mod broker_lifecycle;
+mod broker_watch;
 mod deprecated;
 mod effect;
 mod event;
@@ -31,6 +35,11 @@ mod snapshots;
 
 pub use assignment::{LocalBroker, LocalRole, LocalRoles, assignment};
 pub use backlog::{Backlog, BacklogPermit};
+pub use broker_lifecycle::{
+    BrokerLifecycle, DirState, LifecycleEnd, LifecycleHost, LifecycleRequest, LifecycleResponse,
+    LifecycleSettings, LifecycleStep,
+};
+pub use broker_watch::BrokerWatch;
 pub use effect::{Effect, NotCommitted};
 pub use event::{MetadataBatch, QuorumEvent};
 pub use listener::{QuorumListener, decode};

@@ -25,6 +25,7 @@ use crate::decide::{
 };
 use crate::delta::{Changes, LoadError, replay};
 use crate::error::MetadataError;
+use crate::image::partition::LEADER_UNCHANGED;
 use crate::image::{Acl, Image};
 use crate::random::Random;
 
@@ -36,6 +37,8 @@ struct State {
     acls: AclIndex,
     /// The offset of each broker's registration record. A broker stays fenced until it has caught up to it.
     registrations: BTreeMap<i32, i64>,
+    /// The offset of the last record that took a leadership from each broker.
+    depositions: BTreeMap<i32, i64>,
     /// The image from before the open metadata transaction, if there is one.
     transaction: Option<Image>,
 }
@@ -47,6 +50,14 @@ fn acl_of(image: &Image, record: &MetadataRecord) -> Option<Arc<Acl>> {
         MetadataRecord::RemoveAccessControlEntryRecord(record) => image.acls.get(&record.id).cloned(),
         _ => None,
     }
+}
+
+/// Returns the broker from which a record takes a leadership.
+fn deposed_by(image: &Image, record: &MetadataRecord) -> Option<i32> {
+    let MetadataRecord::PartitionChangeRecord(change) = record else { return None };
+    let partition = image.topics.by_id(change.topic_id)?.partition(change.partition_id)?;
+    let is_replaced = change.leader != LEADER_UNCHANGED && change.leader != partition.leader;
+    (is_replaced && partition.has_leader()).then_some(partition.leader)
 }
 
 /// The controller state machine of one node. It does no I/O and never blocks.
@@ -138,7 +149,7 @@ impl Controller {
     /// offset.
     pub fn load_snapshot(&mut self, image: Image) {
         let registrations = image.brokers.keys().map(|&id| (id, image.provenance.offset)).collect();
-        self.state = State { acls: AclIndex::of(&image), image, registrations, transaction: None };
+        self.state = State { acls: AclIndex::of(&image), image, registrations, ..State::default() };
         self.committed = self.state.clone();
         self.pending.clear();
     }
@@ -216,6 +227,7 @@ impl Controller {
             record => {
                 let mut changes = Changes::default();
                 let acl_before = acl_of(&self.state.image, record);
+                self.state.depositions.extend(deposed_by(&self.state.image, record).map(|id| (id, offset)));
                 replay(&mut self.state.image, record, &mut changes)?;
                 if let Some(acl) = acl_before {
                     self.state.acls.remove(acl);
@@ -236,6 +248,7 @@ impl Controller {
             match self.state.image.broker(id) {
                 None => {
                     self.state.registrations.remove(&id);
+                    self.state.depositions.remove(&id);
                     if let Some(sessions) = &mut self.sessions {
                         sessions.remove(id);
                     }
@@ -298,6 +311,8 @@ impl Controller {
     }
 
     /// Active: handles BrokerHeartbeat. `next_offset` is the offset that its first record will get.
+    ///
+    /// A broker counts as caught up only if it has also seen every leadership that it has lost. Its leader lease depends on that.
     pub fn broker_heartbeat(
         &mut self,
         request: &BrokerHeartbeatRequest,
@@ -307,7 +322,13 @@ impl Controller {
         self.contact(request.broker_id, request.broker_epoch, now_ms);
         let (view, sessions, registrations) = self.active();
         let registration = registrations.get(&request.broker_id).copied();
-        view.broker_heartbeat(request, sessions, registration, next_offset)
+        let decision = view.broker_heartbeat(request, sessions, registration, next_offset);
+        let deposition = self.state.depositions.get(&request.broker_id);
+        let knows = deposition.is_none_or(|offset| request.current_metadata_offset >= *offset);
+        decision.map(|response| BrokerHeartbeatResponse {
+            is_caught_up: response.is_caught_up && knows,
+            ..response
+        })
     }
 
     /// Active: handles BrokerRegistration.
@@ -336,7 +357,7 @@ impl Controller {
                 let partitions = topic.partitions.iter();
                 let named = partitions.filter_map(|index| view.image.partition(&topic.topic, *index));
                 for partition in named {
-                    if let Some(directory) = partition.directory(partition.leader) {
+                    if let Some(directory) = view.cordoned_dir_of_leader(partition) {
                         sessions.mark_full(partition.leader, directory);
                     }
                 }

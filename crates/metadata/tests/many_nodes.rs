@@ -265,6 +265,18 @@ fn leadership_moves_off_a_full_disk() {
     full(&mut cluster, 1);
     full(&mut cluster, 2);
     assert_eq!((away(&mut cluster), cluster.state("t")), (0, (Some(3), vec![1, 2, 3], vec![])));
+    assert_eq!(away(&mut cluster), ErrorCode::ElectionNotNeeded.code(), "the offer is repeated");
+    let is_caught_up = |cluster: &mut Cluster, id: i32, behind: i64| {
+        let current_metadata_offset = cluster.next_offset() - 1 - behind;
+        let request = BrokerHeartbeatRequest { current_metadata_offset, ..cluster.heartbeat_request(id) };
+        cluster
+            .controller
+            .broker_heartbeat(&request, current_metadata_offset + 1 + behind, 0)
+            .reply
+            .is_caught_up
+    };
+    let caught_up = [(1, 1), (1, 0), (3, 1)].map(|(id, behind)| is_caught_up(&mut cluster, id, behind));
+    assert_eq!(caught_up, [false, true, true], "a deposed leader must have seen its successor");
     full(&mut cluster, 3);
     assert_eq!(away(&mut cluster), ErrorCode::EligibleLeadersNotAvailable.code(), "nobody has room");
     assert_eq!(cluster.state("t").0, Some(3), "it goes on leading, for those who read");

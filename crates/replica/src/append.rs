@@ -9,7 +9,7 @@ use tracing::{error, info};
 
 use crate::flush::watermark_limit;
 use crate::role::Role;
-use crate::{Host, ProduceRules, Replica};
+use crate::{Host, ProduceRules, ProducerBatch, Replica};
 
 /// The result of an append (Kafka's `LogAppendInfo`).
 #[derive(Debug, Clone, Copy)]
@@ -98,6 +98,14 @@ impl Replica {
         host: &impl Host,
     ) -> Result<Appended, AppendRejection> {
         self.check_leader(-1).map_err(AppendRejection::Code)?;
+        if let (Some(batch), Some(log)) = (ProducerBatch::of(accepted.batch.header()), &self.log)
+            && log.producer(batch.producer_id()).is_none()
+            && !host.admits_first_batch(batch)
+        {
+            // Clients retry this error, and know that nothing was written.
+            let why = "an earlier batch of this producer has failed and must be sent again first";
+            return Err(AppendRejection::Sequence(ErrorCode::NotEnoughReplicas, why.to_owned()));
+        }
         let mut append = LeaderAppend::from_client(wall_ms, self.leader_epoch);
         if accepted.batch.is_transactional() {
             append.transaction = TransactionCheck { guard, version: 0 }.with(host);

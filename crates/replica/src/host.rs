@@ -5,6 +5,8 @@ use std::sync::Arc;
 use ottla_log::Error;
 use ottla_replication::{BrokerId, Brokers};
 
+use crate::ProducerBatch;
+
 /// The broker that hosts a replica: its clocks, its configuration, the registered brokers and the checkpoint
 /// files of the log directory. It is called under the replica's lock, so no method may wait for another task.
 pub trait Host: Brokers {
@@ -43,6 +45,18 @@ pub trait Host: Brokers {
 
     /// Whether the topic configurations come from metadata that is at least as new as this process's registration.
     fn has_current_metadata(&self) -> bool {
+        true
+    }
+
+    /// Whether the controller has recently confirmed that this broker knows of every leadership that it has lost, and the
+    /// broker has not offered this one since.
+    fn has_lease(&self) -> bool {
+        true
+    }
+
+    /// Whether a batch of a producer that the log does not know may be written. See
+    /// [`ProducerOrder::admits`](crate::ProducerOrder::admits).
+    fn admits_first_batch(&self, _: ProducerBatch) -> bool {
         true
     }
 

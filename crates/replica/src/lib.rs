@@ -10,14 +10,17 @@ mod fetch;
 mod flush;
 mod follow;
 mod host;
+mod lease;
 mod lookup;
 mod open;
 mod produced;
+mod producer_order;
 mod remote_read;
 mod replica;
 mod role;
 mod storage;
 mod tier;
+mod write_queue;
 
 pub use alter_partition::{alter_partition, altered_partitions};
 pub use append::{AppendRejection, Appended, TransactionCheck};
@@ -27,12 +30,15 @@ pub use effects::Effects;
 pub use fetch::{FetchRead, Reader};
 pub use follow::{Fetched, FollowerRequest};
 pub use host::Host;
+pub use lease::LEASE_WAIT_MS;
 pub use lookup::{FoundOffset, OffsetSpec, Producer, Requester};
 pub use open::{Opened, Opening};
 pub use produced::{CompressionBuffers, ProduceRules};
+pub use producer_order::{ProducerBatch, ProducerOrder, TopicKey};
 pub use remote_read::{RemoteRange, RemoteReadError, RemoteSource};
 pub use replica::Replica;
 pub use storage::log_config;
+pub use write_queue::WriteQueue;
 
 /// Deprecated name of [`FollowerRequest`].
 #[deprecated(note = "renamed to `FollowerRequest`")]

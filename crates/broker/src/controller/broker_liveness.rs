@@ -1,14 +1,8 @@
 //! Early fencing: detects a crashed broker without waiting for `broker.session.timeout.ms`.
 //!
-//! Every controller keeps one connection to each unfenced broker's inter-broker listener. A broker counts as
-//! dead only when
-//! all three signs of a process exit are present:
-//!
-//! 1. That connection was closed with a FIN (a firewall or NAT sends a reset instead).
-//! 2. The listener refuses new connections.
-//! 3. The connection that carried the broker's heartbeats is closed too (it stays open if only a proxy in
-//!    front of the
-//!    listener has failed).
+//! Every controller keeps one connection to each unfenced broker's inter-broker listener, and [`BrokerWatch`] decides from its
+//! fate whether the broker is dead. The broker returns the address that it sees the connection come from. If that is not the
+//! controller's own, or the broker is Apache Kafka and returns none, there may be a proxy, whose exit proves nothing.
 //!
 //! The active controller then moves the broker's leaderships immediately. As in Kafka, the broker stays in Metadata
 //! responses until its session expires, because some clients drop the requests that they have queued for a broker that
@@ -18,17 +12,19 @@
 //! therefore marked as suspect as soon as the connection breaks, so that a new incarnation with the same log
 //! directories can register immediately.
 //!
-//! This affects only liveness: a broker that is in fact alive returns with its next heartbeat. The session timeout
-//! still covers hosts that go silent, and brokers that this controller has never reached (their address may not be
+//! The session timeout covers hosts that go silent, and brokers that this controller has never reached (their address may not be
 //! meant for controllers). Standby controllers watch too, so that the next active controller knows which brokers it has
 //! reached. `ottla.early.fencing.enable=false` disables all of this.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_client::{CloseReason, ConnectError, Connection, Options};
+use ottla_controller::BrokerWatch;
 use ottla_metadata::{Decision, Image};
+use ottla_protocol::messages::ApiVersionsRequest;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -37,14 +33,8 @@ use tracing::{debug, info};
 use super::ControllerHost;
 use crate::partition::ReplicaManager;
 
-/// The backoff after a broken or refused connection.
-const BACKOFF: Duration = Duration::from_millis(20);
-/// How many connections in a row have to be refused.
-const REFUSALS: u32 = 2;
-/// The backoff once the active controller has taken the broker out of service.
-const FENCED_BACKOFF: Duration = Duration::from_millis(500);
-/// The backoff after any other failure to connect.
-const UNREACHABLE_BACKOFF: Duration = Duration::from_secs(5);
+/// The client software name with which a controller asks for its address in ApiVersions.
+pub(crate) const LIVENESS_SOFTWARE: &str = "ottla-liveness";
 /// The connect timeout.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for committing the fencing decision.
@@ -103,32 +93,53 @@ fn is_up(image: &Image, id: i32, epoch: i64) -> bool {
 
 /// Watches one broker for the duration of one broker epoch.
 async fn watch(controller: Arc<ControllerHost>, id: i32, epoch: i64) {
-    let mut was_closed_cleanly = false;
-    let mut refusals = 0_u32;
+    let (replicas, mut watch) = (&controller.replicas, BrokerWatch::default());
+    let (own, mut was_direct) = (replicas.node_id(), true);
     loop {
-        match connect(&controller.replicas, id, "controller", "liveness").await {
+        match connect(replicas, id, "controller", "liveness").await {
             Ok(connection) => {
+                let is_direct = is_direct(&connection).await;
+                if std::mem::replace(&mut was_direct, is_direct) && !is_direct && !connection.is_closed() {
+                    info!(
+                        "[QuorumController id={own}] early fencing is off for broker {id}: it is behind a proxy or NAT, or \
+                         runs another release; if it dies, its leaderships move after broker.session.timeout.ms"
+                    );
+                }
+                watch.connected(is_direct);
                 let reason = connection.closed().await;
-                (was_closed_cleanly, refusals) = (matches!(reason, CloseReason::Ended), 0);
+                watch.closed(matches!(reason, CloseReason::Ended));
                 debug!("the connection to broker {id} ended: {reason}");
                 // The broker may restart before a connection is refused.
                 controller.mark_broker_suspect(id, epoch);
-                sleep(BACKOFF).await;
             }
-            Err(Some(ConnectError::Refused { at })) if was_closed_cleanly => {
-                refusals = refusals.saturating_add(1);
-                let is_dead = refusals >= REFUSALS && !controller.heartbeat_connections.is_open(id);
+            Err(Some(ConnectError::Refused { at })) => {
+                let is_dead = watch.refused(controller.heartbeat_connections.is_open(id));
                 if is_dead && controller.fence_lost_broker(id, epoch).await {
                     info!(
-                        "[QuorumController id={}] early fencing of broker {id}: its connection closed and {at} refuses new connections",
-                        controller.replicas.node_id()
+                        "[QuorumController id={own}] early fencing of broker {id}: its connection closed and {at} refuses new connections"
                     );
                 }
-                sleep(if controller.replicas.image().is_active(id) { BACKOFF } else { FENCED_BACKOFF }).await;
             }
-            Err(_) => sleep(UNREACHABLE_BACKOFF).await,
+            Err(_) => watch.unreachable(),
         }
+        sleep(Duration::from_millis(watch.backoff_ms(replicas.image().is_active(id)).unsigned_abs())).await;
     }
+}
+
+/// Returns whether the broker sees the connection come from this end of it.
+async fn is_direct(connection: &Connection) -> bool {
+    let request = ApiVersionsRequest {
+        client_software_name: LIVENESS_SOFTWARE.to_owned(),
+        client_software_version: "1".to_owned(),
+    };
+    let own = client_address_feature(connection.local_address());
+    let response = connection.call(&request).await;
+    response.is_ok_and(|response| response.supported_features.iter().any(|feature| feature.name == own))
+}
+
+/// Returns the name of the feature with which a broker returns a controller's address.
+pub(crate) fn client_address_feature(address: SocketAddr) -> String {
+    format!("ottla.client.address={}", SocketAddr::new(address.ip().to_canonical(), address.port()))
 }
 
 /// Connects to the inter-broker listener of broker `id`. `role` and `purpose` make up the client id.

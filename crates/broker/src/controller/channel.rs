@@ -42,6 +42,8 @@ struct Shared {
     quorum: Handle,
     lead: LeadershipWatch,
     peers: Peers,
+    /// Changes whenever a connection breaks.
+    breaks: watch::Receiver<()>,
     /// The timeout of one attempt (`controller.socket.timeout.ms`).
     request_timeout: Duration,
     runtime: tokio::runtime::Handle,
@@ -98,13 +100,21 @@ impl Channel {
         let request_timeout = options.request_timeout;
         let logger = ConnectionLogger { own_id, last: Mutex::default() };
         let way = (options, security);
-        let peers = Peers::secured(way, Backoff::NONE, || 0, move |peer, event| logger.log(peer, event));
+        let (broken, breaks) = watch::channel(());
+        let on_event = move |peer: &Peer, event: &PeerEvent| {
+            if matches!(event, PeerEvent::Broken(_)) {
+                broken.send_replace(());
+            }
+            logger.log(peer, event);
+        };
+        let peers = Peers::secured(way, Backoff::NONE, || 0, on_event);
         let failing_since = Mutex::default();
         let shared = Shared {
             events,
             quorum,
             lead,
             peers,
+            breaks,
             request_timeout,
             runtime: handle,
             listener,
@@ -175,6 +185,11 @@ impl Channel {
     /// Subscribes to changes of the quorum leader.
     pub(super) fn leading(&self) -> watch::Receiver<Leadership> {
         self.0.lead.changes()
+    }
+
+    /// Subscribes to the loss of connections to controllers.
+    pub(super) fn breaks(&self) -> watch::Receiver<()> {
+        self.0.breaks.clone()
     }
 
     /// Returns the controller listener's name.

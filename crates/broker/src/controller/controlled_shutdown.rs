@@ -4,16 +4,15 @@
 //! cluster is stopped at once), the node gives up after [`NO_MAJORITY_PROBES`] consecutive probes, about 100 ms. Voters
 //! that are merely unresponsive are waited for.
 //!
-//! The steps follow Apache Kafka's order. First the broker's leaderships move. It then stays in Metadata responses, and
-//! keeps serving, for one heartbeat interval: librdkafka drops the requests that it has queued for a broker that
-//! vanishes from Metadata, and its transactions then never end, so clients need time to find the new leaders and
-//! coordinators. Finally the broker is fenced, and it exits when no other broker lists it.
+//! The steps of the controlled shutdown are in [`ottla_controller::BrokerLifecycle`]. Afterwards the broker exits as soon as
+//! no other broker lists it.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::messages::{BrokerHeartbeatRequest, MetadataRequest};
+use ottla_controller::LifecycleEnd;
+use ottla_protocol::messages::MetadataRequest;
 use ottla_quorum::{Handle, Status};
 use ottla_raft::HostPort;
 use tokio::net::TcpStream;
@@ -21,16 +20,15 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{info, warn};
 
-use super::broker_lifecycle::{FAST_HEARTBEAT_INTERVAL, LINGER, heartbeat_error};
 use super::broker_liveness::connect;
-use super::registration::is_transient;
+use super::heartbeats::active_peers;
 use super::{ControllerHost, STOP_MS};
 use crate::partition::ReplicaManager;
 
-/// The time limit of a controlled shutdown. The broker stops after it regardless.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
-/// The final part of that limit, in which the broker requests fencing even if other brokers have not seen the new leaders.
-const FORCE_FENCE_WINDOW: Duration = Duration::from_secs(1);
+/// The interval at which the other brokers are asked whether they still list this one.
+const UNLIST_INTERVAL: Duration = Duration::from_millis(10);
+/// Longer than a controlled shutdown can take.
+const MAX_WAIT: Duration = Duration::from_secs(10);
 /// How long the other brokers get to drop a fenced broker from their Metadata responses.
 const UNLIST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval between probes of the other voters.
@@ -52,16 +50,17 @@ impl ControllerHost {
         let (leaving, id) = (self.clone(), replicas.node_id());
         let (done, outcome) = tokio::sync::oneshot::channel();
         let others = self.others();
+        let mut progress = self.heartbeats.progress();
+        self.heartbeats.begin_shutdown();
         self.channel.spawn(async move {
-            let handed_over = timeout(SHUTDOWN_TIMEOUT, request_shutdown(&leaving));
+            let is_fenced = async {
+                let ended = progress.wait_for(|progress| progress.end.is_some()).await;
+                ended.is_ok_and(|progress| progress.end == Some(LifecycleEnd::ShutDown))
+            };
             tokio::select! {
-                over = handed_over => match over {
-                    Ok(true) => _ = timeout(UNLIST_TIMEOUT, unlisted(&leaving.replicas)).await,
-                    Ok(false) => {}
-                    Err(_) => warn!(
-                        "controlled shutdown did not complete within {} s; stopping anyway",
-                        SHUTDOWN_TIMEOUT.as_secs()
-                    ),
+                // The limit applies only if the heartbeat task has panicked.
+                is_fenced = timeout(MAX_WAIT, is_fenced) => if is_fenced == Ok(true) {
+                    _ = timeout(UNLIST_TIMEOUT, unlisted(&leaving.replicas)).await;
                 },
                 () = others.majority_lost() => {
                     info!("[BrokerLifecycleManager id={id}] skipping controlled shutdown: no majority of the controllers is running");
@@ -97,65 +96,6 @@ impl ControllerHost {
     }
 }
 
-/// Sends heartbeats until the active controller lets this broker stop. Returns whether it did.
-async fn request_shutdown(host: &ControllerHost) -> bool {
-    let replicas = &host.replicas;
-    let until = Instant::now() + SHUTDOWN_TIMEOUT;
-    let interval = Duration::from_millis(replicas.config().broker.heartbeat_interval_ms.max(1) as u64);
-    let mut linger = Some(interval.min(LINGER));
-    loop {
-        let left = until.saturating_duration_since(Instant::now());
-        let request =
-            BrokerHeartbeatRequest { want_fence: left <= FORCE_FENCE_WINDOW, ..host.heartbeat_request(true) };
-        match host.channel.request(request, left).await {
-            Ok(response) => match heartbeat_error(&response) {
-                None if response.should_shut_down => {
-                    info!("[BrokerLifecycleManager id={}] controlled shutdown completed", replicas.node_id());
-                    return true;
-                }
-                None => {
-                    if let Some(linger) = linger.take() {
-                        // Without another broker there is nothing for clients to find.
-                        let _ = timeout_at(
-                            (Instant::now() + linger).min(until - FORCE_FENCE_WINDOW),
-                            is_last(replicas),
-                        )
-                        .await;
-                    }
-                }
-                Some(code) if is_transient(code) => {}
-                Some(code) => {
-                    warn!("the controller rejected the controlled shutdown: {code}");
-                    return false;
-                }
-            },
-            Err(error) => {
-                warn!("controlled shutdown failed: {error}");
-                return false;
-            }
-        }
-        sleep(FAST_HEARTBEAT_INTERVAL).await;
-    }
-}
-
-/// The other brokers that are neither fenced nor in controlled shutdown.
-fn active_peers(replicas: &ReplicaManager) -> Vec<i32> {
-    // The image in which the last of them leaves is withheld.
-    if replicas.metadata().is_withheld() {
-        return Vec::new();
-    }
-    let image = replicas.image();
-    let active =
-        image.brokers.values().filter(|broker| broker.id != replicas.node_id() && broker.is_active());
-    active.map(|broker| broker.id).collect()
-}
-
-/// Completes when no other broker is active.
-async fn is_last(replicas: &ReplicaManager) {
-    let mut changes = replicas.image_changes();
-    while !active_peers(replicas).is_empty() && changes.changed().await.is_ok() {}
-}
-
 /// Completes when every other broker has dropped this one from its Metadata responses or is unreachable.
 async fn unlisted(replicas: &Arc<ReplicaManager>) {
     let mut checks = JoinSet::new();
@@ -168,7 +108,7 @@ async fn unlisted(replicas: &Arc<ReplicaManager>) {
                 && response.brokers.iter().any(|broker| broker.node_id == replicas.node_id())
                 && active_peers(&replicas).contains(&peer)
             {
-                sleep(FAST_HEARTBEAT_INTERVAL).await;
+                sleep(UNLIST_INTERVAL).await;
             }
         });
     }

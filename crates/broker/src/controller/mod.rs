@@ -26,7 +26,7 @@ mod controller_thread;
 mod envelope;
 pub(crate) mod expired_tokens;
 mod forward;
-pub(crate) mod full_disks;
+mod heartbeats;
 mod internal_topics;
 mod lead;
 mod machine_name;
@@ -34,14 +34,12 @@ mod metrics;
 pub(crate) mod producer_ids;
 mod publisher;
 mod reachability;
-mod registration;
 mod request;
 pub(crate) mod stalled_disks;
 mod start;
 #[cfg(test)]
 mod tests;
 mod transport;
-mod unreported;
 mod voter_progress;
 mod voters_check;
 mod waiting;
@@ -155,6 +153,7 @@ pub(crate) struct ControllerHost {
     /// The state of the connections to the other controllers.
     peers: transport::PeerStates,
     metrics: Arc<ControllerMetrics>,
+    heartbeats: heartbeats::Heartbeats,
     heartbeat_connections: broker_liveness::HeartbeatConnections,
     /// The advertised listeners of this node's controller.
     controllers: Vec<Listener>,

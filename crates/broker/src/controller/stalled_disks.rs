@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_metadata::Image;
 use tracing::{error, info};
 
-use super::{ControllerHost, full_disks};
+use super::ControllerHost;
 use crate::partition::ReplicaManager;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,7 +33,7 @@ pub(crate) async fn watch(controller: Arc<ControllerHost>, on_tick: impl Fn()) {
             }
         }
         if were_stalled.contains(&true) {
-            full_disks::move_leadership(&controller);
+            controller.report_unwritable_dirs();
         }
         shrink_stalled_followers(replicas, &replicas.image());
     }

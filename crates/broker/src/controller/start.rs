@@ -160,6 +160,7 @@ impl ControllerHost {
             shown,
             peers,
             metrics,
+            heartbeats: super::heartbeats::Heartbeats::new(replicas.clone()),
             heartbeat_connections: Default::default(),
             controllers,
             replicas: replicas.clone(),

@@ -10,6 +10,7 @@ use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_security::guard::{self, AuthorizationResult, RequestContext, ResponseFilter, Topics};
 use uuid::Uuid;
 
+use crate::handle::produce;
 use crate::reply::{CloseReason, InsertData, Outcome, Reply, ReplyTo};
 use crate::request::Call;
 
@@ -82,6 +83,9 @@ pub(crate) fn run(
     }
     let result = result.map_err(|error| CloseReason::AuthorizationCheck { api: call.api(), error })?;
     let to = call.reply_to();
+    if is_produce && !matches!(result, AuthorizationResult::Allowed) {
+        produce::remember_unknown_topics(call, &lookup.image)?;
+    }
     match result {
         AuthorizationResult::Allowed => {
             if is_produce {

@@ -5,6 +5,7 @@ use ottla_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatu
 use ottla_protocol::messages::{ApiVersionsRequestView, ApiVersionsResponse};
 use ottla_protocol::{APIS, ApiInfo, ApiKey, ErrorCode, Listener};
 
+use crate::controller::broker_liveness::{LIVENESS_SOFTWARE, client_address_feature};
 use crate::reply::{CloseReason, Outcome, ReplyTo};
 use crate::request::Call;
 
@@ -38,7 +39,12 @@ pub(crate) fn handle(call: &Call<'_>, is_served: IsServed) -> Result<Outcome, Cl
         let (name, version) = (request.client_software_name, request.client_software_version);
         call.context.telemetry.set_software(name, version);
     }
-    call.reply(&build_response(call, version, is_served))
+    let mut response = build_response(call, version, is_served);
+    if request.client_software_name == LIVENESS_SOFTWARE {
+        let name = client_address_feature(call.context.address);
+        response.supported_features.push(SupportedFeatureKey { name, min_version: 1, max_version: 1 });
+    }
+    call.reply(&response)
 }
 
 /// Validates the request. A client that expects another broker or cluster at this address gets

@@ -1,8 +1,9 @@
-//! Produce (key 0): validates and appends records. With acks=1, or acks=all when this broker is the only ISR
+//! Produce (key 0): validates and appends records. With acks=1 under the leader's lease, or when this broker is the only ISR
 //! member, the request completes on the network thread without waiting. A transaction's first records for a
 //! partition wait for the transaction coordinator ([`verification`]). Records for a slow disk, and those that roll a
 //! segment, wait in their log directory's queue. ACLs have been checked before, in `dispatch::authorization`.
 
+mod failed_batches;
 mod partition_error;
 mod request_checks;
 
@@ -26,6 +27,8 @@ use crate::partition::{AppendRejection, Appended, Partition, QueuedAppend, with_
 use crate::reply::{CloseReason, Outcome, Reply};
 use crate::request::Call;
 use crate::storage::nonblocking::Retry;
+use failed_batches::Sent;
+pub(crate) use failed_batches::remember_unknown_topics;
 use partition_error::PartitionError;
 
 /// The first version whose clients read zstd (KIP-110).
@@ -52,7 +55,7 @@ enum Attempted {
 #[derive(Default)]
 struct Results {
     response: ProduceResponse,
-    delayed: Vec<DelayedProduce>,
+    delayed: Vec<(DelayedProduce, Option<Sent>)>,
     has_failed: bool,
 }
 
@@ -142,6 +145,9 @@ fn append_after_verification(call: &Call<'_>, begun: Option<Verification>) -> Ou
             None => match Retry::for_a_while(|| begin_verification(&call, &request)).await {
                 Some(verification) => verification,
                 None => {
+                    for topic in request.topic_data {
+                        failed_batches::topic_failed(call.services(), &topic)?;
+                    }
                     return reject(&call, &request, ErrorCode::RequestTimedOut, None)?
                         .reply(Ok(Reply::default()))
                         .await;
@@ -180,12 +186,14 @@ fn append_all(
             let records = data.records.unwrap_or_default();
             match append(call, request, verified, &topic, data.index, records) {
                 Ok((partition, Attempted::Appended(done))) => {
-                    results.succeed(position, (partition, done), records.len(), request.acks)
+                    results.succeed(position, (partition, done), records.len(), request.acks, || {
+                        Sent::of(records)
+                    })
                 }
                 Ok((partition, Attempted::Queued(append))) => {
-                    queued.push((position, partition, records.len(), append))
+                    queued.push((position, partition, (records.len(), Sent::of(records)), append))
                 }
-                Err(error) => results.fail(call, position, error),
+                Err(error) => results.fail(call, position, error, Sent::of(records))?,
             }
         }
     }
@@ -200,20 +208,21 @@ fn append_all(
     let (done, appended) = oneshot::channel();
     event_loop::spawn(async move {
         let mut appended = Vec::with_capacity(queued.len());
-        for (position, partition, bytes, append) in queued {
-            appended.push((position, partition, bytes, append.run(deadline).await));
+        for (position, partition, batch, append) in queued {
+            appended.push((position, partition, batch, append.run(deadline).await));
         }
         drop(done.send(appended));
     });
     Ok(Outcome::Exclusive(Box::pin(async move {
-        for (position, partition, bytes, result) in appended.await.map_err(|_| STOPPING)? {
+        for (position, partition, (bytes, sent), result) in appended.await.map_err(|_| STOPPING)? {
             match result {
-                Ok(done) => results.succeed(position, (partition, done), bytes, acks),
+                Ok(done) => results.succeed(position, (partition, done), bytes, acks, || sent),
                 Err(reason) => results.fail(
                     &owned.call(),
                     position,
                     PartitionError::from_append(&partition, reason, bytes),
-                ),
+                    sent,
+                )?,
             }
         }
         results.finish(&owned.call(), acks, timeout)?.reply(Ok(Reply::default())).await
@@ -227,6 +236,7 @@ impl Results {
         (partition, done): (Arc<Partition>, Appended),
         bytes: usize,
         acks: i16,
+        sent: impl FnOnce() -> Option<Sent>,
     ) {
         partition.traffic().messages_in.add((done.next_offset - done.base_offset).max(0) as u64);
         partition.traffic().bytes_in.add(bytes as u64);
@@ -234,16 +244,25 @@ impl Results {
         response.base_offset = done.base_offset;
         response.log_append_time_ms = done.log_append_time_ms;
         response.log_start_offset = done.log_start_offset;
-        self.delayed.extend(DelayedProduce::new((partition, done), acks, position));
+        self.delayed.extend(DelayedProduce::new((partition, done), acks, position).map(|it| (it, sent())));
     }
 
-    fn fail(&mut self, call: &Call<'_>, position: Position, error: PartitionError) {
+    fn fail(
+        &mut self,
+        call: &Call<'_>,
+        position: Position,
+        error: PartitionError,
+        sent: Option<Sent>,
+    ) -> Result<(), CloseReason> {
         self.has_failed = true;
         let TopicProduceResponse { name, topic_id, partition_responses } =
             &mut self.response.responses[position.0];
         let response = &mut partition_responses[position.1];
         *response =
             error.into_response(call, response.index, (name, *topic_id), &mut self.response.node_endpoints);
+        sent.map_or(Ok(()), |sent| {
+            sent.responded(call.services(), &self.response.responses[position.0], position.1)
+        })
     }
 
     /// Responds, after waiting for flushes and replication if necessary.
@@ -255,13 +274,17 @@ impl Results {
         if delayed.is_empty() {
             return call.reply(&response);
         }
-        let (to, deadline) = (call.reply_to(), Instant::now() + timeout);
+        let (to, deadline, thread) = (call.reply_to(), Instant::now() + timeout, call.thread.clone());
         Ok(Outcome::Delayed(Box::pin(async move {
-            for delayed in delayed {
+            for (delayed, sent) in delayed {
                 let (topic, partition) = delayed.position;
                 if let Err(error) = delayed.wait(deadline).await {
                     // As in Kafka, the response keeps the offsets, because the records are in the log.
                     response.responses[topic].partition_responses[partition].error_code = error.code();
+                    // They may be truncated, and the producer forgotten with them.
+                    if let Some(sent) = sent {
+                        sent.responded(&thread.services, &response.responses[topic], partition)?;
+                    }
                 }
             }
             to.with(&response)

@@ -14,7 +14,7 @@ use crate::coordinator::{
 };
 use crate::fetch::FetchSessionCache;
 use crate::lifecycle::Lifecycle;
-use crate::lifecycle::supervise::{self, Supervised};
+use crate::lifecycle::supervise;
 use crate::log_manager::housekeeping;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata_publisher::{BrokerMetadataPublisher, Coordinators, DirQueues, LocalLogs};
@@ -183,12 +183,6 @@ pub(super) fn run_broker(services: &Arc<Services>) {
     supervise::spawn(lifecycle, "housekeeper", housekeeping::run(replicas.clone()));
     services.cleaners.start(replicas);
     services.tier.iter().for_each(|tier| tier.start(controller));
-    // Heartbeats run on the controller channel's thread, which never touches a partition or a disk.
-    let (heartbeater, supervised) = (controller.clone(), Supervised::new(lifecycle, "heartbeat task"));
-    controller.channel().spawn(async move {
-        let _supervised = supervised;
-        heartbeater.run_heartbeats().await;
-    });
     // The history shares this task's timer, so that it adds no wake-up.
     let sampled = services.clone();
     let disks = stalled_disks::watch(controller.clone(), move || sampled.sample_history_if_due());

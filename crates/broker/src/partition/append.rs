@@ -98,10 +98,13 @@ impl Partition {
         };
         check_leader()?;
         let rules = {
-            let Some(state) = lock() else { return Ok(None) };
+            let Some(mut state) = lock() else { return Ok(None) };
             let rules = state.replica.admit(acks == -1).map_err(AppendRejection::Code)?;
             if state.dir.is_full() && !crate::metadata::topic_names::is_needed_to_free_space(&self.topic) {
                 return Err(AppendRejection::Full(state.dir.disk_full_message()));
+            }
+            if acks == 1 {
+                self.call(&mut state, |replica, host| replica.admit_unreplicated(host))?;
             }
             rules
         };

@@ -9,6 +9,7 @@ use std::time::Instant;
 use arc_swap::ArcSwap;
 use ottla_config::NodeConfig;
 use ottla_metadata::Image;
+use ottla_replica::{ProducerBatch, ProducerOrder, TopicKey};
 use ottla_replication::leader::Proposal;
 use ottla_replication::{Broker, BrokerId, Brokers};
 use parking_lot::Mutex;
@@ -51,6 +52,8 @@ pub(crate) struct BrokerRegistry {
     last_fetch_ms: ArcSwap<HashMap<BrokerId, AtomicI64>>,
     /// Whether the metadata has reached this process's registration.
     has_current_metadata: AtomicBool,
+    /// Locked only when a batch fails, or is the first of its producer in a partition.
+    producer_order: Mutex<ProducerOrder>,
     tier: OnceLock<Weak<dyn RemoteTier>>,
     pub(crate) alarms: Alarms,
     pub(crate) deletions: RecordedDeletions,
@@ -101,6 +104,7 @@ impl BrokerRegistry {
             verifies_transactions: AtomicBool::new(true),
             last_fetch_ms: ArcSwap::default(),
             has_current_metadata: AtomicBool::new(false),
+            producer_order: Mutex::default(),
             tier: OnceLock::new(),
             alarms: Alarms::default(),
             deletions: RecordedDeletions::default(),
@@ -182,6 +186,18 @@ impl BrokerRegistry {
         if let Some(at) = self.last_fetch_ms.load().get(&id) {
             at.store(self.now_ms(), Ordering::Relaxed);
         }
+    }
+
+    /// See [`ProducerOrder::failed`].
+    #[must_use]
+    pub(crate) fn batch_failed(&self, partition: (TopicKey, i32), batch: ProducerBatch) -> bool {
+        self.producer_order.lock().failed(self.now_ms(), partition, batch)
+    }
+
+    /// See [`ProducerOrder::admits`].
+    pub(super) fn admits_first_batch(&self, partition: &Partition, batch: ProducerBatch) -> bool {
+        let topic = [TopicKey::of_id(partition.topic_id()), TopicKey::of_name(partition.topic())];
+        self.producer_order.lock().admits(self.now_ms(), (topic, partition.index()), batch)
     }
 
     /// Queues an ISR change for the next AlterPartition request.

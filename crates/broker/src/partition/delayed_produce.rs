@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
+use ottla_replica::LEASE_WAIT_MS;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::partition::wait::Parked;
@@ -14,8 +15,10 @@ use crate::storage::nonblocking::Retry;
 
 /// The interval at which a wait for a flush checks whether the disk has stalled.
 const FLUSH_CHECK: Duration = Duration::from_secs(1);
+/// The interval at which an `acks=1` produce checks whether the lease has been renewed.
+const LEASE_CHECK: Duration = Duration::from_millis(20);
 
-/// One partition's pending acknowledgement: a flush, replication to the ISR (`acks=all`), or both.
+/// One partition's pending acknowledgement: a flush, replication to the ISR, or both.
 pub(crate) struct DelayedProduce {
     /// The indexes of the topic and the partition in the response.
     pub(crate) position: (usize, usize),
@@ -23,6 +26,8 @@ pub(crate) struct DelayedProduce {
     pending_flush: Option<PendingFlush>,
     /// The leader epoch of the append, and the offset that the high watermark must reach.
     replicated: Option<(i32, i64)>,
+    /// With `acks=1`, the time of the append. The leader's lease then replaces replication.
+    unreplicated_since: Option<Instant>,
 }
 
 impl DelayedProduce {
@@ -32,9 +37,23 @@ impl DelayedProduce {
         acks: i16,
         position: (usize, usize),
     ) -> Option<DelayedProduce> {
-        let replicated = (acks == -1 && !done.committed).then_some((done.leader_epoch, done.next_offset));
-        let delayed = DelayedProduce { position, partition, pending_flush: done.pending_flush, replicated };
-        (delayed.pending_flush.is_some() || delayed.replicated.is_some()).then_some(delayed)
+        let is_safe = done.committed
+            || match acks {
+                -1 => false,
+                // The lease must hold at the time of the response, which is after any flush.
+                1 => done.pending_flush.is_none() && partition.leads_with_lease(done.leader_epoch),
+                _ => true,
+            };
+        let replicated = (!is_safe).then_some((done.leader_epoch, done.next_offset));
+        let unreplicated_since = replicated.filter(|_| acks == 1).map(|_| Instant::now());
+        let pending_flush = done.pending_flush;
+        (pending_flush.is_some() || replicated.is_some()).then_some(DelayedProduce {
+            position,
+            partition,
+            pending_flush,
+            replicated,
+            unreplicated_since,
+        })
     }
 
     pub(crate) async fn wait(self, deadline: Instant) -> Result<(), ErrorCode> {
@@ -54,11 +73,20 @@ impl DelayedProduce {
             }
         }
         let Some((leader_epoch, required)) = self.replicated else { return Ok(()) };
+        let acks_all = self.unreplicated_since.is_none();
+        // The timeout of an acks=1 request is not meant for replication, and may be zero.
+        let lease_wait = Duration::from_millis(LEASE_WAIT_MS.unsigned_abs());
+        let deadline = self.unreplicated_since.map_or(deadline, |since| since + lease_wait);
+        let acked = || match acks_all {
+            true => partition.acked(leader_epoch, required),
+            false if partition.leads_with_lease(leader_epoch) => Some(Ok(())),
+            false => partition.acked_unreplicated(leader_epoch, required),
+        };
         let mut retry = Retry::default();
         loop {
             let parked = Parked::new();
             partition.waiters().park(&parked);
-            if let Some(done) = retry.attempt(|| partition.acked(leader_epoch, required)) {
+            if let Some(done) = retry.attempt(acked) {
                 return done;
             }
             let now = Instant::now();
@@ -67,6 +95,7 @@ impl DelayedProduce {
             }
             // Releasing a busy lock wakes nobody.
             let until = if retry.is_blocked() { deadline.min(now + retry.backoff()) } else { deadline };
+            let until = if acks_all { until } else { until.min(now + LEASE_CHECK) };
             let _ = timeout_at(until, parked.woken()).await;
         }
     }

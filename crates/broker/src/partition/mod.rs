@@ -35,7 +35,7 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use arc_swap::ArcSwap;
 use ottla_config::TopicRules;
 use ottla_protocol::ErrorCode;
-use ottla_replica::Replica;
+use ottla_replica::{Replica, WriteQueue};
 use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
@@ -76,7 +76,7 @@ pub(crate) struct Partition {
     /// The number of [`PendingResignation`]s.
     pending_resignations: AtomicU32,
     /// Orders the [`QueuedAppend`]s, so that the partition takes one thread of its directory at most.
-    write_turn: tokio::sync::Mutex<()>,
+    write_queue: Mutex<WriteQueue<Arc<tokio::sync::Notify>>>,
     waiters: Waiters,
     brokers: Arc<BrokerRegistry>,
     /// The traffic since it was last added to `topic_traffic`.

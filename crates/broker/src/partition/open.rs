@@ -123,7 +123,7 @@ impl Partition {
                 doomed_segments: None,
             }),
             pending_resignations: AtomicU32::new(0),
-            write_turn: tokio::sync::Mutex::new(()),
+            write_queue: Mutex::default(),
             waiters: Waiters::default(),
             brokers: brokers.clone(),
             traffic: TopicTraffic::default(),

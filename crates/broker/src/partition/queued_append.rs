@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use ottla_log::VerificationGuard;
 use ottla_protocol::ErrorCode;
-use tokio::time::{Instant, sleep};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::append::with_compression_buffers;
 use super::{AppendRejection, Appended, Partition};
@@ -22,6 +23,18 @@ pub(crate) struct QueuedAppend {
     acks: i16,
     guard: Option<VerificationGuard>,
     _memory: QueuedBytes,
+}
+
+/// An append's place in its partition's write queue. Dropping it gives the next append its turn.
+struct Place<'a> {
+    partition: &'a Partition,
+    ticket: u64,
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        self.partition.write_queue.lock().remove(self.ticket).inspect(|next| next.notify_one());
+    }
 }
 
 impl Partition {
@@ -50,27 +63,17 @@ impl QueuedAppend {
     /// fails without having written anything if the leader changes or `deadline` passes.
     pub(crate) async fn run(self, deadline: Instant) -> Result<Appended, AppendRejection> {
         let partition = self.partition.clone();
-        let ready = async {
-            let turn = partition.write_turn.lock().await;
-            while partition.io.load().activity.is_hanging() || partition.state.is_stuck() {
-                sleep(CHECK_INTERVAL).await;
+        let turn = Arc::new(Notify::new());
+        let place = Place { partition: &partition, ticket: partition.write_queue.lock().push(turn.clone()) };
+        loop {
+            let is_stuck = partition.io.load().activity.is_hanging() || partition.state.is_stuck();
+            let (is_leader, is_overdue) = (partition.is_leader(), Instant::now() >= deadline);
+            let polled = partition.write_queue.lock().poll(place.ticket, is_stuck, is_leader, is_overdue);
+            match polled {
+                Some(result) => break result.map_err(AppendRejection::Code)?,
+                None => _ = timeout(CHECK_INTERVAL, turn.notified()).await,
             }
-            turn
-        };
-        let failed = async {
-            while partition.is_leader() {
-                if Instant::now() >= deadline {
-                    return ErrorCode::RequestTimedOut;
-                }
-                sleep(CHECK_INTERVAL).await;
-            }
-            ErrorCode::NotLeaderOrFollower
-        };
-        let _turn = tokio::select! {
-            biased;
-            turn = ready => turn,
-            error = failed => return Err(AppendRejection::Code(error)),
-        };
+        }
         let mut done = partition.io.load().writes.call(move || self.append());
         loop {
             tokio::select! {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_log::Error;
-use ottla_replica::Host;
+use ottla_replica::{Host, ProducerBatch};
 use ottla_replication::{Broker, BrokerId, Brokers};
 
 use super::{Partition, State};
@@ -60,6 +60,14 @@ impl Host for ReplicaHost<'_> {
 
     fn reports_flushes(&self) -> bool {
         true
+    }
+
+    fn has_lease(&self) -> bool {
+        self.partition.has_lease()
+    }
+
+    fn admits_first_batch(&self, batch: ProducerBatch) -> bool {
+        self.partition.brokers.admits_first_batch(self.partition, batch)
     }
 
     fn rack(&self, id: BrokerId) -> Option<Arc<str>> {

@@ -77,4 +77,23 @@ impl Partition {
             Err(error) => Some(Err(error)),
         }
     }
+
+    /// Like [`Partition::acked`], for `acks=1`.
+    pub(super) fn acked_unreplicated(
+        &self,
+        leader_epoch: i32,
+        required: i64,
+    ) -> Option<Result<(), ErrorCode>> {
+        match self.lock_for_request() {
+            Ok(mut state) => {
+                let done = self.call(&mut state, |replica, host| {
+                    replica.acked_unreplicated(leader_epoch, required, host)
+                });
+                // The lease may have been renewed just after a resignation began.
+                done.map(|done| if self.is_deposed() { Err(ErrorCode::NotLeaderOrFollower) } else { done })
+            }
+            Err(ErrorCode::KafkaStorageError) => None,
+            Err(error) => Some(Err(error)),
+        }
+    }
 }

@@ -204,6 +204,16 @@ impl Partition {
         self.has_pending_resignation() && matches!(self.summary.lock().role, Role::Leader { .. })
     }
 
+    pub(super) fn has_lease(&self) -> bool {
+        self.brokers.now_ms() < self.io.load().lease_until_ms()
+    }
+
+    /// Returns whether records of `leader_epoch` may be acknowledged although no follower has them.
+    pub(super) fn leads_with_lease(&self, leader_epoch: i32) -> bool {
+        // In this order, because a lease is renewed only after every resignation has begun.
+        self.has_lease() && !self.has_pending_resignation() && self.high_watermark_of(leader_epoch).is_some()
+    }
+
     /// Returns whether this node leads the partition, also according to the latest metadata.
     pub(crate) fn is_leader(&self) -> bool {
         !self.has_pending_resignation() && matches!(self.summary.lock().role, Role::Leader { .. })

@@ -1,7 +1,7 @@
 //! The queues of one log directory. Work that may wait for its disk runs there, so that it delays no other directory.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
 use ottla_config::NodeConfig;
 
@@ -27,6 +27,8 @@ pub(crate) struct DirIo {
     pub(super) writeback: DiskPool,
     queued_bytes: AtomicUsize,
     max_queued_bytes: AtomicUsize,
+    /// The end of the lease of the leaders in this directory, by the clock of the broker registry.
+    lease_until_ms: AtomicI64,
 }
 
 /// Memory for records that wait for the directory. Dropping it releases the memory.
@@ -46,6 +48,7 @@ impl Default for DirIo {
             writeback: DiskPool::new("disk-writeback", 1),
             queued_bytes: AtomicUsize::new(0),
             max_queued_bytes: AtomicUsize::new(usize::MAX),
+            lease_until_ms: AtomicI64::new(i64::MIN),
         }
     }
 }
@@ -93,6 +96,14 @@ impl DirIo {
     /// Returns the bytes of records that wait for this directory.
     pub(crate) fn queued_bytes(&self) -> usize {
         self.queued_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn lease_until_ms(&self) -> i64 {
+        self.lease_until_ms.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_lease_until_ms(&self, until_ms: i64) {
+        self.lease_until_ms.store(until_ms, Ordering::Release);
     }
 
     /// Waits until all queued work is done. Later work is dropped.

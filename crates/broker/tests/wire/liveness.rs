@@ -9,11 +9,13 @@ use ottla_metadata::features;
 use ottla_protocol::messages::broker_registration_request::Listener;
 use ottla_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use ottla_protocol::messages::{
-    BrokerHeartbeatRequest, BrokerRegistrationRequest, CreateTopicsRequest, MetadataRequest,
+    ApiVersionsRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest, CreateTopicsRequest,
+    MetadataRequest,
 };
+use ottla_protocol::wire::Message;
 use uuid::Uuid;
 
-use crate::support::{CLUSTER, Client, Server, TEST_TIMEOUT};
+use crate::support::{CLUSTER, Client, Server, TEST_TIMEOUT, decode};
 
 /// Broker 2, which leads the only partition of the cluster.
 struct Broker {
@@ -24,7 +26,8 @@ struct Broker {
 }
 
 impl Broker {
-    fn join(server: &Server) -> Broker {
+    /// Unless it `is_direct`, the broker sees the controller's connection come from a proxy.
+    fn join(server: &Server, is_direct: bool) -> Broker {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let mut heartbeats = Client::connect(server.at("CONTROLLER"));
@@ -50,13 +53,26 @@ impl Broker {
             ..Default::default()
         };
         assert!(!heartbeats.call(1, &heartbeat).is_fenced);
-        // The node itself responds to the controller's ApiVersions request. On a stalled machine the controller
+        // The node itself responds to the controller's ApiVersions requests. On a stalled machine the controller
         // gives up waiting for it, and connects again.
         let watched = loop {
-            let (mut watched, _) = listener.accept().unwrap();
+            let (mut watched, controller) = listener.accept().unwrap();
             let mut node = TcpStream::connect(server.at("PLAINTEXT")).unwrap();
             relay_frame(&mut watched, &mut node);
             relay_frame(&mut node, &mut watched);
+            let request = relay_frame(&mut watched, &mut node);
+            let version = i16::from_be_bytes([request[2], request[3]]);
+            let (correlation_id, mut response) =
+                decode::<ApiVersionsRequest>(&read_frame(&mut node), version);
+            let address = &mut response.supported_features.last_mut().unwrap().name;
+            assert_eq!(*address, format!("ottla.client.address={}", node.local_addr().unwrap()));
+            if is_direct {
+                *address = format!("ottla.client.address={controller}");
+            }
+            write_frame(
+                &mut watched,
+                &[&correlation_id.to_be_bytes()[..], &response.to_vec(version).unwrap()].concat(),
+            );
             watched.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
             if watched.peek(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
                 break watched;
@@ -75,12 +91,22 @@ impl Broker {
     }
 }
 
-fn relay_frame(from: &mut TcpStream, to: &mut TcpStream) {
+fn read_frame(from: &mut TcpStream) -> Vec<u8> {
     let mut length = [0; 4];
     from.read_exact(&mut length).unwrap();
     let mut frame = vec![0; u32::from_be_bytes(length) as usize];
     from.read_exact(&mut frame).unwrap();
-    to.write_all(&[&length[..], &frame].concat()).unwrap();
+    frame
+}
+
+fn write_frame(to: &mut TcpStream, frame: &[u8]) {
+    to.write_all(&[&(frame.len() as u32).to_be_bytes()[..], frame].concat()).unwrap();
+}
+
+fn relay_frame(from: &mut TcpStream, to: &mut TcpStream) -> Vec<u8> {
+    let frame = read_frame(from);
+    write_frame(to, &frame);
+    frame
 }
 
 /// Whether broker 2 loses its leadership within this time.
@@ -99,7 +125,7 @@ fn is_deposed(server: &Server, within: Duration) -> bool {
 #[test]
 fn unreachable_broker_stays_leader_while_its_heartbeat_connection_is_open() {
     let server = Server::with("broker.session.timeout.ms=600000");
-    let Broker { heartbeats, listener, watched } = Broker::join(&server);
+    let Broker { heartbeats, listener, watched } = Broker::join(&server, true);
     drop((listener, watched));
     assert!(!is_deposed(&server, Duration::from_secs(1)));
     drop(heartbeats);
@@ -109,10 +135,17 @@ fn unreachable_broker_stays_leader_while_its_heartbeat_connection_is_open() {
 #[test]
 fn a_broker_whose_connection_is_reset_keeps_its_session() {
     let server = Server::with("broker.session.timeout.ms=600000");
-    let Broker { heartbeats, listener, watched } = Broker::join(&server);
+    let Broker { heartbeats, listener, watched } = Broker::join(&server, true);
     // The controller has read the response before the reset discards it.
     std::thread::sleep(Duration::from_millis(200));
     socket2::SockRef::from(&watched).set_linger(Some(Duration::ZERO)).unwrap();
     drop((heartbeats, listener, watched));
+    assert!(!is_deposed(&server, Duration::from_secs(1)));
+}
+
+#[test]
+fn the_exit_of_a_proxy_does_not_depose_its_broker() {
+    let server = Server::with("broker.session.timeout.ms=600000");
+    drop(Broker::join(&server, false));
     assert!(!is_deposed(&server, Duration::from_secs(1)));
 }

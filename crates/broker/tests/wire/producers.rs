@@ -94,3 +94,36 @@ fn duplicates_also_wait_for_the_flush() {
         assert_eq!(client.append("t", 0, numbered((id, 0), n, 1)), i64::from(n));
     }
 }
+
+#[test]
+fn a_new_producers_batch_does_not_overtake_one_that_failed() {
+    let server = Server::start();
+    server.topic("full", 1, &[]);
+    server.topic("corrupt", 1, &[]);
+    server.topic("large", 1, &[("max.message.bytes", "100")]);
+    let (mut client, producer) = (server.client(), (producer_id(&mut server.client()), 0));
+    let mut corrupt = numbered(producer, 0, 2);
+    *corrupt.last_mut().unwrap() ^= 1;
+    let mut fails = |topic, batch, error| assert_eq!(client.produce(topic, 0, batch).error_code, code(error));
+    fails("missing", numbered(producer, 0, 2), ErrorCode::UnknownTopicOrPartition);
+    server.topic("missing", 1, &[]);
+    fails("corrupt", corrupt, ErrorCode::CorruptMessage);
+    fails("large", numbered(producer, 0, 9), ErrorCode::MessageTooLarge);
+    server.node.simulate_full_disks(true);
+    fails("full", numbered(producer, 0, 2), ErrorCode::KafkaStorageError);
+    server.node.simulate_full_disks(false);
+    for topic in ["full", "corrupt", "large", "missing"] {
+        for client in [&mut client, &mut server.client()] {
+            let overtaking = client.produce(topic, 0, numbered(producer, 2, 1));
+            assert_eq!(overtaking.error_code, code(ErrorCode::NotEnoughReplicas), "{topic}");
+        }
+        assert_eq!(client.append(topic, 0, numbered(producer, 0, 2)), 0);
+        assert_eq!(client.append(topic, 0, numbered(producer, 2, 1)), 2);
+    }
+    let other = (producer_id(&mut client), 0);
+    assert_eq!(
+        client.append("full", 0, numbered(other, 7, 1)),
+        3,
+        "its earlier records may have been deleted"
+    );
+}

@@ -63,7 +63,7 @@ keys! {
     Boolean internal "ottla.early.election.enable" = "true", Any, Low, ReadOnly, Served,
         "Not in Kafka. A voter starts an election without waiting for the fetch timeout if the leader refuses connections, and without waiting for the election timeout if it starts with no leader.";
     Boolean internal "ottla.early.fencing.enable" = "true", Any, Low, ReadOnly, Served,
-        "Not in Kafka. The active controller moves leadership off a broker immediately if the broker closed its connections, including the heartbeat connection, and its listener refuses new ones. Clients still see the broker until its session expires. If it restarts before then, it can register as soon as it proves that it has the same log directories. After a controlled shutdown, the old registration is removed instead of waiting for its session to expire.";
+        "Not in Kafka. The active controller moves leadership off a broker immediately if the broker closed its connections, including the heartbeat connection, and its listener refuses new ones. This applies only to Ottla brokers that the controller reaches without a proxy or NAT. Clients still see the broker until its session expires. If it restarts before then, it can register as soon as it proves that it has the same log directories. After a controlled shutdown, the old registration is removed instead of waiting for its session to expire.";
     Boolean internal "ottla.voter.change.enable" = "false", Any, Low, ReadOnly, Served,
         "Not in Kafka. Lets a controller that was the only voter start although controller.quorum.voters lists a second one. Set it for one start only. Any other change to that list is rejected.";
     String "sasl.mechanism.controller.protocol" = "GSSAPI", Any, High, ReadOnly, Served,

@@ -1,112 +1,97 @@
-//! Broker registration: the request, its errors, and replacing the registration of an earlier incarnation.
+//! The first registration of a broker process: its retries, its errors, and replacing an earlier incarnation.
 
-use std::time::{Duration, Instant};
-
-use ottla_metadata::{Image, features};
+use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::broker_registration_request::Listener;
-use ottla_protocol::messages::{
-    BrokerRegistrationRequest, BrokerRegistrationResponse, UnregisterBrokerRequest,
-};
+use ottla_protocol::messages::UnregisterBrokerRequest;
+use ottla_records::uuid_text;
 use tracing::{error, info, warn};
 
-use super::ControllerHost;
-use super::machine_name::machine_name;
-use super::start::resolve;
-use crate::partition::ReplicaManager;
-use crate::start_error::StartError;
+use super::{
+    BACKOFF_MS, LifecycleHost, LifecycleRequest, LifecycleResponse, LifecycleSettings, error_of, is_transient,
+};
 
-/// The retry backoff after a transient registration error.
-pub(super) const REGISTRATION_BACKOFF: Duration = Duration::from_millis(200);
+/// A registration in progress.
+#[derive(Debug)]
+pub(super) struct Registering {
+    until_ms: i64,
+    /// The time of the first DUPLICATE_BROKER_REGISTRATION.
+    duplicate_since_ms: Option<i64>,
+    /// Whether the next request removes the previous incarnation.
+    unregisters: bool,
+}
 
-impl ControllerHost {
-    /// Registers the broker and returns its epoch. On `DUPLICATE_BROKER_REGISTRATION`, waits for the earlier
-    /// incarnation's session to expire. If it does not, another broker is using the id.
-    pub(super) fn register(&self, until: Instant) -> Result<i64, StartError> {
-        let replicas = &self.replicas;
-        let mut waiting_since: Option<Instant> = None;
-        loop {
-            self.check_start()?;
-            let left = until.saturating_duration_since(Instant::now());
-            let request = registration_request(replicas);
-            let result = self.channel.request_blocking(request, left);
-            let response = result.map_err(|error| StartError::Registration(error.to_string()))?;
-            let Some(code) = registration_error(&response) else { return Ok(response.broker_epoch) };
-            let why = registration_error_message(replicas, code);
-            let session =
-                Duration::from_millis(replicas.static_config().broker.session_timeout_ms.max(0) as u64);
-            if is_transient(code) && left >= REGISTRATION_BACKOFF {
-                warn!("[BrokerLifecycleManager id={}] {why}; trying again", replicas.node_id());
-                std::thread::sleep(REGISTRATION_BACKOFF);
-                continue;
-            }
-            if code == ErrorCode::DuplicateBrokerRegistration && self.unregister_previous_incarnation(left) {
-                continue;
-            }
-            let passes = code == ErrorCode::DuplicateBrokerRegistration
-                && waiting_since.is_none_or(|at| at.elapsed() < session + session / 4);
-            if !passes || left < REGISTRATION_BACKOFF {
-                error!("[BrokerLifecycleManager id={}] {why}", replicas.node_id());
-                return Err(StartError::Registration(why));
-            }
-            if waiting_since.is_none() {
+impl Registering {
+    pub(super) fn new(settings: &LifecycleSettings, now_ms: i64) -> Registering {
+        let until_ms = now_ms.saturating_add(settings.registration_timeout_ms.max(1));
+        Registering { until_ms, duplicate_since_ms: None, unregisters: false }
+    }
+
+    /// Returns the next request and its timeout.
+    pub(super) fn request(&self, now_ms: i64, host: &impl LifecycleHost) -> (LifecycleRequest, i64) {
+        let own = host.registration();
+        let request = match self.unregisters {
+            true => LifecycleRequest::Unregister(UnregisterBrokerRequest { broker_id: own.broker_id }),
+            false => LifecycleRequest::Register(own),
+        };
+        (request, (self.until_ms - now_ms).max(0))
+    }
+
+    /// Handles any outcome but a successful registration. Returns the pause before the next request, or why the broker
+    /// cannot start.
+    pub(super) fn handle_response(
+        &mut self,
+        now_ms: i64,
+        response: LifecycleResponse,
+        settings: &LifecycleSettings,
+        host: &impl LifecycleHost,
+    ) -> Result<i64, String> {
+        let (id, previous_epoch) = (settings.broker_id, host.registration().previous_broker_epoch);
+        let has_time = self.until_ms - now_ms >= BACKOFF_MS;
+        let was_unregistering = std::mem::take(&mut self.unregisters);
+        let code = match response {
+            LifecycleResponse::Unregister(response) if response.error_code == 0 => {
                 info!(
-                    "[BrokerLifecycleManager id={}] {why}; waiting, because the session of this broker's previous \
-incarnation can last for {} ms",
-                    replicas.node_id(),
-                    session.as_millis()
+                    "[BrokerLifecycleManager id={id}] unregistered this broker's previous incarnation (epoch {previous_epoch}) \
+                     to register again: it shut down cleanly on this disk and is in no ISR or ELR"
                 );
-                waiting_since = Some(Instant::now());
+                return Ok(0);
             }
-            std::thread::sleep(REGISTRATION_BACKOFF);
+            LifecycleResponse::Register(response) => {
+                error_of(response.error_code).unwrap_or(ErrorCode::UnknownServerError)
+            }
+            LifecycleResponse::Failed(why) if !was_unregistering => {
+                return if has_time { Ok(BACKOFF_MS) } else { Err(why) };
+            }
+            _ => ErrorCode::DuplicateBrokerRegistration,
+        };
+        let (why, is_duplicate) = (explain(code, host), code == ErrorCode::DuplicateBrokerRegistration);
+        if is_transient(code) && has_time {
+            warn!("[BrokerLifecycleManager id={id}] {why}; trying again");
+            return Ok(BACKOFF_MS);
         }
-    }
-
-    /// Registers again after the controller has dropped this incarnation. Returns the error message, or an
-    /// empty string on success.
-    pub(super) async fn register_again(&self, timeout: Duration) -> String {
-        let replicas = &self.replicas;
-        let request = registration_request(replicas);
-        match self.channel.request(request, timeout).await {
-            Ok(response) => match registration_error(&response) {
-                None => {
-                    replicas.lifecycle().registered(response.broker_epoch);
-                    info!(
-                        "[BrokerLifecycleManager id={}] registered again with broker epoch {}",
-                        replicas.node_id(),
-                        response.broker_epoch
-                    );
-                    String::new()
-                }
-                Some(code) => registration_error_message(replicas, code),
-            },
-            Err(error) => format!("failed to re-register the broker: {error}"),
+        // An Apache Kafka controller keeps a session after a controlled shutdown for as long as after a crash.
+        self.unregisters = is_duplicate
+            && !was_unregistering
+            && settings.unregisters_previous
+            && has_shut_down_cleanly(host.image(), id, previous_epoch);
+        if self.unregisters {
+            return Ok(0);
         }
-    }
-
-    /// Unregisters this broker's previous incarnation if it has certainly exited. Returns whether it did.
-    ///
-    /// An Apache Kafka controller keeps a broker's session after a controlled shutdown for as long as after a
-    /// crash, and rejects
-    /// new registrations with its id meanwhile.
-    fn unregister_previous_incarnation(&self, timeout: Duration) -> bool {
-        let replicas = &self.replicas;
-        let id = replicas.node_id();
-        if !replicas.static_config().quorum.early_fencing
-            || !has_shut_down_cleanly(&replicas.image(), id, replicas.lifecycle().previous_broker_epoch())
-        {
-            return false;
+        // If the earlier session does not expire, another broker is using the id.
+        let session_ms = settings.session_timeout_ms;
+        let may_expire = self.duplicate_since_ms.is_none_or(|at| now_ms - at < session_ms + session_ms / 4);
+        if !(is_duplicate && may_expire && has_time) {
+            error!("[BrokerLifecycleManager id={id}] {why}");
+            return Err(why);
         }
-        let result = self.channel.request_blocking(UnregisterBrokerRequest { broker_id: id }, timeout);
-        let ended = result.as_ref().is_ok_and(|response| response.error_code == 0);
-        if ended {
+        if self.duplicate_since_ms.is_none() {
             info!(
-                "[BrokerLifecycleManager id={id}] unregistered this broker's previous incarnation (epoch {}) to register \
-again: it shut down cleanly on this disk and is in no ISR or ELR",
-                replicas.lifecycle().previous_broker_epoch()
+                "[BrokerLifecycleManager id={id}] {why}; waiting, because the session of this broker's previous \
+                 incarnation can last for {session_ms} ms"
             );
+            self.duplicate_since_ms = Some(now_ms);
         }
-        ended
+        Ok(BACKOFF_MS)
     }
 }
 
@@ -120,36 +105,16 @@ fn has_shut_down_cleanly(image: &Image, id: i32, previous_epoch: i64) -> bool {
     })
 }
 
-/// Returns the response's error, if any.
-fn registration_error(response: &BrokerRegistrationResponse) -> Option<ErrorCode> {
-    match response.error_code {
-        0 => None,
-        code => Some(ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError)),
-    }
-}
-
-/// Returns whether an error is transient and not about this broker: the controller timed out or lost
-/// leadership.
-pub(super) fn is_transient(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::RequestTimedOut
-            | ErrorCode::NotController
-            | ErrorCode::NetworkException
-            | ErrorCode::UnknownServerError
-    )
-}
-
 /// Explains a registration error. The response has only a code.
-fn registration_error_message(replicas: &ReplicaManager, code: ErrorCode) -> String {
-    let id = replicas.node_id();
+pub(super) fn explain(code: ErrorCode, host: &impl LifecycleHost) -> String {
+    let own = host.registration();
+    let id = own.broker_id;
     match code {
         ErrorCode::DuplicateBrokerRegistration => {
-            let image = replicas.image();
-            let holder = image.broker(id);
+            let holder = host.image().broker(id);
             let at = holder.and_then(|broker| broker.endpoints.first());
             let at = at.map_or_else(|| "another node".to_owned(), |at| format!("{}:{}", at.host, at.port));
-            let incarnation = holder.map(|broker| ottla_records::uuid_text::encode(&broker.incarnation_id));
+            let incarnation = holder.map(|broker| uuid_text::encode(&broker.incarnation_id));
             format!(
                 "node id {id} is already registered by {at} (incarnation {}), this node will not start; set a \
                  different node.id and re-format",
@@ -159,37 +124,10 @@ fn registration_error_message(replicas: &ReplicaManager, code: ErrorCode) -> Str
         ErrorCode::InconsistentClusterId => {
             format!(
                 "INCONSISTENT_CLUSTER_ID: the controllers belong to another cluster than {}",
-                replicas.lifecycle().cluster_id()
+                own.cluster_id
             )
         }
         code => format!("the controller rejected the registration of broker {id}: {}", code.name()),
-    }
-}
-
-fn registration_request(replicas: &ReplicaManager) -> BrokerRegistrationRequest {
-    let (config, lifecycle) = (replicas.static_config(), replicas.lifecycle());
-    let listeners = resolve(&config.listeners.advertised, |name| lifecycle.bound_port(name), machine_name);
-    let mut log_dirs: Vec<_> =
-        replicas.dirs().iter().filter(|dir| dir.is_online()).map(|dir| dir.id()).collect();
-    log_dirs.sort_by(ottla_metadata::image::directory::compare);
-    BrokerRegistrationRequest {
-        broker_id: config.node_id,
-        cluster_id: lifecycle.cluster_id().to_owned(),
-        incarnation_id: lifecycle.incarnation_id(),
-        listeners: listeners
-            .into_iter()
-            .map(|listener| Listener {
-                name: listener.name,
-                host: listener.host.unwrap_or_default(),
-                port: listener.port,
-                security_protocol: listener.protocol.id(),
-            })
-            .collect(),
-        features: features::registered_by(replicas.dynamic_config().offer()),
-        rack: config.rack.clone(),
-        is_migrating_zk_broker: false,
-        log_dirs,
-        previous_broker_epoch: replicas.lifecycle().previous_broker_epoch(),
     }
 }
 
@@ -198,21 +136,6 @@ mod tests {
     use ottla_protocol::metadata_records::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
 
     use super::*;
-
-    #[test]
-    fn only_transient_errors_are_retried() {
-        for code in [ErrorCode::RequestTimedOut, ErrorCode::NotController, ErrorCode::NetworkException] {
-            assert!(is_transient(code), "{}", code.name());
-        }
-        for code in [
-            ErrorCode::InconsistentClusterId,
-            ErrorCode::DuplicateBrokerRegistration,
-            ErrorCode::UnsupportedVersion,
-            ErrorCode::InvalidRegistration,
-        ] {
-            assert!(!is_transient(code), "{}", code.name());
-        }
-    }
 
     /// Broker 3, registered in epoch 40, and a partition of brokers 1 to 3.
     fn image(fenced: bool, isr: &[i32], elr: &[i32], last_known_elr: &[i32]) -> Image {

@@ -1,5 +1,6 @@
 //! Leader elections: after broker state changes, on request (ElectLeaders), and periodic.
 
+use ottla_base::mutant;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::elect_leaders_request::ElectLeadersRequest;
 use ottla_protocol::messages::elect_leaders_response::{
@@ -11,7 +12,7 @@ use super::{ApiError, ChangeBuilder, Decision, Election, MAX_RECORDS_PER_REQUEST
 use crate::image::{Partition, Topic};
 
 /// An Ottla-only election type that moves leadership away from the current leader. A broker requests it when
-/// its disk is full. Apache Kafka's controllers reject it.
+/// its disk is full or stalled, after a heartbeat has reported that. Apache Kafka's controllers reject it.
 pub const MOVE_LEADER_ELECTION: i8 = 100;
 
 /// The broker state change for which leaders and ISRs are recomputed.
@@ -128,6 +129,12 @@ impl<'a> View<'a> {
         Decision::of(records, response)
     }
 
+    /// Returns the log directory of a partition's leader, if that broker has reported it as cordoned.
+    pub(crate) fn cordoned_dir_of_leader(&self, partition: &Partition) -> Option<Uuid> {
+        let cordoned = self.image.broker(partition.leader)?.cordoned.as_ref()?;
+        partition.directory(partition.leader).filter(|dir| cordoned.contains(dir))
+    }
+
     fn elect(
         &self,
         name: &str,
@@ -142,8 +149,10 @@ impl<'a> View<'a> {
         let partition = partition.ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;
         let needless = match election {
             Election::Unclean => partition.has_leader(),
-            // A MOVE_LEADER_ELECTION always tries to replace the leader.
-            Election::Online => false,
+            // A repeated or late offer must not depose a leader that has made none.
+            Election::Online => {
+                self.cordoned_dir_of_leader(partition).is_none() && !mutant::is("late-offer-deposes")
+            }
             _ => partition.has_preferred_leader(),
         };
         if needless {

@@ -6,6 +6,7 @@ use ottla_replication::follower::Fetch;
 use tokio::time::Instant;
 
 use super::*;
+use crate::partition::delayed_produce::DelayedProduce;
 use crate::storage::nonblocking::Retry;
 
 const CONSUMER: Requester = Requester::Consumer { read_committed: false };
@@ -154,4 +155,35 @@ fn a_stalled_follower_leaves_the_isr_only_if_it_lacks_records() {
     assert!(!is_proposed());
     one.append(1, "a");
     assert!(is_proposed());
+}
+
+#[tokio::test]
+async fn acks_1_waits_for_the_isr_or_the_lease() {
+    let (_paths, [one, two, _]) = three();
+    one.lead(1, &[1, 2]);
+    two.follow(&one, 1);
+    let (leader, io) = (&one.partition, one.partition.io());
+    let produce = || {
+        two.fetch(&one).unwrap();
+        two.fetch(&one).unwrap();
+        let appended =
+            leader.append_produced(&records(), 1, 1, &mut CompressionBuffers::default(), None).unwrap();
+        DelayedProduce::new((leader.clone(), appended), 1, (0, 0))
+    };
+    let unleased = || {
+        io.set_lease_until_ms(i64::MIN);
+        produce().expect("no follower has the record").wait(far_off())
+    };
+    let replicated = unleased();
+    io.set_lease_until_ms(i64::MAX);
+    assert!(produce().is_none(), "the lease holds");
+    io.set_lease_until_ms(i64::MIN);
+    assert_eq!(replicated.await, Ok(()));
+    let renewed = unleased();
+    io.set_lease_until_ms(i64::MAX);
+    assert_eq!(renewed.await, Ok(()));
+    let deposed = unleased();
+    let _resignation = leader.begin_resignation();
+    io.set_lease_until_ms(i64::MAX);
+    assert_eq!(deposed.await, Err(ErrorCode::NotLeaderOrFollower));
 }

@@ -1,0 +1,47 @@
+//! The leader lease: the time for which a broker knows that it has not been replaced through its own failure or request.
+//!
+//! Without it, records that only this broker has may be truncated, so `acks=1` waits for the ISR.
+
+use ottla_records::mutant;
+use uuid::Uuid;
+
+/// A broker's lease. It counts from when a heartbeat was sent, because the session counts from a later time.
+#[derive(Debug, Default)]
+pub(super) struct Lease {
+    until_ms: Option<i64>,
+    /// The directories whose leaderships the controller may move, because a heartbeat has reported them.
+    withheld: Vec<Uuid>,
+    /// The send time and the reported directories of the heartbeat in flight, unless the lease was revoked since.
+    requested: Option<(i64, Vec<Uuid>)>,
+}
+
+impl Lease {
+    /// Returns the end of the lease for the leaders in a directory.
+    pub(super) fn until_ms(&self, dir: Uuid) -> i64 {
+        let is_withheld = self.withheld.contains(&dir) && !mutant::is("lease-outlives-offer");
+        self.until_ms.filter(|_| !is_withheld).unwrap_or(i64::MIN)
+    }
+
+    /// Returns whether the lease holds for the directories that are not withheld.
+    pub(super) fn is_held(&self, now_ms: i64) -> bool {
+        self.until_ms.is_some_and(|until_ms| now_ms < until_ms)
+    }
+
+    /// Notes a heartbeat that reports `dirs` as unwritable or offline.
+    pub(super) fn request(&mut self, now_ms: i64, dirs: Vec<Uuid>) {
+        self.withheld.retain(|dir| !dirs.contains(dir));
+        self.withheld.extend(&dirs);
+        self.requested = Some((now_ms, dirs));
+    }
+
+    /// Notes that the controller has accepted that heartbeat, and that the broker knows of every leadership it has lost.
+    pub(super) fn renew(&mut self, duration_ms: i64) {
+        if let Some((sent_ms, dirs)) = self.requested.take() {
+            (self.until_ms, self.withheld) = (Some(sent_ms + duration_ms), dirs);
+        }
+    }
+
+    pub(super) fn revoke(&mut self) {
+        (self.until_ms, self.requested) = (None, None);
+    }
+}
