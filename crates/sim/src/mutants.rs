@@ -81,6 +81,29 @@ pub const MUTANTS: &[Mutant] = &[
     ),
     mutant("snapshot-skipped", "quorum: a snapshot is installed but not applied to the state machine", 400),
     mutant("cut-batches-delivered", "quorum: truncated batches are applied to the state machine", 2000),
+    in_cluster(
+        "batch-overtakes-failed-one",
+        "replica: a new producer's batch is written after an earlier one failed",
+        200,
+    ),
+    in_cluster(
+        "lease-outlives-offer",
+        "controller: acks=1 is acknowledged at once after the leadership was offered",
+        2000,
+    ),
+    in_cluster(
+        "lease-outlives-shutdown",
+        "controller: acks=1 is acknowledged at once during a controlled shutdown",
+        2000,
+    ),
+    in_cluster(
+        "lease-ignores-metadata-lag",
+        "controller: a lease is renewed before the broker has seen its successor",
+        2000,
+    ),
+    in_cluster("lease-never-expires", "controller: a lease outlasts the broker's session", 2000),
+    in_cluster("late-offer-deposes", "metadata: a repeated offer deposes the successor", 2000),
+    in_cluster("proxy-taken-for-broker", "controller: the exit of a proxy causes early fencing", 400),
     in_cluster("ack-before-watermark", "replication: acks=all is acknowledged on append", 200),
     in_cluster(
         "watermark-one-ahead",

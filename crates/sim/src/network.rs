@@ -48,6 +48,11 @@ impl Network {
         self.blocked.clear();
     }
 
+    /// Returns whether neither direction is cut.
+    pub fn connects(&self, one: usize, other: usize) -> bool {
+        !self.blocked.contains(&(one, other)) && !self.blocked.contains(&(other, one))
+    }
+
     /// Returns the delay of each copy of a message that arrives; empty if it is lost.
     pub fn arrivals(&mut self, from: usize, to: usize) -> Vec<i64> {
         if self.blocked.contains(&(from, to)) || self.random.chance(self.loss) {

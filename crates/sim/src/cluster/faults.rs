@@ -91,7 +91,11 @@ impl World {
                     ElectLeadersRequest { election_type: 0, topic_partitions: None, timeout_ms: 1_000 };
                 self.administer(NodeRequest::Elect(request));
             }
-            FaultKind::Refusal => self.post(1, Event::PeerRefused { node, peer: other }),
+            FaultKind::Refusal => {
+                self.restart_proxy(other);
+                self.post(1, Event::PeerRefused { node, peer: other });
+            }
+            FaultKind::StalledDisk => self.stall_disk(node),
             FaultKind::StoreOutage
             | FaultKind::StoreDelay
             | FaultKind::StoreErrors
@@ -114,7 +118,7 @@ impl World {
         self.note(format_args!("fault injection ends"));
         for index in 0..self.nodes.len() {
             let node = &mut self.nodes[index];
-            (node.sync_ms, node.held_until) = (0, self.now);
+            (node.sync_ms, node.held_until, node.proxy_down_until) = (0, self.now, 0);
             node.clear_disk_faults();
             if node.process.is_none() {
                 self.start(index);
@@ -132,16 +136,6 @@ impl World {
         if self.random.chance(700) {
             let after = self.random.between(200, within);
             self.post(after, Event::Unblock);
-        }
-    }
-
-    /// Starts a node's controlled shutdown.
-    fn leave(&mut self, node: usize) {
-        let now = self.now;
-        let Some(process) = &mut self.nodes[node].process else { return };
-        match process.lifecycle.is_broker && process.lifecycle.epoch >= 0 {
-            true => _ = process.lifecycle.leaving.get_or_insert(now),
-            false => self.close_partitions(node),
         }
     }
 

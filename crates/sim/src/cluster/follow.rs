@@ -128,7 +128,7 @@ impl World {
         };
         process.brokers = image.brokers.values().map(|known| (known.id, broker(known))).collect();
         process.know(image);
-        process.lifecycle.look(&process.image, id);
+        process.lifecycle.look(&process.image);
         self.configure_shards(node, &delta);
         let super::node::Node { process: Some(process), unflushed, .. } = &mut self.nodes[node] else {
             return;
@@ -139,7 +139,7 @@ impl World {
         let me = LocalBroker {
             id,
             incarnation_id: process.lifecycle.incarnation_id,
-            is_leaving: process.lifecycle.leaving.is_some(),
+            is_leaving: process.lifecycle.is_leaving,
         };
         let roles = me.roles(&delta);
         let mut failed = None;
@@ -279,6 +279,7 @@ fn open(
     process.checkpoints.borrow_mut().opened(&checkpointed, &log, &local.topic, local.index)?;
     let key = (local.topic_id, local.index);
     let mut partition = Partition::new(local.topic.clone(), key, *log, config);
+    partition.shared = process.lifecycle.shared.clone();
     partition.is_compared = process.clean;
     Ok(partition)
 }

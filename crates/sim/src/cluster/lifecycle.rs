@@ -1,107 +1,37 @@
-//! A broker's periodic work: registration, heartbeats, replica fetching, AlterPartition requests, checkpoints
-//! and controlled shutdown.
+//! A broker's periodic work: replica fetching, AlterPartition requests, checkpoints, and closing its logs.
 
 use std::collections::BTreeMap;
 
 use ottla_log::CheckpointKind;
-use ottla_metadata::{Image, features};
 use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::AssignReplicasToDirsRequest;
 use ottla_protocol::messages::assign_replicas_to_dirs_request as dirs;
-use ottla_protocol::messages::broker_registration_request::Listener;
-use ottla_protocol::messages::{
-    AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest,
-};
 use ottla_replica::{Fetched, FollowerRequest, Replica, alter_partition, altered_partitions};
 use ottla_replication::leader::{self, AlterIsrError};
-use uuid::Uuid;
 
 use super::partition::{BACKOFF_MS, ReplicaHost};
 use super::rpc::{Key, NodeRequest, NodeResponse, Party, Purpose};
 use super::world::World;
 
-/// The heartbeat interval of a serving broker.
-const BEAT_MS: i64 = 400;
-/// The heartbeat interval while waiting for a state change.
-const AGAIN_MS: i64 = 100;
 /// The request timeout.
 const REQUEST_TIMEOUT_MS: i64 = 1_500;
-/// The controlled shutdown timeout.
-const LEAVE_MS: i64 = 5_000;
 /// The interval between AssignReplicasToDirs requests.
 const REPORT_MS: i64 = 1_000;
 /// The checkpoint interval.
 const CHECKPOINT_MS: i64 = 3_000;
 
-/// A broker's registration and heartbeat state (Kafka's `BrokerLifecycleManager`).
-#[derive(Debug)]
-pub struct BrokerLifecycle {
-    pub is_broker: bool,
-    pub incarnation_id: Uuid,
-    /// The broker epoch before this process, if it ended cleanly.
-    previous_epoch: i64,
-    /// The epoch of the registration; -1 before there is one.
-    pub epoch: i64,
-    registered: bool,
-    /// The id and send time of the request in flight.
-    in_flight: Option<(u64, i64)>,
-    next_at: i64,
-    report_at: i64,
-    /// Whether the broker serves requests: its own image has shown it as unfenced.
-    pub serving: bool,
-    /// The start time of its controlled shutdown.
-    pub leaving: Option<i64>,
-}
-
-impl BrokerLifecycle {
-    pub fn new(is_broker: bool, incarnation_id: Uuid, previous_epoch: i64, now: i64) -> BrokerLifecycle {
-        BrokerLifecycle {
-            is_broker,
-            incarnation_id,
-            previous_epoch,
-            epoch: -1,
-            registered: false,
-            in_flight: None,
-            next_at: now,
-            report_at: now,
-            serving: false,
-            leaving: None,
-        }
-    }
-
-    /// Updates the state from a new metadata image.
-    pub fn look(&mut self, image: &Image, id: i32) {
-        let is_in = image.broker(id).is_some_and(|it| it.epoch == self.epoch && it.is_active());
-        self.serving |= self.registered && is_in;
-    }
-}
-
-fn registration(id: i32, lifecycle: &BrokerLifecycle, dir_id: Uuid) -> BrokerRegistrationRequest {
-    BrokerRegistrationRequest {
-        broker_id: id,
-        cluster_id: "simulated".to_owned(),
-        incarnation_id: lifecycle.incarnation_id,
-        listeners: vec![Listener {
-            name: "PLAINTEXT".to_owned(),
-            host: format!("node{id}"),
-            port: 9092,
-            security_protocol: 0,
-        }],
-        features: features::registered(),
-        log_dirs: vec![dir_id],
-        previous_broker_epoch: lifecycle.previous_epoch,
-        ..BrokerRegistrationRequest::default()
-    }
-}
-
 impl World {
     /// Runs a process's periodic work.
     pub(super) fn tick(&mut self, node: usize) {
         self.run_periodic_tasks(node);
+        self.watch_brokers(node);
         let Some(process) = &self.nodes[node].process else { return };
         if !process.lifecycle.is_broker || process.closed.is_some() {
             return;
         }
-        self.send_heartbeat(node);
+        self.poll_lifecycle(node);
+        self.poll_queued_appends(node);
+        self.read_pipelines(node);
         self.report_directories(node);
         self.propose_changes(node);
         let keys: Vec<Key> = match &self.nodes[node].process {
@@ -125,68 +55,6 @@ impl World {
         self.compact(node);
         self.tick_tier(node);
         self.write_checkpoints(node);
-    }
-
-    fn send_heartbeat(&mut self, node: usize) {
-        let (now, id, dir_id) = (self.now, self.nodes[node].id(), self.nodes[node].dir_id);
-        let incarnation = self.nodes[node].incarnation;
-        let Some(process) = &mut self.nodes[node].process else { return };
-        let lifecycle = &mut process.lifecycle;
-        if lifecycle.in_flight.is_some_and(|(_, since)| now - since > REQUEST_TIMEOUT_MS) {
-            lifecycle.in_flight = None;
-        }
-        if lifecycle.leaving.is_some_and(|since| now - since > LEAVE_MS) {
-            return self.close_partitions(node);
-        }
-        if lifecycle.in_flight.is_some() || lifecycle.next_at > now {
-            return;
-        }
-        let Some(controller) = process.controller() else { return };
-        let lifecycle = &mut process.lifecycle;
-        let ask = match lifecycle.registered {
-            false => NodeRequest::Register(registration(id, lifecycle, dir_id)),
-            true => NodeRequest::Heartbeat(BrokerHeartbeatRequest {
-                broker_id: id,
-                broker_epoch: lifecycle.epoch,
-                current_metadata_offset: process.image.provenance.offset,
-                want_fence: false,
-                want_shut_down: lifecycle.leaving.is_some(),
-                offline_log_dirs: Vec::new(),
-                cordoned_log_dirs: Some(Vec::new()),
-            }),
-        };
-        let number =
-            self.send(Party::Node { index: node, incarnation }, controller, ask, Purpose::BrokerLifecycle);
-        if let Some(process) = &mut self.nodes[node].process {
-            process.lifecycle.in_flight = Some((number, now));
-        }
-    }
-
-    /// Handles a registration or heartbeat response.
-    fn handle_lifecycle_response(&mut self, node: usize, number: u64, answer: NodeResponse) {
-        let now = self.now;
-        let Some(process) = &mut self.nodes[node].process else { return };
-        let lifecycle = &mut process.lifecycle;
-        if lifecycle.in_flight.take_if(|(asked, _)| *asked == number).is_none() {
-            return;
-        }
-        lifecycle.next_at = now + AGAIN_MS;
-        match answer {
-            NodeResponse::Registered(response) if response.error_code == 0 => {
-                (lifecycle.epoch, lifecycle.registered) = (response.broker_epoch, true);
-                self.note(format_args!("{} is registered as {}", node + 1, response.broker_epoch));
-            }
-            NodeResponse::Beat(response) => match ErrorCode::from_i16(response.error_code) {
-                Some(ErrorCode::None) if response.should_shut_down => self.close_partitions(node),
-                Some(ErrorCode::None) => {
-                    let waits = response.is_fenced || !lifecycle.serving || lifecycle.leaving.is_some();
-                    lifecycle.next_at = now + if waits { AGAIN_MS } else { BEAT_MS };
-                }
-                Some(ErrorCode::StaleBrokerEpoch) => lifecycle.registered = false,
-                _ => {}
-            },
-            _ => {}
-        }
     }
 
     /// Reports the replicas whose log directory differs from the controller's record.
@@ -338,7 +206,7 @@ impl World {
             }
             Purpose::TxnRequest => self.handle_txn_response(node, number, answer),
             Purpose::ShareState => self.handle_state_response(node, number, answer),
-            Purpose::Write | Purpose::Nothing => {}
+            Purpose::Write | Purpose::Pipelined { .. } | Purpose::Nothing => {}
         }
     }
 

@@ -10,10 +10,13 @@
 //! | `controller` | a node's controller: its configuration and effects |
 //! | `follow` | applying committed metadata to a node's partitions |
 //! | `partition` | a broker's replica of a partition, and its delayed requests |
-//! | `lifecycle` | registration, heartbeats, ISR changes, fetching, controlled shutdown |
+//! | `heartbeats` | registration, heartbeats, controlled shutdown, early fencing |
+//! | `lifecycle` | ISR changes, fetching, checkpoints |
+//! | `stalls` | stalled disks and their write queues |
 //! | `serve` | request handling |
 //! | `rpc` | the requests and responses between nodes and clients |
 //! | `producers` | idempotent and `acks=1` producers |
+//! | `pipelines` | new producers that pipeline their first batches |
 //! | `coordinator`, `shards` | the coordinators on the partitions that a node leads |
 //! | `txn_requests` | transaction verification and markers |
 //! | `members` | members of classic consumer groups |
@@ -37,11 +40,13 @@ mod coordinator;
 mod faults;
 mod flush;
 mod follow;
+mod heartbeats;
 mod lifecycle;
 mod members;
 mod node;
 mod outbox;
 mod partition;
+mod pipelines;
 pub mod plan;
 mod principals;
 mod producers;
@@ -52,6 +57,7 @@ mod serve;
 mod shards;
 mod sharers;
 mod shares;
+mod stalls;
 mod threads;
 mod tier;
 mod topics;

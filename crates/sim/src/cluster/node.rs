@@ -21,14 +21,16 @@ use uuid::Uuid;
 
 use super::connections::Connections;
 use super::controller::{Reply, controller};
-use super::lifecycle::BrokerLifecycle;
+use super::heartbeats::{Membership, Watched};
 use super::outbox::{Outbox, Output, Quorum, Wire};
 use super::partition::{Partition, ReplicaHost, topic_config};
+use super::pipelines::Connection;
 use super::plan::Plan;
 use super::rpc::Key;
 use super::rules::recovery::Unflushed;
 use super::shards::ShardSlot;
 use super::shares::Shares;
+use super::stalls::{QueuedAppends, Stall};
 use super::tier::NodeTier;
 use super::txn_requests::TxnRequests;
 use super::world::{CHANGELOG, OFFSETS, OUTPUT, SHARES, STATES, TOPIC};
@@ -79,6 +81,11 @@ pub struct Node {
     pub incarnation: u64,
     /// The time until which the process is paused or blocked on its disk.
     pub held_until: i64,
+    pub stall: Stall,
+    /// The time until which the proxy between this broker and the controllers is down.
+    pub proxy_down_until: i64,
+    /// Whether the last process ended without closing its connections.
+    pub lost_power: bool,
     /// The duration of an fsync.
     pub sync_ms: i64,
     /// The skew of the wall clock.
@@ -101,7 +108,11 @@ pub struct Process {
     pub loader: MetadataLoader,
     pub image: Image,
     pub brokers: BTreeMap<BrokerId, Broker>,
-    pub lifecycle: BrokerLifecycle,
+    pub lifecycle: Membership,
+    /// A controller's liveness connections, by broker id and epoch.
+    pub watched: BTreeMap<(i32, i64), Watched>,
+    pub queued_appends: QueuedAppends,
+    pub pipelines: Vec<Connection>,
     pub partitions: BTreeMap<Key, Partition>,
     /// The configuration of topics that are not compacted, and of those that are.
     configs: [Arc<TopicRules>; 2],
@@ -153,6 +164,9 @@ impl Node {
             process: None,
             incarnation: 0,
             held_until: 0,
+            stall: Stall::default(),
+            proxy_down_until: 0,
+            lost_power: false,
             sync_ms: 0,
             skew_ms: 0,
             unflushed: BTreeMap::new(),
@@ -219,7 +233,10 @@ impl Node {
             loader: MetadataLoader::new(backlog, SNAPSHOTS, now),
             image: Image::default(),
             brokers: BTreeMap::new(),
-            lifecycle: BrokerLifecycle::new(plan.is_broker(self.index), incarnation_id, previous_epoch, now),
+            lifecycle: Membership::new(plan, self.index, incarnation_id, previous_epoch, now),
+            watched: BTreeMap::new(),
+            queued_appends: QueuedAppends::default(),
+            pipelines: Vec::new(),
             partitions: BTreeMap::new(),
             configs: [false, true].map(|compact| topic_config(plan, compact)),
             tiered_config: plan.tiered_config(),
@@ -266,6 +283,7 @@ impl Node {
     /// Cancels all disk faults.
     pub fn clear_disk_faults(&mut self) {
         self.disk.clear_faults();
+        self.stall = Stall::default();
         self.failing_call = None;
     }
 
@@ -275,6 +293,7 @@ impl Node {
             self.unflushed.extend(partition.replica.log().map(|log| (*key, Unflushed::of(log))));
         }
         self.outbox.lock().clear();
+        self.lost_power = !self.disk.is_on();
         if self.failing_call.is_some_and(|planned| planned < self.disk.calls()) {
             self.failing_call = None;
         }
@@ -369,7 +388,9 @@ pub fn around<'a>(
         brokers,
         checkpoints,
         topic: partition.topic.clone(),
+        key: partition.key,
         index: partition.key.1,
+        shared: partition.shared.clone(),
         now_ms: time.monotonic,
         wall_ms: time.wall,
         lag_ms: plan.lag_ms,

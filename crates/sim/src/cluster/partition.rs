@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use ottla_config::topic::Cleanup;
@@ -9,12 +10,13 @@ use ottla_config::{TopicConfig, TopicRules};
 use ottla_log::{CheckpointEntry, CheckpointKind, Error, FlushWork, Log, VerificationGuard};
 use ottla_protocol::ErrorCode;
 use ottla_replica::{
-    AppendRejection, CheckpointFiles, CompressionBuffers, Effects, Host, OffsetSpec, Reader, Replica,
-    Requester,
+    AppendRejection, CheckpointFiles, CompressionBuffers, Effects, Host, OffsetSpec, ProducerBatch, Reader,
+    Replica, Requester, TopicKey,
 };
 use ottla_replication::follower::{Failure, Fetch, LeaderOffset, OffsetQuery, State};
 use ottla_replication::{Broker, BrokerId, Brokers};
 
+use super::heartbeats::Shared;
 use super::plan::Plan;
 use super::rpc::{Fetched, Key, Read, Route};
 
@@ -27,7 +29,9 @@ pub struct ReplicaHost<'a> {
     pub brokers: &'a BTreeMap<BrokerId, Broker>,
     pub checkpoints: &'a RefCell<CheckpointFiles>,
     pub topic: Arc<str>,
+    pub key: Key,
     pub index: i32,
+    pub shared: Rc<Shared>,
     pub now_ms: i64,
     pub wall_ms: i64,
     pub lag_ms: i64,
@@ -65,6 +69,15 @@ impl Host for ReplicaHost<'_> {
         self.has_current_metadata
     }
 
+    fn has_lease(&self) -> bool {
+        self.now_ms < self.shared.lease_until_ms.get()
+    }
+
+    fn admits_first_batch(&self, batch: ProducerBatch) -> bool {
+        let topic = [TopicKey::of_id(self.key.0), TopicKey::of_name(&self.topic)];
+        self.shared.producer_order.borrow_mut().admits(self.now_ms, (topic, self.key.1), batch)
+    }
+
     fn lower_checkpoints(&self, recovery_point: i64, first_dirty: i64) -> Result<(), Error> {
         self.checkpoints.borrow_mut().lower(&self.topic, self.index, recovery_point, first_dirty)
     }
@@ -77,6 +90,7 @@ pub struct Waiting {
     pub base: i64,
     pub required: i64,
     pub number: u64,
+    pub acks_all: bool,
     pub until_ms: i64,
     /// Whether it has been checked once and now depends on a wake-up.
     pub sleeps: bool,
@@ -92,9 +106,9 @@ pub struct Parked {
 
 /// The outcome of an append.
 pub enum Written {
-    /// It is committed, or the producer does not wait for that.
+    /// It is committed.
     Now { base: i64 },
-    /// It waits for the high watermark.
+    /// It waits for the high watermark or, with `acks=1`, the lease.
     Waits { base: i64, required: i64 },
 }
 
@@ -113,6 +127,7 @@ pub struct Partition {
     pub topic: Arc<str>,
     pub key: Key,
     pub replica: Replica,
+    pub shared: Rc<Shared>,
     /// The id and send time of the request in flight to the leader.
     pub in_flight: Option<(u64, i64)>,
     /// The end of the backoff after the leader was unreachable.
@@ -155,6 +170,7 @@ impl Partition {
             topic,
             key,
             replica: Replica::new(log, config),
+            shared: Rc::default(),
             in_flight: None,
             rests_until: 0,
             next_poll: 0,
@@ -238,6 +254,9 @@ impl Partition {
         let (wall_ms, guard) = (around.wall_ms, guard.map(VerificationGuard::from_number));
         let rules = self.replica.admit(all)?;
         let appended = rules.accept(records, wall_ms, &mut CompressionBuffers::default(), |accepted| {
+            if !all {
+                self.replica.admit_unreplicated(around)?;
+            }
             self.replica.append(accepted, wall_ms, guard, around)
         });
         let appended = appended.map_err(|refusal| match refusal {
@@ -248,7 +267,7 @@ impl Partition {
             AppendRejection::Storage(_) | AppendRejection::Full(_) => ErrorCode::KafkaStorageError,
         })?;
         let (base, required) = (appended.base_offset, appended.next_offset);
-        Ok(if !all || appended.committed { Written::Now { base } } else { Written::Waits { base, required } })
+        Ok(if appended.committed { Written::Now { base } } else { Written::Waits { base, required } })
     }
 
     /// Serves a follower's fetch, and returns whether it should wait for more data. `counts` is true only for

@@ -48,8 +48,10 @@ pub enum FaultKind {
     Reassign,
     /// Preferred leaders are elected.
     Prefer,
-    /// A live listener refuses a connection.
+    /// A live listener refuses a connection, or the proxy in front of it restarts.
     Refusal,
+    /// A disk takes no appends of producers, and perhaps no metadata either.
+    StalledDisk,
     /// The object store is unreachable.
     StoreOutage,
     /// The object store is slow.
@@ -121,6 +123,10 @@ pub struct Plan {
     pub unclean: bool,
     /// Whether a broker whose listener refuses connections is fenced immediately.
     pub early: bool,
+    /// Whether brokers and controllers reach each other through proxies.
+    pub proxied: bool,
+    /// Whether new producers keep arriving, which pipeline their first batches.
+    pub pipelines: bool,
     /// The number of producers.
     pub producers: usize,
     /// The maximum pause between a response and the next write, in milliseconds.
@@ -227,7 +233,10 @@ impl Plan {
     /// Draws the plan of a run.
     pub fn draw(random: &mut Random, kind: Kind) -> Plan {
         let mut beside = Random::new(random.clone().bits() ^ BESIDE);
+        let mut stalls = Random::new(random.clone().bits() ^ 0x57a1);
         let mut plan = Plan::draw_cluster(random);
+        (plan.proxied, plan.pipelines) = (stalls.chance(250), kind == Kind::Cluster);
+        plan.faults.extend(stalls.chance(400).then_some(FaultKind::StalledDisk));
         match kind {
             Kind::Quorum | Kind::Cluster => {}
             Kind::Groups => plan.add_groups(random),
@@ -379,6 +388,8 @@ impl Plan {
             elr,
             unclean: random.chance(150),
             early: random.chance(500),
+            proxied: false,
+            pipelines: false,
             producers: 1 + random.index(4),
             write_ms: random.between(5, 250),
             fetch_bytes: [1, 400, 4_000, 1 << 20][random.index(4)],

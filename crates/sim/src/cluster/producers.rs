@@ -34,6 +34,9 @@ pub struct Producer {
 impl World {
     /// Creates the producers of the plan.
     pub(super) fn begin_producers(&mut self) {
+        if self.plan.pipelines {
+            self.post(2_000, Event::Turn { of: Party::Pipeline, turn: 0 });
+        }
         for index in 0..self.plan.producers {
             let partition = match self.plan.has_transactions() || self.plan.sharers > 0 {
                 true => index as i32 % self.plan.partitions,

@@ -12,10 +12,12 @@ use ottla_protocol::messages::{
     CreateAclsRequest, CreateTopicsRequest, DeleteAclsRequest, ElectLeadersRequest,
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
 };
+use ottla_replica::ProducerBatch;
 use ottla_replication::EpochEnd;
 use ottla_replication::follower::{Fetch, OffsetQuery};
 use ottla_share::{Acknowledged, Acquired, SharePartitionKey};
 use ottla_transactions::{Producer, Support};
+use std::collections::VecDeque;
 use std::fmt;
 use uuid::Uuid;
 
@@ -29,6 +31,8 @@ pub enum Party {
     Node { index: usize, incarnation: u64 },
     /// A producer.
     Client(usize),
+    /// A new producer that pipelines its batches.
+    Pipeline,
     /// A member of a classic consumer group.
     Member(usize),
     /// A member of a KIP-848 consumer group or a streams group.
@@ -74,6 +78,11 @@ pub enum NodeRequest {
         records: Vec<u8>,
         /// The transactional producer, if any.
         producer: Option<InTransaction>,
+    },
+    /// Several `acks=all` produce requests on one connection, each with its write number and batch.
+    Pipeline {
+        key: Key,
+        batches: VecDeque<(u64, Vec<u8>)>,
     },
     /// A request to the group coordinator of a `__consumer_offsets` partition.
     Group {
@@ -211,6 +220,12 @@ pub enum Purpose {
         asked: OffsetQuery,
     },
     Write,
+    /// One batch of a [`NodeRequest::Pipeline`].
+    Pipelined {
+        key: Key,
+        number: u64,
+        batch: ProducerBatch,
+    },
     /// A transaction request between nodes; the sender keeps the details.
     TxnRequest,
     /// A share state request; the sender keeps the details.
@@ -236,6 +251,7 @@ impl fmt::Display for Party {
             Party::Sharer(sharer) => write!(f, "sharer {sharer}"),
             Party::Person(person) => write!(f, "person {person}"),
             Party::Worker(worker) => write!(f, "worker {worker}"),
+            Party::Pipeline => write!(f, "pipeline"),
             Party::Reader => write!(f, "reader"),
             Party::Nobody => write!(f, "nobody"),
         }
@@ -255,8 +271,12 @@ impl fmt::Display for NodeRequest {
             }
             NodeRequest::Heartbeat(it) => write!(
                 f,
-                "Heartbeat {} of {} at {}, leaves: {}",
-                it.broker_id, it.broker_epoch, it.current_metadata_offset, it.want_shut_down
+                "Heartbeat {} of {} at {}, leaves: {}, cordoned: {:?}",
+                it.broker_id,
+                it.broker_epoch,
+                it.current_metadata_offset,
+                it.want_shut_down,
+                it.cordoned_log_dirs
             ),
             NodeRequest::AlterPartition(it) => {
                 write!(f, "AlterPartition by {} of {}", it.broker_id, it.broker_epoch)?;
@@ -290,6 +310,9 @@ impl fmt::Display for NodeRequest {
             NodeRequest::Produce { key, acks_all, number, records, producer } => {
                 write!(f, "Produce -{} {number}, {} bytes, all: {acks_all}", key.1, records.len())?;
                 producer.iter().try_for_each(|of| write!(f, " {of:?}"))
+            }
+            NodeRequest::Pipeline { key, batches } => {
+                write!(f, "Pipeline -{} {:?}", key.1, batches.iter().map(|it| it.0).collect::<Vec<_>>())
             }
             NodeRequest::Transaction { index, request } => write!(f, "-{index} {request:?}"),
             NodeRequest::ConsumerGroup { index, request: it } => {

@@ -3,7 +3,7 @@
 use ottla_controller::DecisionContext;
 use ottla_coordinator::TransactionCheck;
 use ottla_metadata::Decision;
-use ottla_metadata::decide::{CreateContext, RegistrationContext};
+use ottla_metadata::decide::{CreateContext, MOVE_LEADER_ELECTION, RegistrationContext};
 use ottla_protocol::ErrorCode;
 use ottla_records::control::end_transaction_batch;
 
@@ -51,7 +51,12 @@ impl World {
                 let found = self.at_broker(node, key, |partition, _| partition.end_of(&query));
                 self.answer(node, route, NodeResponse::Offset(found));
             }
-            NodeRequest::Produce { .. } => self.produce(node, route, ask),
+            NodeRequest::Produce { .. } => {
+                if let Some(ask) = self.queue_append(node, &route, ask) {
+                    self.produce(node, route, ask);
+                }
+            }
+            NodeRequest::Pipeline { key, batches } => self.accept_pipeline(node, route, key, batches),
             NodeRequest::Group { index, version, request } => {
                 let key = self.offsets.map(|id| (id, index));
                 self.coordinate(node, route, key, CoordinatorRequest::Group(version, *request));
@@ -93,7 +98,7 @@ impl World {
                     let (base, required) = append_own(partition, &batch, None, check, around)?;
                     Ok(Written::Waits { base, required })
                 });
-                self.written_here(node, route, key, 0, written);
+                self.written_here(node, route, key, (0, true), written);
             }
             NodeRequest::Read { key, from, epoch } => {
                 let max = self.plan.fetch_bytes;
@@ -106,18 +111,22 @@ impl World {
         }
     }
 
-    fn produce(&mut self, node: usize, route: Route, ask: NodeRequest) {
+    pub(super) fn produce(&mut self, node: usize, route: Route, ask: NodeRequest) {
         let NodeRequest::Produce { key, acks_all, number, records, producer } = ask else { return };
         let guard = producer.and_then(|producer| producer.guard);
+        let starts_producer = self.starts_producer(node, &route);
         let written = self
             .at_broker(node, key, |partition, around| partition.produce(&records, acks_all, guard, around));
         if let Ok(Written::Now { base } | Written::Waits { base, .. }) = &written {
             self.note(format_args!("{} has {number} at {base}", node + 1));
+            if starts_producer {
+                self.check_first_batch(node, &route, number);
+            }
         }
         if let (Ok(Written::Now { base }), true) = (&written, acks_all) {
             self.acknowledged(node, key, *base, number);
         }
-        self.written_here(node, route, key, number, written);
+        self.written_here(node, route, key, (number, acks_all), written);
     }
 
     /// Responds to a produce, immediately or once the ISR has the records.
@@ -126,7 +135,7 @@ impl World {
         node: usize,
         route: Route,
         key: Key,
-        number: u64,
+        (number, acks_all): (u64, bool),
         written: Result<Written, ErrorCode>,
     ) {
         match written {
@@ -143,6 +152,7 @@ impl World {
                     base,
                     required,
                     number,
+                    acks_all,
                     until_ms,
                     sleeps: false,
                 });
@@ -176,16 +186,21 @@ impl World {
         }
         let kraft_version = process.replica.node().kraft_version();
         let mut refused = None;
+        let is_offer = matches!(&ask, NodeRequest::Elect(it) if it.election_type == MOVE_LEADER_ELECTION);
+        let mut offered = None;
         self.with_controller(node, |controller| match controller.begin_decision(now) {
             Some(turn) => {
                 let applied_offset = turn.next_offset - 1;
                 if let Some(decision) = decide(turn, kraft_version, ask) {
+                    offered = (is_offer && !decision.records.is_empty()).then_some(applied_offset + 1);
                     let pending = |response| Some(PendingResponse { route, response, applied_offset });
                     controller.append(decision.map(pending));
                 }
             }
             None => refused = Some(route),
         });
+        let epoch = self.nodes[node].process.as_ref().map_or(-1, |it| it.replica.node().epoch());
+        self.rules.offers.extend(offered.map(|offset| (epoch, offset)));
         if let Some(route) = refused {
             return self.answer(node, route, NodeResponse::NotController);
         }
@@ -220,8 +235,14 @@ impl World {
                 assert!(effects.wakes || !is_due, "invariant 45 broken: a {what} of {key:?} was not woken");
             };
             for waiting in std::mem::take(&mut partition.waiting) {
-                let found = partition.replica.acked(waiting.leader_epoch, waiting.required);
-                wakes(waiting.sleeps && found.is_some(), "produce");
+                let (epoch, required) = (waiting.leader_epoch, waiting.required);
+                let replicated = partition.replica.acked(epoch, required);
+                wakes(waiting.sleeps && replicated.is_some(), "produce");
+                let found = if waiting.acks_all {
+                    replicated
+                } else {
+                    partition.replica.acked_unreplicated(epoch, required, &around)
+                };
                 match found {
                     None if waiting.until_ms > now => {
                         partition.waiting.push(Waiting { sleeps: true, ..waiting });
@@ -231,7 +252,11 @@ impl World {
                     }
                     Some(Err(error)) => answers.push((waiting.route, NodeResponse::Produced(Err(error)))),
                     Some(Ok(())) => {
-                        acked.push((waiting.base, waiting.number));
+                        if waiting.acks_all {
+                            acked.push((waiting.base, waiting.number));
+                        } else if replicated.is_none() {
+                            rules.leases.acknowledged(key, id, epoch, waiting.number);
+                        }
                         answers.push((waiting.route, NodeResponse::Produced(Ok(waiting.base))));
                     }
                 }
@@ -295,9 +320,7 @@ fn decide(turn: DecisionContext<'_>, kraft_version: i16, ask: NodeRequest) -> Op
         NodeRequest::Reassign(request) => {
             controller.view().alter_partition_reassignments(&request).map(|_| NodeResponse::Administered)
         }
-        NodeRequest::Elect(request) => {
-            controller.view().elect_leaders(&request).map(|_| NodeResponse::Administered)
-        }
+        NodeRequest::Elect(request) => controller.elect_leaders(&request).map(|_| NodeResponse::Administered),
         NodeRequest::AssignDirs(request) => {
             controller.view().assign_replicas_to_dirs(&request).map(|_| NodeResponse::Administered)
         }

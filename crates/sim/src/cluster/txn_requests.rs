@@ -154,6 +154,11 @@ impl World {
                         && self.nodes[index].incarnation == incarnation
                         && !process.txn_requests.contains_key(&route.id)
                 }
+                // A controller handles heartbeats in the order of their arrival, and a broker closes its connection before it
+                // sends another.
+                (NodeRequest::Heartbeat(_), Some(process)) => {
+                    self.nodes[index].incarnation == incarnation && !process.lifecycle.awaits(route.id)
+                }
                 _ => false,
             },
             _ => false,

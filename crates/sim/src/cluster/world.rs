@@ -19,6 +19,7 @@ use super::members::Member;
 use super::node::{self, Node};
 use super::outbox::{Output, Quorum};
 use super::partition::{Partition, ReplicaHost};
+use super::pipelines::Pipeline;
 use super::plan::Plan;
 use super::principals::{self, Person};
 use super::producers::Producer;
@@ -185,6 +186,7 @@ pub struct World {
     pub(super) reader: Reader,
     pub(super) remote: Remote,
     pub(super) producers: Vec<Producer>,
+    pub(super) pipeline: Pipeline,
     pub(super) producer_ids: i64,
     pub(super) numbers: u64,
     pub(super) tickets: BTreeMap<u64, Ticket>,
@@ -224,6 +226,7 @@ impl World {
             reader: Reader::default(),
             remote: Remote::new(),
             producers: Vec::new(),
+            pipeline: Pipeline::default(),
             producer_ids: 1_000,
             numbers: 0,
             tickets: BTreeMap::new(),
@@ -289,6 +292,11 @@ impl World {
         {
             return self.post(self.nodes[node].held_until - self.now, event);
         }
+        if let Event::Request { to, .. } | Event::Response { to, .. } = &event
+            && self.nodes[*to].stall.metadata_until > self.now
+        {
+            return self.post(self.nodes[*to].stall.metadata_until - self.now, event);
+        }
         match event {
             Event::Request { from, incarnation, correlation, to, request } => {
                 self.arrive(Ticket { from, incarnation, correlation }, to, request);
@@ -333,6 +341,7 @@ impl World {
                         }
                     }
                     Party::Client(client) => self.written(client, id, answer),
+                    Party::Pipeline => self.handle_pipeline_response(&purpose, &answer),
                     Party::Member(member) => self.handle_member_response(member, id, answer),
                     Party::Worker(worker) => self.handle_worker_response(worker, id, answer),
                     Party::Consumer(consumer) => self.handle_consumer_response(consumer, id, answer),
@@ -350,6 +359,7 @@ impl World {
                 Party::Consumer(consumer) => self.consumer_turn(consumer, turn),
                 Party::Sharer(sharer) => self.sharer_turn(sharer, turn),
                 Party::Person(person) => self.person_turn(person, turn),
+                Party::Pipeline => self.pipeline_turn(),
                 other => panic!("SIM: {other} uses a different turn event"),
             },
             Event::Rights => self.change_acls(),
@@ -418,7 +428,7 @@ impl World {
         // Requests to or from a coordinator use one connection, so they arrive at most once.
         let is_member = matches!(party, Party::Member(_) | Party::Consumer(_) | Party::Sharer(_));
         let once = is_member
-            || matches!(party, Party::Worker(_))
+            || matches!(party, Party::Worker(_) | Party::Pipeline)
             || matches!(purpose, Purpose::TxnRequest | Purpose::ShareState);
         let route = Route { party, id: self.sequence, purpose };
         let most = if once { 1 } else { usize::MAX };
@@ -438,11 +448,14 @@ impl World {
                 self.nodes.len() + self.producers.len() + self.members.len() + 1 + worker
             }
             Party::Reader => self.nodes.len() + self.producers.len() + self.members.len(),
-            Party::Consumer(_) | Party::Sharer(_) | Party::Person(_) | Party::Nobody => usize::MAX,
+            Party::Consumer(_) | Party::Sharer(_) | Party::Person(_) | Party::Pipeline | Party::Nobody => {
+                usize::MAX
+            }
         }
     }
 
     pub(super) fn answer(&mut self, node: usize, route: Route, answer: NodeResponse) {
+        self.note_failed_batch(node, &route, &answer);
         let took = (self.nodes[node].held_until - self.now).max(0);
         for after in self.network.arrivals(node, self.place(route.party)) {
             self.post(took + after, Event::Answer { route: route.clone(), answer: answer.clone() });
@@ -509,21 +522,9 @@ impl World {
     }
 
     fn peer_refused(&mut self, node: usize, peer: usize) {
-        let Some(process) = &self.nodes[node].process else { return };
-        if !self.plan.early || node == peer {
-            return;
+        if self.plan.early && node != peer {
+            self.step(node, |replica, time| replica.peer_refused(time, peer as i32 + 1));
         }
-        let id = peer as i32 + 1;
-        let epoch = process.image.broker(id).filter(|it| !it.fenced).map(|it| it.epoch);
-        if let Some(epoch) = epoch.filter(|_| process.is_active()) {
-            let now = self.now;
-            self.with_controller(node, |controller| {
-                let turn = controller.begin_decision(now).expect("SIM: it is active");
-                let fenced = turn.controller.fence_lost_broker(id, epoch);
-                controller.append(fenced.map(|_| None));
-            });
-        }
-        self.step(node, |replica, time| replica.peer_refused(time, id));
     }
 
     /// Applies an action to a node's Raft replica and processes all its effects.

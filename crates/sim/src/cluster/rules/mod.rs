@@ -9,6 +9,7 @@ mod groups;
 mod images;
 mod keys;
 mod leaders;
+mod leases;
 pub(super) mod ledger;
 mod members;
 mod owners;
@@ -55,6 +56,9 @@ pub struct Rules {
     images: images::Images,
     registrations: registrations::Registrations,
     leaders: leaders::Leaders,
+    pub leases: leases::Leases,
+    /// The quorum epoch and the offset of each metadata batch that an offer of leaderships caused.
+    pub offers: BTreeSet<(i32, i64)>,
     watermarks: watermarks::Watermarks,
     histories: BTreeMap<Key, PartitionHistory>,
     group_histories: BTreeMap<Key, groups::GroupHistory>,
@@ -75,6 +79,8 @@ impl Rules {
             images: images::Images::default(),
             registrations: registrations::Registrations::new(plan.elr, plan.unclean),
             leaders: leaders::Leaders::default(),
+            leases: leases::Leases::new(plan.controllers == 1),
+            offers: BTreeSet::new(),
             watermarks: watermarks::Watermarks::default(),
             histories: BTreeMap::new(),
             group_histories: BTreeMap::new(),
@@ -96,6 +102,7 @@ impl Rules {
     pub fn batch(&mut self, batch: &MetadataBatch) -> Vec<Delta> {
         let deltas = self.images.batch(batch);
         for delta in &deltas {
+            self.leases.changed(delta, self.offers.contains(&(batch.epoch, batch.base_offset)));
             for (key, epoch) in self.registrations.changed(delta) {
                 self.histories.entry(key).or_default().unclean_election(epoch);
                 self.transactions.forget();

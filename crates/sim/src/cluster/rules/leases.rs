@@ -1,0 +1,46 @@
+//! Invariant 57: a leader that was replaced through its own request or failure acknowledges no record that only it has.
+
+use std::collections::BTreeMap;
+
+use ottla_metadata::Delta;
+
+use super::hold;
+use crate::cluster::rpc::Key;
+
+/// For each partition and broker, the last leader epoch that it lost in such a way.
+#[derive(Debug, Default)]
+pub struct Leases {
+    lost: BTreeMap<(Key, i32), i32>,
+    /// With several controllers, the simulator's short sessions can expire while a deposed controller still renews leases.
+    has_one_controller: bool,
+}
+
+impl Leases {
+    pub fn new(has_one_controller: bool) -> Leases {
+        Leases { lost: BTreeMap::new(), has_one_controller }
+    }
+
+    /// Notes the leaderships that a committed change takes from a broker that offered them, shuts down or is fenced.
+    /// `is_offer` is whether an offer caused it, whichever broker made that.
+    pub fn changed(&mut self, delta: &Delta, is_offer: bool) {
+        for change in delta.partition_changes() {
+            let (Some(before), Some(after)) = (change.before, change.after) else { continue };
+            let leader = delta.after().broker(before.leader).filter(|_| after.leader != before.leader);
+            if leader.is_some_and(|it| {
+                is_offer || it.in_controlled_shutdown || (it.fenced && self.has_one_controller)
+            }) {
+                self.lost.insert(((change.topic.id, change.index), before.leader), before.leader_epoch);
+            }
+        }
+    }
+
+    /// Checks an `acks=1` acknowledgement of records above the high watermark.
+    pub fn acknowledged(&self, key: Key, broker: i32, epoch: i32, number: u64) {
+        let lost = self.lost.get(&(key, broker)).filter(|lost| epoch <= **lost);
+        hold!(
+            57,
+            lost.is_none(),
+            "broker {broker} acknowledges write {number} in epoch {epoch}, which it has lost"
+        );
+    }
+}
