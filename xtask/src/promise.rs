@@ -22,8 +22,13 @@ use kept::{KEPT, Kept};
 use names::Names;
 
 /// The commits whose public API is promised, each with its accepted differences.
-const RELEASES: [(&str, &[Kept]); 2] =
-    [("3255317872583f083b90ef19c95e4de044e3ba4f", KEPT), ("14cc7824040ebd6192cffd5e020c0e1d021d11f4", &[])];
+const RELEASES: [(&str, &[Kept]); 3] = [
+    ("3255317872583f083b90ef19c95e4de044e3ba4f", KEPT),
+    (LAST_WITH_EXHAUSTIVE_TYPES, &[]),
+    ("136d9fea35dd1c3f3b0692d07dcf0c9113ea7c75", &[]),
+];
+/// Every public type that is newer than this release must be able to grow, whether or not a later one has it.
+const LAST_WITH_EXHAUSTIVE_TYPES: &str = "14cc7824040ebd6192cffd5e020c0e1d021d11f4";
 /// The rustdoc flags that `cargo semver-checks` uses.
 const DESCRIBE: &str = "-Z unstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow";
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -42,7 +47,7 @@ pub fn run() -> Result<()> {
         check_out(commit, &tree)?;
         let crates = packages::libraries(&tree)?;
         ensure!(!crates.is_empty(), "commit {release} has no library crates");
-        if commit == RELEASES[RELEASES.len() - 1].0 {
+        if commit == LAST_WITH_EXHAUSTIVE_TYPES {
             tally.check("new public types can grow", || exhaustive::check(&tree, &process::root()));
         }
         // A release never changes, but the JSON format depends on the compiler.

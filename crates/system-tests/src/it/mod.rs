@@ -27,6 +27,7 @@ mod ops;
 mod packages;
 mod quotas;
 mod recovery;
+mod released;
 mod scripts;
 mod security;
 mod seeds;
@@ -69,6 +70,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("dev", dev::run),
     ("tier-tools", tier_tools::run),
     ("recovery", recovery::run),
+    ("released", released::run),
     ("directories", directories::run),
     ("misuse", misuse::run),
     ("ops", ops::run),
@@ -149,6 +151,7 @@ const SETS: &[(&str, &[&str])] = &[
             "dev",
             "tier-tools",
             "recovery",
+            "released",
             "directories",
             "misuse",
             "ops",
