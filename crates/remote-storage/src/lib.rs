@@ -1,8 +1,11 @@
 #![doc = include_str!("../README.md")]
 
 mod config;
+mod copy;
 mod error;
 mod format;
+mod history;
+mod inventory;
 mod read;
 mod storage;
 mod store;
@@ -13,6 +16,8 @@ pub use async_trait::async_trait;
 pub use config::StorageConfig;
 pub use error::{ConfigError, Error, ErrorKind};
 pub use format::manifest::IndexKind;
+pub use history::History;
+pub use inventory::StoredSegment;
 pub use ottla_tiering::{RemoteSegment, SegmentState, TopicIdPartition};
 pub use read::indexes::{AbortedTransaction, TimestampOffset};
 pub use read::{Batches, ReadRequest};

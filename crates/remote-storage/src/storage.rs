@@ -2,21 +2,23 @@
 
 use std::fmt;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Poll, Waker};
 
 use bytes::Bytes;
-use ottla_tiering::RemoteSegment;
+use ottla_tiering::{RemoteSegment, TopicIdPartition};
 use tokio::runtime::Handle;
+use uuid::Uuid;
 
+use crate::copy::Copier;
 use crate::read::Reader;
 use crate::store::client::Client;
 use crate::write::{Writer, check};
 use crate::{
-    AbortedTransaction, Batches, ConfigError, Error, ErrorKind, Finding, IndexKind, ReadRequest, SegmentData,
-    StorageConfig, TimestampOffset,
+    AbortedTransaction, Batches, ConfigError, Error, ErrorKind, Finding, History, IndexKind, ReadRequest,
+    SegmentData, StorageConfig, StoredSegment, TimestampOffset,
 };
 
 /// Counters and gauges of reads.
@@ -151,7 +153,7 @@ impl RemoteStorage {
     ///
     /// `segments` must have all segments of the cluster in every state, because the objects of any other are
     /// reported as orphans. Segments that are uploaded or deleted during the call can cause false findings, so
-    /// compare those with fresh metadata.
+    /// compare those with fresh metadata. An orphan is not garbage for that reason: the metadata may be lost.
     pub async fn verify(
         &self,
         segments: &[Arc<RemoteSegment>],
@@ -170,6 +172,66 @@ impl RemoteStorage {
             get_errors: self.client.get_errors.load(Relaxed),
             pending_loads: self.reader.pending_loads() as u64,
         }
+    }
+}
+
+/// The methods for repair tools, which work without the metadata topic.
+impl RemoteStorage {
+    /// Returns the id of the cluster that has reserved the prefix.
+    pub async fn owner(&self) -> Result<Option<String>, Error> {
+        check::owner(&self.client).await
+    }
+
+    /// Reserves the prefix for this cluster, whichever has it now. That one's brokers stop uploading and deleting.
+    pub async fn take_over(&self) -> Result<(), Error> {
+        self.writer()?;
+        check::take_over(&self.client).await
+    }
+
+    /// Lists the segments under the prefix whose partition and id are wanted, in key order, and reads their manifests.
+    pub async fn inventory(
+        &self,
+        is_wanted: impl Fn(&TopicIdPartition, Uuid) -> bool,
+    ) -> Result<Vec<StoredSegment>, Error> {
+        crate::inventory::inventory(&self.client, is_wanted).await
+    }
+
+    /// Deletes exactly the objects that [`inventory`](Self::inventory) found for a segment.
+    pub async fn delete_stored(&self, stored: &StoredSegment) -> Result<(), Error> {
+        self.writer()?;
+        for key in stored.keys() {
+            self.client.delete(&key).await?;
+        }
+        Ok(())
+    }
+
+    /// Chooses the latest history from the segments of one partition. Returns `None` if none of them is whole.
+    ///
+    /// It starts at the log start offset of the last upload, or with `include_deleted` at the first record in the store.
+    pub async fn history(
+        &self,
+        segments: &[StoredSegment],
+        include_deleted: bool,
+    ) -> Result<Option<History>, Error> {
+        crate::history::history(&self.client, segments, include_deleted).await
+    }
+
+    /// Copies a history from `source` into a new partition of this store, and returns the copies. Their batches have
+    /// leader epoch 0, they carry no producer state, and they abort the transactions whose outcome is unknown.
+    ///
+    /// Copies that are whole in `existing` are kept. Up to two segments at a time pass through the folder `scratch`, with
+    /// blocking writes.
+    pub async fn copy_history(
+        &self,
+        source: &RemoteStorage,
+        history: &History,
+        target: &TopicIdPartition,
+        existing: &[StoredSegment],
+        scratch: &Path,
+    ) -> Result<Vec<Arc<RemoteSegment>>, Error> {
+        Copier { source: &source.client, writer: self.writer()?, history, target, scratch }
+            .run(existing)
+            .await
     }
 }
 

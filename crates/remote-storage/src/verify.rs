@@ -30,7 +30,7 @@ pub enum FindingKind {
     Missing,
     /// An object has the wrong size, checksum or format.
     Corrupt,
-    /// An object has the key of a segment that is unknown or deleted.
+    /// An object has the key of a segment that is unknown or deleted. It may be the only copy of its records.
     Orphaned,
 }
 
@@ -88,7 +88,7 @@ pub(crate) async fn verify(
 }
 
 /// Lists the objects that may belong to segments.
-async fn list(client: &Client, prefix: &str) -> Result<Listing, Error> {
+pub(crate) async fn list(client: &Client, prefix: &str) -> Result<Listing, Error> {
     let (mut listing, mut token) = (Listing::new(), None::<String>);
     loop {
         let page =
@@ -184,13 +184,15 @@ async fn verify_objects(
         };
         parsed.map_err(|error| client.failed("verify", &manifest.indexes_key, error))?;
     }
-    verify_records(client, segment, &manifest).await
+    read_batches(client, segment, &manifest, |_| Ok(())).await
 }
 
-async fn verify_records(
+/// Reads and checks a whole segment, and passes its batches to `visit` in blocks.
+pub(crate) async fn read_batches(
     client: &Client,
     segment: &RemoteSegment,
     manifest: &Arc<Manifest>,
+    mut visit: impl FnMut(&[u8]) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let layout = client.layout(manifest, segment, READ_SIZE).await?;
     let Manifest { chunks, log_key, .. } = &**manifest;
@@ -215,6 +217,7 @@ async fn verify_records(
         if let Some(error) = block.error {
             return Err(error);
         }
+        visit(&block.bytes)?;
         layout.learn(&block);
         buffer.advance(block.bytes.len());
         position = block.end();

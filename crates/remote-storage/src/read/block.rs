@@ -149,7 +149,7 @@ impl Block {
 }
 
 /// Iterates over batches that have been checked.
-pub(super) fn entries(mut bytes: &[u8]) -> impl Iterator<Item = Entry<'_>> {
+pub(crate) fn entries(mut bytes: &[u8]) -> impl Iterator<Item = Entry<'_>> {
     std::iter::from_fn(move || {
         Entry::parse(bytes).ok().inspect(|entry| bytes = &bytes[entry.bytes().len()..])
     })

@@ -10,7 +10,7 @@
 //! | 1/16 | aborted transactions |
 
 mod ahead;
-mod block;
+pub(crate) mod block;
 mod budget;
 mod cache;
 pub(crate) mod indexes;

@@ -32,6 +32,16 @@ pub(crate) async fn check(client: &Client, node_id: i32) -> Result<(), Error> {
     client.delete(key).await
 }
 
+/// Returns the cluster that has reserved the prefix.
+pub(crate) async fn owner(client: &Client) -> Result<Option<String>, Error> {
+    let marker = crate::error::if_found(read(client, &format!("{}{MARKER}", client.config.prefix)).await)?;
+    Ok(marker.map(|bytes| excerpt(&String::from_utf8_lossy(bytes.trim_ascii()))))
+}
+
+pub(crate) async fn take_over(client: &Client) -> Result<(), Error> {
+    client.put(&format!("{}{MARKER}", client.config.prefix), format!("{}\n", client.cluster_id).into()).await
+}
+
 pub(crate) async fn check_marker(client: &Client) -> Result<(), Error> {
     let key = &format!("{}{MARKER}", client.config.prefix);
     let bytes = read(client, key).await?;
@@ -41,7 +51,7 @@ pub(crate) async fn check_marker(client: &Client) -> Result<(), Error> {
     }
     let message = format!(
         "the prefix belongs to another cluster, {}, and this is cluster {}; \
-         use another prefix, or delete this object if that cluster no longer exists",
+         use another prefix, or delete this object if that cluster no longer exists (ottla tier recover restores its topics)",
         excerpt(&owner),
         client.cluster_id
     );

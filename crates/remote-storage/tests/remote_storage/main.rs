@@ -3,6 +3,7 @@
 mod config;
 mod corruption;
 mod format;
+mod history;
 mod http;
 mod memory;
 mod reads;
