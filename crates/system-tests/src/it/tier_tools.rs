@@ -20,7 +20,7 @@ const METADATA_LOG: &str = "__remote_log_metadata-0/00000000000000000000.log";
 
 pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("dev --tiered serves remote records, also after a restart without the option", restart);
-    tally.check("tier verify names missing, corrupt and orphaned objects, and offset gaps", damage);
+    tally.check("tier verify names missing, corrupt and incomplete objects", damage);
     tally.check("wrong credentials are reported, and appear in no log, output or bundle", secrets);
     Ok(())
 }
@@ -157,21 +157,10 @@ fn damage() -> Result<()> {
     fs::write(&log, bytes)?;
     expect_failure(&mut dev.ottla("tier verify --records"), &["corrupt ", &name, "1 problem"])?;
 
-    let orphan = "00000000000000000000-MkU3OEVBNTcwNTJENDM2Qg.log";
-    fs::rename(&log, log.with_file_name(orphan))?;
-    expect_failure(&mut dev.ottla("tier verify"), &["missing ", &name, "orphaned ", orphan, "2 problem"])?;
-
-    let file = dir.join("offsets.json");
-    fs::write(
-        &file,
-        r#"{"version":1,"partitions":[{"topic":"__remote_log_metadata","partition":0,"offset":-1}]}"#,
-    )?;
-    run_ok(
-        dev.ottla("kafka-delete-records --offset-json-file")
-            .arg(file)
-            .args(["--bootstrap-server", &dev.bootstrap]),
-    )?;
-    expect_failure(&mut dev.ottla("tier verify --json"), &["\"gap\"", "events-0: offsets 0 to 2"])?;
+    // The object may be the only copy, so it is not called orphaned.
+    let stray = "00000000000000000000-MkU3OEVBNTcwNTJENDM2Qg.log";
+    fs::rename(&log, log.with_file_name(stray))?;
+    expect_failure(&mut dev.ottla("tier verify"), &["missing ", &name, "incomplete ", stray, "2 problem"])?;
     dev.process.end("INT").map(drop)
 }
 

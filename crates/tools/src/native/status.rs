@@ -162,7 +162,7 @@ pub(super) fn coloured(health: Health) -> String {
     stdio::coloured(health.as_str(), colour)
 }
 
-fn now_ms() -> i64 {
+pub(super) fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }

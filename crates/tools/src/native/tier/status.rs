@@ -291,7 +291,7 @@ pub(super) async fn describe_broker(
     Ok(result.configs)
 }
 
-fn resource(kind: Resource, name: &str, key: Option<&str>) -> DescribeConfigsResource {
+pub(super) fn resource(kind: Resource, name: &str, key: Option<&str>) -> DescribeConfigsResource {
     DescribeConfigsResource {
         resource_type: kind.wire(),
         resource_name: name.to_owned(),
