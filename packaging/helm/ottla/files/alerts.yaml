@@ -96,6 +96,14 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.directory }} on {{ $labels.instance }} is full and rejects records."
           runbook_url: docs/guides/troubleshooting.md#a-disk-is-full
+      - alert: OttlaDataAlarm
+        expr: ottla_data_alarms > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} alarms of kind {{ $labels.kind }}, and keeps their data."
+          runbook_url: docs/guides/troubleshooting.md#a-node-raises-a-data-alarm
       - alert: OttlaCompactionFailing
         expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
         for: 15m

@@ -17,6 +17,7 @@ use crate::server::System;
 
 pub const ALERTS: &[&str] = &[
     "OttlaCompactionFailing",
+    "OttlaDataAlarm",
     "OttlaDiskFull",
     "OttlaDiskSpaceLow",
     "OttlaLogDirectoryOffline",
@@ -46,11 +47,20 @@ pub fn run() -> Result<()> {
     rig.start()?;
     // The node puts one partition in each directory.
     rig.topic("events", 2, &[])?;
-    let node = rig.node(1);
     let mut prometheus = Prometheus::start(&dir, &rig)?;
     let firing = prometheus.firing()?;
     ensure!(firing.is_empty(), "{firing:?} fire on a healthy node");
 
+    let stray = second.join(format!("old-0.{:032}-stray", 1));
+    prometheus.inject(&["OttlaDataAlarm"], || {
+        rig.stop()?;
+        fs::create_dir(&stray)?;
+        rig.start()
+    })?;
+    fs::remove_dir(&stray)?;
+    prometheus.resolves("OttlaDataAlarm")?;
+
+    let node = rig.node(1);
     prometheus.inject(&["OttlaCompactionFailing"], || corrupt_compacted_topic(&rig))?;
 
     let connections = prometheus.inject(&["OttlaOpenFilesHigh"], || {
