@@ -111,9 +111,16 @@ impl Unopened {
         self.present.get(&name).or_else(|| self.absent.get(&name)).copied().unwrap_or_default()
     }
 
-    /// Records that the directory now has a partition without checkpoints.
+    /// Records that the directory now has a partition. It gets the checkpoints of its name.
     pub fn insert(&mut self, topic: &Arc<str>, index: i32) {
-        self.present.insert((topic.clone(), index), Checkpoints::default());
+        let checkpoints = self.take(topic, index);
+        self.present.insert((topic.clone(), index), checkpoints);
+    }
+
+    /// Returns the partitions that had durable records, but are not in the directory.
+    #[must_use]
+    pub fn missing(&self) -> Vec<(Arc<str>, i32)> {
+        self.absent.iter().filter(|(_, it)| it.recovery_point > 0).map(|(name, _)| name.clone()).collect()
     }
 
     /// Removes and returns the checkpoints of a partition that is about to be opened or created. Pass them to

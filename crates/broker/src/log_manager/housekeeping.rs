@@ -271,6 +271,8 @@ pub(crate) fn close_all(replicas: &ReplicaManager, broker_epoch: i64) {
         if !clean {
             continue;
         }
+        // Without its epoch, the broker leaves the ELRs at its next start, so that a damaged replica can be fetched again.
+        let broker_epoch = if dir.has_damaged_logs() { -1 } else { broker_epoch };
         if let Err(error) = dir.log().mark_clean_shutdown(broker_epoch) {
             error!("{}: cannot mark the clean shutdown: {error}", dir.path().display());
         } else if let Err(error) = dir.log().write_closed_logs(logs) {

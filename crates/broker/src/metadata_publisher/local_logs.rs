@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_config::TopicRules;
 use ottla_controller::LocalRole;
-use ottla_log::{Error, PartitionDir};
+use ottla_log::{Error, LogIdentity, PartitionDir};
 use ottla_metadata::Image;
 use ottla_metadata::delta::LocalPartition;
 use ottla_metadata::image::directory::LOST;
@@ -156,13 +156,22 @@ impl LocalLogs {
             (&replicas.brokers().alarms, is_replaceable(local, replicas.node_id()));
         let opened = loop {
             if home.is_damaged(&name) {
-                if !is_replaceable {
-                    replicas.partitions().set_offline(local.topic_id, local.index);
-                    return None;
-                }
-                if let Err(error) =
-                    home.set_aside(&name, "it is damaged, and is fetched again from the leader", alarms)
-                {
+                // Removing the files of a partition's only replica is how an operator gives up its records.
+                let is_given_up = || {
+                    local.partition.replicas.len() == 1
+                        && LogIdentity::read(home.log(), &name).is_ok_and(|it| !it.has_records)
+                };
+                let why = match is_replaceable {
+                    true => "it is damaged, and is fetched again from the leader",
+                    false if is_given_up() => {
+                        "its records are missing, and the partition starts again without them"
+                    }
+                    false => {
+                        replicas.partitions().set_offline(local.topic_id, local.index);
+                        return None;
+                    }
+                };
+                if let Err(error) = home.set_aside(&name, why, alarms) {
                     break Err(OpenError { path: home.log().partition_path(&name), error });
                 }
             }

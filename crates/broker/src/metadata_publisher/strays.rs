@@ -65,6 +65,8 @@ impl LocalLogs {
     fn resolve(&self, dir: &Dir, name: &PartitionDir, image: &Image) {
         let (replicas, index) = (&self.replicas, name.partition);
         let identity = LogIdentity::read(dir.log(), name).unwrap_or_default();
+        let is_empty =
+            || dir.log().disk().list(&dir.log().partition_path(name)).is_ok_and(|it| it.is_empty());
         let is_open = identity.topic_id.is_some_and(|id| replicas.partitions().by_id(id, index).is_some());
         let decision = |id| {
             replicas.brokers().deletions.decision(
@@ -77,6 +79,7 @@ impl LocalLogs {
         let alarms = &replicas.brokers().alarms;
         let resolved = match identity.topic_id.and_then(decision) {
             Some(reason) => dir.delete_unopened(name, reason),
+            None if is_empty() => dir.delete_unopened(name, RemovalReason::Empty),
             None if is_open && name.kind != DirKind::Current => {
                 dir.delete_unopened(name, RemovalReason::MoveAbandoned)
             }

@@ -142,3 +142,12 @@ fn a_snapshot_with_an_earlier_topic_of_the_name_does_not_displace_the_log() {
     assert_eq!(record_at(&disk.start(""), 0), Ok("new".into()));
     assert!(disk.named("", "-stray").is_empty());
 }
+
+#[test]
+fn a_missing_partition_directory_raises_an_alarm() {
+    let disk = Disk::with_topic();
+    fs::remove_dir_all(disk.path("t-0")).unwrap();
+    let server = disk.start("");
+    assert!(has_notice(&server, "its records are missing"));
+    assert_eq!(server.client().append("t", 0, batch(&["new"])), 0, "no other replica has them");
+}

@@ -129,9 +129,11 @@ impl Disk for RetryingDisk {
 mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
+    use ottla_records::BatchBuilder;
+
     use super::*;
     use crate::fs::RealDisk;
-    use crate::{CheckpointKind, DirOptions, LogDir};
+    use crate::{CheckpointKind, DirOptions, Log, NewRecord, OpenOptions, PartitionDir};
 
     /// The real file system, on which the next `failures` calls that need a descriptor fail.
     #[derive(Debug)]
@@ -178,6 +180,28 @@ mod tests {
         fn lock(&self, path: &Path) -> Result<LockGuard, LockError> {
             RealDisk.lock(path)
         }
+    }
+
+    #[test]
+    fn a_truncation_outlasts_any_shortage() {
+        let temporary = tempfile::tempdir().unwrap();
+        let disk = Arc::new(Exhausted { errno: Errno::MFILE, failures: AtomicU32::new(0) });
+        let dir = LogDir::open(temporary.path(), DirOptions { disk: disk.clone(), ..DirOptions::default() })
+            .unwrap();
+        let options = OpenOptions::new(Arc::default(), 0, true);
+        let mut log = Log::create(&dir, &PartitionDir::current("t", 0), None, &options).unwrap();
+        for offset in 0..3 {
+            let mut batch = BatchBuilder::new(offset).leader_epoch(0).producer(7, 0, offset as i32);
+            batch.append(&NewRecord::new(0, None, None));
+            log.append_as_follower(0, 0, &batch.build()).unwrap();
+            log.roll(0).unwrap();
+        }
+        disk.failures.store(5 * ATTEMPTS, Ordering::SeqCst);
+        log.truncate_to(1, 0).unwrap();
+        assert_eq!((log.log_end(), log.producer(7).map(|it| it.last_sequence())), (1, Some(0)));
+        disk.failures.store(5 * ATTEMPTS, Ordering::SeqCst);
+        log.truncate_fully(9, 0).unwrap();
+        assert!(log.log_end() == 9 && dir.offline().is_none());
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub enum RemovalReason {
     Compaction,
     /// It follows a write that a crash interrupted, above the recovery point.
     TornTail,
-    /// The segment has no records.
+    /// The segment or directory has no records.
     Empty,
     /// The cluster metadata records the deletion of the topic.
     TopicDeleted,

@@ -18,8 +18,8 @@ pub(crate) const UNASSIGNED: &str =
     "the metadata does not assign it to this broker, and records neither its deletion nor its reassignment";
 
 impl Dir {
-    /// Creates the checkpoint files that are missing, and raises the alarms for those and for earlier strays. Call it
-    /// before the first partition is opened.
+    /// Creates the checkpoint files and partition directories that are missing, and raises the alarms for lost checkpoints
+    /// and earlier strays. Call it before the first partition is opened.
     pub(crate) fn prepare(&self, alarms: &Alarms) {
         let created = self.checkpoints.lock().create_missing(&self.unopened.lock());
         match created {
@@ -40,6 +40,15 @@ impl Dir {
             }
         }
         let found = self.log.partitions().unwrap_or_default();
+        let missing = self.unopened.lock().missing();
+        for (topic, index) in missing {
+            // An empty log ends below its recovery point, so it counts as damaged and does not lead other replicas.
+            let path = self.log.partition_path(&PartitionDir::current(&*topic, index));
+            let is_renamed = |it: &PartitionDir| (&*it.topic, it.partition) == (&*topic, index);
+            if !found.iter().any(is_renamed) && self.log.disk().create_dir(&path).is_ok() {
+                self.unopened.lock().insert(&topic, index);
+            }
+        }
         for stray in found.iter().filter(|found| matches!(found.kind, DirKind::Stray(_))) {
             self.report_stray(stray, "it was set aside before this start", alarms);
         }
@@ -70,6 +79,10 @@ impl Dir {
     pub(crate) fn found_damaged(&self, name: PartitionDir) {
         self.unopened.lock().insert(&name.topic.as_str().into(), name.partition);
         self.mark_damaged(name);
+    }
+
+    pub(crate) fn has_damaged_logs(&self) -> bool {
+        !self.damaged.lock().is_empty()
     }
 
     pub(crate) fn is_damaged(&self, name: &PartitionDir) -> bool {
