@@ -17,14 +17,25 @@ const BROKER: &[Module] = &[
     ("event_loop", &[]),
     ("lifecycle", &["event_loop"]),
     ("metrics", &[]),
+    ("alarms", &["metrics"]),
     ("security", &["lifecycle", "metrics", "start_error"]),
     ("config", &["security", "start_error"]),
     ("metadata", &[]),
     ("quota", &["metrics"]),
-    ("storage", &["config", "event_loop", "lifecycle", "metrics", "start_error"]),
+    ("storage", &["alarms", "config", "event_loop", "lifecycle", "metrics", "start_error"]),
     (
         "partition",
-        &["config", "event_loop", "lifecycle", "metadata", "metrics", "quota", "start_error", "storage"],
+        &[
+            "alarms",
+            "config",
+            "event_loop",
+            "lifecycle",
+            "metadata",
+            "metrics",
+            "quota",
+            "start_error",
+            "storage",
+        ],
     ),
     ("log_manager", &["lifecycle", "metrics", "partition", "storage"]),
     (
@@ -134,6 +145,7 @@ const BROKER: &[Module] = &[
 ];
 
 const PARTS: &[&str] = &[
+    "alarms",
     "config",
     "controller",
     "coordinator",
