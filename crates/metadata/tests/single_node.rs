@@ -662,3 +662,32 @@ fn uncommitted_decisions_are_undone_when_leadership_is_lost() {
     assert!(cluster.image().topics.by_name("kept").is_some());
     assert!(!cluster.controller.is_active());
 }
+
+#[test]
+fn the_remote_log_metadata_is_protected_while_a_topic_is_tiered() {
+    const NAME: &str = "__remote_log_metadata";
+    let mut cluster = Cluster::latest();
+    cluster.start(&[1]);
+    cluster.create_on(NAME, &[&[1]], &[("retention.ms", "99")]);
+    cluster.create_on("orders", &[&[1]], &[("remote.storage.enable", "true")]);
+    for (key, value) in
+        [("remote.storage.enable", Some("TRUE")), ("retention.ms", None), ("retention.bytes", Some("1"))]
+    {
+        assert_eq!(
+            alter(&mut cluster, 2, NAME, &[(key, value.is_none().into(), value)]).0,
+            code(ErrorCode::InvalidConfig)
+        );
+    }
+    assert_eq!(alter(&mut cluster, 2, NAME, &[("retention.ms", 0, Some("-1"))]).0, 0);
+    let topics = vec![CreatePartitionsTopic { name: NAME.into(), count: 2, assignments: None }];
+    let request = CreatePartitionsRequest { topics, ..Default::default() };
+    let decision = cluster.controller.view().create_partitions(&request, &|_, _| true, &mut Seeded(1));
+    assert_eq!(cluster.run(decision).results[0].error_code, code(ErrorCode::PolicyViolation));
+    for (name, error) in
+        [(NAME, ErrorCode::PolicyViolation), ("orders", ErrorCode::None), (NAME, ErrorCode::None)]
+    {
+        let request = DeleteTopicsRequest { topic_names: vec![name.into()], ..Default::default() };
+        let decision = cluster.controller.view().delete_topics(&request, 5, &|_, _| true);
+        assert_eq!(cluster.run(decision).responses[0].error_code, code(error), "{name}");
+    }
+}

@@ -254,6 +254,9 @@ impl View<'_> {
                     ));
                 }
             }
+            if resource.kind == TOPIC {
+                super::tiering::check_setting(&resource.name, key, value.as_deref(), must_exist)?;
+            }
             if broker_key(CORDONED_LOG_DIRS) {
                 self.check_cordoned(current.get(CORDONED_LOG_DIRS), value.as_deref(), forwarded)?;
             }

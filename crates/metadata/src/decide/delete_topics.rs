@@ -35,9 +35,10 @@ impl Deletions<'_> {
         });
     }
 
-    fn delete(&mut self, topic: &Topic) {
+    fn delete(&mut self, view: &View<'_>, topic: &Topic) {
         let (name, topic_id) = (&*topic.name, topic.id);
-        if let Err(error) = charge_quota(self.quota, topic.partitions.len()) {
+        let allowed = view.check_unneeded_by_tiering(name, "delete");
+        if let Err(error) = allowed.and_then(|()| charge_quota(self.quota, topic.partitions.len())) {
             return self.reject(Some(name), topic_id, error);
         }
         self.records.push((MetadataRecord::RemoveTopicRecord(RemoveTopicRecord { topic_id }), 0));
@@ -146,7 +147,7 @@ impl View<'_> {
                     );
                     return deletions.reject(Some(name), topic.id, error);
                 }
-                Some(topic) => return deletions.delete(topic),
+                Some(topic) => return deletions.delete(self, topic),
             }
         };
         deletions.reject(Some(name), Uuid::nil(), error);
@@ -175,7 +176,7 @@ impl View<'_> {
             return deletions.reject(shown, id, error);
         }
         if !given_by_name {
-            deletions.delete(topic);
+            deletions.delete(self, topic);
         }
     }
 }

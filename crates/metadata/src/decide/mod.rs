@@ -27,6 +27,7 @@ mod reassign;
 mod register;
 mod scram;
 mod sessions;
+mod tiering;
 mod tokens;
 
 pub(crate) use acl_index::AclIndex;

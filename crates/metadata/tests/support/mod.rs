@@ -34,7 +34,8 @@ impl ConfigRules for Table {
         for (key, value) in new {
             let number = value.parse::<i64>().is_ok();
             let wrong = match key.as_str() {
-                "min.insync.replicas" | "retention.ms" => !number,
+                "min.insync.replicas" | "retention.ms" | "retention.bytes" => !number,
+                "remote.storage.enable" => false,
                 "cleanup.policy" | "unclean.leader.election.enable" | "cordoned.log.dirs" => false,
                 _ => {
                     return Err(ApiError::new(
