@@ -29,6 +29,9 @@ pub struct EpochEntry {
 #[derive(Debug)]
 pub(crate) struct Epochs {
     entries: Vec<EpochEntry>,
+    /// Whether the epochs of the first records are unknown. The file is then kept empty, like a lost one, because its first
+    /// entry would be taken for the log start offset.
+    is_partial: bool,
     /// Counts changes.
     version: u32,
     /// The version that is in the file.
@@ -63,7 +66,14 @@ impl Replacement {
 
 impl Default for Epochs {
     fn default() -> Epochs {
-        Epochs { entries: Vec::new(), version: 0, written: 0, changed_from: Offset::MAX, last: None }
+        Epochs {
+            entries: Vec::new(),
+            is_partial: false,
+            version: 0,
+            written: 0,
+            changed_from: Offset::MAX,
+            last: None,
+        }
     }
 }
 
@@ -72,7 +82,9 @@ impl Epochs {
     pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> Result<Epochs, Error> {
         let path = dir.join(FILE);
         let bytes = read_file(disk, &path).map_err(|source| Error::io("read", &path, source))?;
-        let Some(bytes) = bytes else { return Ok(Epochs::default()) };
+        let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else {
+            return Ok(Epochs { is_partial: true, ..Epochs::default() });
+        };
         let pairs = decode_pairs(&bytes).map_err(|(at, reason)| Error::corrupt(&path, at, reason))?;
         let mut epochs = Epochs::default();
         for (epoch, start_offset) in pairs {
@@ -92,7 +104,31 @@ impl Epochs {
 
     /// The file's content.
     pub(crate) fn encode(&self) -> Vec<u8> {
+        if self.is_partial {
+            return Vec::new();
+        }
         encode_pairs(self.entries.iter().map(|entry| (entry.epoch, entry.start_offset)))
+    }
+
+    #[inline]
+    pub(crate) fn is_partial(&self) -> bool {
+        self.is_partial
+    }
+
+    pub(crate) fn set_partial(&mut self, is_partial: bool) {
+        if std::mem::replace(&mut self.is_partial, is_partial) != is_partial && !self.entries.is_empty() {
+            self.changed(Offset::MIN);
+        }
+    }
+
+    /// Empties the cache of a log that restarts at `offset`. Above 0 the file must be written, because its absence would
+    /// suggest earlier records.
+    pub(crate) fn restart_at(&mut self, offset: Offset) {
+        self.clear();
+        self.is_partial = false;
+        if offset > 0 {
+            self.changed(Offset::MIN);
+        }
     }
 
     /// Returns the current version if it has not been written.

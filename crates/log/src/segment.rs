@@ -291,12 +291,15 @@ impl Segment {
     pub(crate) fn age_timestamp(&mut self, files: SegmentFiles<'_>) -> Result<TimestampMs, Error> {
         match self.max_timestamp(files)? {
             (timestamp, _) if timestamp >= 0 => Ok(timestamp),
-            _ => {
-                let path = files.path_of(FileKind::Log);
-                let stat = files.dir.disk().stat(&path).map_err(|source| Error::io("stat", &path, source))?;
-                Ok(stat.map_or(self.created_ms, |stat| stat.modified_ms))
-            }
+            _ => self.modified_ms(files),
         }
+    }
+
+    /// Returns the time of the last write to the log file.
+    pub(crate) fn modified_ms(&self, files: SegmentFiles<'_>) -> Result<TimestampMs, Error> {
+        let path = files.path_of(FileKind::Log);
+        let stat = files.dir.disk().stat(&path).map_err(|source| Error::io("stat", &path, source))?;
+        Ok(stat.map_or(self.created_ms, |stat| stat.modified_ms))
     }
 
     /// Returns the largest timestamp in the batches that the time index should reflect last: the one that its last entry

@@ -9,7 +9,7 @@ use tracing::{error, info};
 
 use crate::flush::watermark_limit;
 use crate::role::Role;
-use crate::{Host, ProduceRules, ProducerBatch, Replica};
+use crate::{Host, ProduceRules, ProducerBatch, Replica, TierHold};
 
 /// The result of an append (Kafka's `LogAppendInfo`).
 #[derive(Debug, Clone, Copy)]
@@ -181,7 +181,8 @@ impl Replica {
         accepted: Accepted<'_>,
         host: &impl Host,
     ) -> Result<Appended, AppendRejection> {
-        let (Some(log), Role::Leads(leader)) = (&mut self.log, &mut self.role) else {
+        let hold = self.tier_hold();
+        let (Some(log), Role::Leads(leader), TierHold::None) = (&mut self.log, &mut self.role, hold) else {
             return Err(AppendRejection::Code(ErrorCode::NotLeaderOrFollower));
         };
         let appended = log.append_as_leader(append, &[accepted]).map_err(rejection)?;

@@ -10,7 +10,7 @@ use ottla_replication::{BrokerId, Ends, EpochEnd, compare_ends};
 use tracing::{debug, error};
 
 use crate::role::Role;
-use crate::{Host, Replica};
+use crate::{Host, Replica, TierHold};
 
 /// The result of a fetch from one partition (Kafka's `LogReadInfo`).
 #[derive(Debug)]
@@ -95,13 +95,24 @@ impl Replica {
             led => led?,
         }
         let Some(log) = &self.log else { return Err(ErrorCode::UnknownTopicOrPartition) };
+        if self.tier_hold() != TierHold::None && matches!(reader, Reader::Replica { .. }) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         let (start, end) = (log.log_start(), log.log_end());
-        let diverging =
-            match compare_ends(fetch.offset, fetch.last_epoch, start, end, |epoch| log.end_of_epoch(epoch)) {
-                Ends::OutOfRange => return Err(ErrorCode::OffsetOutOfRange),
-                Ends::Diverging(at) => Some(at),
-                Ends::Match => None,
-            };
+        let end_of_epoch = |epoch| match log.end_of_epoch(epoch)? {
+            // The reader has diverged, at an offset that this log cannot tell.
+            (epoch, end)
+                if end < fetch.offset && log.lacks_remote_epochs() && log.epoch_at(end - 1).is_none() =>
+            {
+                Some((epoch, start))
+            }
+            found => Some(found),
+        };
+        let diverging = match compare_ends(fetch.offset, fetch.last_epoch, start, end, end_of_epoch) {
+            Ends::OutOfRange => return Err(ErrorCode::OffsetOutOfRange),
+            Ends::Diverging(at) => Some(at),
+            Ends::Match => None,
+        };
         let is_remote = diverging.is_none() && log.is_remote(fetch.offset);
         if is_remote && matches!(reader, Reader::Replica { .. }) {
             return Err(ErrorCode::OffsetMovedToTieredStorage);

@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+mod adoption;
 mod alter_partition;
 mod append;
 mod checkpoints;
@@ -22,6 +23,7 @@ mod storage;
 mod tier;
 mod write_queue;
 
+pub use adoption::TierHold;
 pub use alter_partition::{alter_partition, altered_partitions};
 pub use append::{AppendRejection, Appended, TransactionCheck};
 pub use checkpoints::{CheckpointFiles, Checkpoints, Unopened};

@@ -131,6 +131,22 @@ impl Replica {
         if log.is_remote(from) { Err(from) } else { Ok(None) }
     }
 
+    /// Returns all remote-only ranges, in order.
+    ///
+    /// # Errors
+    /// An offset that no segment holds.
+    pub fn remote_ranges(&self, remote: &RemoteLog) -> Result<Vec<RemoteRange>, i64> {
+        let Some(log) = &self.log else { return Ok(Vec::new()) };
+        let lineage = lineage(log);
+        let extents = remote.contiguous_extents(&lineage, log.log_start());
+        let ranges: Vec<RemoteRange> = extents
+            .take_while(|it| log.is_remote(it.offsets.start))
+            .map(|it| (it.segment.clone(), it.offsets.start..it.offsets.end.min(log.local_log_start())))
+            .collect();
+        let end = ranges.last().map_or(log.log_start(), |(_, offsets)| offsets.end);
+        if log.is_remote(end) { Err(end) } else { Ok(ranges) }
+    }
+
     /// Returns the local log start offset (ListOffsets -4).
     #[must_use]
     pub fn earliest_local_offset(&self) -> Option<FoundOffset> {

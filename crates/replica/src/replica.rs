@@ -7,6 +7,7 @@ use ottla_log::Log;
 use ottla_protocol::ErrorCode;
 use ottla_replication::{Follower, Leader};
 
+use crate::adoption::TierHold;
 use crate::effects::{Effects, NotifiedOffsets};
 use crate::flush::SegmentFlush;
 use crate::host::Host;
@@ -23,6 +24,7 @@ pub struct Replica {
     pub(crate) log: Option<Log>,
     pub(crate) role: Role,
     pub(crate) leader_epoch: i32,
+    pub(crate) tier_hold: TierHold,
     pub(crate) config: Arc<TopicRules>,
     pub(crate) effects: Effects,
     pub(crate) notified: NotifiedOffsets,
@@ -40,6 +42,7 @@ impl Replica {
             notified: NotifiedOffsets::of(&log, &role),
             log: Some(log),
             role,
+            tier_hold: TierHold::None,
             config,
             effects: Effects::default(),
             segment_flush: SegmentFlush::default(),
@@ -117,7 +120,7 @@ impl Replica {
         if current_leader_epoch > self.leader_epoch {
             return Err(ErrorCode::UnknownLeaderEpoch);
         }
-        if !matches!(self.role, Role::Leads(_)) {
+        if !matches!(self.role, Role::Leads(_)) || self.tier_hold() == TierHold::All {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         Ok(())

@@ -7,12 +7,12 @@ use ottla_log::disk_space::Level;
 use ottla_log::{Error, ExportedSegment, Log, LogPrefix};
 use ottla_records::mutant;
 use ottla_replication::follower::{Fetch, Follower, Settings};
-use ottla_tiering::{LeaderView, Lineage, RemoteLog, RemoteSegment, TopicIdPartition};
-use tracing::{info, warn};
+use ottla_tiering::{DeletionReason, LeaderView, Lineage, RemoteLog, RemoteSegment, TopicIdPartition};
+use tracing::{error, info};
 use uuid::Uuid;
 
 use crate::role::{Role, follower_ends};
-use crate::{Host, Replica};
+use crate::{Host, Replica, TierHold};
 
 pub(crate) fn lineage(log: &Log) -> Lineage {
     Lineage::new(log.epochs().iter().map(|entry| (entry.epoch, entry.start_offset)).collect(), log.log_end())
@@ -161,43 +161,59 @@ impl Replica {
         Ok(Some((segment, files)))
     }
 
-    /// Applies total retention on a leader: raises the log start offset, and returns up to `limit` remote segments to
-    /// delete. Do not call it during an upload of this partition.
-    ///
-    /// `remote` must have been read to its end since the process started, and must be no older than any that was passed to
-    /// this replica before.
+    /// Like [`Replica::apply_total_retention`], without the reasons.
     pub fn expire_remote(
         &mut self,
         remote: &RemoteLog,
         limit: usize,
         host: &impl Host,
     ) -> Vec<RemoteSegment> {
-        let Some(view) = self.leader_view(host) else { return Vec::new() };
+        self.apply_total_retention(remote, limit, host).into_iter().map(|(segment, _)| segment).collect()
+    }
+
+    /// Applies total retention on a leader: raises the log start offset, and returns up to `limit` remote segments to
+    /// delete. Do not call it during an upload of this partition.
+    ///
+    /// `remote` must have been read to its end since the process started, and must be no older than any that was passed to
+    /// this replica before.
+    pub fn apply_total_retention(
+        &mut self,
+        remote: &RemoteLog,
+        limit: usize,
+        host: &impl Host,
+    ) -> Vec<(RemoteSegment, DeletionReason)> {
+        if let Err(error) = self.restore_remote_epochs(remote) {
+            error!("failed to restore the leader epochs of {self:?}: {error}; its remote segments are kept");
+        }
+        let Some(mut view) = self.leader_view(host).filter(|_| self.tier_hold() == TierHold::None) else {
+            return Vec::new();
+        };
         let rules = self.config.remote;
         if !rules.enabled {
             // A later leader may have seen tiering enabled again.
             let known = remote
                 .segments()
                 .filter(|it| rules.delete_on_disable && it.last_epoch() <= view.leader_epoch);
-            return known.take(limit).map(|segment| RemoteSegment::clone(segment)).collect();
+            return known
+                .take(limit)
+                .map(|it| (RemoteSegment::clone(it), DeletionReason::TieringDisabled))
+                .collect();
         }
-        let (stored, start) = (view.first_stored_offset(remote), view.retained_start(remote, host.wall_ms()));
-        if stored > view.log_start {
-            warn!(
-                "no segment of {self:?} holds the offsets {} to {}; raising the log start offset to {stored}. That is expected if they were deleted shortly before a crash or a leader change",
-                view.log_start,
-                stored - 1
-            );
+        let has_limit =
+            (view.retention_ms >= 0 || view.retention_bytes >= 0) && !mutant::is("tier-expiry-awaits-upload");
+        if let Some(log) = self.log.as_mut().filter(|_| has_limit) {
+            // If the disk fails, only the remote segments expire.
+            view.max_timestamps =
+                log.completed().into_iter().flatten().map(|(timestamp, _)| timestamp).collect();
         }
-        if start > stored {
-            info!("remote retention raised the log start offset of {self:?} to {start}");
+        let (now_ms, start) = (host.wall_ms(), view.retained_start(remote, host.wall_ms()));
+        if start > view.log_start {
+            info!("retention or a recorded deletion raised the log start offset of {self:?} to {start}");
         }
         self.maintain(host, |log| log.follow_log_start(start));
         let Some(view) = self.leader_view(host) else { return Vec::new() };
-        view.deletions(remote, host.wall_ms())
-            .take(limit)
-            .map(|segment| RemoteSegment::clone(segment))
-            .collect()
+        let due = remote.segments().filter_map(|it| Some((it, view.deletion_reason(remote, it, now_ms)?)));
+        due.take(limit).map(|(segment, reason)| (RemoteSegment::clone(segment), reason)).collect()
     }
 
     /// Restarts a follower's log after `prefix`, because the leader responded to `request` with

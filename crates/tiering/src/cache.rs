@@ -49,7 +49,11 @@ impl MetadataCache {
                 ..RemoteSegment::clone(known(update.id).ok_or(Ignored::UnknownSegment)?)
             },
             // The segments of a deleted topic are removed one by one, each after its objects.
-            MetadataRecord::PartitionDelete(_) => return Ok(()),
+            MetadataRecord::PartitionDelete(delete) => {
+                let key = (delete.partition.topic_id, delete.partition.partition);
+                self.change(key, RemoteLog::set_partition_deleted);
+                return Ok(());
+            }
         };
         if let Some(before) = known(segment.id).filter(|before| !before.state.may_become(segment.state)) {
             return Err(Ignored::InvalidTransition(before.state, segment.state));
@@ -59,22 +63,50 @@ impl MetadataCache {
     }
 
     fn store(&mut self, segment: RemoteSegment) {
-        let key = (segment.partition.topic_id, segment.partition.partition);
+        self.change(key_of(&segment), |log| log.store(segment));
+    }
+
+    fn change(&mut self, key: (Uuid, i32), change: impl FnOnce(&mut RemoteLog)) {
         let log = Arc::make_mut(self.logs.entry(key).or_default());
-        log.store(segment);
-        if log.is_empty() {
+        change(log);
+        if log.is_empty() && (log.last_deleted().is_none() || log.is_partition_deleted()) {
             self.logs.remove(&key);
         }
     }
 
+    /// Drops a segment whose deletion was recorded in records that were compacted before they were read.
+    pub fn forget(&mut self, segment: &RemoteSegment) {
+        self.change(key_of(segment), |log| drop(log.remove(segment.id)));
+    }
+
+    /// Drops the [`RemoteLog::deleted_end`] of partitions without segments, unless their topic `exists`.
+    pub fn forget_emptied(&mut self, exists: impl Fn(Uuid) -> bool) {
+        self.logs.retain(|(topic_id, _), log| !log.is_empty() || exists(*topic_id));
+    }
+
+    /// Returns what is known of a partition. Unlike [`MetadataCache::log`], it has the [`RemoteLog::deleted_end`] also if no
+    /// segment is left.
+    pub fn history(&self, topic_id: Uuid, partition: i32) -> Arc<RemoteLog> {
+        self.logs.get(&(topic_id, partition)).cloned().unwrap_or_default()
+    }
+
+    /// Returns the number of partitions that have a [history](MetadataCache::history).
+    pub fn partition_count(&self) -> usize {
+        self.logs.len()
+    }
+
+    pub(crate) fn partitions(&self) -> impl DoubleEndedIterator<Item = (&(Uuid, i32), &Arc<RemoteLog>)> {
+        self.logs.iter()
+    }
+
     /// Returns a partition's segments, or `None` if it has none.
     pub fn log(&self, topic_id: Uuid, partition: i32) -> Option<&Arc<RemoteLog>> {
-        self.logs.get(&(topic_id, partition))
+        self.logs.get(&(topic_id, partition)).filter(|log| !log.is_empty())
     }
 
     /// Returns the segments of every partition that has any.
     pub fn logs(&self) -> impl Iterator<Item = &Arc<RemoteLog>> {
-        self.logs.values()
+        self.logs.values().filter(|log| !log.is_empty())
     }
 
     /// Returns the id of the metadata topic that the positions refer to. It is nil at first.
@@ -109,10 +141,13 @@ impl MetadataCache {
             out.i32(*partition);
             out.i64(*offset);
         }
-        for segment in self.logs().flat_map(|log| log.segments()) {
-            let value = MetadataRecord::Segment(RemoteSegment::clone(segment)).encode();
-            out.u32(value.len() as u32);
-            out.buf().extend(value);
+        for log in self.logs.values() {
+            let segments = log.last_deleted().into_iter().chain(log.segments());
+            let records = segments.map(|segment| MetadataRecord::Segment(RemoteSegment::clone(segment)));
+            for value in records.chain(log.deletion_record()).map(|record| record.encode()) {
+                out.u32(value.len() as u32);
+                out.buf().extend(value);
+            }
         }
         out.into_bytes()
     }
@@ -132,10 +167,18 @@ impl MetadataCache {
         }
         while !input.rest().is_empty() {
             match MetadataRecord::decode(input.slice("segment")?)? {
+                MetadataRecord::Segment(segment) if segment.state == SegmentState::DeleteFinished => {
+                    cache.change(key_of(&segment), |log| log.set_last_deleted(&segment));
+                }
                 MetadataRecord::Segment(segment) => cache.store(segment),
+                record @ MetadataRecord::PartitionDelete(_) => _ = cache.apply(record),
                 _ => return Err(RecordError::Invalid("record type in a snapshot")),
             }
         }
         Ok(cache)
     }
+}
+
+fn key_of(segment: &RemoteSegment) -> (Uuid, i32) {
+    (segment.partition.topic_id, segment.partition.partition)
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_base::mutant;
 
-use crate::{Extent, Lineage, RemoteLog, RemoteSegment, SegmentState};
+use crate::{DeletionReason, Extent, Lineage, RemoteLog, RemoteSegment, SegmentState};
 
 /// The age at which another broker's unfinished upload counts as abandoned.
 pub const ABANDONED_AFTER_MS: i64 = 10 * 60_000;
@@ -31,6 +31,8 @@ pub struct LeaderView {
     pub last_stable_offset: Offset,
     /// The offsets and size of each local segment, in order. The last is the active one.
     pub segments: Vec<(Range<Offset>, u32)>,
+    /// The largest timestamp of each rolled and committed local segment. Retention passes over only those that have one here.
+    pub max_timestamps: Vec<i64>,
     /// `retention.ms`; negative for no limit.
     pub retention_ms: i64,
     /// `retention.bytes`; negative for no limit.
@@ -47,6 +49,7 @@ impl LeaderView {
             log_start: 0,
             last_stable_offset: 0,
             segments: Vec::new(),
+            max_timestamps: Vec::new(),
             retention_ms: -1,
             retention_bytes: -1,
         }
@@ -77,27 +80,82 @@ impl LeaderView {
     }
 
     /// Returns the first offset from the log start offset on that is stored anywhere. It is higher if this replica
-    /// missed a deletion by an earlier leader, or lost its checkpoint.
+    /// missed a deletion by an earlier leader, or if metadata is missing.
     pub fn first_stored_offset(&self, remote: &RemoteLog) -> Offset {
         let first = remote.extents(&self.lineage, self.log_start).next();
         first.map_or(Offset::MAX, |extent| extent.offsets.start).min(self.local_start())
     }
 
-    /// Returns the log start offset that `retention.ms` and `retention.bytes` call for.
+    /// Returns whether the leader epochs of some remote records are unknown, so that their segments cannot be recognised.
+    fn lacks_epochs(&self) -> bool {
+        self.log_start < self.local_start().min(self.lineage.known_from())
+    }
+
+    /// Returns the first offsets from `from` on that are neither local nor in a known segment of this log.
+    pub fn gap(&self, remote: &RemoteLog, from: Offset) -> Option<Range<Offset>> {
+        let local_start = self.local_start();
+        let remote_only =
+            remote.contiguous_extents(&self.lineage, from).take_while(|it| it.offsets.start < local_start);
+        let start = remote_only.last().map_or(from, |extent| extent.offsets.end);
+        let next = remote.extents(&self.lineage, start).next();
+        Some(start..next.map_or(local_start, |it| it.offsets.start.min(local_start)))
+            .filter(|gap| !gap.is_empty())
+    }
+
+    /// Returns the finished segments with records from the log start offset on that are not part of this log, as after an
+    /// unclean election. They are kept until retention or DeleteRecords passes them.
+    pub fn unreferenced<'a>(&'a self, remote: &'a RemoteLog) -> impl Iterator<Item = &'a Arc<RemoteSegment>> {
+        let is_foreign = |it: &&Arc<RemoteSegment>| {
+            it.last_epoch() <= self.leader_epoch && self.lineage.shared_end(it) < it.next_offset()
+        };
+        remote.finished_from(self.log_start).filter(is_foreign)
+    }
+
+    /// Returns the log start offset that `retention.ms`, `retention.bytes` and the recorded deletions call for. It passes
+    /// local segments that are not uploaded too, so that they expire while the store is down.
     pub fn retained_start(&self, remote: &RemoteLog, now_ms: i64) -> Offset {
-        let mut start = self.first_stored_offset(remote);
+        let mut start = self.log_start;
         let mut surplus =
             u64::try_from(self.retention_bytes).ok().and_then(|limit| self.size(remote).checked_sub(limit));
-        for extent in remote.contiguous_extents(&self.lineage, start) {
-            surplus = surplus.and_then(|surplus| surplus.checked_sub(extent_bytes(&extent)));
-            if extent.offsets.end > self.last_stable_offset
-                || !(surplus.is_some() || self.is_expired(extent.segment, now_ms))
+        loop {
+            let next = remote.extents(&self.lineage, start).next();
+            let (end, bytes, max_timestamp) = match next {
+                Some(it) if it.offsets.start == start => {
+                    (it.offsets.end, extent_bytes(&it), it.segment.max_timestamp_ms)
+                }
+                _ if start < self.local_start() => {
+                    // The age of a gap's records is unknown. Its size does not matter if the rest of the log is too large.
+                    let end = next.map_or(Offset::MAX, |it| it.offsets.start).min(self.local_start());
+                    let is_surplus = surplus.is_some() || mutant::is("tier-gap-raises-start");
+                    start = if is_surplus { end } else { self.deleted_from(remote, start).min(end) };
+                    if start < end {
+                        return start;
+                    }
+                    continue;
+                }
+                _ => {
+                    let at = self.segments.partition_point(|(offsets, _)| offsets.end <= start);
+                    let Some(((offsets, size), max_timestamp)) =
+                        self.segments.get(at).zip(self.max_timestamps.get(at))
+                    else {
+                        return start;
+                    };
+                    (offsets.end, share(*size, offsets, &(start..offsets.end)), *max_timestamp)
+                }
+            };
+            surplus = surplus.and_then(|surplus| surplus.checked_sub(bytes));
+            if end > self.last_stable_offset || !(surplus.is_some() || self.is_expired(max_timestamp, now_ms))
             {
-                break;
+                return start;
             }
-            start = extent.offsets.end;
+            start = end;
         }
-        start
+    }
+
+    /// Returns the end of the offsets from `start` on whose deletion is recorded.
+    fn deleted_from(&self, remote: &RemoteLog, start: Offset) -> Offset {
+        let unrecognised = remote.finished_from(start).take_while(|_| self.lacks_epochs());
+        unrecognised.map(|segment| segment.start_offset).fold(remote.deleted_end(), Offset::min).max(start)
     }
 
     /// Returns the size of the log. Offsets that are both local and remote, or in several segments, count once.
@@ -114,8 +172,8 @@ impl LeaderView {
         extents.map(|extent| extent_bytes(&extent)).chain(local).sum()
     }
 
-    fn is_expired(&self, segment: &RemoteSegment, now_ms: i64) -> bool {
-        self.retention_ms >= 0 && now_ms.saturating_sub(segment.max_timestamp_ms) > self.retention_ms
+    fn is_expired(&self, max_timestamp_ms: i64, now_ms: i64) -> bool {
+        self.retention_ms >= 0 && now_ms.saturating_sub(max_timestamp_ms) > self.retention_ms
     }
 
     /// Returns the remote segments to delete, oldest first. Raise the log start offset first, and do not call this while
@@ -125,38 +183,43 @@ impl LeaderView {
         remote: &'a RemoteLog,
         now_ms: i64,
     ) -> impl Iterator<Item = &'a Arc<RemoteSegment>> {
-        remote.segments().filter(move |segment| self.is_garbage(remote, segment, now_ms))
+        remote.segments().filter(move |segment| self.deletion_reason(remote, segment, now_ms).is_some())
     }
 
-    fn is_garbage(&self, remote: &RemoteLog, segment: &RemoteSegment, now_ms: i64) -> bool {
+    /// Returns the reason why `segment` is one of the [deletions](LeaderView::deletions).
+    pub fn deletion_reason(
+        &self,
+        remote: &RemoteLog,
+        segment: &RemoteSegment,
+        now_ms: i64,
+    ) -> Option<DeletionReason> {
         // A leader that has been replaced without knowing it cannot assess the uploads of its successors.
         if segment.last_epoch() > self.leader_epoch {
-            return false;
+            return None;
+        }
+        let is_started = segment.state == SegmentState::CopyStarted;
+        if !is_started && segment.state != SegmentState::CopyFinished {
+            return (!mutant::is("tier-forgets-deletion")).then_some(DeletionReason::Resumed);
+        }
+        let is_abandoned = segment.broker_id == self.broker_id
+            || now_ms.saturating_sub(segment.event_timestamp_ms) >= ABANDONED_AFTER_MS;
+        if is_started && !is_abandoned {
+            return None;
+        }
+        if segment.end_offset < self.log_start {
+            return Some(DeletionReason::BelowLogStart);
         }
         let needed = segment.start_offset.max(self.log_start)..self.lineage.shared_end(segment);
-        match segment.state {
-            SegmentState::DeleteStarted | SegmentState::DeleteFinished => {
-                !mutant::is("tier-forgets-deletion")
-            }
-            // Its uploader may still record it as finished, and replicas would then rely on it. So it goes only when
-            // other segments hold its records.
-            SegmentState::CopyStarted => {
-                let is_abandoned = segment.broker_id == self.broker_id
-                    || now_ms.saturating_sub(segment.event_timestamp_ms) >= ABANDONED_AFTER_MS;
-                let is_replaced = || {
-                    remote
-                        .contiguous_extents(&self.lineage, needed.start)
-                        .any(|extent| extent.offsets.end >= needed.end)
-                };
-                is_abandoned && (needed.is_empty() || is_replaced())
-            }
-            // The records of a lost history are kept for as long as they would have been.
-            SegmentState::CopyFinished => {
-                let is_older = self.lineage.first_epoch().is_some_and(|first| segment.last_epoch() < first);
-                needed.is_empty()
-                    && (segment.end_offset < self.log_start || is_older || self.is_expired(segment, now_ms))
-            }
+        // The records of a lost history are kept for as long as they would have been.
+        if needed.is_empty() {
+            let is_expired = !self.lacks_epochs() && self.is_expired(segment.max_timestamp_ms, now_ms);
+            return (is_expired || mutant::is("tier-deletes-unreferenced"))
+                .then_some(DeletionReason::Expired);
         }
+        // Its uploader may still record it as finished, or that record may be lost, and replicas would rely on it.
+        let mut others = remote.contiguous_extents(&self.lineage, needed.start);
+        (is_started && needed.end == segment.next_offset() && others.any(|it| it.offsets.end >= needed.end))
+            .then_some(DeletionReason::Replaced)
     }
 }
 

@@ -1,8 +1,11 @@
 #![doc = include_str!("../README.md")]
 
 mod cache;
+mod compaction;
+mod deletion;
 mod doomed;
 mod follower;
+mod history;
 mod leader;
 mod lineage;
 mod record;
@@ -11,6 +14,8 @@ mod segment;
 mod task;
 
 pub use cache::{Ignored, MetadataCache};
+pub use compaction::Compaction;
+pub use deletion::{DeletionReason, StoreAccess};
 pub use doomed::DoomedSegments;
 pub use leader::{ABANDONED_AFTER_MS, LeaderView};
 pub use lineage::Lineage;

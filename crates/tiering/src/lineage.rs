@@ -44,7 +44,21 @@ impl Lineage {
         inside.map(|(epoch, offset)| (*epoch, start.max(*offset))).collect()
     }
 
-    pub(crate) fn first_epoch(&self) -> Option<LeaderEpoch> {
-        self.epochs.first().map(|(epoch, _)| *epoch)
+    /// Returns the epochs with their start offsets.
+    pub fn epochs(&self) -> &[(LeaderEpoch, Offset)] {
+        &self.epochs
+    }
+
+    pub(crate) fn log_end(&self) -> Offset {
+        self.log_end
+    }
+
+    /// Returns the first offset whose epoch is known.
+    pub(crate) fn known_from(&self) -> Offset {
+        self.epochs.first().map_or(self.log_end, |(_, start)| *start)
+    }
+
+    pub(crate) fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.epochs.iter().rfind(|(_, start)| *start <= offset).map(|(epoch, _)| *epoch)
     }
 }

@@ -24,7 +24,7 @@ pub enum MetadataRecord {
     Segment(RemoteSegment),
     /// A segment changes its state (`RemoteLogSegmentMetadataUpdateRecord`).
     Update(SegmentUpdate),
-    /// `RemotePartitionDeleteMetadataRecord`, which Kafka defines but no broker writes.
+    /// `RemotePartitionDeleteMetadataRecord`, which Apache Kafka accepts but never writes.
     PartitionDelete(PartitionDelete),
 }
 
@@ -95,6 +95,16 @@ impl MetadataRecord {
             event_timestamp_ms: now_ms,
             custom_metadata: segment.custom_metadata.clone(),
             state,
+        })
+    }
+
+    /// Returns the record that marks a partition as deleted with its topic.
+    pub fn partition_deleted(partition: TopicIdPartition, broker_id: i32, now_ms: i64) -> MetadataRecord {
+        MetadataRecord::PartitionDelete(PartitionDelete {
+            partition,
+            broker_id,
+            event_timestamp_ms: now_ms,
+            state: 0,
         })
     }
 

@@ -8,7 +8,7 @@ use ottla_base::ids::Offset;
 use ottla_base::mutant;
 use uuid::Uuid;
 
-use crate::{Lineage, RemoteSegment, SegmentState};
+use crate::{Lineage, MetadataRecord, RemoteSegment, SegmentState};
 
 /// The remote segments of one partition, until their deletion has finished (Kafka's `RemoteLogMetadataCache`).
 ///
@@ -19,6 +19,9 @@ pub struct RemoteLog {
     ends: BTreeMap<Uuid, Offset>,
     /// The longest offset range that a segment has had. It bounds a search by offset.
     max_span: i64,
+    /// The highest finished segment whose deletion has begun.
+    last_deleted: Option<Arc<RemoteSegment>>,
+    is_partition_deleted: bool,
 }
 
 /// A range of a log's offsets, and the finished segment that holds it.
@@ -47,10 +50,61 @@ impl RemoteLog {
         self.by_end.is_empty()
     }
 
+    /// Returns the offset after the highest finished segment whose deletion is recorded. Offsets before it that no segment
+    /// holds were deleted. For later ones, the metadata is missing.
+    pub fn deleted_end(&self) -> Offset {
+        self.last_deleted.as_ref().map_or(0, |segment| segment.next_offset())
+    }
+
+    pub(crate) fn last_deleted(&self) -> Option<&Arc<RemoteSegment>> {
+        self.last_deleted.as_ref()
+    }
+
+    pub(crate) fn set_last_deleted(&mut self, segment: &RemoteSegment) {
+        if segment.next_offset() > self.deleted_end() {
+            self.last_deleted =
+                Some(Arc::new(RemoteSegment { state: SegmentState::DeleteFinished, ..segment.clone() }));
+        }
+    }
+
+    /// Returns whether the deletion of the partition's topic is recorded.
+    pub fn is_partition_deleted(&self) -> bool {
+        self.is_partition_deleted
+    }
+
+    pub(crate) fn set_partition_deleted(&mut self) {
+        self.is_partition_deleted = true;
+    }
+
+    /// Returns a record for [`RemoteLog::is_partition_deleted`], if that holds.
+    pub(crate) fn deletion_record(&self) -> Option<MetadataRecord> {
+        let last = self.segments().next_back().filter(|_| self.is_partition_deleted)?;
+        Some(MetadataRecord::partition_deleted(
+            last.partition.clone(),
+            last.broker_id,
+            last.event_timestamp_ms,
+        ))
+    }
+
+    /// Returns a log with only these segments.
+    pub fn restricted_to(&self, ids: impl IntoIterator<Item = Uuid>) -> RemoteLog {
+        let mut log = RemoteLog { max_span: self.max_span, ..RemoteLog::default() };
+        for segment in ids.into_iter().filter_map(|id| self.segment(id)) {
+            log.ends.insert(segment.id, segment.end_offset);
+            log.by_end.insert((segment.end_offset, segment.id), segment.clone());
+        }
+        log
+    }
+
+    pub(crate) fn remove(&mut self, id: Uuid) -> Option<Arc<RemoteSegment>> {
+        self.by_end.remove(&(self.ends.remove(&id)?, id))
+    }
+
     /// Adds, replaces or removes a segment according to its state.
     pub(crate) fn store(&mut self, segment: RemoteSegment) {
-        if let Some(end) = self.ends.remove(&segment.id) {
-            self.by_end.remove(&(end, segment.id));
+        let before = self.remove(segment.id).map(|before| before.state);
+        if (before, segment.state) == (Some(SegmentState::CopyFinished), SegmentState::DeleteStarted) {
+            self.set_last_deleted(&segment);
         }
         if segment.state != SegmentState::DeleteFinished {
             self.max_span = self.max_span.max(segment.end_offset - segment.start_offset);
@@ -60,14 +114,17 @@ impl RemoteLog {
     }
 
     /// Returns the finished segments that end at or after `offset`, by end offset.
-    pub(crate) fn finished_from(
-        &self,
-        offset: Offset,
-    ) -> impl DoubleEndedIterator<Item = &Arc<RemoteSegment>> {
+    pub fn finished_from(&self, offset: Offset) -> impl DoubleEndedIterator<Item = &Arc<RemoteSegment>> {
         self.by_end.range((offset, Uuid::nil())..).map(|(_, segment)| segment).filter(|segment| {
             segment.state == SegmentState::CopyFinished
                 || (segment.state == SegmentState::CopyStarted && mutant::is("tier-trusts-started-upload"))
         })
+    }
+
+    /// Returns the finished segments that hold `offset`, in any history.
+    pub(crate) fn holding(&self, offset: Offset) -> impl Iterator<Item = &Arc<RemoteSegment>> {
+        let near = self.finished_from(offset).take_while(move |it| it.end_offset - self.max_span <= offset);
+        near.filter(move |segment| segment.start_offset <= offset)
     }
 
     /// Returns the extent that starts at `offset`, or else the one after the gap.

@@ -147,6 +147,12 @@ impl RemoteSegment {
         self.end_offset.saturating_add(1)
     }
 
+    /// Returns the leader epoch of its record at `offset`.
+    pub(crate) fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        let entry = self.leader_epochs.iter().rfind(|(_, start)| *start <= offset);
+        entry.filter(|_| (self.start_offset..=self.end_offset).contains(&offset)).map(|(epoch, _)| *epoch)
+    }
+
     /// Returns its latest leader epoch, or -1 if it has none.
     pub fn last_epoch(&self) -> LeaderEpoch {
         self.leader_epochs.last().map_or(-1, |(epoch, _)| *epoch)

@@ -206,3 +206,132 @@ fn local_segments_stay_until_a_follower_could_start_after_them() {
     let view = leader(&[(0, 0), (1, 120)], &[0, 100, 130]);
     assert_eq!((view.uploaded_end(&remote), view.next_upload(&remote)), (50, Some(0..100)));
 }
+
+fn delete(cache: &mut MetadataCache, segment: &RemoteSegment) {
+    for state in [DeleteStarted, DeleteFinished] {
+        cache.apply(MetadataRecord::update(segment, state, 1, NOW)).unwrap();
+    }
+}
+
+#[test]
+fn the_log_start_passes_a_gap_only_for_a_recorded_deletion_or_the_size_limit() {
+    let segments = [0..100, 100..200, 200..300].map(|it| segment(it.clone(), &[(0, it.start)]));
+    let (mut view, truncated) = (leader(&[(0, 0)], &[300, 400]), log_of(&cache(&segments[2..])));
+    view.retention_ms = 1;
+    assert_eq!((view.retained_start(&truncated, NOW + 9), view.gap(&truncated, 0)), (0, Some(0..200)));
+    assert_eq!(view.retained_start(&RemoteLog::default(), NOW + 9), 0);
+    (view.retention_ms, view.retention_bytes) = (-1, 150);
+    assert_eq!(view.retained_start(&truncated, NOW), 200);
+
+    let (view, mut cache) = (leader(&[(0, 0)], &[300, 400]), cache(&segments));
+    for segment in &segments {
+        delete(&mut cache, segment);
+        let restarted = MetadataCache::decode(&cache.encode()).unwrap().history(Uuid::nil(), 0);
+        assert_eq!(view.retained_start(&restarted, NOW), segment.next_offset());
+    }
+}
+
+#[test]
+fn local_segments_expire_without_an_upload() {
+    let (remote, mut view) = (in_epoch_0(&[0..50, 50..100]), leader(&[(0, 0)], &[100, 200, 300, 310]));
+    (view.retention_ms, view.max_timestamps) = (10, vec![NOW, NOW + 5]);
+    assert_eq!([NOW + 11, NOW + 16].map(|now| view.retained_start(&remote, now)), [200, 300]);
+    view.last_stable_offset = 299;
+    assert_eq!(view.retained_start(&remote, NOW + 16), 200);
+}
+
+#[test]
+fn segments_that_an_empty_log_does_not_know_are_kept_and_continued() {
+    let remote =
+        log_of(&cache(&[segment(20..100, &[(0, 20)]), segment(100..200, &[(1, 100)]), started(200..300)]));
+    let mut view = leader(&[(3, 0)], &[0, 0]);
+    assert_eq!(deletions(&view, &remote, NOW + ABANDONED_AFTER_MS), []);
+    assert_eq!((view.continuation(&remote).unwrap().end_offset, view.continued_start(&remote)), (199, 20));
+    assert!(leader(&[(0, 0)], &[0, 0]).continuation(&remote).is_none(), "it has been replaced");
+
+    view = leader(&[(3, 0)], &[0, 50]);
+    assert_eq!((view.continuation(&remote), view.unreferenced(&remote).count()), (None, 2));
+    assert_eq!(deletions(&view, &remote, NOW), []);
+    view.retention_ms = 1;
+    assert_eq!(
+        view.deletion_reason(&remote, remote.segments().next().unwrap(), NOW + 2),
+        Some(DeletionReason::Expired)
+    );
+}
+
+#[test]
+fn a_short_log_is_continued_only_if_the_store_has_all_its_records() {
+    let remote = log_of(&cache(&[segment(20..100, &[(0, 20)]), segment(100..200, &[(1, 100)])]));
+    assert!(leader(&[(0, 0), (3, 60)], &[20, 60]).continuation(&remote).is_some());
+    assert!(leader(&[(0, 0), (3, 60)], &[10, 60]).continuation(&remote).is_none());
+    assert!(leader(&[(0, 0), (3, 110)], &[20, 110]).continuation(&remote).is_none());
+}
+
+#[test]
+fn lost_leader_epochs_are_restored_unless_two_histories_fit() {
+    let history = [segment(0..100, &[(0, 0), (1, 70)]), segment(100..200, &[(1, 100), (2, 150)])];
+    let restored = |segments: &[RemoteSegment], known: &[(i32, i64)]| {
+        log_of(&cache(segments)).extend_back(&Lineage::new(known.to_vec(), 200), 0).epochs().to_vec()
+    };
+    assert_eq!(restored(&history, &[]), [(0, 0), (1, 70), (2, 150)]);
+    assert_eq!(restored(&history, &[(2, 180)]), [(0, 0), (1, 70), (2, 150)]);
+    assert_eq!(restored(&history[1..], &[(5, 200)]), [(1, 100), (2, 150), (5, 200)]);
+    let both = [history[0].clone(), history[1].clone(), segment(90..200, &[(1, 90), (3, 120)])];
+    assert_eq!(restored(&both, &[(5, 200)]), [(5, 200)]);
+    assert_eq!(restored(&both, &[(3, 190)]), [(0, 0), (1, 70), (3, 120)]);
+}
+
+#[test]
+fn the_segments_of_an_unknown_topic_are_deleted_only_after_its_recorded_deletion() {
+    let finished = segment(0..100, &[(0, 0)]);
+    let mut cache = cache(std::slice::from_ref(&finished));
+    assert_eq!(log_of(&cache).deletion_without_topic(&finished), None);
+    cache.apply(MetadataRecord::partition_deleted(finished.partition.clone(), 1, NOW)).unwrap();
+    let mut cache = MetadataCache::decode(&cache.encode()).unwrap();
+    assert_eq!(log_of(&cache).deletion_without_topic(&finished), Some(DeletionReason::TopicDeleted));
+    delete(&mut cache, &finished);
+    assert_eq!(cache.partition_count(), 0);
+}
+
+/// Uploads and deletions go on between the batches of the compaction.
+#[test]
+fn a_compacted_metadata_partition_gives_old_and_new_readers_the_same_state() {
+    for seed in 0..20 {
+        let (mut random, mut topic, mut truth) = (Random::new(seed), Vec::new(), MetadataCache::default());
+        let mut change = |topic: &mut Vec<MetadataRecord>, truth: &mut MetadataCache| {
+            let (at, log) = (topic.len() as i64, log_of(truth));
+            let record = match log.segments().nth(random.index(2 * log.segments().len() + 1)) {
+                Some(it) if it.state == CopyStarted && random.below(10) < 7 => {
+                    MetadataRecord::update(it, CopyFinished, 1, at)
+                }
+                Some(it) if it.state == DeleteStarted => MetadataRecord::update(it, DeleteFinished, 1, at),
+                Some(it) => MetadataRecord::update(it, DeleteStarted, 1, at),
+                None => MetadataRecord::Segment(started(at..at + 1)),
+            };
+            truth.apply(record.clone()).unwrap();
+            topic.push(record);
+        };
+        (0..1500).for_each(|_| change(&mut topic, &mut truth));
+        let (mut compaction, from) = (Compaction::default(), topic.len());
+        topic.iter().for_each(|record| compaction.apply(record.clone()));
+        compaction.begin(|_| true);
+        while !compaction.is_complete() {
+            let read = topic.len();
+            (0..seed * 10).for_each(|_| change(&mut topic, &mut truth));
+            topic[read..].iter().for_each(|record| compaction.apply(record.clone()));
+            topic.extend(compaction.next_batch().unwrap());
+        }
+        for records in [&topic[..], &topic[from..]] {
+            let mut reader = MetadataCache::default();
+            for record in records {
+                assert!(
+                    !matches!(record, MetadataRecord::Segment(it) if it.state != CopyStarted),
+                    "Kafka rejects it"
+                );
+                let _ = reader.apply(record.clone());
+            }
+            assert!(log_of(&reader).segments().eq(log_of(&truth).segments()), "seed {seed}");
+            assert_eq!(log_of(&reader).deleted_end(), log_of(&truth).deleted_end(), "seed {seed}");
+        }
+    }
+}

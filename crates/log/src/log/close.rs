@@ -198,6 +198,7 @@ impl Log {
         }
         let name = self.path.file_name().and_then(|name| name.to_str());
         let is_plain = |segment: &Segment| segment.aborted.is_empty() && segment.swapped == 0;
+        let name = name.filter(|_| !self.lacks_remote_epochs());
         let has_markers = !self.boundaries.is_empty() || !self.seals.is_empty();
         let Some(name) = name
             .filter(|_| self.segments.iter().all(is_plain) && !has_markers && self.stored_end() == self.end)

@@ -238,7 +238,7 @@ impl Log {
     /// Opens a log that may have records in remote storage, from its summary in `closed` if possible.
     ///
     /// If its leader epochs and `options.log_start` both reach back before its first segment, the log is
-    /// [tiered](Log::is_tiered) and keeps them. Call [`Log::set_tiered`] once the topic's configuration is known.
+    /// [tiered](Log::is_tiered) and keeps them. If it has lost its leader epochs, `options.log_start` alone counts. Call [`Log::set_tiered`] once the topic's configuration is known.
     ///
     /// # Errors
     /// As [`Log::open`].
@@ -482,8 +482,11 @@ impl Log {
                 self.end = self.start;
             }
         }
+        let is_partial = has_lost_epochs || self.epochs.is_partial();
+        self.epochs.set_partial(is_partial && !mutant::is("tier-lost-epochs-raise-start"));
         // The first epoch is moved up with the log start offset. Batches of the old formats may precede it, though.
         if options.log_start < 0
+            && !self.epochs.is_partial()
             && let Some(first) = self.epochs().first().map(|first| first.start_offset)
             && self.first_epoch(0)?.is_none_or(|epoch| epoch >= 0)
         {
@@ -492,13 +495,14 @@ impl Log {
         let local_start = self.local_log_start();
         self.start = match self.epochs().first().filter(|_| self.is_tiered) {
             // Rebuilt epochs do not tell whether there are remote records.
-            _ if self.is_tiered && has_lost_epochs => self.start,
+            _ if self.is_tiered && self.epochs.is_partial() => self.start,
             Some(first) => first.start_offset.clamp(self.start, local_start),
             None => local_start,
         };
         self.is_tiered = self.start < local_start;
         self.epochs.truncate_end(self.end);
         self.epochs.truncate_start(self.start);
+        self.check_remote_epochs();
         self.recovery_point = match options.clean {
             true => self.end,
             false => self.recovery_point.min(self.end),

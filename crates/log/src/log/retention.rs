@@ -67,6 +67,7 @@ impl Log {
             self.recovery_point = self.recovery_point.max(offset);
         }
         self.epochs.truncate_start(offset);
+        self.check_remote_epochs();
         self.producers.on_log_start(offset);
     }
 

@@ -77,6 +77,27 @@ impl Log {
         self.is_tiered && (self.start..self.segments[0].base).contains(&offset)
     }
 
+    /// Returns whether the leader epochs of the first remote records are unknown, because their checkpoint was lost.
+    #[inline]
+    pub fn lacks_remote_epochs(&self) -> bool {
+        self.epochs.is_partial()
+    }
+
+    /// Ends that state once the epochs reach the log start offset, or no record is remote.
+    pub(super) fn check_remote_epochs(&mut self) {
+        if !self.has_remote_records() || self.epoch_at(self.start).is_some() {
+            self.epochs.set_partial(false);
+        }
+    }
+
+    /// Replaces the leader epochs of a log that [lacks some](Log::lacks_remote_epochs) with a list that begins earlier.
+    pub fn set_remote_epochs(&mut self, epochs: &[(LeaderEpoch, Offset)]) {
+        self.epochs.clear();
+        epochs.iter().for_each(|(epoch, start)| self.epochs.assign(*epoch, *start));
+        self.epochs.truncate_start(self.start);
+        self.check_remote_epochs();
+    }
+
     /// Restores the leader epochs of the local records before the first known epoch, which an upload needs.
     ///
     /// The epochs are saved more often than the log start offset. So a crash can bring back deleted records without them.
@@ -188,6 +209,7 @@ impl Log {
         }
         epochs.into_iter().for_each(|(epoch, start)| self.epochs.assign(epoch, start));
         self.epochs.truncate_start(log_start);
+        self.epochs.set_partial(self.epoch_at(log_start).is_none());
         // The segment comes last. Until it exists, opening the log discards the other two files as beyond the log end.
         let written = self
             .write_epochs()
@@ -195,7 +217,7 @@ impl Log {
             .and_then(|()| self.replace_empty_segment(now_ms, end))
             .and_then(|()| self.dir.sync_dir(&self.path));
         if self.active().base != end {
-            self.epochs.clear();
+            self.epochs.restart_at(log_start);
             self.remove_snapshots(|_| true)?;
             return written;
         }
@@ -232,13 +254,32 @@ impl Log {
         now_ms: i64,
     ) -> Result<usize, Error> {
         let below_start = self.delete_below_start(now_ms)?;
-        let due = self.beyond_size(retention_bytes).max(self.expired(retention_ms, now_ms)?);
+        let due = self.beyond_size(retention_bytes).max(self.expired_locally(retention_ms, now_ms)?);
         let is_all_due = due == self.segments.len();
         let deleted = self.delete_uploaded(due, uploaded_end, now_ms)?;
         if is_all_due && self.segments.len() == 1 {
             self.roll(now_ms)?;
         }
         Ok(below_start + deleted)
+    }
+
+    /// Returns how many of the oldest segments are past `local.retention.ms`. A segment with a timestamp in the future counts
+    /// from its last write, because it would keep all later ones on the disk (KAFKA-20609).
+    fn expired_locally(&mut self, retention_ms: i64, now_ms: i64) -> Result<usize, Error> {
+        let Log { dir, path, segments, .. } = self;
+        let mut count = 0;
+        for segment in segments.iter_mut().take_while(|_| retention_ms >= 0) {
+            let files = segment.files(dir, path);
+            let timestamp = match segment.age_timestamp(files)? {
+                timestamp if timestamp > now_ms => segment.modified_ms(files)?,
+                timestamp => timestamp,
+            };
+            if now_ms.saturating_sub(timestamp) <= retention_ms {
+                break;
+            }
+            count += 1;
+        }
+        Ok(count)
     }
 
     /// Deletes up to `count` of the oldest rolled segments that end at or before `uploaded_end`, regardless of age. The log

@@ -76,7 +76,7 @@ impl Log {
         self.truncations += 1;
         self.recent.clear();
         let to_delete = std::mem::take(&mut self.segments);
-        self.epochs.clear();
+        self.epochs.restart_at(offset);
         self.truncated_in_gap = None;
         let dir = self.dir.clone();
         let removed = self

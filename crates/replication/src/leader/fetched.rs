@@ -2,7 +2,7 @@
 
 use ottla_base::ids::Offset;
 
-use super::{Leader, Progress, Remote};
+use super::{Leader, LogEnds, Progress, Remote};
 use crate::{BrokerEpoch, BrokerId, Brokers, UNKNOWN_BROKER_EPOCH, invariants};
 
 /// The reason why a follower's fetch is rejected.
@@ -51,6 +51,13 @@ impl Leader {
         let mut progress = Progress::default();
         self.advance_watermark(brokers, now_ms, &mut progress);
         progress
+    }
+
+    /// Records that the log has restarted after committed records in tiered storage, before any append in this epoch.
+    pub fn log_restarted(&mut self, log: LogEnds) {
+        invariants::watermark_is_inside(log.start, log.high_watermark, log.end);
+        (self.log_start, self.log_end, self.high_watermark) = (log.start, log.end, log.high_watermark);
+        self.epoch_start = log.end;
     }
 
     /// Records a new log start offset after DeleteRecords or retention. It must not exceed the high

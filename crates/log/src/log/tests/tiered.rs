@@ -161,3 +161,38 @@ fn epochs_of_deleted_records_that_a_crash_brought_back_are_restored() {
     log.restore_leader_epochs().unwrap();
     assert_whole(&log, "restored");
 }
+
+#[test]
+fn a_log_without_its_leader_epochs_keeps_its_start_until_they_are_restored() {
+    let bench = bench();
+    let mut log = filled(&bench);
+    log.flush(NOW).unwrap();
+    log.delete_uploaded(2, END, NOW).unwrap();
+    let file = log.path().join(crate::epochs::FILE);
+    drop(log);
+    bench.dir().disk().remove(&file).unwrap();
+    for restart in 0..2 {
+        let mut log = recover(&bench);
+        assert_eq!((log.log_start(), log.lacks_remote_epochs()), (0, true), "restart {restart}");
+        append(&mut log, &idempotent(5, 0, 10 + restart, 1)).unwrap();
+        log.flush(NOW).unwrap();
+    }
+    let mut log = recover(&bench);
+    log.set_remote_epochs(&[(0, 0), (1, 10), (2, 20), (3, 30), (4, 40), (5, 50)]);
+    log.flush(NOW).unwrap();
+    drop(log);
+    let log = recover(&bench);
+    assert_eq!((log.log_start(), log.epoch_at(0), log.lacks_remote_epochs()), (0, Some(0), false));
+}
+
+/// KAFKA-20609.
+#[test]
+fn a_timestamp_in_the_future_does_not_keep_uploaded_segments() {
+    let bench = bench();
+    let written = NOW - 3_000_000;
+    bench.disk.set_time(written);
+    let mut log = filled(&bench);
+    log.flush(NOW).unwrap();
+    assert_eq!(log.apply_local_retention(30, 10, -1, written + 10).unwrap(), 0);
+    assert_eq!(log.apply_local_retention(30, 10, -1, written + 11).unwrap(), 3);
+}

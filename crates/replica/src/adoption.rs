@@ -1,0 +1,128 @@
+//! A replica that has lost part of its state gets it back from tiered storage: the leader epochs of its remote records, or,
+//! on a leader, the records after its log end.
+
+use std::sync::Arc;
+
+use ottla_log::{Error, LogPrefix};
+use ottla_records::mutant;
+use ottla_replication::leader::LogEnds;
+use ottla_tiering::{RemoteLog, RemoteSegment};
+use tracing::{info, warn};
+
+use crate::role::Role;
+use crate::tier::lineage;
+use crate::{Host, Replica};
+
+/// The requests that a new leader rejects until it knows whether the store has records beyond its log end.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TierHold {
+    /// It serves all requests.
+    #[default]
+    None,
+    /// Appends and the fetches of followers, because the remote metadata is not loaded yet.
+    Writes,
+    /// All requests, because its log has no offsets or is known to be short.
+    All,
+}
+
+impl Replica {
+    /// Call this when the replica has just become the leader. `remote` is `None` until the metadata is loaded. If the result
+    /// is a [hold](Replica::tier_hold), [adopt](Replica::adopt) any continuation and call [`Replica::end_tier_hold`].
+    ///
+    /// Only a leader that is alone in the ISR can have lost committed records, and only if it had a predecessor.
+    pub fn begin_tier_hold(&mut self, remote: Option<&RemoteLog>, host: &impl Host) {
+        let is_alone = self.leader().is_some_and(|leader| leader.isr().len() == 1);
+        let is_suspect = is_alone && self.leader_epoch > 0 && !mutant::is("tier-leader-shadows-store");
+        self.tier_hold = match (&self.log, remote) {
+            _ if !is_suspect || !self.config.remote.enabled => TierHold::None,
+            (Some(log), _) if log.log_end() == 0 => TierHold::All,
+            (_, None) => TierHold::Writes,
+            (_, Some(remote)) => self.continuation(remote, host).map_or(TierHold::None, |_| TierHold::All),
+        };
+        self.effects.wakes = true;
+    }
+
+    /// Returns the requests that this leader rejects with NOT_LEADER_OR_FOLLOWER.
+    #[inline]
+    #[must_use]
+    pub fn tier_hold(&self) -> TierHold {
+        let applies =
+            self.tier_hold != TierHold::None && self.config.remote.enabled && self.leader().is_some();
+        if applies { self.tier_hold } else { TierHold::None }
+    }
+
+    /// Ends the hold, if this replica still leads in `leader_epoch`.
+    pub fn end_tier_hold(&mut self, leader_epoch: i32) {
+        if self.leader_epoch == leader_epoch {
+            self.tier_hold = TierHold::None;
+            self.effects.wakes = true;
+        }
+    }
+
+    /// Returns the remote segment after which this leader's log should continue, if it ends earlier.
+    #[must_use]
+    pub fn continuation(&self, remote: &RemoteLog, host: &impl Host) -> Option<Arc<RemoteSegment>> {
+        self.leader_view(host).filter(|_| self.config.remote.enabled)?.continuation(remote).cloned()
+    }
+
+    /// Restarts this leader's log after `segment`, whose indexes are in `prefix`. Returns false if that is no longer its
+    /// [continuation](Replica::continuation).
+    ///
+    /// # Errors
+    /// `prefix` is damaged, or the disk failed. The leader then rejects all requests until a retry succeeds.
+    pub fn adopt(
+        &mut self,
+        segment: &RemoteSegment,
+        prefix: &LogPrefix,
+        remote: &RemoteLog,
+        host: &impl Host,
+    ) -> Result<bool, Error> {
+        let is_current = self.continuation(remote, host).is_some_and(|current| current.id == segment.id);
+        let start = self.leader_view(host).filter(|_| is_current).map(|view| view.continued_start(remote));
+        let (Some(start), Some(log), Role::Leads(leader)) = (start, &mut self.log, &mut self.role) else {
+            return Ok(false);
+        };
+        let (end, hold) = (log.log_end(), std::mem::replace(&mut self.tier_hold, TierHold::All));
+        self.effects.wakes = true;
+        log.dir().check_descriptors()?;
+        host.lower_checkpoints(0, start)?;
+        let restarted = log.restart_after(prefix, start, host.wall_ms());
+        log.begin_epoch(self.leader_epoch);
+        leader.log_restarted(LogEnds {
+            start: log.log_start(),
+            end: log.log_end(),
+            high_watermark: log.high_watermark(),
+        });
+        restarted.and(host.lower_checkpoints(log.recovery_point(), log.first_dirty()))?;
+        let open = log.producers().filter(|(_, producer)| producer.open_transaction().is_some()).count();
+        self.tier_hold = hold;
+        warn!(
+            "the log of {self:?} ended at offset {end}, but tiered storage has the offsets {start} to {}; continuing after them",
+            segment.end_offset
+        );
+        if open > 0 {
+            warn!(
+                "{open} transactions of {self:?} ended in records that were not uploaded; read_committed consumers wait until you abort them with kafka-transactions.sh"
+            );
+        }
+        self.restore_remote_epochs(remote).map(|()| true)
+    }
+
+    /// Restores the leader epochs of the remote records from their segments, if the log has lost them.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn restore_remote_epochs(&mut self, remote: &RemoteLog) -> Result<(), Error> {
+        let Some(log) = self.log.as_mut().filter(|log| log.lacks_remote_epochs()) else { return Ok(()) };
+        log.restore_leader_epochs()?;
+        let known = lineage(log);
+        let restored = remote.extend_back(&known, log.log_start());
+        if restored != known {
+            log.set_remote_epochs(restored.epochs());
+            let from = log.epochs().first().map_or(0, |first| first.start_offset);
+            info!("restored the leader epochs of {self:?} from offset {from} on from its remote segments");
+        }
+        Ok(())
+    }
+}
