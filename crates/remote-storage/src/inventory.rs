@@ -71,13 +71,15 @@ struct Uploader {
     cluster_id: String,
 }
 
+/// Lists the keys that continue with `folder` after the prefix.
 pub(crate) async fn inventory(
     client: &Client,
+    folder: &str,
     is_wanted: impl Fn(&TopicIdPartition, Uuid) -> bool,
 ) -> Result<Vec<StoredSegment>, Error> {
     let prefix = &client.config.prefix;
     let mut by_stem: BTreeMap<String, StoredSegment> = BTreeMap::new();
-    let mut listing: Vec<_> = list(client, prefix).await?.into_iter().collect();
+    let mut listing: Vec<_> = list(client, &format!("{prefix}{folder}")).await?.into_iter().collect();
     // In the order of deletion: the manifest must not outlive the objects that it describes.
     listing.sort_unstable_by(|one, other| other.cmp(one));
     for (key, size) in listing {

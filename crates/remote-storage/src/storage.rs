@@ -79,10 +79,24 @@ impl RemoteStorage {
     }
 
     /// Reserves the prefix for this cluster with a marker object, then writes, reads and deletes a probe object.
-    /// Upload and delete only after it has succeeded.
+    /// Upload only after it has succeeded. A marker that disappears is not written again.
     pub async fn check(&self, node_id: i32) -> Result<(), Error> {
         self.writer()?;
         check::check(&self.client, node_id).await
+    }
+
+    /// Checks with one read that the prefix is not another cluster's, and that a marker which this handle has seen is still
+    /// there. Returns whether there is one. Deletions need no more than this.
+    pub async fn check_owner(&self) -> Result<bool, Error> {
+        check::check_owner(&self.client).await
+    }
+
+    /// Checks, without the cache, that the segment's three objects exist and that the configured keys decrypt it.
+    pub async fn check_segment(&self, segment: &RemoteSegment) -> Result<(), Error> {
+        let manifest = self.client.manifest(segment).await?;
+        let first_byte = 0..usize::from(segment.size > 0);
+        let (index, log) = (self.client.index(&manifest, IndexKind::LeaderEpoch), &manifest.log_key);
+        futures_util::future::try_join(index, self.client.get_exact(log, first_byte)).await.map(drop)
     }
 
     /// Journals the upload, then writes the log, the indexes and the manifest. Returns the custom metadata.
@@ -193,7 +207,19 @@ impl RemoteStorage {
         &self,
         is_wanted: impl Fn(&TopicIdPartition, Uuid) -> bool,
     ) -> Result<Vec<StoredSegment>, Error> {
-        crate::inventory::inventory(&self.client, is_wanted).await
+        crate::inventory::inventory(&self.client, "", is_wanted).await
+    }
+
+    /// Like [`inventory`](Self::inventory), but lists only the keys of one partition.
+    pub async fn inventory_of(
+        &self,
+        partition: &TopicIdPartition,
+        is_wanted: impl Fn(Uuid) -> bool,
+    ) -> Result<Vec<StoredSegment>, Error> {
+        crate::inventory::inventory(&self.client, &crate::format::keys::folder(partition), |_, id| {
+            is_wanted(id)
+        })
+        .await
     }
 
     /// Deletes exactly the objects that [`inventory`](Self::inventory) found for a segment.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::Receiver;
 use ottla_controller::{MetadataLoader, QuorumEvent, WriteError, snapshot_id, write_snapshot};
 use ottla_metadata::{Delta, Image};
+use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_quorum::{BeginSnapshotError, Handle};
 use ottla_raft::SnapshotId;
 use parking_lot::{Condvar, Mutex};
@@ -129,6 +130,14 @@ impl ImagePublisher {
             && self.replicas.static_config().roles.broker
         {
             self.replicas.brokers().deletions.read(batch.last_offset, &batch.records);
+        }
+        // A delta omits a topic that was created in it too, as at startup.
+        if let (QuorumEvent::Committed(batch), Some(tier)) = (event, self.replicas.brokers().tier()) {
+            for record in &batch.records {
+                if let MetadataRecord::RemoveTopicRecord(removed) = record {
+                    tier.topic_deleted(removed.topic_id);
+                }
+            }
         }
         match self.loader.handle(event, self.now_ms()) {
             Ok(deltas) => self.publish(deltas, publish),

@@ -108,6 +108,10 @@ fn delete(call: &Call<'_>, topic: &str, index: i32, offset: i64) -> Result<(Arc<
     if topic_names::is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
+    // Remote segments cannot be found without its records. Its leader removes those that are obsolete.
+    if topic == ottla_tiering::METADATA_TOPIC {
+        return Err(ErrorCode::PolicyViolation);
+    }
     let log_start = partition.delete_records(offset)?;
     Ok((partition, log_start))
 }

@@ -11,7 +11,7 @@ use ottla_protocol::messages::list_offsets_response::{
 };
 use ottla_protocol::messages::{ListOffsetsRequestView, ListOffsetsResponse};
 
-use crate::partition::tier::{Lookup, TierOffset, TimestampQuery};
+use crate::partition::tier::{Lookup, MAX_TIMESTAMP, TierOffset, TimestampQuery};
 use crate::partition::{OffsetSpec, Partition, Requester};
 use crate::reply::{ByTopic, CloseReason, Outcome};
 use crate::request::Call;
@@ -60,7 +60,8 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
                 false => partition(call, topic.name, &p),
             };
             let found = found.and_then(|partition| {
-                if p.timestamp < 0 || !partition.is_tiered() || call.services().tier.is_none() {
+                let is_by_time = p.timestamp >= 0 || p.timestamp == MAX_TIMESTAMP;
+                if !is_by_time || !partition.is_tiered() || call.services().tier.is_none() {
                     return look_up(&partition, &p, requester);
                 }
                 let query = TimestampQuery {

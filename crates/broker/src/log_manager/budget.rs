@@ -39,9 +39,8 @@ pub(crate) fn keep(replicas: &ReplicaManager) {
 /// Deletes the older quarter of a log directory's uploaded segments, or [`MIN_FREED_BYTES`] of them if that is more. The
 /// disk space monitor repeats this until the disk is no longer low.
 pub(crate) fn free_uploaded(replicas: &ReplicaManager, dir: usize) {
-    if replicas.brokers().tier().is_none() {
-        return;
-    }
+    let Some(tier) = replicas.brokers().tier() else { return };
+    tier.confirm_store();
     let mut tiered = replicas.partitions().in_dir(dir);
     tiered.retain(|partition| partition.is_tiered());
     let logs: Vec<Vec<Segment>> = tiered.iter().map(|partition| partition.deletable_segments()).collect();

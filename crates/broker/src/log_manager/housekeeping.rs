@@ -113,6 +113,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>) {
 }
 
 fn retention(replicas: &ReplicaManager, dir: usize) {
+    replicas.brokers().tier().into_iter().for_each(|tier| tier.confirm_store());
     replicas.partitions().in_dir(dir).iter().for_each(|partition| retain(partition, wall_ms()));
 }
 

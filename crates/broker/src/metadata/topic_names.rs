@@ -1,5 +1,7 @@
 //! Topic name validation and the names of internal topics (Kafka's `Topic`).
 
+use ottla_config::NodeConfig;
+use ottla_config::topic::Overrides;
 use ottla_coordinator::CoordinatorShard;
 
 /// The KRaft metadata log.
@@ -21,6 +23,27 @@ pub(crate) fn is_internal(name: &str) -> bool {
 /// Whether the topic is written even while its disk rejects producers. Uploads need it, and they free the disk.
 pub(crate) fn is_needed_to_free_space(name: &str) -> bool {
     name == ottla_tiering::METADATA_TOPIC
+}
+
+/// Replaces the stored settings that would make an internal topic unreadable, or lose track of remote segments.
+pub(crate) fn force_safe_settings(name: &str, node: &NodeConfig, settings: &mut Overrides) {
+    let is_remote_metadata = name == ottla_tiering::METADATA_TOPIC;
+    if is_remote_metadata || is_internal(name) {
+        settings.retain(|key, _| !key.starts_with("remote.") && !key.starts_with("local.retention."));
+    }
+    if is_remote_metadata {
+        // Only the node's own setting for this topic is a decision to let its records expire.
+        let chosen = node.tiered().map(|it| it.metadata_retention_ms.to_string());
+        let retention_ms = chosen.filter(|it| settings.get("retention.ms") == Some(it));
+        let forced = [
+            ("retention.ms", retention_ms.as_deref().unwrap_or("-1")),
+            ("retention.bytes", "-1"),
+            ("cleanup.policy", "delete"),
+            // A compaction frees only whole segments.
+            ("segment.bytes", "1048576"),
+        ];
+        settings.extend(forced.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    }
 }
 
 /// Validates a topic name. The error messages match Kafka's.

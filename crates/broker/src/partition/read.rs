@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ottla_protocol::ErrorCode;
-use ottla_replica::{FetchRead, Producer};
+use ottla_replica::{FetchRead, Producer, TierHold};
 use ottla_replication::follower::Fetch;
 
 use super::replica_host::ReplicaHost;
@@ -97,7 +97,9 @@ impl Partition {
         let Requester::Consumer { read_committed } = requester else { return None };
         let is_deposed = self.is_deposed();
         let summary = self.summary.lock();
-        let Role::Leader { epoch, epoch_start } = summary.role else { return None };
+        let (Role::Leader { epoch, epoch_start }, TierHold::None) = (summary.role, summary.tier_hold) else {
+            return None;
+        };
         if is_deposed || ![-1, epoch].contains(&current_epoch) || epoch_start > summary.high_watermark {
             return None;
         }

@@ -230,9 +230,10 @@ impl ReplicaManager {
     /// Returns a topic's configuration: its overrides on top of the broker defaults. Raises an alarm if a setting cannot be
     /// read.
     pub(crate) fn topic_config(&self, image: &Image, topic: &str) -> Arc<TopicRules> {
-        let (resource, none) = (ConfigResource::topic(topic), Overrides::new());
-        let overrides = image.configs.of(&resource).map_or(&none, |overrides| &**overrides);
-        let (mut rules, problems) = self.config.levels().topic_rules(overrides);
+        let stored = image.configs.of(&ConfigResource::topic(topic));
+        let mut overrides = stored.map_or_else(Overrides::new, |stored| Overrides::clone(stored));
+        crate::metadata::topic_names::force_safe_settings(topic, self.static_config(), &mut overrides);
+        let (mut rules, problems) = self.config.levels().topic_rules(&overrides);
         if image.topics.id_of(topic).is_none() {
             rules.suspend_deletion();
         } else if problems.is_empty() {

@@ -14,7 +14,11 @@ impl Partition {
     pub(crate) fn lead(self: &Arc<Self>, assignment: Assignment, config: Arc<TopicRules>) {
         let mut state = self.state.lock();
         self.prepare_config(&mut state, &config);
+        let is_new = state.replica.leader().is_none();
         self.call(&mut state, |replica, host| replica.lead(assignment, config, host));
+        if is_new {
+            self.begin_tier_hold(&mut state);
+        }
         self.summary.lock().measure(&state.replica);
         self.dispatch_effects(state);
         self.notify_tier();

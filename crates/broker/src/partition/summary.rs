@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_log::Log;
-use ottla_replica::{FetchRead, Replica};
+use ottla_replica::{FetchRead, Replica, TierHold};
 use ottla_replication::BrokerId;
 
 use super::{Partition, Relocation, State};
@@ -56,6 +56,8 @@ pub(super) struct Summary {
     pub(super) log_start: i64,
     /// The local log start offset, if the log is tiered.
     pub(super) local_start: Option<i64>,
+    pub(super) tier_hold: TierHold,
+    pub(super) lacks_remote_epochs: bool,
     pub(super) log_end: i64,
     pub(super) high_watermark: i64,
     pub(super) last_stable_offset: i64,
@@ -87,6 +89,7 @@ impl Summary {
             _ => Role::Idle,
         };
         (self.log_start, self.log_end) = (log.log_start(), log.log_end());
+        (self.tier_hold, self.lacks_remote_epochs) = (replica.tier_hold(), log.lacks_remote_epochs());
         self.local_start = log.is_tiered().then(|| log.local_log_start());
         (self.high_watermark, self.last_stable_offset) = (log.high_watermark(), log.last_stable_offset());
     }

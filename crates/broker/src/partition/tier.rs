@@ -8,14 +8,16 @@ use std::time::Duration;
 
 use ottla_config::TopicRules;
 use ottla_protocol::ErrorCode;
-use ottla_replica::{FetchRead, Replica};
+use ottla_replica::{FetchRead, Replica, TierHold};
 use ottla_replication::follower::Fetch;
 use ottla_tiering::{DoomedSegments, LeaderView, RemoteLog, TopicIdPartition};
 use tokio::sync::oneshot;
+use uuid::Uuid;
 
 use super::replica_host::ReplicaHost;
 use super::summary::Role;
-use super::{FoundOffset, OffsetSpec, Partition, Requester, State};
+use super::{FoundOffset, OffsetSpec, Partition, Requester, State, TransactionCheck};
+use crate::lifecycle::clock::wall_ms;
 
 /// The result of an offset lookup.
 pub(crate) type Lookup = Result<Option<FoundOffset>, ErrorCode>;
@@ -29,7 +31,10 @@ pub(crate) struct RemoteFetch {
     pub(crate) read_committed: bool,
 }
 
-/// A lookup of the first record at or after a timestamp.
+/// The timestamp with which ListOffsets looks up the record with the largest one.
+pub(crate) const MAX_TIMESTAMP: i64 = -3;
+
+/// A lookup of the first record at or after a timestamp, or of [`MAX_TIMESTAMP`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TimestampQuery {
     pub(crate) timestamp_ms: i64,
@@ -47,10 +52,20 @@ pub(crate) enum TierOffset {
     EarliestPendingUpload,
 }
 
-/// The broker's tiered storage. No method waits, and any may be called under a partition's lock.
+/// The broker's tiered storage. Except for [`RemoteTier::confirm_store`], no method waits, and any may be
+/// called under a partition's lock.
 pub(crate) trait RemoteTier: Send + Sync {
     /// Returns a partition's remote segments, or `None` until their metadata is loaded.
     fn remote_log(&self, partition: &Partition) -> Option<Arc<RemoteLog>>;
+
+    /// Returns the segments of `remote` that this broker has read itself, and on which local retention may rely.
+    fn verified(&self, partition: &Partition, remote: &RemoteLog) -> RemoteLog;
+
+    /// Checks that the store has not been replaced, before a pass of local retention. Blocks for a short time at most.
+    fn confirm_store(self: Arc<Self>);
+
+    /// Records that the cluster metadata log has the deletion of this topic.
+    fn topic_deleted(&self, topic_id: Uuid);
 
     /// Adds remote records to `read` if they are cached. Otherwise loads them, and wakes the partition's waiters.
     fn fetch(
@@ -93,6 +108,41 @@ impl Partition {
         self.summary.lock().local_start.is_some()
     }
 
+    /// Returns the local log start offset of a tiered partition.
+    pub(crate) fn local_start(&self) -> Option<i64> {
+        self.summary.lock().local_start
+    }
+
+    pub(crate) fn log_end(&self) -> i64 {
+        self.summary.lock().log_end
+    }
+
+    pub(crate) fn tier_hold(&self) -> TierHold {
+        self.summary.lock().tier_hold
+    }
+
+    /// Has a new leader wait for its check against the remote segments, if it may have lost records.
+    pub(super) fn begin_tier_hold(&self, state: &mut State) {
+        let Some(tier) = self.brokers.tier() else { return };
+        let remote = state.replica.config().remote.enabled.then(|| tier.remote_log(self)).flatten();
+        self.call(state, |replica, host| replica.begin_tier_hold(remote.as_deref(), host));
+    }
+
+    /// Restores the leader epochs of the remote records, if the log has lost them and the metadata is loaded.
+    pub(crate) async fn restore_remote_epochs(self: &Arc<Self>) {
+        let lacks_epochs = self.summary.lock().lacks_remote_epochs;
+        let Some(remote) =
+            self.brokers.tier().filter(|_| lacks_epochs).and_then(|tier| tier.remote_log(self))
+        else {
+            return;
+        };
+        if let Some(Err(error)) =
+            self.in_disk_queue(move |_, replica, _| replica.restore_remote_epochs(&remote)).await
+        {
+            tracing::error!("failed to restore the leader epochs of {self:?}: {error}; retrying");
+        }
+    }
+
     /// Returns whether `offset` is below the local log start offset of a tiered partition.
     pub(crate) fn is_remote(&self, offset: i64) -> bool {
         self.summary.lock().local_start.is_some_and(|start| offset < start)
@@ -113,7 +163,9 @@ impl Partition {
         let is_reliable = |remote: &Arc<RemoteLog>| {
             state.doomed_segments.as_ref().is_none_or(|doomed| !doomed.affect(remote, self.brokers.now_ms()))
         };
-        tier.map(|tier| tier.remote_log(self).filter(is_reliable).unwrap_or_default())
+        tier.map(|tier| {
+            Arc::new(tier.verified(self, &tier.remote_log(self).filter(is_reliable).unwrap_or_default()))
+        })
     }
 
     /// Call this before the replica gets `config`.
@@ -144,6 +196,30 @@ impl Partition {
         }
         let job = move || partition.with_replica(|replica, host| action(&partition, replica, host));
         io.maintenance.call(job).await.ok()
+    }
+
+    /// Appends the batch that `build` makes from the log, with no other append in between, and waits for its flush. Returns
+    /// the offset after it.
+    pub(crate) async fn append_after_reading(
+        self: &Arc<Self>,
+        leader_epoch: i32,
+        build: impl FnOnce(&Replica) -> Result<Option<Vec<u8>>, String> + Send + 'static,
+    ) -> Result<Option<i64>, String> {
+        let partition = self.clone();
+        let job = move || {
+            let mut state = partition.state.lock();
+            let Some(batch) = build(&state.replica)? else { return Ok::<_, String>(None) };
+            let appended = partition.call(&mut state, |replica, host| {
+                replica.append_own(&batch, Some(leader_epoch), wall_ms(), TransactionCheck::default(), host)
+            });
+            let appended = appended.map(|it| (it.next_offset, partition.flush_soon(&mut state)));
+            partition.dispatch_effects(state);
+            Ok(Some(appended.map_err(ErrorCode::name)?))
+        };
+        let appended =
+            self.io().maintenance.call(job).await.ok().ok_or("its log directory has stopped")??;
+        let Some((end, flush)) = appended else { return Ok(None) };
+        if flush.flushed().await { Ok(Some(end)) } else { Err("its flush failed".to_owned()) }
     }
 
     /// Returns the leader's view and whether uploads are enabled, or `None` on a follower or if the lock is busy.

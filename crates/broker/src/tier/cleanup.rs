@@ -4,13 +4,19 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_tiering::{RemoteLog, RemoteSegment, SegmentTask, TopicIdPartition};
+use ottla_records::uuid_text;
+use ottla_remote_storage::ErrorKind;
+use ottla_tiering::{
+    DeletionReason, MetadataRecord, RemoteLog, RemoteSegment, SegmentTask, TopicIdPartition,
+};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
-use super::manager::{RemoteLogManager, StoreState, millis};
+use super::alarms::Subject;
+use super::manager::{RemoteLogManager, millis};
 use crate::controller::ControllerHost;
+use crate::lifecycle::clock::wall_ms;
 
 /// A store may complete a request after its sender gave up or was killed. So the objects of an interrupted upload are
 /// deleted again at these ages, and only then forgotten.
@@ -20,16 +26,20 @@ const RETRY: Duration = Duration::from_secs(2);
 /// The time without progress after which the next broker takes over the deletion of a partition's segments.
 const TAKEOVER: Duration = Duration::from_secs(5);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(30);
+/// The most topic deletions that are remembered until their segments are marked.
+const MAX_DELETED_TOPICS: usize = 1 << 20;
+/// The interval at which the objects of unknown topics are looked for, because an operator may have removed them.
+const UNKNOWN_TOPIC_CHECK: Duration = Duration::from_secs(60);
 
 impl RemoteLogManager {
-    async fn until_store_is_up(&self) {
-        let _ = self.store.subscribe().wait_for(|state| *state == StoreState::Up).await;
+    async fn until_store_deletes(&self) {
+        let _ = self.store.subscribe().wait_for(|state| state.access().allows_deletions()).await;
     }
 
     pub(super) async fn clean_up_uploads(self: Arc<Self>) {
         let mut rounds = HashMap::new();
         loop {
-            self.until_store_is_up().await;
+            self.until_store_deletes().await;
             let due = self.sweep_journal(&mut rounds).await.unwrap_or_else(|why| {
                 self.log_error(&why);
                 Some(Instant::now() + RETRY)
@@ -56,10 +66,11 @@ impl RemoteLogManager {
         let mut result = Ok(());
         for segment in leftovers {
             let (found, done) = rounds.entry(segment.id).or_insert((Instant::now(), 0));
-            self.until_store_is_up().await;
+            self.until_store_deletes().await;
             if CLEAN_UP_AFTER.get(*done).is_some_and(|age| found.elapsed() >= *age) {
-                result = result
-                    .and(self.delete(SegmentTask::clean_up(segment.clone())).await.map(|()| *done += 1));
+                let deleted =
+                    self.delete(SegmentTask::clean_up(segment.clone()), DeletionReason::UnfinishedUpload);
+                result = result.and(deleted.await.map(|()| *done += 1));
             }
             if *done == CLEAN_UP_AFTER.len() {
                 self.storage.forget_upload(&segment).await.map_err(failed)?;
@@ -69,34 +80,119 @@ impl RemoteLogManager {
         Ok(rounds.values().filter_map(|(found, done)| Some(*found + *CLEAN_UP_AFTER.get(*done)?)).min())
     }
 
+    pub(super) fn note_deleted_topic(&self, topic_id: Uuid) {
+        let mut deleted = self.deleted_topics.lock();
+        if deleted.len() == MAX_DELETED_TOPICS {
+            deleted.pop_front();
+        }
+        deleted.push_back(topic_id);
+    }
+
+    /// Returns the segments of the partitions whose topics are not in the cluster metadata.
+    fn logs_without_topic(&self) -> Vec<(TopicIdPartition, Arc<RemoteLog>)> {
+        let image = self.replicas.image();
+        let logs = self.metadata.logs_of(|topic_id| image.topics.by_id(topic_id).is_none());
+        logs.into_iter()
+            .filter_map(|log| Some((log.segments().next()?.partition.clone(), log.clone())))
+            .collect()
+    }
+
+    /// Returns the records that mark the partitions whose topic's deletion this process has seen. The cluster metadata keeps
+    /// no trace of a deletion after its next snapshot.
+    fn deletion_marks(&self) -> Vec<MetadataRecord> {
+        let mut logs = self.logs_without_topic();
+        logs.retain(|(_, log)| !log.is_partition_deleted());
+        let mut unseen: HashSet<Uuid> = logs.iter().map(|(partition, _)| partition.topic_id).collect();
+        for topic_id in self.deleted_topics.lock().iter().take_while(|_| !logs.is_empty()) {
+            unseen.remove(topic_id);
+        }
+        let deleted = logs.into_iter().filter(|(partition, _)| !unseen.contains(&partition.topic_id));
+        deleted
+            .map(|(it, _)| MetadataRecord::partition_deleted(it, self.replicas.node_id(), wall_ms()))
+            .collect()
+    }
+
+    /// Puts the marks that are not published yet into the next snapshot.
+    pub(super) fn mark_deleted_topics_locally(&self) {
+        self.metadata.apply_locally(self.deletion_marks());
+    }
+
     pub(super) async fn clean_up_deleted_topics(self: Arc<Self>, controller: Arc<ControllerHost>) {
-        // For each partition of an unknown topic: its number of segments, and when that last changed.
+        // For each partition of a deleted topic: its number of segments, and when that last changed.
         let mut progress: HashMap<TopicIdPartition, (usize, Instant)> = HashMap::new();
+        // When each unknown topic was first seen, or its objects were last looked for.
+        let mut unknown: HashMap<Uuid, Instant> = HashMap::new();
         let mut failures = 0u32;
         loop {
             let interval = millis(self.config.load().task_interval_ms).min(TAKEOVER);
             sleep(if failures > 0 { self.backoff(failures) } else { interval }).await;
-            self.until_store_is_up().await;
-            let (image, before, mut due) = (self.replicas.image(), std::mem::take(&mut progress), Vec::new());
-            for log in self.metadata.logs_of(|topic_id| image.topics.by_id(topic_id).is_none()) {
-                let Some(partition) = log.segments().next().map(|segment| segment.partition.clone()) else {
+            let mut result = Ok(());
+            for mark in self.deletion_marks() {
+                result = self.metadata.publish(&[mark]).await;
+                if result.is_err() {
+                    self.mark_deleted_topics_locally();
+                    break;
+                }
+            }
+            let (mut logs, before, mut due) =
+                (self.logs_without_topic(), std::mem::take(&mut progress), Vec::new());
+            for (partition, log) in &logs {
+                if log.segments().all(|segment| log.deletion_without_topic(segment).is_none()) {
                     continue;
-                };
+                }
                 let count = log.segments().len();
                 let seen = before
-                    .get(&partition)
+                    .get(partition)
                     .copied()
                     .filter(|(known, _)| *known == count)
                     .unwrap_or((count, Instant::now()));
-                if seen.1.elapsed() >= self.takeover_delay(&log) {
+                if seen.1.elapsed() >= self.takeover_delay(log) {
                     due.push(partition.clone());
                 }
-                progress.insert(partition, seen);
+                progress.insert(partition.clone(), seen);
             }
-            let result = if due.is_empty() { Ok(()) } else { self.delete_partitions(&controller, due).await };
+            if !due.is_empty() && self.store.borrow().access().allows_deletions() {
+                result = result.and(self.delete_partitions(&controller, due).await);
+            }
+            logs.retain(|(_, log)| !log.is_partition_deleted());
+            self.report_unknown_topics(&logs, &mut unknown).await;
             failures =
                 result.inspect_err(|why| self.log_error(why)).map_or(failures.saturating_add(1), |()| 0);
         }
+    }
+
+    /// Raises an alarm for each topic that stays unknown for longer than the cluster metadata usually lags.
+    async fn report_unknown_topics(
+        &self,
+        logs: &[(TopicIdPartition, Arc<RemoteLog>)],
+        since: &mut HashMap<Uuid, Instant>,
+    ) {
+        let before = std::mem::take(since);
+        for (partition, log) in logs {
+            let (subject, name) = (Subject::UnknownTopic(partition.topic_id), &partition.topic);
+            let mut seen = before.get(&partition.topic_id).copied().unwrap_or_else(Instant::now);
+            if seen.elapsed() >= TAKEOVER && self.metadata.is_loaded() {
+                let message = format!(
+                    "topic {name} with id {} has remote segments, but the controller neither knows it nor has recorded its \
+                     deletion, as after the loss of its log; the segments are kept; `ottla tier recover` makes them readable",
+                    uuid_text::encode(&partition.topic_id)
+                );
+                self.set_alarm(subject, Some(name.clone()), Some(message));
+            }
+            if seen.elapsed() >= UNKNOWN_TOPIC_CHECK && self.is_store_up() {
+                let finished: Vec<_> = log.finished_from(0).collect();
+                for segment in finished {
+                    match self.storage.check_segment(segment).await {
+                        Err(error) if error.kind() == ErrorKind::NotFound => self.metadata.forget(segment),
+                        _ => break,
+                    }
+                }
+                seen = Instant::now();
+            }
+            since.insert(partition.topic_id, seen);
+        }
+        self.alarms
+            .retain(|subject| !matches!(subject, Subject::UnknownTopic(id) if !since.contains_key(&id)));
     }
 
     /// The last uploader goes first, and then each broker in turn. Two brokers at once would only repeat work.
@@ -127,16 +223,18 @@ impl RemoteLogManager {
                 let (listed, mut result) =
                     (manager.metadata.remote_log(&partition).unwrap_or_default(), Ok(()));
                 for segment in listed.segments() {
-                    manager.until_store_is_up().await;
                     let _permit = manager.expirers.acquire().await;
+                    if !manager.store.borrow().access().allows_deletions() {
+                        break;
+                    }
                     // Another broker may have deleted it meanwhile.
-                    let current = manager
-                        .metadata
-                        .remote_log(&partition)
-                        .and_then(|log| log.segment(segment.id).cloned());
-                    if let Some(segment) = current {
-                        let task = SegmentTask::delete(RemoteSegment::clone(&segment));
-                        result = result.and(Box::pin(manager.delete(task)).await);
+                    let log = manager.metadata.remote_log(&partition).unwrap_or_default();
+                    if let Some(segment) = log.segment(segment.id)
+                        && let Some(reason) = log.deletion_without_topic(segment)
+                    {
+                        let task = SegmentTask::delete(RemoteSegment::clone(segment));
+                        drop(log);
+                        result = result.and(Box::pin(manager.delete(task, reason)).await);
                     }
                 }
                 result

@@ -70,11 +70,20 @@ impl RemoteLogManager {
             }
             // One damaged object must not keep the replica out of the ISR.
             match self.start_after(partition, request, &segment, log_start).await {
-                Err(why) if self.is_store_up() => failure = why,
+                Err(why) if self.is_store_readable() => failure = why,
                 result => return result,
             }
         }
         Err(failure)
+    }
+
+    /// Reads the state that a log needs to continue after `segment`.
+    pub(super) async fn read_prefix(&self, segment: &Arc<RemoteSegment>) -> Result<LogPrefix, String> {
+        let read = |kind| self.storage.read_index(segment, kind);
+        let (epochs, producers) =
+            tokio::try_join!(read(IndexKind::LeaderEpoch), read(IndexKind::ProducerSnapshot))
+                .map_err(|error| self.store_failed(&error))?;
+        Ok(LogPrefix::new(segment.next_offset(), epochs.into(), producers.into()))
     }
 
     async fn start_after(
@@ -84,11 +93,7 @@ impl RemoteLogManager {
         segment: &Arc<RemoteSegment>,
         log_start: i64,
     ) -> Result<(), String> {
-        let read = |kind| self.storage.read_index(segment, kind);
-        let (epochs, producers) =
-            tokio::try_join!(read(IndexKind::LeaderEpoch), read(IndexKind::ProducerSnapshot))
-                .map_err(|error| self.store_failed(&error))?;
-        let prefix = LogPrefix::new(segment.next_offset(), epochs.into(), producers.into());
+        let prefix = self.read_prefix(segment).await?;
         let started = partition.in_disk_queue(move |_, replica, host| {
             replica.start_from_tier(&request, &prefix, log_start, host)
         });

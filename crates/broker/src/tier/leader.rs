@@ -1,10 +1,12 @@
-//! The task of a partition's leader: applies remote retention and uploads segments, until there is nothing left to do.
+//! The task of a tiered partition. A leader applies remote retention and uploads segments, until there is nothing left to
+//! do. Every replica checks the remote segments that its local retention will rely on.
 //!
 //! A partition has one such task at most, so its deletions never race with its uploads.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_replica::TierHold;
 use ottla_tiering::SegmentTask;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -23,21 +25,24 @@ const DELETIONS_PER_TURN: usize = 32;
 const QUOTA_CHECK_SECONDS: f64 = 0.5;
 
 impl RemoteLogManager {
-    pub(super) fn schedule_leader(self: &Arc<Self>, partition: &Arc<Partition>) {
-        if self.has_work(partition) && self.leader_tasks.lock().insert(key(partition), true).is_none() {
-            self.spawn(self.clone().lead(key(partition)));
+    pub(super) fn schedule_partition(self: &Arc<Self>, partition: &Arc<Partition>) {
+        if self.has_work(partition) && self.partition_tasks.lock().insert(key(partition), true).is_none() {
+            self.spawn(self.clone().work(key(partition)));
         }
     }
 
     fn has_work(&self, partition: &Partition) -> bool {
-        partition.is_leader()
-            && (partition.is_tiered() || self.remote_log(partition).is_some_and(|log| !log.is_empty()))
+        partition.is_tiered()
+            || (partition.is_leader() && self.remote_log(partition).is_some_and(|log| !log.is_empty()))
     }
 
-    async fn lead(self: Arc<Self>, key: Key) {
+    async fn work(self: Arc<Self>, key: Key) {
         let mut failures = 0u32;
         while self.take_request(key) {
-            sleep(START_DELAY).await;
+            let partition = self.replicas.partitions().by_id(key.0, key.1);
+            if partition.is_some_and(|it| it.tier_hold() == TierHold::None) {
+                sleep(START_DELAY).await;
+            }
             while let Some(partition) =
                 self.replicas.partitions().by_id(key.0, key.1).filter(|it| self.has_work(it))
             {
@@ -56,7 +61,7 @@ impl RemoteLogManager {
 
     /// Returns whether the task has been scheduled since it last asked. If not, it must end.
     fn take_request(&self, key: Key) -> bool {
-        let mut tasks = self.leader_tasks.lock();
+        let mut tasks = self.partition_tasks.lock();
         let is_requested = tasks.remove(&key) == Some(true);
         if is_requested {
             tasks.insert(key, false);
@@ -66,14 +71,22 @@ impl RemoteLogManager {
 
     /// Returns whether anything was deleted or uploaded, and a failure. A failure of one does not stop the other.
     async fn turn(self: &Arc<Self>, partition: &Arc<Partition>) -> (bool, Option<String>) {
+        partition.restore_remote_epochs().await;
+        if !partition.is_leader() {
+            return (false, Box::pin(self.verify_segments(partition)).await.err());
+        }
         self.refresh_backlog(partition);
+        if let Err(why) = Box::pin(self.resume(partition)).await {
+            return (false, Some(why));
+        }
         if let Err(why) = self.metadata.loaded(&partition.topic_id_partition()).await {
             return (false, Some(format!("tiered storage of {partition:?} is waiting: {why}")));
         }
         // Boxed, because thousands of idle partitions have a task at the same moment.
         let expired = Box::pin(self.expire(partition)).await;
         let uploaded = Box::pin(self.upload_next(partition)).await;
-        (expired == Ok(true) || uploaded == Ok(true), uploaded.err().or(expired.err()))
+        let verified = Box::pin(self.verify_segments(partition)).await;
+        (expired == Ok(true) || uploaded == Ok(true), uploaded.err().or(expired.err()).or(verified.err()))
     }
 
     async fn expire(self: &Arc<Self>, partition: &Arc<Partition>) -> Result<bool, String> {
@@ -89,15 +102,20 @@ impl RemoteLogManager {
             let remote = manager.remote_log(partition)?;
             // Tiering may be enabled again at any moment, and the segments are then needed.
             let limit = if replica.config().remote.enabled { DELETIONS_PER_TURN } else { 1 };
-            Some(replica.expire_remote(&remote, limit, host))
+            let expired = replica.apply_total_retention(&remote, limit, host);
+            Some((expired, replica.leader_view(host)?, remote))
         });
+        let Some((expired, view, remote)) = expired.await.flatten() else { return Ok(false) };
+        if partition.is_tiered() {
+            self.check_history(partition, &view, &remote);
+        }
         let mut result = Ok(false);
-        for segment in expired.await.flatten().unwrap_or_default() {
-            if !self.is_store_up() || !partition.is_leader() {
+        for (segment, reason) in expired {
+            if !self.store.borrow().access().allows_deletions() || !partition.is_leader() {
                 break;
             }
             // One object that cannot be deleted must not hold up the others.
-            result = result.and(self.delete(SegmentTask::delete(segment)).await.map(|()| true));
+            result = result.and(self.delete(SegmentTask::delete(segment), reason).await.map(|()| true));
         }
         result
     }
@@ -111,7 +129,7 @@ impl RemoteLogManager {
         if !self.is_store_up() {
             return Ok(false);
         }
-        self.check_store_identity().await?;
+        self.check_samples().await?;
         let manager = self.clone();
         let next = partition.in_disk_queue(move |partition, replica, host| {
             let remote = manager.remote_log(partition)?;
@@ -127,6 +145,7 @@ impl RemoteLogManager {
             format!("failed to prepare the next upload of {partition:?}: {error}")
         })?;
         self.wait_for_copy_quota(segment.size).await;
+        self.check_marker().await?;
         self.upload(segment, UploadSource { partition: partition.clone(), leader_epoch, files })
             .await
             .map(|()| true)

@@ -1,17 +1,16 @@
 //! The state that the tasks of tiered storage share, and the loops that watch the store and the configuration.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ottla_config::TieredConfig;
 use ottla_protocol::ErrorCode;
-use ottla_remote_storage::RemoteStorage;
+use ottla_remote_storage::{ErrorKind, RemoteStorage};
 use ottla_replica::{FetchRead, Replica};
 use ottla_replication::follower::Fetch;
-use ottla_tiering::RemoteLog;
+use ottla_tiering::{RemoteLog, StoreAccess};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, oneshot, watch};
@@ -19,6 +18,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{error, info};
 use uuid::Uuid;
 
+use super::alarms::{Alarms, Subject};
 use super::metadata::RemoteLogMetadata;
 use super::metrics::Counters;
 use super::peers::BrokerClient;
@@ -39,6 +39,8 @@ const LOADING_INTERVAL: Duration = Duration::from_secs(2);
 const MAX_CHECK_BACKOFF: Duration = Duration::from_secs(5);
 /// The lookups by timestamp that run at once, and those that may wait.
 const LOOKUPS: (usize, usize) = (32, 100_000);
+/// The replicas that read their remote segments at once, before local retention relies on them.
+const VERIFIERS: usize = 16;
 /// The rate limit on error lines: the burst, and the milliseconds per further line.
 const LINES: (u32, i64) = (100, 1_000);
 
@@ -53,12 +55,24 @@ pub(super) fn millis(ms: i64) -> Duration {
     Duration::from_millis(ms.clamp(1, i32::MAX.into()).unsigned_abs())
 }
 
-/// The result of the last check of the store. Uploads and deletions wait until it is up.
+/// The result of the last check of the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum StoreState {
     Unchecked,
     Up,
+    /// It can be read, but a write has failed.
+    NoWrites(String),
     Down(String),
+}
+
+impl StoreState {
+    pub(super) fn access(&self) -> StoreAccess {
+        match self {
+            StoreState::Up => StoreAccess::All,
+            StoreState::NoWrites(_) => StoreAccess::NoWrites,
+            StoreState::Unchecked | StoreState::Down(_) => StoreAccess::None,
+        }
+    }
 }
 
 pub(super) struct RemoteLogManager {
@@ -70,11 +84,17 @@ pub(super) struct RemoteLogManager {
     pub(super) brokers: BrokerClient,
     runtime: Handle,
     pub(super) store: watch::Sender<StoreState>,
-    pub(super) is_store_identified: AtomicBool,
+    /// The uploaders of which a segment was read since the last check of the store.
+    pub(super) identified: Mutex<HashSet<i32>>,
+    /// For each replica, the remote segments with local records that this process has read.
+    pub(super) verified: Mutex<HashMap<Key, HashSet<Uuid>>>,
+    /// The topics of the latest RemoveTopicRecords that this process has replayed.
+    pub(super) deleted_topics: Mutex<VecDeque<Uuid>>,
+    pub(super) alarms: Alarms,
     pub(super) check_store: Notify,
     pub(super) check_journal: Notify,
-    /// The partitions that have a leader task, each with whether it must run once more.
-    pub(super) leader_tasks: Mutex<HashMap<Key, bool>>,
+    /// The partitions that have a task, each with whether it must run once more.
+    pub(super) partition_tasks: Mutex<HashMap<Key, bool>>,
     pub(super) follower_tasks: Mutex<HashSet<Key>>,
     /// The ids of the segments that are being uploaded.
     pub(super) uploading: Mutex<HashSet<Uuid>>,
@@ -82,6 +102,7 @@ pub(super) struct RemoteLogManager {
     pub(super) copiers: Semaphore,
     pub(super) expirers: Semaphore,
     pub(super) followers: Semaphore,
+    pub(super) verifiers: Semaphore,
     pub(super) running_lookups: Semaphore,
     pub(super) queued_lookups: Arc<Semaphore>,
     /// The uploaded bytes that the copy quota had not covered yet at that instant.
@@ -104,16 +125,20 @@ impl RemoteLogManager {
             metadata: Arc::new(RemoteLogMetadata::new(replicas.clone())),
             brokers: BrokerClient::new(&replicas),
             store: watch::Sender::new(StoreState::Unchecked),
-            is_store_identified: AtomicBool::new(false),
+            identified: Mutex::default(),
+            verified: Mutex::default(),
+            deleted_topics: Mutex::default(),
+            alarms: Alarms::default(),
             check_store: Notify::new(),
             check_journal: Notify::new(),
-            leader_tasks: Mutex::default(),
+            partition_tasks: Mutex::default(),
             follower_tasks: Mutex::default(),
             uploading: Mutex::default(),
             statuses: Mutex::default(),
             copiers: Semaphore::new(config.copier_threads.max(1)),
             expirers: Semaphore::new(config.expiration_threads.max(1)),
             followers: Semaphore::new(config.follower_threads.max(1)),
+            verifiers: Semaphore::new(VERIFIERS),
             running_lookups: Semaphore::new(LOOKUPS.0),
             queued_lookups: Arc::new(Semaphore::new(LOOKUPS.1)),
             copy_debt: (0.0, tokio::time::Instant::now()).into(),
@@ -136,6 +161,9 @@ impl RemoteLogManager {
         self.spawn(self.clone().watch_store());
         self.spawn(self.metadata.clone().run(controller.clone(), self.config.load_full()));
         self.spawn(self.clone().schedule_periodically());
+        self.spawn(self.clone().schedule_after_uploads());
+        self.spawn(self.clone().watch_identity());
+        self.spawn(self.clone().restore_lost_records());
         self.spawn(self.clone().clean_up_uploads());
         self.spawn(self.clone().clean_up_deleted_topics(controller.clone()));
     }
@@ -163,18 +191,41 @@ impl RemoteLogManager {
     }
 
     pub(super) fn is_store_up(&self) -> bool {
-        *self.store.borrow() == StoreState::Up
+        self.store.borrow().access().allows_uploads()
+    }
+
+    pub(super) fn is_store_readable(&self) -> bool {
+        self.store.borrow().access() != StoreAccess::None
+    }
+
+    async fn store_state(&self) -> StoreState {
+        let Err(error) = self.storage.check(self.replicas.node_id()).await else { return StoreState::Up };
+        if self.is_store_up() {
+            // The next request may take as long to fail.
+            self.store.send_replace(StoreState::Down(error.to_string()));
+        }
+        let is_ours = match self.storage.check_owner().await {
+            Ok(true) => true,
+            // A store that Apache Kafka has filled has no space for the marker.
+            Ok(false) => error.kind() != ErrorKind::NoBucket && self.check_samples().await.is_ok(),
+            Err(error) => {
+                self.distrust_store(&error);
+                false
+            }
+        };
+        if is_ours { StoreState::NoWrites(error.to_string()) } else { StoreState::Down(error.to_string()) }
     }
 
     async fn watch_store(self: Arc<Self>) {
         let mut failures = 0u32;
         loop {
-            let state = match self.storage.check(self.replicas.node_id()).await {
-                Ok(()) => StoreState::Up,
-                Err(error) => StoreState::Down(error.to_string()),
-            };
+            let state = self.store_state().await;
             let before = self.store.send_replace(state.clone());
-            if let StoreState::Down(why) = &state {
+            self.identified.lock().clear();
+            if before.access() != state.access() && self.is_store_readable() {
+                self.schedule_all();
+            }
+            if let StoreState::Down(why) | StoreState::NoWrites(why) = &state {
                 if failures.is_multiple_of(60) {
                     error!(
                         "the remote store {} cannot be used: {why}; local segments are kept, and uploads resume when it works",
@@ -188,7 +239,6 @@ impl RemoteLogManager {
             failures = 0;
             if before != state {
                 info!("the remote store {} is available", self.location);
-                self.schedule_all();
             }
             sleep(self.backoff(1)).await;
             let _ = timeout(CHECK_INTERVAL, self.check_store.notified()).await;
@@ -232,6 +282,13 @@ impl RemoteLogManager {
             self.statuses
                 .lock()
                 .retain(|(id, index), _| partitions.by_id(*id, *index).is_some_and(|it| it.is_leader()));
+            let tiered = |(id, index): Key| partitions.by_id(id, index).filter(|it| it.is_tiered());
+            self.verified.lock().retain(|key, _| tiered(*key).is_some());
+            self.alarms.retain(|subject| match subject {
+                Subject::History(key) => tiered(key).is_some_and(|it| it.is_leader()),
+                Subject::Segment(key) => tiered(key).is_some(),
+                Subject::Store | Subject::Metadata | Subject::UnknownTopic(_) => true,
+            });
             self.counters.retain(|topic| partitions.name(topic).is_some());
             let interval = millis(self.config.load().task_interval_ms);
             // Remote retention waits for the whole metadata topic.
@@ -239,14 +296,34 @@ impl RemoteLogManager {
         }
     }
 
+    async fn schedule_after_uploads(self: Arc<Self>) {
+        loop {
+            for (topic_id, index) in self.metadata.next_uploads().await {
+                self.replicas.partitions().by_id(topic_id, index).inspect(|it| self.schedule_partition(it));
+            }
+        }
+    }
+
     fn schedule_all(self: &Arc<Self>) {
-        self.replicas.partitions().all().iter().for_each(|partition| self.schedule_leader(partition));
+        self.replicas.partitions().all().iter().for_each(|partition| self.schedule_partition(partition));
     }
 }
 
 impl RemoteTier for RemoteLogManager {
     fn remote_log(&self, partition: &Partition) -> Option<Arc<RemoteLog>> {
         self.metadata.remote_log(&partition.topic_id_partition())
+    }
+
+    fn verified(&self, partition: &Partition, remote: &RemoteLog) -> RemoteLog {
+        remote.restricted_to(self.verified.lock().get(&key(partition)).into_iter().flatten().copied())
+    }
+
+    fn confirm_store(self: Arc<Self>) {
+        self.check_marker_blocking();
+    }
+
+    fn topic_deleted(&self, topic_id: Uuid) {
+        self.note_deleted_topic(topic_id);
     }
 
     fn fetch(
@@ -272,7 +349,7 @@ impl RemoteTier for RemoteLogManager {
     }
 
     fn schedule(self: Arc<Self>, partition: &Arc<Partition>) {
-        self.schedule_leader(partition);
+        self.schedule_partition(partition);
     }
 
     fn start_follower(self: Arc<Self>, partition: &Arc<Partition>, request: Fetch) {

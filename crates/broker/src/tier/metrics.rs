@@ -105,6 +105,10 @@ const GAUGES: [(Family, Read); 6] = [
 ];
 
 const STORE_UP: Family = gauge("ottla_tier_store_up", "1 if the last check of the remote store succeeded.");
+const ALARMS: Family = gauge(
+    "ottla_tier_alarms",
+    "Conditions in which data is kept because remote metadata, a topic or an object is missing.",
+);
 const UPLOAD_LAG: Family = gauge(
     "ottla_tier_upload_lag_seconds",
     "The longest that a rolled segment has been waiting for its upload.",
@@ -152,6 +156,7 @@ impl RemoteLogManager {
         }
         let stats = self.storage.stats();
         sink(&STORE_UP, &[], bool_gauge(self.is_store_up()));
+        sink(&ALARMS, &[], self.alarms.len() as f64);
         sink(&UPLOAD_LAG, &[], led.iter().map(|(_, it)| it.lag_time).max().unwrap_or_default().as_secs_f64());
         sink(&CACHE_BYTES, &[], stats.cache_bytes as f64);
         sink(&GETS, &[], stats.get_requests as f64);

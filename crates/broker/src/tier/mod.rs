@@ -4,6 +4,8 @@
 //! Everything that waits for the store runs on the `tier` threads, and holds no partition's lock meanwhile. Requests only
 //! read caches.
 
+mod adoption;
+mod alarms;
 mod cleanup;
 mod follower;
 mod leader;
@@ -83,6 +85,7 @@ impl TieredStorage {
         // A runtime must not be waited for on a thread of another one, which an embedding program may be using.
         std::thread::scope(|scope| drop(scope.spawn(|| runtime.shutdown_timeout(SHUTDOWN_TIMEOUT))));
         if is_controlled {
+            self.manager.mark_deleted_topics_locally();
             self.manager.metadata.save_snapshot();
         }
     }
@@ -98,7 +101,7 @@ impl TieredStorage {
 
     /// Returns health warnings.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        self.manager.metadata.warnings()
+        [self.manager.metadata.warnings(), self.manager.alarms.messages(|_| true)].concat()
     }
 }
 

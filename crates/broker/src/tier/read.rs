@@ -1,5 +1,6 @@
 //! Serves fetches from the cache of remote records, and looks up timestamps in the store.
 
+use std::cmp::Reverse;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
@@ -7,7 +8,7 @@ use std::task::{Poll, Waker};
 use bytes::Bytes;
 use ottla_log::{AbortedTxn, Log, Slice};
 use ottla_protocol::ErrorCode;
-use ottla_remote_storage::{Error, ErrorKind, ReadRequest, RemoteStorage};
+use ottla_remote_storage::{Error, ErrorKind, ReadRequest, RemoteStorage, TimestampOffset};
 use ottla_replica::{FetchRead, RemoteRange, RemoteReadError, RemoteSource, Replica};
 use ottla_tiering::{Extent, METADATA_TOPIC, RemoteSegment};
 use tokio::sync::oneshot;
@@ -15,7 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use super::manager::{RemoteLogManager, key, millis};
 use super::metrics::Counter;
-use crate::partition::tier::{Lookup, RemoteFetch, RemoteTier, TimestampQuery};
+use crate::partition::tier::{Lookup, MAX_TIMESTAMP, RemoteFetch, RemoteTier, TimestampQuery};
 use crate::partition::{FoundOffset, OffsetSpec, Partition};
 
 struct CachedSource<'a> {
@@ -112,7 +113,7 @@ impl RemoteLogManager {
 
     /// Returns `Ok` if the reader should wait and try again.
     fn segment_missing(&self, partition: &Partition, offset: i64) -> Result<(), ErrorCode> {
-        // Without an earlier segment, the records have expired and the leader is about to raise the log start offset.
+        // Without an earlier segment, the leader is about to raise the log start offset, or has an alarm for lost metadata.
         let has_earlier = self.remote_log(partition).is_some_and(|log| {
             log.segments()
                 .any(|it| it.end_offset < offset && it.state == ottla_tiering::SegmentState::CopyFinished)
@@ -163,6 +164,14 @@ impl RemoteLogManager {
     }
 
     async fn look_up(self: &Arc<Self>, partition: &Arc<Partition>, query: TimestampQuery) -> Lookup {
+        if query.timestamp_ms == MAX_TIMESTAMP {
+            loop {
+                match Box::pin(self.look_up_largest(partition, query)).await? {
+                    Some(found) => return Ok(found),
+                    None => sleep(self.backoff(1)).await,
+                }
+            }
+        }
         let mut from = 0;
         loop {
             let manager = self.clone();
@@ -179,13 +188,7 @@ impl RemoteLogManager {
             };
             let permit = self.running_lookups.acquire().await;
             match Box::pin(self.storage.find_timestamp(&segment, query.timestamp_ms, offsets.clone())).await {
-                Ok(Some(it)) => {
-                    return Ok(Some(FoundOffset {
-                        offset: it.offset,
-                        timestamp_ms: it.timestamp_ms,
-                        leader_epoch: it.leader_epoch,
-                    }));
-                }
+                Ok(Some(it)) => return Ok(Some(found_offset(it))),
                 Ok(None) => from = offsets.end,
                 // Retention has deleted the segment meanwhile.
                 Err(_) if partition.log_start() >= offsets.end => {}
@@ -196,6 +199,57 @@ impl RemoteLogManager {
                 }
             }
         }
+    }
+
+    /// Looks up the first record with the largest timestamp. Returns `None` if that must be tried again.
+    async fn look_up_largest(
+        self: &Arc<Self>,
+        partition: &Arc<Partition>,
+        query: TimestampQuery,
+    ) -> Result<Option<Option<FoundOffset>>, ErrorCode> {
+        let manager = self.clone();
+        let parts = partition.in_disk_queue(move |partition, replica, _| {
+            let local =
+                replica.offset_of(OffsetSpec::MaxTimestamp, query.requester, query.current_leader_epoch)?;
+            if !replica.log().is_some_and(Log::has_remote_records) {
+                return Ok(Some((local, Vec::new())));
+            }
+            match manager.remote_log(partition).map(|remote| replica.remote_ranges(&remote)) {
+                Some(Ok(ranges)) => Ok(Some((local, ranges))),
+                Some(Err(offset)) => manager.segment_missing(partition, offset).map(|()| None),
+                None => Ok(None),
+            }
+        });
+        let Some((mut best, mut ranges)) = parts.await.ok_or(ErrorCode::KafkaStorageError)?? else {
+            return Ok(None);
+        };
+        ranges.sort_by_key(|(segment, _)| Reverse(segment.max_timestamp_ms));
+        let _permit = self.running_lookups.acquire().await;
+        for (segment, offsets) in ranges {
+            // The segment's largest timestamp may belong to a record outside the range. Then search for the range's own.
+            let mut low =
+                best.map_or(0, |it| it.timestamp_ms.saturating_add((it.offset < offsets.start).into()));
+            let (mut high, mut probe) = (segment.max_timestamp_ms, segment.max_timestamp_ms);
+            while low <= high {
+                match self.storage.find_timestamp(&segment, probe, offsets.clone()).await {
+                    Ok(Some(it))
+                        if best.is_some_and(|best| {
+                            best.timestamp_ms == i64::MAX && best.offset <= it.offset
+                        }) =>
+                    {
+                        break;
+                    }
+                    Ok(Some(it)) => (best, low) = (Some(found_offset(it)), it.timestamp_ms.saturating_add(1)),
+                    Ok(None) => high = probe - 1,
+                    Err(_) if partition.log_start() >= offsets.end => break,
+                    Err(error) => {
+                        return self.store_read_failed(partition, offsets.start, &error).map(|()| None);
+                    }
+                }
+                probe = low.midpoint(high);
+            }
+        }
+        Ok(Some(best))
     }
 
     /// Returns the next remote range to search, `None` to wait, or the result from the local segments. Both happen under
@@ -221,4 +275,8 @@ impl RemoteLogManager {
         let spec = OffsetSpec::At(query.timestamp_ms);
         replica.offset_of(spec, query.requester, query.current_leader_epoch).map(ControlFlow::Break)
     }
+}
+
+fn found_offset(TimestampOffset { offset, timestamp_ms, leader_epoch, .. }: TimestampOffset) -> FoundOffset {
+    FoundOffset { offset, timestamp_ms, leader_epoch }
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use ottla_tiering::SegmentState;
 use serde_json::{Value, json};
 
+use super::alarms::Subject;
 use super::manager::{RemoteLogManager, StoreState, key};
 use crate::partition::Partition;
 use crate::partition::tier::RemoteTier;
@@ -124,6 +125,9 @@ impl RemoteLogManager {
                 ..status.local.clone()
             }
         })?;
+        let alarm = |subject: fn(_) -> Subject| self.alarms.get(subject(key(partition)));
+        progress.error =
+            progress.error.or_else(|| alarm(Subject::History)).or_else(|| alarm(Subject::Segment));
         let remote = self.remote_log(partition).unwrap_or_default();
         let finished = remote.segments().filter(|it| it.state == SegmentState::CopyFinished);
         let expired = remote
@@ -158,14 +162,15 @@ impl RemoteLogManager {
             "store": self.location,
             "store_error": self.store_error(),
             "metadata_loaded": self.metadata.is_loaded(),
+            "alarms": self.alarms.messages(&visible),
             "partitions": partitions.collect::<Vec<_>>(),
         })
     }
 
     fn store_error(&self) -> Option<String> {
         match &*self.store.borrow() {
-            StoreState::Down(why) => Some(why.clone()),
-            StoreState::Unchecked | StoreState::Up => None,
+            StoreState::Down(why) | StoreState::NoWrites(why) => Some(why.clone()),
+            StoreState::Unchecked | StoreState::Up => self.alarms.get(Subject::Store),
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_log::{ExportedSegment, Slice};
 use ottla_remote_storage::{LogSource, SegmentData};
-use ottla_tiering::{RemoteSegment, SegmentState, SegmentTask, Step};
+use ottla_tiering::{DeletionReason, RemoteSegment, SegmentState, SegmentTask, Step};
 use tokio::time::sleep;
 use tracing::info;
 
@@ -46,7 +46,8 @@ impl RemoteLogManager {
         let topic = &segment.partition.topic;
         self.counters.add(topic, Counter::CopyRequests, 1);
         self.uploading.lock().insert(segment.id);
-        let result = self.run_task(SegmentTask::upload(segment.clone()), Some(&source)).await;
+        let task = SegmentTask::upload(segment.clone());
+        let result = self.run_task(task, Some(&source), DeletionReason::UnfinishedUpload).await;
         self.uploading.lock().remove(&segment.id);
         if result == Ok(Some(SegmentState::CopyFinished)) {
             self.counters.add(topic, Counter::CopyBytes, segment.size.into());
@@ -63,24 +64,21 @@ impl RemoteLogManager {
     }
 
     /// Runs a deletion or a clean-up.
-    pub(super) async fn delete(&self, task: SegmentTask) -> Result<(), String> {
+    pub(super) async fn delete(&self, task: SegmentTask, reason: DeletionReason) -> Result<(), String> {
         let segment = task.segment().clone();
         self.counters.add(&segment.partition.topic, Counter::DeleteRequests, 1);
-        let state = self.run_task(task, None).await.map_err(|why| {
+        self.run_task(task, None, reason).await.map(drop).map_err(|why| {
             self.counters.add(&segment.partition.topic, Counter::DeleteErrors, 1);
             format!("failed to delete remote {segment}: {why}; the deletion will be retried")
-        })?;
-        if state.is_none() {
-            info!("deleted remote {segment}");
-        }
-        Ok(())
+        })
     }
 
-    /// Runs a task to its end, and returns the segment's state then.
+    /// Runs a task to its end, and returns the segment's state then. This is the only place that deletes objects.
     async fn run_task(
         &self,
         mut task: SegmentTask,
         source: Option<&UploadSource>,
+        reason: DeletionReason,
     ) -> Result<Option<SegmentState>, String> {
         let (partition, mut state) = (task.segment().partition.clone(), None);
         while let Some(step) = task.step(self.replicas.node_id(), wall_ms()) {
@@ -88,7 +86,7 @@ impl RemoteLogManager {
                 sleep(LEADERSHIP_CHECK).await;
             }
             match step {
-                Step::Publish(record) => self.metadata.publish(&record).await?,
+                Step::Publish(record) => self.metadata.publish(&[record]).await?,
                 Step::CatchUp => self.metadata.catch_up(&partition).await?,
                 Step::Upload => {
                     let source = source.expect("TIER-1 an upload has its files");
@@ -107,7 +105,10 @@ impl RemoteLogManager {
                     self.storage.forget_upload(task.segment()).await.map_err(|error| error.to_string())?
                 }
                 Step::DeleteObjects => {
-                    self.storage.delete(task.segment()).await.map_err(|error| self.store_failed(&error))?
+                    // In an empty mount point the deletion would succeed, and the objects would be forgotten.
+                    self.check_marker().await?;
+                    self.storage.delete(task.segment()).await.map_err(|error| self.store_failed(&error))?;
+                    info!("deleted remote {} because {reason}", task.segment());
                 }
             }
             let remote = self.metadata.loaded(&partition).await?;
@@ -128,6 +129,7 @@ impl RemoteLogManager {
         let data = data.map_err(|error| format!("cannot read its indexes: {error}"))?;
         let custom_metadata =
             self.storage.upload(segment, data).await.map_err(|error| self.store_failed(&error))?;
+        self.check_marker().await?;
         let (size, limit) =
             (custom_metadata.as_ref().map_or(0, Bytes::len), self.config.load().custom_metadata_max_bytes);
         if size > limit {

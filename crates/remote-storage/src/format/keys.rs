@@ -1,7 +1,7 @@
 //! Object keys. A segment's three keys share a stem and differ in their suffix.
 
 use ottla_base::uuid_text::{self, TEXT_LEN};
-use ottla_tiering::RemoteSegment;
+use ottla_tiering::{RemoteSegment, TopicIdPartition};
 use uuid::Uuid;
 
 use super::custom;
@@ -14,9 +14,12 @@ pub(crate) const SUFFIXES: [&str; 3] = [MANIFEST, INDEXES, LOG];
 
 /// Returns the stem without the prefix.
 pub(crate) fn name(segment: &RemoteSegment) -> String {
-    let RemoteSegment { partition, start_offset, .. } = segment;
-    let (topic_id, id) = (uuid_text::encode(&partition.topic_id), uuid_text::encode(&segment.id));
-    format!("{}-{topic_id}/{}/{start_offset:020}-{id}", partition.topic, partition.partition)
+    format!("{}{:020}-{}", folder(&segment.partition), segment.start_offset, uuid_text::encode(&segment.id))
+}
+
+/// Returns the part of a stem that a partition's segments share, without the prefix.
+pub(crate) fn folder(partition: &TopicIdPartition) -> String {
+    format!("{}-{}/{}/", partition.topic, uuid_text::encode(&partition.topic_id), partition.partition)
 }
 
 /// Returns the stem in the segment's custom metadata if it differs from the configured one, and the

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,6 +32,7 @@ pub(crate) struct Client {
     pub get_requests: AtomicU64,
     pub get_bytes: AtomicU64,
     pub get_errors: AtomicU64,
+    pub has_seen_marker: AtomicBool,
     store: Arc<dyn Store>,
     gets: Semaphore,
 }
@@ -50,6 +51,7 @@ impl Client {
             get_requests: AtomicU64::new(0),
             get_bytes: AtomicU64::new(0),
             get_errors: AtomicU64::new(0),
+            has_seen_marker: AtomicBool::new(false),
             store,
             gets: Semaphore::new(MAX_CONCURRENT_GETS),
         }

@@ -154,6 +154,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use the remote store, so uploads and reads of old records wait."
           runbook_url: docs/guides/troubleshooting.md#the-remote-store-is-unavailable
+      - alert: OttlaTierAlarm
+        expr: ottla_tier_alarms > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} keeps tiered data that it cannot account for."
+          runbook_url: docs/guides/troubleshooting.md#tiered-storage-raises-an-alarm
       - alert: OttlaUploadLagHigh
         expr: ottla_tier_upload_lag_seconds > 900
         for: 5m

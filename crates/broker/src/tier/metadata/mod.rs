@@ -4,13 +4,15 @@
 //! Every broker reads all partitions. A new replica therefore needs no loading, and any broker can clean up after a
 //! deleted topic.
 
+mod compaction;
+mod gaps;
 mod reader;
 mod snapshot;
 mod topic;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,13 +20,16 @@ use ottla_client::producer::partition_for_key;
 use ottla_protocol::messages::ProduceRequest;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::wire::Records;
-use ottla_records::{BatchBuilder, NewRecord};
-use ottla_tiering::{METADATA_TOPIC, MetadataCache, MetadataRecord, RemoteLog, TopicIdPartition};
+use ottla_records::{BatchBuilder, Header, NewRecord};
+use ottla_tiering::{
+    METADATA_TOPIC, MetadataCache, MetadataRecord, RemoteLog, RemoteSegment, TopicIdPartition,
+};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
+use super::manager::Key;
 use super::peers::{BrokerClient, CONSUMER, LATEST, Route, check, only};
 use crate::lifecycle::clock::wall_ms;
 use crate::partition::ReplicaManager;
@@ -52,12 +57,15 @@ struct State {
     cache: MetadataCache,
     /// For each partition of the topic, the end offset when this process first asked. It is loaded from there on.
     targets: Vec<Option<i64>>,
+    /// The partitions of the topic in which records were gone before this broker had read them.
+    gaps: BTreeMap<i32, gaps::Gap>,
+    /// The partitions with a newly finished segment, for [`RemoteLogMetadata::next_uploads`].
+    uploads: HashSet<Key>,
 }
 
 impl State {
     fn index_of(&self, partition: &TopicIdPartition) -> Option<i32> {
-        (!self.targets.is_empty())
-            .then(|| partition_for_key(&partition.partitioning_key(), self.targets.len()))
+        (!self.targets.is_empty()).then(|| index_of(partition, self.targets.len()))
     }
 
     fn target(&self, index: i32) -> Option<i64> {
@@ -69,8 +77,8 @@ impl State {
     }
 
     fn remote_log(&self, partition: &TopicIdPartition) -> Option<Arc<RemoteLog>> {
-        let log = self.cache.log(partition.topic_id, partition.partition);
-        self.is_loaded(self.index_of(partition)?).then(|| log.cloned().unwrap_or_default())
+        self.is_loaded(self.index_of(partition)?)
+            .then(|| self.cache.history(partition.topic_id, partition.partition))
     }
 }
 
@@ -100,6 +108,28 @@ impl RemoteLogMetadata {
         self.wait_for(|state| state.remote_log(partition)).await
     }
 
+    pub(super) fn exists(&self) -> bool {
+        self.replicas.image().topics.by_name(METADATA_TOPIC).is_some()
+    }
+
+    /// Waits until segments have finished, and returns their partitions.
+    pub(super) async fn next_uploads(&self) -> HashSet<Key> {
+        let _ = self.changes.subscribe().wait_for(|()| !self.state.read().uploads.is_empty()).await;
+        std::mem::take(&mut self.state.write().uploads)
+    }
+
+    /// Applies records to this broker's copy only.
+    pub(super) fn apply_locally(&self, records: Vec<MetadataRecord>) {
+        self.is_unsaved.fetch_or(!records.is_empty(), Ordering::AcqRel);
+        self.update(|state| records.into_iter().for_each(|record| _ = state.cache.apply(record)));
+    }
+
+    /// Drops a segment without objects from this broker's copy.
+    pub(super) fn forget(&self, segment: &RemoteSegment) {
+        self.update(|state| state.cache.forget(segment));
+        self.is_unsaved.store(true, Ordering::Release);
+    }
+
     /// Returns whether all partitions of the topic are loaded, or the topic does not exist.
     pub(super) fn is_loaded(&self) -> bool {
         let count =
@@ -115,20 +145,14 @@ impl RemoteLogMetadata {
         self.state.read().cache.logs().filter(is_wanted).cloned().collect()
     }
 
-    /// Appends a record, and waits until this broker has read it back.
+    /// Appends records about one partition, and waits until this broker has read them back.
     ///
     /// An update is retried, since a duplicate changes nothing. A new segment is sent once: a late duplicate would bring it
     /// back after its deletion. Its upload is retried under a new id instead.
-    pub(super) async fn publish(&self, record: &MetadataRecord) -> Result<(), String> {
-        let mut batch = BatchBuilder::new(0);
-        batch.append(&NewRecord {
-            timestamp: wall_ms(),
-            key: None,
-            value: Some(&record.encode()),
-            headers: &[],
-        });
-        let retry_for = if matches!(record, MetadataRecord::Segment(_)) { Duration::ZERO } else { TIMEOUT };
-        self.read_to_end(record.partition(), Some(batch.build().into()), retry_for).await
+    pub(super) async fn publish(&self, records: &[MetadataRecord]) -> Result<(), String> {
+        let Some(first) = records.first() else { return Ok(()) };
+        let retry_for = if matches!(first, MetadataRecord::Segment(_)) { Duration::ZERO } else { TIMEOUT };
+        self.read_to_end(first.partition(), Some(batch_of(records, &[]).into()), retry_for).await
     }
 
     /// Waits until this broker has read all records about a partition that are committed now.
@@ -142,6 +166,9 @@ impl RemoteLogMetadata {
         batch: Option<Bytes>,
         retry_for: Duration,
     ) -> Result<(), String> {
+        if self.state.read().targets.is_empty() {
+            self.is_needed.notify_one();
+        }
         let index = self.wait_for(|state| state.index_of(partition)).await?;
         let deadline = Instant::now() + retry_for;
         let end = loop {
@@ -207,4 +234,17 @@ impl RemoteLogMetadata {
         self.changes.send_replace(());
         result
     }
+}
+
+/// Returns the partition of the metadata topic that has the records about `partition`.
+fn index_of(partition: &TopicIdPartition, count: usize) -> i32 {
+    partition_for_key(&partition.partitioning_key(), count)
+}
+
+fn batch_of(records: &[MetadataRecord], headers: &[Header<'_>]) -> Vec<u8> {
+    let mut batch = BatchBuilder::new(0);
+    for record in records {
+        batch.append(&NewRecord { timestamp: wall_ms(), key: None, value: Some(&record.encode()), headers });
+    }
+    batch.build()
 }

@@ -13,12 +13,14 @@ use ottla_records::{BatchIter, Decompressor};
 use ottla_tiering::{METADATA_TOPIC, MetadataRecord, RecordError};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
-use tracing::{debug, error, warn};
+use tracing::{error, info};
 use uuid::Uuid;
 
+use super::compaction::COMPLETE_FROM;
 use super::{BACKOFF, RemoteLogMetadata};
 use crate::controller::ControllerHost;
 use crate::lifecycle::supervise::Supervised;
+use crate::tier::manager::millis;
 use crate::tier::peers::{BrokerClient, CONSUMER, EARLIEST, LATEST, Route, check};
 
 /// A consumer's default. A longer poll would dominate the brokers' Fetch latency metrics.
@@ -38,7 +40,8 @@ impl RemoteLogMetadata {
         tokio::join!(
             self.create_topic_when_needed(&controller, &config),
             self.follow_leaders(),
-            self.save_periodically()
+            self.save_periodically(),
+            self.compact_periodically(millis(config.task_interval_ms))
         );
     }
 
@@ -63,16 +66,17 @@ impl RemoteLogMetadata {
     fn use_topic(&self, topic_id: Uuid, partitions: usize) {
         self.failures.lock().retain(|index, _| (0..partitions as i32).contains(index));
         self.update(|state| {
-            if partitions > 0 && state.cache.source() != topic_id {
-                if state.cache.logs().next().is_some() {
-                    error!(
-                        "{METADATA_TOPIC} was deleted and created again; the earlier remote segments are now known only from the brokers' snapshots, so keep those files and add no broker until the segments have expired"
-                    );
-                }
+            let is_new = partitions > 0 && state.cache.source() != topic_id;
+            if is_new {
                 state.cache.set_source(topic_id);
                 state.targets.clear();
+                state.gaps.clear();
             }
             state.targets.resize(partitions, None);
+            // The topic was deleted and created again.
+            if is_new && state.cache.logs().next().is_some() {
+                (0..partitions as i32).for_each(|index| state.jump(index, 0));
+            }
         });
     }
 
@@ -149,27 +153,17 @@ impl RemoteLogMetadata {
         let position = self.state.read().cache.position(index);
         if data.error_code == ErrorCode::OffsetOutOfRange.code() {
             let start = client.list_offset(METADATA_TOPIC, route, CONSUMER, EARLIEST).await?;
-            warn!(
-                "offset {position} of {METADATA_TOPIC}-{index} does not exist; reading from offset {start}. Remote segments whose records are gone cannot be found: check the topic's retention, and run `ottla tier verify`"
+            info!(
+                "offset {position} of {METADATA_TOPIC}-{index} does not exist; reading from offset {start}"
             );
-            self.update(|state| {
-                state.cache.set_position(index, start);
-                state.targets[index as usize] = None;
-            });
+            self.update(|state| state.jump(index, start));
             return Ok(());
         }
         check("Fetch", data.error_code)?;
         let bytes = data.records.as_ref().and_then(|records| records.as_bytes());
-        let (records, next) = decode(bytes.map_or(&[], |bytes| &bytes[..]), index, position)?;
-        if next > position {
-            self.update(|state| {
-                for record in records {
-                    if let Err(why) = state.cache.apply(record) {
-                        debug!("ignored a record of {METADATA_TOPIC}-{index}: {why}");
-                    }
-                }
-                state.cache.set_position(index, next);
-            });
+        let decoded = decode(bytes.map_or(&[], |bytes| &bytes[..]), index, position)?;
+        if decoded.next > position {
+            self.update(|state| state.apply(index, decoded));
             self.is_unsaved.store(true, Ordering::Release);
         }
         if self.state.read().target(index).is_none() {
@@ -181,9 +175,21 @@ impl RemoteLogMetadata {
     }
 }
 
-/// Returns the records of the complete batches from offset `from` on, and the offset after them.
-fn decode(bytes: &[u8], index: i32, from: i64) -> Result<(Vec<MetadataRecord>, i64), String> {
-    let (mut records, mut next, mut decompressor) = (Vec::new(), from, Decompressor::new());
+/// The content of some batches.
+#[derive(Default)]
+pub(super) struct Decoded {
+    pub(super) records: Vec<MetadataRecord>,
+    /// The offset after them.
+    pub(super) next: i64,
+    /// The values of [`COMPLETE_FROM`].
+    pub(super) complete_from: Vec<i64>,
+    /// Whether a record was skipped that a newer release may understand.
+    pub(super) has_unknown_types: bool,
+}
+
+/// Decodes the complete batches from offset `from` on.
+pub(super) fn decode(bytes: &[u8], index: i32, from: i64) -> Result<Decoded, String> {
+    let (mut decoded, mut next, mut decompressor) = (Decoded::default(), from, Decompressor::new());
     for batch in BatchIter::new(bytes) {
         let unreadable =
             |why: &dyn std::fmt::Display| format!("the batch at offset {next} cannot be read: {why}");
@@ -200,17 +206,24 @@ fn decode(bytes: &[u8], index: i32, from: i64) -> Result<(Vec<MetadataRecord>, i
             else {
                 continue;
             };
+            let headers = record.headers.iter().filter(|header| header.key == COMPLETE_FROM);
+            decoded
+                .complete_from
+                .extend(headers.filter_map(|it| it.value?.try_into().ok()).map(i64::from_be_bytes));
             match MetadataRecord::decode(value) {
-                Ok(record) => records.push(record),
+                Ok(record) => decoded.records.push(record),
                 // Skipping a newer broker's record would hide a segment.
                 Err(error @ RecordError::Unsupported { kind: ..=2, .. }) => return Err(unreadable(&error)),
-                Err(error) => error!(
-                    "skipping offset {} of {METADATA_TOPIC}-{index}, which is not remote log metadata: {error}",
-                    record.offset
-                ),
+                Err(error) => {
+                    decoded.has_unknown_types |= matches!(error, RecordError::Unsupported { .. });
+                    error!(
+                        "skipping offset {} of {METADATA_TOPIC}-{index}, which is not remote log metadata: {error}",
+                        record.offset
+                    );
+                }
             }
         }
         next = next.max(batch.header().next_offset());
     }
-    Ok((records, next))
+    Ok(Decoded { next, ..decoded })
 }

@@ -51,10 +51,16 @@ impl RemoteLogMetadata {
         let Some(dir) = self.replicas.dirs().first().filter(|dir| dir.is_online() && !dir.is_full()) else {
             return;
         };
-        if !self.is_unsaved.swap(false, Ordering::AcqRel) {
+        let (mut state, image) = (self.state.write(), self.replicas.image());
+        // Until a gap is explained, the copy may have segments that were deleted in it.
+        if state.gaps.keys().any(|index| !state.is_loaded(*index))
+            || !self.is_unsaved.swap(false, Ordering::AcqRel)
+        {
             return;
         }
-        let (cache, path) = (self.state.read().cache.clone(), dir.path().join(FILE));
+        state.cache.forget_emptied(|topic_id| image.topics.by_id(topic_id).is_some());
+        let (cache, path) = (state.cache.clone(), dir.path().join(FILE));
+        drop(state);
         if let Err(error) = write(&**dir.log().disk(), &path, &cache) {
             self.is_unsaved.store(true, Ordering::Release);
             warn!(

@@ -14,7 +14,8 @@ use crate::it::contents;
 use crate::process::scratch;
 use crate::server::{System, no_panic};
 
-pub const ALERTS: &[&str] = &["OttlaRemoteReadsFailing", "OttlaRemoteStoreDown", "OttlaUploadLagHigh"];
+pub const ALERTS: &[&str] =
+    &["OttlaRemoteReadsFailing", "OttlaRemoteStoreDown", "OttlaTierAlarm", "OttlaUploadLagHigh"];
 
 /// Returns whether a dashboard query finds data only with tiered storage.
 pub fn needs_tiering(query: &str) -> bool {
@@ -54,7 +55,6 @@ pub fn run() -> Result<()> {
 
     let outage = ["OttlaRemoteStoreDown", "OttlaUploadLagHigh"];
     outage.iter().try_for_each(|alert| prometheus.resolves(alert))?;
-    let uploaded = contents(&store);
     prometheus.inject(&outage, || {
         point_store_at("file")?;
         produce()
@@ -62,7 +62,8 @@ pub fn run() -> Result<()> {
     point_store_at("folder")?;
     outage.iter().try_for_each(|alert| prometheus.resolves(alert))?;
 
-    prometheus.inject(&["OttlaRemoteReadsFailing"], || {
+    prometheus.inject(&["OttlaRemoteReadsFailing", "OttlaTierAlarm"], || {
+        let uploaded = contents(&store);
         let mut logs = uploaded.keys().filter(|path| path.extension().is_some_and(|it| it == "log"));
         logs.try_for_each(fs::remove_file)?;
         wait_for("a failed fetch", || {

@@ -1,7 +1,5 @@
 //! Apache Kafka with Aiven's plug-in and Ottla, on the same configuration files, log directories and bucket.
 
-use std::process::Command;
-
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
@@ -41,31 +39,14 @@ fn wait_for_apache(nodes: &Nodes, topic: &Topic) -> Result<()> {
 /// Ottla, Apache Kafka and Ottla again run one node. Each reads all earlier uploads, adds its own, and deletes a topic
 /// of its predecessor.
 pub fn take_turns(env: &Env, compressed: bool, encrypted: bool) -> Result<()> {
-    let [private, public] =
-        ["private.pem", "public.pem"].map(|name| env.dir.join(name).display().to_string());
+    let keys = if encrypted { super::cluster::encryption(env, "key")? } else { Vec::new() };
     // Chunks end in the middle of batches.
     let mut settings = vec![METADATA_PARTITIONS, ("rsm.config.chunk.size", "16000")];
     if compressed {
         settings.push(("rsm.config.compression.enabled", "true"));
         settings.push(("rsm.config.custom.metadata.fields.include", "REMOTE_SIZE,OBJECT_PREFIX,OBJECT_KEY"));
     }
-    if encrypted {
-        process::checked(
-            Command::new("openssl").args(["genpkey", "-algorithm", "RSA", "-out", &private]),
-            TIMEOUT,
-        )?;
-        process::checked(
-            Command::new("openssl").args(["pkey", "-pubout", "-in", &private, "-out", &public]),
-            TIMEOUT,
-        )?;
-        settings.extend([
-            ("rsm.config.encryption.enabled", "true"),
-            ("rsm.config.encryption.key.pair.id", "test"),
-            ("rsm.config.encryption.key.pairs", "test"),
-            ("rsm.config.encryption.key.pairs.test.private.key.file", &private),
-            ("rsm.config.encryption.key.pairs.test.public.key.file", &public),
-        ]);
-    }
+    settings.extend(keys.iter().map(|(key, value)| (*key, value.as_str())));
     let mut nodes = env.format(Shape::Combined(1), &settings)?;
     switch(&mut nodes, 1, System::Ottla)?;
     let mut topic = Topic::filled(&nodes, "orders", 1)?;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -11,7 +12,7 @@ use super::topic::Topic;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::cluster::rig::client::Client;
 use crate::cluster::rig::client::partition::Resource;
-use crate::cluster::rig::wait_for;
+use crate::cluster::rig::{TIMEOUT, wait_for};
 use crate::it::ops;
 use crate::server::{System, no_panic};
 use crate::store::{self, Bucket, Proxy, SECRET_KEY, Store};
@@ -188,6 +189,32 @@ pub fn partition_report(nodes: &Nodes, topic: &Topic) -> Result<Value> {
     let report = report(nodes)?;
     let found = report["partitions"].as_array().into_iter().flatten().find(|it| it["topic"] == topic.name);
     found.cloned().with_context(|| format!("{} is not in {report}", topic.name))
+}
+
+/// Waits until node 1 reports, logs and counts an alarm that contains `text`.
+pub fn wait_for_alarm(nodes: &Nodes, text: &str) -> Result<()> {
+    wait_for(&format!("an alarm with `{text}`"), || {
+        let report = report(nodes)?;
+        ensure!(report["alarms"].to_string().contains(text), "the report is {report}");
+        ensure!(nodes.node(1).log().contains(text), "it is not in the log");
+        ensure!(metric(nodes, "ottla_tier_alarms")? > 0.0, "it is not counted");
+        Ok(())
+    })
+}
+
+/// Generates a key pair in files with this name, and returns the settings that encrypt with it under the id `test`.
+pub fn encryption(env: &Env, name: &str) -> Result<Vec<(&'static str, String)>> {
+    let [private, public] = ["private", "public"].map(|it| format!("{}/{name}-{it}.pem", env.dir.display()));
+    let openssl = |arguments: &[&str]| process::checked(Command::new("openssl").args(arguments), TIMEOUT);
+    openssl(&["genpkey", "-algorithm", "RSA", "-out", &private])?;
+    openssl(&["pkey", "-pubout", "-in", &private, "-out", &public])?;
+    Ok(vec![
+        ("rsm.config.encryption.enabled", "true".to_owned()),
+        ("rsm.config.encryption.key.pair.id", "test".to_owned()),
+        ("rsm.config.encryption.key.pairs", "test".to_owned()),
+        ("rsm.config.encryption.key.pairs.test.private.key.file", private),
+        ("rsm.config.encryption.key.pairs.test.public.key.file", public),
+    ])
 }
 
 /// Returns a metric of node 1.

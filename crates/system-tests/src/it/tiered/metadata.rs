@@ -6,15 +6,22 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use super::cluster::{Env, METADATA_TOPIC, ONE_METADATA_REPLICA, client, report, start};
+use super::cluster::{Env, METADATA_TOPIC, ONE_METADATA_REPLICA, client, metric, report, start};
 use super::topic::{SEGMENT_BATCHES, SEGMENT_RECORDS, Topic, bases};
-use crate::batch::{Batch, keyed_record, read_signed, take};
+use crate::batch::{Batch, keyed_record, read_signed, record, take};
 use crate::cluster::nodes::{Nodes, Shape};
 use crate::cluster::rig::client::BATCH_HEADER;
-use crate::cluster::rig::client::partition::{EARLIEST_LOCAL, LATEST, LATEST_TIERED, ReadOptions, Resource};
+use crate::cluster::rig::client::partition::{
+    EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, ReadOptions, Resource,
+};
 
-fn snapshot_file(nodes: &Nodes) -> PathBuf {
+pub fn snapshot_file(nodes: &Nodes) -> PathBuf {
     nodes.node(1).data().join("ottla-tier-metadata.snapshot")
+}
+
+/// Removes the records of the metadata topic from the stopped node 1.
+pub fn lose_topic(nodes: &Nodes) -> Result<()> {
+    Ok(fs::remove_dir_all(nodes.node(1).data().join(format!("{METADATA_TOPIC}-0")))?)
 }
 
 pub fn snapshot(env: &Env) -> Result<()> {
@@ -36,9 +43,8 @@ pub fn snapshot(env: &Env) -> Result<()> {
     resume(&mut nodes).context("with a corrupt snapshot")?;
 
     // From here on, only the snapshot knows the first segments.
-    let metadata = Topic::named(&nodes, METADATA_TOPIC);
-    metadata.retry("DeleteRecords", |leader, name| leader.delete_records(name, LATEST))?;
     nodes.stop(1)?;
+    lose_topic(&nodes)?;
     resume(&mut nodes).context("with the snapshot alone")?;
     nodes.kill(1)?;
     resume(&mut nodes).context("with the snapshot and later records")
@@ -123,14 +129,60 @@ pub fn truncated(env: &Env) -> Result<()> {
     // Replace the records by copies with keys. The deleted segment loses its first record, and keeps its updates.
     let mut metadata = Topic::named(&nodes, METADATA_TOPIC);
     let originals = values(&metadata)?;
+    nodes.stop(1)?;
+    lose_topic(&nodes)?;
+    fs::remove_file(snapshot_file(&nodes))?;
+    start(&mut nodes)?;
     for value in &originals[1..] {
         metadata.append(Batch::of(keyed_record(b"key", value), 1), None)?;
     }
-    metadata.retry("DeleteRecords", |leader, name| leader.delete_records(name, originals.len() as i64))?;
-    nodes.stop(1)?;
-    fs::remove_file(snapshot_file(&nodes))?;
-    start(&mut nodes)?;
     topic.write(SEGMENT_BATCHES)?;
     topic.wait_for_offload(&nodes)?;
     topic.verify_from(SEGMENT_RECORDS)
+}
+
+pub fn compaction(env: &Env) -> Result<()> {
+    const OBSOLETE: i32 = 5000;
+    let mut nodes = env.node(&[])?;
+    let topic = Topic::offloaded(&nodes, "orders", 3)?;
+    nodes.stop(1)?;
+    let stale = fs::read(snapshot_file(&nodes))?;
+    start(&mut nodes)?;
+    topic.retry("DeleteRecords", |leader, name| leader.delete_records(name, 2 * SEGMENT_RECORDS))?;
+    env.wait_for_segments(&topic, &bases(2..3))?;
+    // The second record is an update of a segment that is deleted now.
+    let mut metadata = Topic::named(&nodes, METADATA_TOPIC);
+    let obsolete = values(&metadata)?.swap_remove(1);
+    for _ in 0..3 {
+        let end = metadata.append(
+            Batch::of((0..OBSOLETE).flat_map(|at| record(at, &obsolete)).collect(), OBSOLETE),
+            None,
+        )?;
+        metadata.retry("the compaction", |leader, name| {
+            ensure!(
+                leader.list_offset(name, 0, EARLIEST)? >= end + i64::from(OBSOLETE),
+                "the old records are there"
+            );
+            Ok(())
+        })?;
+    }
+    ensure!(metadata.offset(LATEST)? - metadata.offset(EARLIEST)? < 20, "the topic keeps too many records");
+    metadata.wait_for_one_local_segment(nodes.node(1))?;
+
+    for snapshot in [None, Some(stale)] {
+        nodes.stop(1)?;
+        snapshot.map_or_else(
+            || fs::remove_file(snapshot_file(&nodes)),
+            |it| fs::write(snapshot_file(&nodes), it),
+        )?;
+        start(&mut nodes)?;
+        topic.verify_from(2 * SEGMENT_RECORDS)?;
+        let deletions = metric(&nodes, "kafka_server_brokertopicmetrics_remotedeleterequests_total")?;
+        ensure!(
+            report(&nodes)?["partitions"][0]["remote_segments"] == 1 && deletions == 0.0,
+            "deleted segments are back"
+        );
+    }
+    ensure!(!nodes.node(1).log().contains("has lost records"), "the compaction was taken for a loss");
+    Ok(())
 }

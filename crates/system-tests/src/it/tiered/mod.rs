@@ -4,7 +4,9 @@
 mod apache;
 mod bad_input;
 mod cluster;
+mod identity;
 mod lifecycle;
+mod losses;
 mod metadata;
 mod operations;
 mod outages;
@@ -46,6 +48,13 @@ const RESILIENCE: &[Check] = &[
         outages::kill_in_upload,
     ),
     ("outage: a store that is down, hangs or fails delays only remote reads", outages::outage),
+    ("lost-epochs: without leader-epoch-checkpoint, the remote records are still served", losses::epochs),
+    ("lost-disk: an empty leader continues after the remote segments", losses::disk),
+    (
+        "lost-metadata: it is protected, its loss deletes nothing, and a snapshot restores it",
+        losses::metadata,
+    ),
+    ("largest-timestamp: ListOffsets -3 includes remote records", reads::largest_timestamp),
 ];
 
 const FAULTS: &[Check] = &[
@@ -69,6 +78,12 @@ const FAULTS: &[Check] = &[
     ("not-loaded: fetches and followers wait for the metadata (KAFKA-19523, 19599)", metadata::not_loaded),
     ("min-isr: one metadata replica is not enough to free a segment (KAFKA-19858)", metadata::min_isr),
     ("truncated-metadata: orphaned updates and keyed records (KAFKA-15632, KIP-1266)", metadata::truncated),
+    ("compaction: the metadata topic shrinks, and new and stale readers get its state", metadata::compaction),
+    ("lost-controller: a deleted topic's objects go, and a forgotten one's stay", losses::controller),
+    ("full-store: deletions and retention go on while writes fail", outages::full_store),
+    ("unmounted: nothing is uploaded to an empty mount point, or deleted for it", identity::unmounted_folder),
+    ("other-prefix: a follower keeps the segments that it cannot read back", identity::other_prefix),
+    ("replaced-key: it is noticed before any upload or local deletion", identity::replaced_key),
     ("quotas: uploads and remote reads are throttled", operations::quotas),
     ("metrics: Kafka's and Ottla's, and the report", operations::metrics),
     ("share: a share consumer reads remote records", operations::share_consumer),

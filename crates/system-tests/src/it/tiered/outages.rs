@@ -139,3 +139,19 @@ pub fn interrupted_deletion(env: &Env) -> Result<()> {
     start(&mut nodes)?;
     env.wait_for_segments(&topic, &[])
 }
+
+pub fn full_store(env: &Env) -> Result<()> {
+    let nodes = env.node(&[])?;
+    let (deleted, mut expired) =
+        (Topic::offloaded(&nodes, "deleted", 2)?, Topic::offloaded(&nodes, "expired", 2)?);
+    env.proxy.inject(Fault::Status(507), &["PUT "]);
+    expired.write(2 * SEGMENT_BATCHES)?;
+    wait_for_metric(&nodes, "ottla_tier_store_up", |up| up == 0.0)?;
+    client(&nodes, 1)?.delete_topic_if_present(&deleted.name)?;
+    expired.set(&[("retention.ms", "1000")])?;
+    env.wait_for_segments(&deleted, &[])?;
+    env.wait_for_segments(&expired, &[])?;
+    // These records were never uploaded.
+    expired.wait_for_offset(EARLIEST, expired.end())?;
+    expired.wait_for_one_local_segment(nodes.node(1))
+}

@@ -171,3 +171,25 @@ pub fn moving_bound(env: &Env) -> Result<()> {
     })?;
     topic.verify_from(0)
 }
+
+pub fn largest_timestamp(env: &Env) -> Result<()> {
+    const MAX_TIMESTAMP: i64 = -3;
+    let nodes = env.node(&[])?;
+    let mut topic = Topic::filled(&nodes, "orders", 1)?;
+    // The second segment has the two largest timestamps, in its second and fourth batch.
+    let time = topic.time;
+    for ahead in [9000, 0, 5000, 0] {
+        topic.time = time + ahead;
+        topic.write(1)?;
+    }
+    topic.write(2 * SEGMENT_BATCHES)?;
+    topic.wait_for_offload(&nodes)?;
+    topic.expect_offset(MAX_TIMESTAMP, SEGMENT_RECORDS + 10)?;
+    topic.retry("DeleteRecords", |leader, name| leader.delete_records(name, SEGMENT_RECORDS + 20))?;
+    topic.expect_offset(MAX_TIMESTAMP, SEGMENT_RECORDS + 30)?;
+    topic.time = time + 5000;
+    topic.write(1)?;
+    topic.expect_offset(MAX_TIMESTAMP, SEGMENT_RECORDS + 30)?;
+    topic.write(1)?;
+    topic.expect_offset(MAX_TIMESTAMP, topic.end() - 10)
+}
