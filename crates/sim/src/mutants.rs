@@ -367,6 +367,33 @@ pub const MUTANTS: &[Mutant] = &[
         "log: truncation to a remote offset raises the log start offset",
         400,
     ),
+    in_tiered(
+        "tier-lost-epochs-raise-start",
+        "log: without its leader epochs, a tiered log starts at its first segment",
+        400,
+    ),
+    in_tiered(
+        "tier-leader-shadows-store",
+        "replica: an empty leader reuses the offsets of remote records",
+        400,
+    ),
+    in_tiered(
+        "tier-deletes-unreferenced",
+        "tiering: segments outside the leader's history are deleted at once",
+        400,
+    ),
+    in_tiered(
+        "tier-gap-raises-start",
+        "tiering: the log start offset passes offsets whose metadata is lost",
+        400,
+    ),
+    in_tiered("tier-deletes-unknown-topic", "tiering: the segments of an unknown topic are deleted", 400),
+    in_tiered("tier-deletion-awaits-write", "tiering: nothing is deleted from a full store", 400),
+    in_tiered(
+        "tier-expiry-awaits-upload",
+        "replica: expired local segments stay until they are uploaded",
+        400,
+    ),
 ];
 
 /// Enables the named mutant on this thread, or disables it for `None`.

@@ -42,10 +42,7 @@ impl World {
             }
             FaultKind::DiskSwap => {
                 let node = self.plan.controllers + self.random.index(self.plan.brokers);
-                let dir_id = Uuid::from_u128((0x3000 << 64) | u128::from(self.random.bits()));
-                self.down(node);
-                self.nodes[node].swap_disk(dir_id);
-                self.remote.lost_journal.extend(self.nodes[node].tier.wipe());
+                self.swap_disk(node);
             }
             FaultKind::Isolate => {
                 (0..self.nodes.len()).for_each(|other| self.network.cut(node, other));
@@ -105,10 +102,22 @@ impl World {
                 self.isolate_uploader(node);
                 self.schedule_unblock(8_000);
             }
+            FaultKind::LostEpochs
+            | FaultKind::LostReplicas
+            | FaultKind::LostMetadata
+            | FaultKind::UnknownTopic
+            | FaultKind::FullStore => self.lose_knowledge(kind, node),
             FaultKind::LowDisk => _ = self.free_uploaded(node),
             FaultKind::DeleteRecords => _ = self.delete_records(node),
             FaultKind::Kill | FaultKind::Shutdown => {}
         }
+    }
+
+    pub(super) fn swap_disk(&mut self, node: usize) {
+        let dir_id = Uuid::from_u128((0x3000 << 64) | u128::from(self.random.bits()));
+        self.down(node);
+        self.nodes[node].swap_disk(dir_id);
+        self.remote.lost_journal.extend(self.nodes[node].tier.wipe());
     }
 
     /// Removes all faults and starts every stopped node.

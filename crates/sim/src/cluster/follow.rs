@@ -130,7 +130,7 @@ impl World {
         process.know(image);
         process.lifecycle.look(&process.image);
         self.configure_shards(node, &delta);
-        let super::node::Node { process: Some(process), unflushed, .. } = &mut self.nodes[node] else {
+        let super::node::Node { process: Some(process), unflushed, tier, .. } = &mut self.nodes[node] else {
             return;
         };
         if !process.serves || process.closed.is_some() || !process.lifecycle.is_broker {
@@ -179,7 +179,11 @@ impl World {
                 LocalRole::Leads { assignment, is_new } => {
                     let epoch = assignment.leader_epoch;
                     let fresh = partition.replica.leader_epoch() < epoch;
+                    let was_leader = partition.replica.leader().is_some();
                     partition.replica.lead(assignment, config, &around);
+                    if !was_leader {
+                        tier.elected(partition, &self.remote, &around);
+                    }
                     partition.news.push(PartitionEvent::Leads { epoch, fresh });
                     if fresh {
                         // The high watermark learned from a former leader now counts, even if the checker had

@@ -116,6 +116,8 @@ pub enum Written {
 pub enum PartitionEvent {
     /// The replica became leader of an epoch.
     Leads { epoch: i32, fresh: bool },
+    /// A leader whose log started at `start` has restarted it after remote segments.
+    Adopted { epoch: i32, start: i64 },
     /// A leader's high watermark changed.
     Committed { epoch: i32, high_watermark: i64 },
     /// A follower truncated records below its high watermark.

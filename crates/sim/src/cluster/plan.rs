@@ -68,6 +68,16 @@ pub enum FaultKind {
     DeleteRecords,
     /// A leader is isolated during a slow upload, which the other brokers take for abandoned.
     StaleUploader,
+    /// A replica of a tiered partition restarts without its `leader-epoch-checkpoint`.
+    LostEpochs,
+    /// All brokers come back with empty disks, so that only the object store has records.
+    LostReplicas,
+    /// A broker restarts without the remote log metadata so far, until the faults end.
+    LostMetadata,
+    /// A broker finds remote segments of a topic that the controller does not know.
+    UnknownTopic,
+    /// The object store starts or stops to reject new objects.
+    FullStore,
 }
 
 /// The fault types that need no tiered storage.

@@ -147,6 +147,10 @@ impl Rules {
                         history.begins(epoch, partition.log());
                     }
                 }
+                PartitionEvent::Adopted { epoch, start } => {
+                    self.tier.entry(partition.key).or_default().adopted(node, partition, start);
+                    history.adopted(epoch, partition.log());
+                }
                 PartitionEvent::Committed { epoch, high_watermark } => {
                     let before = history.end();
                     history.committed(epoch, high_watermark, partition.log());

@@ -141,6 +141,14 @@ impl PartitionHistory {
         }
     }
 
+    /// Records that a leader has taken back records from tiered storage, which an unclean election had lost.
+    pub fn adopted(&mut self, epoch: i32, log: &Log) {
+        if epoch >= self.unclean.max(self.newest) {
+            self.unclean_election(epoch);
+            self.begins(epoch, log);
+        }
+    }
+
     /// Truncates the history to the log of an uncleanly elected leader.
     fn settle_anew(&mut self, log: &Log) {
         self.open = None;

@@ -1,4 +1,4 @@
-//! Invariants 51 to 54: a tiered log has the records, leader epochs and producer state that it would have if no local
+//! Invariants 51 to 54 and 61: a tiered log has the records, leader epochs and producer state that it would have if no local
 //! segment had been deleted.
 //!
 //! The reference is a complete copy of each leader's log. It uses no remote metadata, and stays valid across unclean
@@ -10,7 +10,7 @@ use std::rc::Rc;
 use ottla_log::Log;
 use ottla_records::{BatchHeader, BatchIter, Decompressor};
 use ottla_replica::FetchRead;
-use ottla_tiering::{RemoteLog, RemoteSegment};
+use ottla_tiering::{RemoteLog, RemoteSegment, SegmentState};
 
 use super::{Rules, hold, ledger, records};
 use crate::cluster::partition::Partition;
@@ -101,12 +101,27 @@ impl TierHistory {
         }
     }
 
+    /// Replaces the log of a leader that has restarted after remote segments. Its log start offset was `start`.
+    pub fn adopted(&mut self, node: usize, partition: &Partition, start: i64) {
+        self.logs.remove(&partition.replica.leader_epoch());
+        let batches = self.whole(partition.log());
+        self.allow_deletion(split(&batches, start).0);
+        self.logs.insert(partition.replica.leader_epoch(), batches);
+        self.check_replica(node, partition.log());
+    }
+
     /// Returns the batches before the local ones. Only without a local batch does it rely on the log's leader epochs.
     fn before_local(&self, log: &Log) -> &[Rc<Batch>] {
         let start = log.local_log_start();
         let epoch =
             read(log, start, start + 1).first().map(|it| it.id().1).or_else(|| log.epoch_at(start - 1));
-        epoch.and_then(|epoch| self.logs.get(&epoch)).map_or(&[], |batches| split(batches, start).0)
+        let ends_there = |batches: &&Vec<Rc<Batch>>| {
+            log.lacks_remote_epochs()
+                && split(batches, start).0.last().is_some_and(|it| it.header.next_offset() == start)
+        };
+        let batches =
+            epoch.map_or_else(|| self.logs.values().rfind(ends_there), |epoch| self.logs.get(&epoch));
+        batches.map_or(&[], |batches| split(batches, start).0)
     }
 
     fn whole(&self, log: &Log) -> Vec<Rc<Batch>> {
@@ -130,7 +145,10 @@ impl TierHistory {
     /// Returns the base offsets of the batches that this log must be able to read from the store.
     pub fn required_remote_offsets(&self, log: &Log) -> Vec<i64> {
         let remote = split(self.before_local(log), log.log_start()).1.iter();
-        remote.filter(|it| self.is_required(it)).map(|it| it.header.base_offset).collect()
+        remote
+            .filter(|it| self.is_required(it) && !log.lacks_remote_epochs())
+            .map(|it| it.header.base_offset)
+            .collect()
     }
 
     /// Checks a replica's log start offset, leader epochs and producer state.
@@ -165,7 +183,9 @@ impl TierHistory {
             let ((offset, epoch), found) = (batch.id(), log.epoch_at(batch.header.base_offset));
             hold!(
                 54,
-                found == Some(epoch) || !self.is_required(batch),
+                found == Some(epoch)
+                    || !self.is_required(batch)
+                    || (found.is_none() && log.lacks_remote_epochs()),
                 "offset {offset} of {name} has epoch {epoch}, but node {id} has {:?}",
                 log.epochs()
             );
@@ -250,7 +270,7 @@ impl TierHistory {
     pub fn check_timestamp_lookup(&self, node: usize, partition: &Partition, remote: &RemoteLog, pick: u64) {
         let batches = split(self.before_local(partition.log()), partition.log().log_start()).1;
         let Some(at) = pick.checked_rem(batches.len() as u64).map(|at| at as usize) else { return };
-        if batches[..=at].iter().all(|it| self.is_required(it)) {
+        if batches[..=at].iter().all(|it| self.is_required(it)) && !partition.log().lacks_remote_epochs() {
             let (header, from) = (batches[at].header, batches[0].header.base_offset);
             let found = partition.replica.remote_range_at(header.max_timestamp, from, remote);
             let is_found = matches!(&found, Ok(Some((_, range))) if range.start <= header.base_offset);
@@ -266,6 +286,10 @@ impl TierHistory {
 }
 
 impl Rules {
+    pub fn had_unclean_election(&self, key: Key) -> bool {
+        self.histories.get(&key).is_some_and(|history| history.had_unclean_election())
+    }
+
     /// Allows the deletion of the whole batches before `offset` in the log of `epoch`. Returns the offset after them.
     pub fn delete_records(&mut self, key: Key, epoch: i32, offset: i64) -> i64 {
         let tier = self.tier.entry(key).or_default();
@@ -300,6 +324,14 @@ impl Rules {
                 "the leader of -{} in {epoch} starts at {start}, but {:?} has not expired and only {kept} bytes follow it",
                 key.1,
                 last.id()
+            );
+        }
+        for segment in expired.iter().filter(|it| it.state == SegmentState::CopyFinished) {
+            let is_expired = (0..wall_ms - segment.max_timestamp_ms).contains(&limits.retention_ms);
+            hold!(
+                61,
+                segment.end_offset < start || is_expired,
+                "{segment} is deleted from a log that starts at {start}"
             );
         }
         if self.histories[&key].had_unclean_election() {

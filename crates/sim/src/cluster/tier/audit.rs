@@ -2,7 +2,7 @@
 
 use std::task::Poll;
 
-use ottla_replica::Reader;
+use ottla_replica::{Reader, TierHold};
 use ottla_replication::follower::Fetch;
 use ottla_tiering::{RemoteLog, SegmentState};
 
@@ -48,7 +48,9 @@ impl World {
         let fetch = Fetch { leader_epoch: -1, offset, last_epoch: None, log_start: -1, high_watermark: -1 };
         let reader = Reader::Client { committed: read_committed, from_followers: true };
         let replica = &mut partition.replica;
-        if replica.leader().is_none() && replica.follower().is_none() {
+        if (replica.leader().is_none() && replica.follower().is_none())
+            || replica.tier_hold() == TierHold::All
+        {
             return None;
         }
         let read = replica.fetch(&fetch, max_bytes, true, reader, &host);
@@ -92,6 +94,11 @@ impl World {
     /// Waits until the uploads are done, and again, hours later by the wall clocks, until the deletions are.
     pub fn settle_tier(&mut self) {
         if self.plan.tier.is_some() {
+            if self.remote.is_full {
+                self.nodes.iter_mut().for_each(|node| node.skew_ms = LATER_MS);
+                self.wait_for_tier(World::pending_without_writes);
+                self.remote.is_full = false;
+            }
             self.wait_for_tier(World::pending_upload);
             self.nodes.iter_mut().for_each(|node| node.skew_ms = LATER_MS);
             self.wait_for_tier(|world, key| {
@@ -108,6 +115,13 @@ impl World {
         while let Some(work) = self.rules.tier.keys().find_map(|key| pending(self, *key)) {
             hold!(55, self.now < deadline, "{work}: {}", self.summary());
             self.run_until(self.now + 250);
+            self.rules
+                .tier
+                .keys()
+                .copied()
+                .collect::<Vec<Key>>()
+                .into_iter()
+                .for_each(|key| _ = self.close_gap(key));
         }
         self.audit(true);
     }
@@ -117,8 +131,22 @@ impl World {
         self.led_epoch(node, key).and(self.replica_on(node, key)).map(|partition| partition.log())
     }
 
+    /// Returns the retention that is left to do although the store is full.
+    fn pending_without_writes(&self, key: Key) -> Option<String> {
+        let Some(log) = self.leader_log(key) else { return Some(format!("-{} has no leader", key.1)) };
+        if self.plan.tier?.retention_ms >= 0 && log.log_start() < log.active_base() {
+            return Some(format!("-{} keeps expired records from offset {} on", key.1, log.log_start()));
+        }
+        let remote = remote_log(&self.remote.latest, key);
+        let segment = remote.segments().find(|segment| segment.end_offset < log.log_start())?;
+        Some(format!("{segment} remains in a full store"))
+    }
+
     fn pending_upload(&self, key: Key) -> Option<String> {
         let Some(log) = self.leader_log(key) else { return Some(format!("-{} has no leader", key.1)) };
+        if log.lacks_remote_epochs() {
+            return Some(format!("the leader of -{} lacks leader epochs", key.1));
+        }
         let remote = remote_log(&self.remote.latest, key);
         let finished = remote.segments().filter(|segment| segment.state == SegmentState::CopyFinished);
         let objects = finished.filter_map(|segment| self.remote.get(segment).ok()).map(|(log, ..)| &log[..]);
@@ -145,9 +173,12 @@ impl World {
             return Some("an upload is not cleaned up".to_owned());
         }
         for segment in remote_log(&remote.latest, key).segments() {
-            // An abandoned upload stays until the leader has rolled and uploaded its records.
+            // An abandoned upload stays until the leader has rolled and uploaded its records, if it has them.
             let is_unfinished = match segment.state {
-                SegmentState::CopyStarted => segment.end_offset < log.active_base(),
+                SegmentState::CopyStarted => {
+                    segment.end_offset < log.active_base()
+                        && log.epoch_at(segment.end_offset) == Some(segment.last_epoch())
+                }
                 SegmentState::CopyFinished => plan.retention_ms >= 0 || remote.get(segment).is_err(),
                 _ => true,
             };

@@ -2,12 +2,13 @@
 
 mod audit;
 mod follower;
+mod losses;
 pub mod plan;
 pub mod remote;
 mod tasks;
 mod workload;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_tiering::{MetadataCache, RemoteLog, RemoteSegment};
@@ -26,6 +27,8 @@ pub struct NodeTier {
     topic: Link,
     /// The time until which the node reads no metadata records.
     lags_until: i64,
+    /// The number of records at the start of the metadata topic that the node cannot read.
+    lost_records: i64,
     /// The upload journal, which is on the disk.
     journal: BTreeMap<Uuid, RemoteSegment>,
     /// The metadata snapshot, which is on the disk.
@@ -42,6 +45,10 @@ struct Manager {
     leaders: BTreeMap<Key, tasks::LeaderTask>,
     followers: BTreeMap<Key, follower::FollowerStart>,
     leftovers: BTreeMap<Uuid, tasks::Leftover>,
+    /// The deletions that began while the node took the topic for unknown.
+    without_topic: Vec<tasks::Running>,
+    /// For a leader that was elected alone with an empty log: its epoch, and the finished segments at that time.
+    stored_at_election: BTreeMap<Key, (i32, BTreeSet<Uuid>)>,
 }
 
 impl NodeTier {
@@ -54,7 +61,7 @@ impl NodeTier {
 
     /// Loses the disk, and returns the ids that were in the journal.
     pub fn wipe(&mut self) -> impl Iterator<Item = Uuid> + use<> {
-        self.snapshot = None;
+        (self.snapshot, self.lost_records) = (None, 0);
         std::mem::take(&mut self.journal).into_keys()
     }
 
@@ -74,6 +81,7 @@ impl World {
         self.read_remote_metadata(node);
         for key in keys {
             self.update_config(node, key);
+            self.restore_from_tier(node, key);
             self.write_transaction(node, key, plan.transaction_rate);
             self.nodes[node].tier.manager.leaders.entry(key).or_default();
             self.run_follower_start(node, key, plan.fetch_last_tiered_offset);
@@ -125,9 +133,12 @@ impl World {
         if self.injecting_faults && tier.lags_until > self.now {
             return;
         }
+        if !self.injecting_faults {
+            tier.recover_metadata();
+        }
         let Manager { cache, target, .. } = &mut tier.manager;
         target.get_or_insert(topic.len() as i64);
-        let from = cache.position(0) as usize;
+        let from = cache.position(0).max(tier.lost_records) as usize;
         let to = topic.len().min(from + self.random.index(12));
         topic[from..to].iter().for_each(|value| apply(cache, value));
         cache.set_position(0, to as i64);
@@ -137,7 +148,7 @@ impl World {
                 [cache, &self.remote.latest].map(|it| it.logs().flat_map(|log| log.segments()));
             hold!(
                 51,
-                to < topic.len() || own.eq(latest),
+                to < topic.len() || tier.lost_records > 0 || own.eq(latest),
                 "the remote metadata of node {} differs from the topic",
                 node + 1
             );

@@ -39,6 +39,12 @@ impl Plan {
         }
         self.faults.extend(random.chance(250).then_some(DeleteRecords));
         self.faults.extend(random.clone().fork().chance(300).then_some(StaleUploader));
+        let mut losses = random.clone().fork().fork();
+        let loses_replicas = self.unclean && self.elr && !self.combined;
+        for fault in [LostEpochs, LostReplicas, LostMetadata, UnknownTopic, FullStore] {
+            self.faults
+                .extend((losses.chance(250) && (fault != LostReplicas || loses_replicas)).then_some(fault));
+        }
         let segment = i64::from(self.segment_bytes);
         let (retention_ms, retention_bytes) =
             [(-1, -1), (-1, -1), (-1, -1), (6_000, -1), (-1, 8 * segment), (9_000, 12 * segment)]

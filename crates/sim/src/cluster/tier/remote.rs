@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ottla_log::{AbortedTxn, LogPrefix};
 use ottla_records::BatchIter;
 use ottla_replica::RemoteSource;
-use ottla_tiering::{Extent, MetadataCache, MetadataRecord, RemoteLog, RemoteSegment};
+use ottla_tiering::{Extent, MetadataCache, MetadataRecord, RemoteLog, RemoteSegment, StoreAccess};
 use uuid::Uuid;
 
 use crate::cluster::rpc::Key;
@@ -69,13 +69,15 @@ pub struct Remote {
     pub lost_journal: BTreeSet<Uuid>,
     /// The time by which all requests have taken effect.
     pub busy_until: i64,
+    /// Whether the store rejects new objects.
+    pub is_full: bool,
     in_flight: Queue<Write>,
     requests: u64,
 }
 
 /// Returns a partition's segments.
 pub fn remote_log(cache: &MetadataCache, key: Key) -> Arc<RemoteLog> {
-    cache.log(key.0, key.1).cloned().unwrap_or_default()
+    cache.history(key.0, key.1)
 }
 
 /// Applies a record of the topic. Duplicates and late records may be ignored.
@@ -92,9 +94,15 @@ impl Remote {
             latest: MetadataCache::default(),
             lost_journal: BTreeSet::new(),
             busy_until: 0,
+            is_full: false,
             in_flight: Queue::new(),
             requests: 0,
         }
+    }
+
+    /// Returns the result of a broker's check of the store.
+    pub fn access(&self) -> StoreAccess {
+        if self.is_full { StoreAccess::NoWrites } else { StoreAccess::All }
     }
 
     /// Applies the requests that have arrived.
@@ -134,7 +142,8 @@ impl World {
     pub(super) fn request_remote(&mut self, link: Link, write: Option<Write>) -> Response {
         let link = if self.injecting_faults { link } else { Link::default() };
         let at = self.now + self.random.between(0, link.delay_ms);
-        let is_up = link.down_until <= self.now;
+        let is_up =
+            link.down_until <= self.now && !(self.remote.is_full && matches!(write, Some(Write::Put(..))));
         let is_ok = is_up && !self.random.chance(link.failures);
         if let Some(write) = write.filter(|_| is_ok || (is_up && self.random.chance(500))) {
             let arrives = self.random.between(self.now, if is_ok { at } else { self.now + IN_FLIGHT_MS });

@@ -32,7 +32,7 @@ pub struct Leftover {
 }
 
 /// A [`SegmentTask`] and the progress of its current step.
-struct Running {
+pub struct Running {
     task: SegmentTask,
     /// An upload's files and leader epoch.
     source: Option<(ExportedSegment, i32)>,
@@ -43,7 +43,7 @@ struct Running {
 }
 
 impl Running {
-    fn new(task: SegmentTask, source: Option<(ExportedSegment, i32)>) -> Running {
+    pub(super) fn new(task: SegmentTask, source: Option<(ExportedSegment, i32)>) -> Running {
         Running { task, source, objects_sent: 0, response: None, read_to: None }
     }
 
@@ -85,6 +85,9 @@ impl World {
             }
         }
         self.nodes[node].tier.manager.leaders = leaders;
+        let mut without_topic = std::mem::take(&mut self.nodes[node].tier.manager.without_topic);
+        without_topic.retain_mut(|running| self.run_task(node, running).is_none());
+        self.nodes[node].tier.manager.without_topic = without_topic;
     }
 
     fn next_task(&mut self, node: usize, key: Key, leader: &mut LeaderTask) -> Option<Running> {
@@ -98,10 +101,11 @@ impl World {
             self.rules.remote_retention(key, epoch, start, &expired, wall_ms, &self.plan);
             Some(expired.into_iter())
         })?;
-        if let Some(segment) = deletions.next() {
+        if let Some(segment) = deletions.next().filter(|_| self.remote.access().allows_deletions()) {
             leader.deletions = Some(deletions);
             return Some(Running::new(SegmentTask::delete(segment), None));
         }
+        self.remote.access().allows_uploads().then_some(())?;
         let (name, id) =
             (TopicIdPartition::new(TOPIC, key.0, key.1), Uuid::from_u64_pair(self.random.bits(), 1));
         let (segment, files) = self.on_disk(node, key, |partition, host| {

@@ -71,11 +71,11 @@ impl World {
     }
 
     /// Returns the first node from `node` on that considers itself the leader, and its epoch.
-    fn first_leader(&self, node: usize, key: Key) -> Option<(usize, i32)> {
+    pub(super) fn first_leader(&self, node: usize, key: Key) -> Option<(usize, i32)> {
         (node..self.nodes.len()).chain(0..node).find_map(|it| Some((it, self.led_epoch(it, key)?)))
     }
 
-    fn random_partition(&mut self) -> Option<Key> {
+    pub(super) fn random_partition(&mut self) -> Option<Key> {
         Some((self.topic?, self.random.index(self.plan.partitions as usize) as i32))
     }
 
