@@ -17,6 +17,16 @@ use crate::cluster::rig::load::plain_batch;
 use crate::cluster::rig::{TIMEOUT, wait_for};
 use crate::store::Fault;
 
+/// A broker that checks a remote segment reads one index, and this range of the records.
+const FIRST_BYTE: &str = "bytes=0-0";
+
+/// Returns the requests for records, without those of checks.
+fn record_reads(env: &Env) -> Vec<String> {
+    let mut requests = env.proxy.requests(&["GET ", ".log"]);
+    requests.retain(|request| !request.contains(FIRST_BYTE));
+    requests
+}
+
 pub fn by_offset_and_time(env: &Env) -> Result<()> {
     let nodes = env.node(&[])?;
     let topic = Topic::offloaded(&nodes, "orders", 4)?;
@@ -24,7 +34,7 @@ pub fn by_offset_and_time(env: &Env) -> Result<()> {
     topic.expect_offset(0, 0)?;
     topic.expect_offset(topic.time + 1, -1)?;
     topic.verify_from(0)?;
-    ensure!(env.proxy.requests(&["GET ", ".log"]).len() >= 4, "not every segment came from the store");
+    ensure!(record_reads(env).len() >= 4, "not every segment came from the store");
     topic.expect_no_records(topic.end() + 1, OFFSET_OUT_OF_RANGE)
 }
 
@@ -59,7 +69,8 @@ pub fn late_abort(env: &Env) -> Result<()> {
     let data = topic
         .fetch_records(ReadOptions { committed: true, partition_bytes: 1, ..ReadOptions::DEFAULT }, first)?;
     ensure!(data.aborted == [first], "the first batch came with the aborted transactions {:?}", data.aborted);
-    let indexes = env.proxy.requests(&["GET ", ".indexes"]).len();
+    let checks = env.proxy.requests(&["GET ", ".log", FIRST_BYTE]).len();
+    let indexes = env.proxy.requests(&["GET ", ".indexes"]).len().saturating_sub(checks);
     ensure!(
         indexes < SEGMENTS / 2,
         "{indexes} indexes were read, although only two segments have an abort marker"
@@ -73,7 +84,7 @@ pub fn slow_store(env: &Env) -> Result<()> {
     env.proxy.inject(Fault::Latency(Duration::from_secs(2)), &[]);
     // Each fetch waits 500 ms, and then its connection is closed.
     topic.verify_from(0)?;
-    let requests = env.proxy.requests(&["GET ", "/orders-"]);
+    let requests = record_reads(env);
     let distinct = BTreeSet::from_iter(&requests).len();
     ensure!(distinct > 0 && distinct == requests.len(), "a read was started again: {requests:#?}");
     Ok(())
