@@ -171,6 +171,9 @@ pub fn low_disk(env: &Env) -> Result<()> {
         })?;
     }
 
+    // A segment is read back before the next one is uploaded.
+    let checked = topic.wait_for_upload(&nodes)?;
+    topic.write(4)?;
     let uploaded = topic.wait_for_upload(&nodes)?;
     env.proxy.inject(Fault::Down, &[]);
     topic.write(8)?;
@@ -179,7 +182,11 @@ pub fn low_disk(env: &Env) -> Result<()> {
         "",
         &[("ottla.disk.low.bytes", &(DISK_MIB << 20).to_string())],
     )?;
-    topic.wait_for_offset(EARLIEST_LOCAL, uploaded)?;
+    wait_for("the uploaded segments to be freed", || {
+        let start = topic.offset(EARLIEST_LOCAL)?;
+        ensure!((checked..=uploaded).contains(&start), "the local log starts at {start}");
+        Ok(())
+    })?;
     topic.verify_from(uploaded)?;
     env.proxy.heal();
     topic.verify_from(0)?;
