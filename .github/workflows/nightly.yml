@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [mutants, reproducible, it-long, tutorials, chaos-long, mixed-long, tools, franz-go, librdkafka]
+        stage: [mutants, sim-random, reproducible, it-long, tutorials, chaos-long, mixed-long, tools, franz-go, librdkafka]
     runs-on: ubuntu-24.04
     timeout-minutes: 330
     steps:

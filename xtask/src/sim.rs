@@ -23,6 +23,13 @@ pub fn long() -> Result<()> {
     seeds("sim-long", &build(false)?, 50, 400)
 }
 
+/// Runs newly drawn seeds for two hours.
+pub fn random() -> Result<()> {
+    let mut tally = Tally::new("sim-random");
+    tally.check("new seeds", || run(&["--random", "--minutes", "120"]));
+    tally.close()
+}
+
 /// Checks that the simulator finds every injected bug within its budget of seeds.
 pub fn mutants() -> Result<()> {
     let mut tally = Tally::new("mutants");

@@ -1,5 +1,6 @@
 //! The simulator's command line, which `cargo xtask sim` runs.
 
+use std::hash::{BuildHasher, RandomState};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -21,6 +22,9 @@ struct Arguments {
     /// The first seed
     #[arg(long, default_value_t = 0)]
     first: u64,
+    /// Start at a randomly drawn seed, and print the seeds that were run
+    #[arg(long, conflicts_with_all = ["first", "seed", "mutants"])]
+    random: bool,
     /// Replay one seed and print the tail of its trace
     #[arg(long)]
     seed: Option<u64>,
@@ -57,7 +61,12 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let mut arguments = Arguments::parse();
+    if arguments.random {
+        // The only entropy in the simulator. 48 bits keep the ranges of two runs apart and cannot overflow.
+        arguments.first = RandomState::new().hash_one(()) >> 16;
+        println!("starting at the random seed {}", arguments.first);
+    }
     let chosen = match &arguments.mutant {
         None => None,
         Some(name) => match MUTANTS.iter().find(|mutant| mutant.name == name) {
@@ -132,6 +141,9 @@ fn search(arguments: &Arguments, mutant: Option<&'static str>) -> bool {
     }
     let summary = run::seeds(options);
     report(&summary);
+    if arguments.random {
+        println!("to repeat this run: cargo xtask sim --first {} --seeds {}", arguments.first, summary.seeds);
+    }
     match summary.failed.first() {
         Some(first) => report_failure(first, mutant, arguments.tail),
         None => true,

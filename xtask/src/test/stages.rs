@@ -126,6 +126,7 @@ pub const STAGES: &[Stage] = {
         )
         .needs(JAVA_AND_KCAT),
         compute("mutants", Nightly, sim::mutants),
+        compute("sim-random", Nightly, sim::random),
         compute("reproducible", Nightly, dist::reproducible::check),
         system("it-long", Nightly, ReleaseTree, &["it --set long"]),
         system("tutorials", Nightly, ReleaseTree, &["it --set tutorials"]),
