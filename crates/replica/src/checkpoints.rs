@@ -1,7 +1,7 @@
 //! The offset checkpoint files of a log directory (Kafka's `OffsetCheckpointFile`).
 //!
-//! Crash recovery trusts these files: records below the recovery point count as durable, and records below
-//! the first dirty offset as compacted. A checkpoint must therefore never be ahead of its log, even when the
+//! Crash recovery trusts these files: records below the recovery point count as durable, below the first dirty offset as
+//! compacted, below the high watermark as committed, and below the log start offset as deleted. A checkpoint must therefore never be ahead of its log, even when the
 //! log is truncated, deleted, recreated or found shorter than it was.
 
 use std::collections::{HashMap, HashSet};
@@ -28,7 +28,7 @@ type Name = (Arc<str>, i32);
 pub struct Checkpoints {
     /// The offset below which all records are durable.
     pub recovery_point: i64,
-    /// The log start offset, if the log is tiered or it is above the base offset of the first segment.
+    /// The log start offset, if it is above 0 or the log is tiered.
     pub log_start: Option<i64>,
     /// The high watermark.
     pub high_watermark: i64,
@@ -40,10 +40,10 @@ impl Checkpoints {
     /// Returns the current offsets of `log`.
     #[must_use]
     pub fn of(log: &Log) -> Checkpoints {
-        let first = log.segments().next().map_or(0, |(base, _)| base);
         Checkpoints {
             recovery_point: log.recovery_point().min(log.stored_end()),
-            log_start: (log.log_start() > first || log.is_tiered()).then(|| log.log_start()),
+            // The first segment does not imply it, because a power loss can bring back deleted segments.
+            log_start: (log.log_start() > 0 || log.is_tiered()).then(|| log.log_start()),
             high_watermark: log.high_watermark(),
             first_dirty: Some(log.first_dirty())
                 .filter(|offset| log.config().compact && *offset > log.log_start()),
@@ -70,10 +70,13 @@ impl Checkpoints {
         }
     }
 
-    /// Returns whether the recovery point or the first dirty offset is ahead of that of `log`.
+    /// Returns whether any of the offsets is ahead of that of `log`.
     #[must_use]
     pub fn exceed(&self, log: &Log) -> bool {
-        self.recovery_point > log.recovery_point() || self.first_dirty.unwrap_or(0) > log.first_dirty()
+        self.recovery_point > log.recovery_point()
+            || self.first_dirty.unwrap_or(0) > log.first_dirty()
+            || self.log_start.unwrap_or(0) > log.log_start()
+            || self.high_watermark > log.high_watermark()
     }
 }
 
@@ -160,8 +163,11 @@ pub struct CheckpointFiles {
     contents: HashMap<CheckpointKind, Vec<CheckpointEntry>>,
     /// The [required](REQUIRED) files that were missing or blank when they were read.
     missing: Vec<CheckpointKind>,
-    /// The number of log truncations so far.
-    truncations: u64,
+    /// Counts the changes that outdate offsets which were collected earlier.
+    changes: u64,
+    /// The count at the last truncation, and at the last [`CheckpointFiles::set_log_starts`].
+    truncated_at: u64,
+    log_starts_set_at: u64,
 }
 
 impl CheckpointFiles {
@@ -177,7 +183,9 @@ impl CheckpointFiles {
             dir: dir.clone(),
             contents: HashMap::new(),
             missing: Vec::new(),
-            truncations: 0,
+            changes: 0,
+            truncated_at: 0,
+            log_starts_set_at: 0,
         };
         let present = partitions.into_iter().map(|name| (name, Checkpoints::default())).collect();
         let mut unopened = Unopened { present, absent: HashMap::new() };
@@ -219,7 +227,7 @@ impl CheckpointFiles {
     /// A file could not be written.
     pub fn create_missing(&mut self, unopened: &Unopened) -> Result<Vec<CheckpointKind>, Error> {
         for kind in self.missing.clone() {
-            self.write(kind, unopened.entries(kind).collect(), self.truncations)?;
+            self.write(kind, unopened.entries(kind).collect(), self.changes)?;
         }
         Ok(std::mem::take(&mut self.missing))
     }
@@ -231,18 +239,23 @@ impl CheckpointFiles {
         entry.map(|entry| entry.offset)
     }
 
-    /// Returns the number of log truncations so far. Read it before collecting the offsets for
-    /// [`CheckpointFiles::write`].
+    /// Returns a count that rises with every log truncation and every [`CheckpointFiles::set_log_starts`]. Read it before
+    /// collecting the offsets to write.
     #[must_use]
     pub fn truncations(&self) -> u64 {
-        self.truncations
+        self.changes
+    }
+
+    fn count_truncation(&mut self) {
+        self.changes += 1;
+        self.truncated_at = self.changes;
     }
 
     /// Writes a checkpoint file, unless its content is unchanged: an idle node writes nothing. `entries` must
     /// cover both the open and the [unopened](Unopened::entries) partitions.
     ///
-    /// Returns whether the file is up to date. The recovery point and cleaner checkpoints are not written if
-    /// a log was truncated after `truncations` was read, because `entries` may then be ahead of that log.
+    /// Returns whether the file is up to date. It is not written if a log was truncated after `truncations` was read,
+    /// because `entries` may then be ahead of that log. Nor does it overwrite newer log start offsets.
     ///
     /// # Errors
     /// The file could not be written.
@@ -252,9 +265,8 @@ impl CheckpointFiles {
         mut entries: Vec<CheckpointEntry>,
         truncations: u64,
     ) -> Result<bool, Error> {
-        let must_not_exceed_log = matches!(kind, CheckpointKind::RecoveryPoint | CheckpointKind::Cleaner);
-        if must_not_exceed_log && truncations != self.truncations && !mutant::is("checkpoint-of-before-a-cut")
-        {
+        let is_ahead = truncations < self.truncated_at && !mutant::is("checkpoint-of-before-a-cut");
+        if is_ahead || (kind == CheckpointKind::LogStart && truncations < self.log_starts_set_at) {
             return Ok(false);
         }
         entries.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
@@ -263,6 +275,40 @@ impl CheckpointFiles {
             self.contents.insert(kind, entries);
         }
         Ok(true)
+    }
+
+    /// Durably sets the log start offsets of some partitions with one write, and keeps the other entries. Returns false, like
+    /// [`CheckpointFiles::write`], if `changed` must be collected again.
+    ///
+    /// # Errors
+    /// The file could not be written.
+    pub fn set_log_starts(&mut self, changed: &[CheckpointEntry], truncations: u64) -> Result<bool, Error> {
+        let names: HashSet<(&str, i32)> = changed.iter().map(|it| (&*it.topic, it.partition)).collect();
+        let before = self.contents.get(&CheckpointKind::LogStart).into_iter().flatten();
+        let others = before.filter(|it| !names.contains(&(&*it.topic, it.partition)));
+        let entries = others.chain(changed).cloned().collect();
+        let is_written = self.write(CheckpointKind::LogStart, entries, truncations)?;
+        if is_written {
+            self.changes += 1;
+            self.log_starts_set_at = self.changes;
+        }
+        Ok(is_written)
+    }
+
+    /// Lowers a partition's log start offset and high watermark to at most `offset`. Call it before truncating the log there:
+    /// after a crash, they would delete or expose the records that get the same offsets.
+    ///
+    /// # Errors
+    /// A file could not be written.
+    pub fn prepare_truncation(&mut self, topic: &str, index: i32, offset: i64) -> Result<(), Error> {
+        self.count_truncation();
+        if !mutant::is("log-start-outlives-truncation") {
+            self.lower_one(CheckpointKind::LogStart, topic, index, offset)?;
+        }
+        if !mutant::is("watermark-outlives-truncation") {
+            self.lower_one(CheckpointKind::HighWatermark, topic, index, offset)?;
+        }
+        Ok(())
     }
 
     /// Lowers the checkpoints of a truncated partition to at most these offsets. Call it before appending to
@@ -277,7 +323,7 @@ impl CheckpointFiles {
         recovery_point: i64,
         first_dirty: i64,
     ) -> Result<(), Error> {
-        self.truncations += 1;
+        self.count_truncation();
         self.lower_one(CheckpointKind::RecoveryPoint, topic, index, recovery_point)?;
         self.lower_one(CheckpointKind::Cleaner, topic, index, first_dirty)
     }
@@ -288,9 +334,9 @@ impl CheckpointFiles {
     /// # Errors
     /// A file could not be written.
     pub fn reset(&mut self, deleted: &[(&str, i32)]) -> Result<(), Error> {
-        self.truncations += 1;
+        self.count_truncation();
         let deleted: HashSet<(&str, i32)> = deleted.iter().copied().collect();
-        for kind in [CheckpointKind::RecoveryPoint, CheckpointKind::LogStart, CheckpointKind::Cleaner] {
+        for kind in KINDS {
             let Some(before) = self.contents.get(&kind) else { continue };
             let is_kept = |it: &&CheckpointEntry| !deleted.contains(&(&*it.topic, it.partition));
             let kept: Vec<CheckpointEntry> = before.iter().filter(is_kept).cloned().collect();
@@ -328,10 +374,29 @@ impl CheckpointFiles {
         topic: &str,
         index: i32,
     ) -> Result<(), Error> {
-        match checkpoints.exceed(log) {
-            true => self.lower(topic, index, log.recovery_point(), log.first_dirty()),
-            false => Ok(()),
+        if !checkpoints.exceed(log) {
+            return Ok(());
         }
+        self.lower(topic, index, log.recovery_point(), log.first_dirty())?;
+        self.lower_one(CheckpointKind::LogStart, topic, index, log.log_start())?;
+        if self.offset(CheckpointKind::HighWatermark, topic, index) > Some(log.high_watermark()) {
+            self.limit_high_watermarks()?;
+        }
+        Ok(())
+    }
+
+    /// Lowers every high watermark to its recovery point. A power loss shortens many logs, and one write then serves them all.
+    fn limit_high_watermarks(&mut self) -> Result<(), Error> {
+        let entries = |kind| self.contents.get(&kind).into_iter().flatten();
+        let durable: HashMap<(&str, i32), i64> = entries(CheckpointKind::RecoveryPoint)
+            .map(|it| ((&*it.topic, it.partition), it.offset))
+            .collect();
+        let limited = entries(CheckpointKind::HighWatermark).map(|it| {
+            let limit = durable.get(&(&*it.topic, it.partition)).copied().unwrap_or(0);
+            CheckpointEntry { offset: it.offset.min(limit), ..it.clone() }
+        });
+        let limited = limited.collect();
+        self.write(CheckpointKind::HighWatermark, limited, self.changes).map(drop)
     }
 }
 

@@ -143,7 +143,8 @@ impl Replica {
             Reader::Client { committed: true, .. } => (read.last_stable_offset, ReadUpTo::LastStableOffset),
             Reader::Client { committed: false, .. } => (read.high_watermark, ReadUpTo::HighWatermark),
         };
-        read.behind = fetch.offset < up_to;
+        // After a power loss, a follower's high watermark may cover records that it had already truncated.
+        read.behind = fetch.offset < up_to && (log.is_confirmed() || is_remote);
         let is_throttled = joining && !host.may_send();
         if diverging.is_some()
             || is_remote

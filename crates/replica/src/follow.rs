@@ -13,6 +13,9 @@ use tracing::{error, info, warn};
 use crate::role::{Role, follower_ends};
 use crate::{Host, Replica};
 
+/// The interval at which an empty log checks whether the metadata has become current.
+const METADATA_WAIT_MS: i64 = 50;
+
 /// The next request that a follower sends to its leader.
 #[derive(Debug, Clone, Copy)]
 pub enum FollowerRequest {
@@ -47,12 +50,24 @@ impl Replica {
     pub fn next_request(&mut self, host: &impl Host) -> FollowerRequest {
         self.apply_tiering(host);
         loop {
-            let Role::Follows(follower) = &self.role else { return FollowerRequest::Nothing };
+            let Role::Follows(follower) = &mut self.role else { return FollowerRequest::Nothing };
             match follower.next(host.now_ms()) {
+                Next::Fetch(fetch)
+                    if follower.is_start_unverified() && !mutant::is("empty-log-unverified") =>
+                {
+                    match host.is_electable(fetch.leader_epoch) {
+                        Some(true) if !mutant::is("empty-member-restarts") => follower.accept_start(),
+                        Some(_) => follower.verify_start(),
+                        None => return FollowerRequest::Wait { until_ms: host.now_ms() + METADATA_WAIT_MS },
+                    }
+                }
                 // A fetch from the log end would let this replica rejoin the ISR with what may be a hole.
                 Next::Fetch(fetch) => match self.log.as_ref().and_then(Log::unverified_gap) {
                     Some(gap) => self.truncate(gap, host),
-                    None => return FollowerRequest::Fetch(fetch),
+                    None => {
+                        let log_start = self.log_start.durable(fetch.log_start);
+                        return FollowerRequest::Fetch(Fetch { log_start, ..fetch });
+                    }
                 },
                 Next::AskOffset(query) => return FollowerRequest::Offset(query),
                 Next::Wait { until_ms } => return FollowerRequest::Wait { until_ms },
@@ -89,7 +104,13 @@ impl Replica {
             request = present;
         }
         let step = follower.fetched(&request, response, |epoch| log.end_of_epoch(epoch), host.now_ms());
-        self.apply_step(step, records, host)
+        let bytes = self.apply_step(step, records, host);
+        if let (Step::Append(_), FetchResult::Records { log_start, .. }, Some(log)) =
+            (step, response, &self.log)
+        {
+            self.log_start.want(log_start.min(log.log_start()));
+        }
+        bytes
     }
 
     /// Handles the leader's ListOffsets response.
@@ -190,7 +211,9 @@ impl Replica {
     fn truncate(&mut self, to: i64, host: &impl Host) {
         let (Some(log), Role::Follows(follower)) = (&mut self.log, &mut self.role) else { return };
         let end = log.log_end();
-        let done = prepare_truncation(log, to, host)
+        let new_end = if log.is_remote(to) { log.log_start() } else { to };
+        self.log_start.lowered(new_end);
+        let done = prepare_truncation(log, to, new_end, host)
             .and_then(|()| log.truncate_to(to, host.wall_ms()))
             .and_then(|changed| {
                 let first_dirty = match mutant::is("compaction-outlives-truncation") {
@@ -225,7 +248,8 @@ impl Replica {
     /// Truncates the whole log and restarts it at `offset`. Returns whether that succeeded.
     fn empty_at(&mut self, offset: i64, host: &impl Host) -> bool {
         let (Some(log), Role::Follows(follower)) = (&mut self.log, &mut self.role) else { return false };
-        let prepared = prepare_truncation(log, -1, host);
+        self.log_start.lowered(offset);
+        let prepared = prepare_truncation(log, -1, offset, host);
         if prepared.as_ref().is_err_and(Error::is_transient) {
             // The log is unchanged, so the same request leads here again.
             follower.retry_append_later(host.now_ms());
@@ -234,23 +258,30 @@ impl Replica {
         let emptied = prepared
             .and_then(|()| log.truncate_fully(offset, host.wall_ms()))
             .and_then(|()| host.lower_checkpoints(log.recovery_point(), log.first_dirty()));
-        if let Err(error) = &emptied {
-            follower.truncation_failed();
-            error!(
-                "[UnifiedLog partition={self:?}] failed to truncate the whole log and start at offset {offset}: {error}"
-            );
+        match &emptied {
+            Ok(()) => self.log_start.restarted(offset),
+            Err(error) => {
+                follower.truncation_failed();
+                error!(
+                    "[UnifiedLog partition={self:?}] failed to truncate the whole log and start at offset {offset}: {error}"
+                );
+            }
         }
         emptied.is_ok()
     }
 }
 
-/// Does what can fail before the records from `offset` on are removed. The recovery point checkpoint is lowered first,
-/// because a log that is found to end below it counts as damaged.
-fn prepare_truncation(log: &Log, offset: i64, host: &impl Host) -> Result<(), Error> {
-    if offset >= log.log_end() || mutant::is("checkpoint-outlives-truncation") {
+/// Does what can fail before the records from `offset` on are removed and the log continues at `new_end`. That
+/// includes lowering the recovery point checkpoint, because a log that is found to end below it counts as damaged.
+fn prepare_truncation(log: &Log, offset: i64, new_end: i64, host: &impl Host) -> Result<(), Error> {
+    if offset >= log.log_end() {
         return Ok(());
     }
     log.dir().check_descriptors()?;
+    host.prepare_truncation(new_end)?;
+    if mutant::is("checkpoint-outlives-truncation") {
+        return Ok(());
+    }
     let kept = log.segments().map(|(base, _)| base).take_while(|base| *base <= offset).last();
     host.lower_checkpoints(kept.unwrap_or(0), i64::MAX)
 }

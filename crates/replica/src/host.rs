@@ -60,6 +60,15 @@ pub trait Host: Brokers {
         true
     }
 
+    /// Returns whether this replica is in the ISR or ELR in `leader_epoch`. Returns `None` while the metadata has another
+    /// leader epoch, or is older than this process's registration.
+    ///
+    /// An empty log that is in neither restarts at its leader's log start offset. The default never does that, which is safe
+    /// only without unclean elections.
+    fn is_electable(&self, _leader_epoch: i32) -> Option<bool> {
+        Some(true)
+    }
+
     /// Returns a broker's rack.
     fn rack(&self, _: BrokerId) -> Option<Arc<str>> {
         None
@@ -78,4 +87,14 @@ pub trait Host: Brokers {
     /// # Errors
     /// The files could not be written.
     fn lower_checkpoints(&self, recovery_point: i64, first_dirty: i64) -> Result<(), Error>;
+
+    /// Lowers this partition's checkpointed log start offset and high watermark to at most `offset`, before the log is
+    /// truncated there ([`CheckpointFiles::prepare_truncation`](crate::CheckpointFiles::prepare_truncation)). The default
+    /// suits a host that checkpoints neither.
+    ///
+    /// # Errors
+    /// The files could not be written.
+    fn prepare_truncation(&self, _offset: i64) -> Result<(), Error> {
+        Ok(())
+    }
 }

@@ -12,6 +12,7 @@ mod flush;
 mod follow;
 mod host;
 mod lease;
+mod log_start;
 mod lookup;
 mod open;
 mod produced;

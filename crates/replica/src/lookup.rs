@@ -186,13 +186,13 @@ impl Replica {
     /// NOT_LEADER_OR_FOLLOWER.
     pub fn low_watermark(&self, host: &impl Host) -> Result<i64, ErrorCode> {
         match &self.role {
-            Role::Leads(leader) => Ok(leader.low_watermark(host)),
+            Role::Leads(leader) => Ok(self.log_start.durable(leader.low_watermark(host))),
             _ => Err(ErrorCode::NotLeaderOrFollower),
         }
     }
 
     /// Raises the log start offset for DeleteRecords and returns it; -1 means the high watermark.
-    /// [`Replica::low_watermark`] shows when the followers have done the same.
+    /// [`Replica::deletion_progress`] shows when that can no longer be undone.
     ///
     /// # Errors
     /// This broker is not the leader, the topic has only `cleanup.policy=compact`, the offset is above the
@@ -217,6 +217,7 @@ impl Replica {
             error!("failed to delete records from partition {self:?}: {error}");
             ErrorCode::KafkaStorageError
         })?;
+        self.log_start.want(log_start);
         self.log_start_moved(host);
         Ok(log_start)
     }

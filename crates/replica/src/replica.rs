@@ -11,6 +11,7 @@ use crate::adoption::TierHold;
 use crate::effects::{Effects, NotifiedOffsets};
 use crate::flush::SegmentFlush;
 use crate::host::Host;
+use crate::log_start::LogStartCheckpoint;
 use crate::role::Role;
 use crate::storage::log_config;
 
@@ -29,6 +30,7 @@ pub struct Replica {
     pub(crate) effects: Effects,
     pub(crate) notified: NotifiedOffsets,
     pub(crate) segment_flush: SegmentFlush,
+    pub(crate) log_start: LogStartCheckpoint,
 }
 
 impl Replica {
@@ -46,6 +48,7 @@ impl Replica {
             config,
             effects: Effects::default(),
             segment_flush: SegmentFlush::default(),
+            log_start: LogStartCheckpoint::UNTRACKED,
         }
     }
 

@@ -152,6 +152,8 @@ impl Replica {
     ) {
         let Role::Leads(leader) = &mut self.role else { return };
         let progress = leader.handle_alter_partition_response(proposal, response, host, host.now_ms());
+        // DeleteRecords requests do not wait for a replica that has left the ISR.
+        self.effects.wakes = true;
         self.advance(progress);
     }
 

@@ -65,6 +65,9 @@ impl Replica {
                         now_ms,
                     )
                 }
+                None if mutant::is("retention-too-early") => {
+                    log.apply_retention(now_ms + 1_000).map(|it| it.segments())
+                }
                 None => log.apply_retention(now_ms).map(|deleted| deleted.segments()),
             });
         deleted.unwrap_or(Ok(0))
@@ -234,6 +237,8 @@ impl Replica {
             return Ok(false);
         }
         log.dir().check_descriptors()?;
+        self.log_start.lowered(log_start);
+        host.prepare_truncation(log_start)?;
         host.lower_checkpoints(0, log_start)?;
         let restarted = log.restart_after(prefix, log_start, host.wall_ms());
         let lowered = host.lower_checkpoints(log.recovery_point(), log.first_dirty());

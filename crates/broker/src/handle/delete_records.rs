@@ -9,14 +9,16 @@ use ottla_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use ottla_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
+use tokio::time::{Instant, timeout_at};
 
 use crate::metadata::topic_names;
 use crate::partition::Partition;
 use crate::partition::wait::Parked;
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
+use crate::storage::nonblocking::Retry;
 
-/// A deletion that is done locally and waits for the other replicas.
+/// A deletion that waits until it is durable on every replica that could be elected.
 struct DelayedDeleteRecords {
     partition: Arc<Partition>,
     /// The log start offset that the replicas must reach.
@@ -55,23 +57,25 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let to = call.reply_to();
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     Ok(Outcome::Delayed(Box::pin(async move {
-        let deadline = tokio::time::Instant::now() + timeout;
+        let (deadline, mut retry) = (Instant::now() + timeout, Retry::default());
         loop {
             let parked = Parked::new();
             waiting.iter().for_each(|waits| waits.partition.waiters().park(&parked));
-            waiting.retain(|waits| !waits.is_done(&mut response.topics[waits.topic].partitions[waits.at]));
-            if waiting.is_empty() {
-                return to.with(&response);
-            }
-            if tokio::time::timeout_at(deadline, parked.woken()).await.is_err() {
+            retry.attempt(|| {
+                waiting
+                    .retain(|waits| !waits.is_done(&mut response.topics[waits.topic].partitions[waits.at]));
+            });
+            let now = Instant::now();
+            if waiting.is_empty() || now >= deadline {
                 for waits in &waiting {
-                    let result = &mut response.topics[waits.topic].partitions[waits.at];
-                    if !waits.is_done(result) {
-                        result.error_code = ErrorCode::RequestTimedOut.code();
-                    }
+                    response.topics[waits.topic].partitions[waits.at].error_code =
+                        ErrorCode::RequestTimedOut.code();
                 }
                 return to.with(&response);
             }
+            // Releasing a busy lock wakes nobody.
+            let until = if retry.is_blocked() { deadline.min(now + retry.backoff()) } else { deadline };
+            let _ = timeout_at(until, parked.woken()).await;
         }
     })))
 }
@@ -89,12 +93,13 @@ fn last_offsets(request: &DeleteRecordsRequest) -> BTreeMap<&str, BTreeMap<i32, 
 impl DelayedDeleteRecords {
     /// Updates `result` with the low watermark and returns whether the wait is over.
     fn is_done(&self, result: &mut DeleteRecordsPartitionResult) -> bool {
-        match self.partition.low_watermark() {
-            Ok(low) => {
+        match self.partition.deletion_progress(self.offset) {
+            None => false,
+            Some(Ok(low)) => {
                 result.low_watermark = low;
                 low >= self.offset
             }
-            Err(error) => {
+            Some(Err(error)) => {
                 (result.low_watermark, result.error_code) = (-1, error.code());
                 true
             }

@@ -12,10 +12,11 @@ use tracing::{debug, error, info, warn};
 
 use crate::lifecycle::clock::wall_ms;
 use crate::log_manager::budget;
+use crate::partition::log_start::write_log_starts;
 use crate::partition::{Partition, ReplicaManager};
 use crate::storage::disk_pool::{DiskPool, in_parallel};
 
-/// The interval for removing deleted files and directories.
+/// The interval for removing deleted files and directories, and for retrying the checkpoints of DeleteRecords.
 const REMOVAL_MS: u64 = 1_000;
 /// The interval at which idle partitions release memory and open files.
 const RELEASE_MS: u64 = 60_000;
@@ -79,6 +80,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>) {
         (millis(log.producer_id_check_interval_ms.into()), Job::EachDir(expire_producers)),
         (flush_every.clamp(1, 3_600_000), Job::EachDir(flush)),
         (REMOVAL_MS, Job::EachDir(remove_files)),
+        (REMOVAL_MS, Job::EachDir(|replicas, dir| write_log_starts(&replicas.dirs()[dir]))),
         (RELEASE_MS, Job::EachDir(release)),
         (ALARMS_MS, Job::EachDir(clear_alarms)),
         (BUDGET_MS.min(millis(log.retention_check_interval_ms)), Job::Node(budget::keep)),

@@ -10,10 +10,12 @@ use arc_swap::ArcSwap;
 use ottla_config::NodeConfig;
 use ottla_metadata::Image;
 use ottla_replica::{ProducerBatch, ProducerOrder, TopicKey};
+use ottla_metadata::image::Topics;
 use ottla_replication::leader::Proposal;
 use ottla_replication::{Broker, BrokerId, Brokers};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use uuid::Uuid;
 
 use crate::alarms::Alarms;
 use crate::metadata::deletions::RecordedDeletions;
@@ -37,6 +39,8 @@ pub(crate) struct BrokerRegistry {
     fetch_backoff_ms: i64,
     clock: Instant,
     brokers: ArcSwap<HashMap<BrokerId, RegisteredBroker>>,
+    /// The partitions' registrations in the same image.
+    topics: ArcSwap<Topics>,
     /// ISR changes that are waiting to be sent to the controller.
     proposals: Mutex<Vec<Proposed>>,
     proposed: Notify,
@@ -96,6 +100,7 @@ impl BrokerRegistry {
             fetch_backoff_ms,
             clock: Instant::now(),
             brokers: ArcSwap::default(),
+            topics: ArcSwap::default(),
             proposals: Mutex::default(),
             proposed: Notify::new(),
             fetch_queue: FetchQueue::default(),
@@ -157,6 +162,7 @@ impl BrokerRegistry {
 
     /// Updates the brokers from a new metadata image.
     pub(crate) fn update(&self, image: &Image) {
+        self.topics.store(Arc::new(image.topics.clone()));
         let brokers = image.brokers.iter().map(|(id, known)| {
             let broker = Broker {
                 epoch: known.epoch,
@@ -175,6 +181,14 @@ impl BrokerRegistry {
             self.last_fetch_ms.store(Arc::new(brokers.keys().map(last_fetch_ms).collect()));
             self.brokers.store(Arc::new(brokers));
         }
+    }
+
+    /// See [`Host::is_electable`](ottla_replica::Host::is_electable).
+    pub(crate) fn is_electable(&self, topic_id: Uuid, index: i32, leader_epoch: i32) -> Option<bool> {
+        let topics = self.has_current_metadata().then(|| self.topics.load())?;
+        let partition =
+            topics.by_id(topic_id)?.partition(index).filter(|it| it.leader_epoch == leader_epoch)?;
+        Some(partition.isr.contains(&self.node_id) || partition.elr().contains(&self.node_id))
     }
 
     pub(crate) fn rack(&self, id: BrokerId) -> Option<Arc<str>> {

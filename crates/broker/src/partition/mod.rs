@@ -14,6 +14,7 @@ pub(crate) mod delayed_produce;
 pub(crate) mod fetch_queue;
 mod flush;
 mod follow;
+pub(crate) mod log_start;
 mod maintenance;
 mod open;
 mod queued_append;
@@ -92,6 +93,8 @@ struct State {
     flushes: Flushes,
     /// The log end offset at the last [`Partition::release_if_idle`].
     idle_at: i64,
+    /// Whether the partition is in a directory's [`log_start::LogStartQueue`].
+    is_log_start_queued: bool,
     /// The leader epoch in which fetched records were dropped because the disk was full.
     disk_full_epoch: Option<i32>,
     /// Set when tiering is enabled again after `remote.log.delete.on.disable`.
@@ -208,7 +211,13 @@ impl Partition {
         }
         let flush = self.call(&mut state, |replica, host| replica.take_segment_flush(host));
         let flush = flush.map(|work| (work, state.dir.clone()));
+        let is_due = state.replica.is_log_start_checkpoint_due() && !state.is_log_start_queued;
+        state.is_log_start_queued |= is_due;
+        let checkpoint = is_due.then(|| state.dir.clone());
         drop(state);
+        if let Some(dir) = checkpoint {
+            log_start::enqueue(self, &dir);
+        }
         if let Some((work, dir)) = flush {
             self.flush_segments(work, dir.log());
             self.notify_tier();

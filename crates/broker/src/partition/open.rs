@@ -106,7 +106,8 @@ impl Partition {
                 log.log_end()
             );
         }
-        let replica = Replica::new(log, config);
+        let mut replica = Replica::new(log, config);
+        replica.track_log_start(checkpointed.log_start);
         Ok(Partition {
             topic: topic.clone(),
             topic_id,
@@ -119,6 +120,7 @@ impl Partition {
                 dir: dir.clone(),
                 flushes: Flushes::default(),
                 idle_at: -1,
+                is_log_start_queued: false,
                 disk_full_epoch: None,
                 doomed_segments: None,
             }),

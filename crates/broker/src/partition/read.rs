@@ -117,14 +117,17 @@ impl Partition {
         self.lock_for_request()?.replica.epoch_end(epoch, current_leader_epoch)
     }
 
-    /// Returns the low watermark: the smallest log start offset among the live replicas.
-    pub(crate) fn low_watermark(&self) -> Result<i64, ErrorCode> {
-        let mut state = self.lock_for_request()?;
-        self.call(&mut state, |replica, host| replica.low_watermark(host))
+    /// Returns the low watermark for a DeleteRecords request that waits for `offset`, or `None` if the lock is busy.
+    pub(crate) fn deletion_progress(&self, offset: i64) -> Option<Result<i64, ErrorCode>> {
+        match self.lock_for_request() {
+            Ok(state) => Some(state.replica.deletion_progress(offset)),
+            Err(ErrorCode::KafkaStorageError) => None,
+            Err(error) => Some(Err(error)),
+        }
     }
 
-    /// Raises the log start offset and returns the new one; -1 means the high watermark. Followers catch up
-    /// later (see [`Partition::low_watermark`]).
+    /// Raises the log start offset and returns the new one; -1 means the high watermark. The checkpoint and
+    /// the followers catch up later (see [`Partition::deletion_progress`]).
     pub(crate) fn delete_records(self: &Arc<Self>, offset: i64) -> Result<i64, ErrorCode> {
         let mut state = self.lock_for_request()?;
         let log_start = self.call(&mut state, |replica, host| replica.delete_records(offset, host));

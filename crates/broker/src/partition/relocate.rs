@@ -274,6 +274,10 @@ enum Divergence {
 /// its start deleted.
 fn divergence(source: &Log, copy: &Log) -> Option<Divergence> {
     let (start, end, own) = (source.log_start(), source.log_end(), copy.log_end());
+    // The source has restarted at a lower offset, and has records that the copy would never get.
+    if copy.log_start() > start {
+        return Some(Divergence::TruncateFully(start));
+    }
     let common = match compare_ends(own, copy.latest_epoch(), start, end, |epoch| source.end_of_epoch(epoch))
     {
         Ends::Match => return None,

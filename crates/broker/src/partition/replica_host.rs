@@ -58,6 +58,10 @@ impl Host for ReplicaHost<'_> {
         self.partition.brokers.has_current_metadata()
     }
 
+    fn is_electable(&self, leader_epoch: i32) -> Option<bool> {
+        self.partition.brokers.is_electable(self.partition.topic_id, self.partition.index, leader_epoch)
+    }
+
     fn reports_flushes(&self) -> bool {
         true
     }
@@ -80,6 +84,10 @@ impl Host for ReplicaHost<'_> {
 
     fn lower_checkpoints(&self, recovery_point: i64, first_dirty: i64) -> Result<(), Error> {
         self.dir.lower_checkpoints(&self.partition.topic, self.partition.index, recovery_point, first_dirty)
+    }
+
+    fn prepare_truncation(&self, offset: i64) -> Result<(), Error> {
+        self.dir.prepare_truncation(&self.partition.topic, self.partition.index, offset)
     }
 }
 

@@ -239,6 +239,20 @@ impl Dir {
         self.checkpoints.lock().lower(topic, index, recovery_point, first_dirty)
     }
 
+    /// Lowers a partition's checkpointed log start offset and high watermark before a truncation to `offset`.
+    pub(crate) fn prepare_truncation(&self, topic: &str, index: i32, offset: i64) -> Result<(), Error> {
+        self.checkpoints.lock().prepare_truncation(topic, index, offset)
+    }
+
+    /// Checkpoints some log start offsets; see [`CheckpointFiles::set_log_starts`].
+    pub(crate) fn set_log_starts(
+        &self,
+        entries: &[CheckpointEntry],
+        truncations: u64,
+    ) -> Result<bool, Error> {
+        self.checkpoints.lock().set_log_starts(entries, truncations)
+    }
+
     /// Deletes a partition that is no longer served from here. Its files are removed at `due_ms`. Works on a full disk.
     /// Call [`Dir::reset_checkpoints`] before a partition of the same name is created.
     pub(crate) fn delete(

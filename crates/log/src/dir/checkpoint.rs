@@ -21,8 +21,7 @@ use crate::fs::{Disk, read_file, replace_file};
 pub enum CheckpointKind {
     /// `recovery-point-offset-checkpoint`: below it everything is durable, indexes too.
     RecoveryPoint,
-    /// `log-start-offset-checkpoint`: lists only logs whose start offset is above their first segment's base
-    /// offset.
+    /// `log-start-offset-checkpoint`: the offsets below which records are deleted. A log may start later.
     LogStart,
     /// `replication-offset-checkpoint`: high watermarks.
     HighWatermark,

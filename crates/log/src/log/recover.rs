@@ -294,8 +294,8 @@ impl Log {
 
     /// Replays batches into `producers` up to `offset`.
     fn replay_until(&self, producers: &mut Producers, offset: Offset) -> Result<(), Error> {
-        let from =
-            producers.end_offset.max(self.start).max(self.segments.first().map_or(0, |first| first.base));
+        // Deleted batches count while their segment exists: one may end a transaction that is open in the snapshot.
+        let from = producers.end_offset.max(self.segments.first().map_or(self.start, |first| first.base));
         producers.end_offset = from;
         if from >= offset {
             producers.end_offset = offset;

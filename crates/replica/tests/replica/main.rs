@@ -3,5 +3,6 @@
 mod durability;
 mod effects;
 mod in_sync;
+mod log_start;
 mod replication;
 mod support;

@@ -8,7 +8,9 @@ use ottla_config::TopicRules;
 use ottla_log::{DirOptions, Error, Log, LogDir, OpenOptions, PartitionDir};
 use ottla_protocol::ErrorCode;
 use ottla_records::builder::{BatchBuilder, NewRecord};
-use ottla_replica::{Effects, Fetched, FollowerRequest, Host, Reader, Replica, TransactionCheck, log_config};
+use ottla_replica::{
+    CheckpointFiles, Effects, Fetched, FollowerRequest, Host, Reader, Replica, TransactionCheck, log_config,
+};
 use ottla_replication::leader::Assignment;
 use ottla_replication::{Broker, BrokerId, Brokers};
 use tempfile::TempDir;
@@ -25,6 +27,8 @@ pub(crate) struct Node {
     pub(crate) may_send: Cell<bool>,
     /// The recovery points that the checkpoint was lowered to.
     pub(crate) lowered: RefCell<Vec<i64>>,
+    pub(crate) is_electable: Cell<Option<bool>>,
+    pub(crate) checkpoints: RefCell<CheckpointFiles>,
 }
 
 impl Brokers for Node {
@@ -66,6 +70,14 @@ impl Host for Node {
         self.lowered.borrow_mut().push(recovery_point);
         Ok(())
     }
+
+    fn prepare_truncation(&self, offset: i64) -> Result<(), Error> {
+        self.checkpoints.borrow_mut().prepare_truncation("t", 0, offset)
+    }
+
+    fn is_electable(&self, _: i32) -> Option<bool> {
+        self.is_electable.get()
+    }
 }
 
 /// One replica with its broker.
@@ -88,8 +100,18 @@ pub(crate) fn three() -> [Member; 3] {
     let config = Arc::new(TopicRules::default());
     [1, 2, 3].map(|id| {
         let path = tempfile::tempdir().expect("a directory");
-        let node = Node { id, now_ms: Cell::new(0), may_send: Cell::new(true), lowered: RefCell::default() };
-        Member { node, replica: open(path.path(), &config), config: config.clone(), _path: path }
+        let replica = open(path.path(), &config);
+        let (checkpoints, _) =
+            CheckpointFiles::read(replica.log().expect("open").dir(), []).expect("readable");
+        let node = Node {
+            id,
+            now_ms: Cell::new(0),
+            may_send: Cell::new(true),
+            lowered: RefCell::default(),
+            is_electable: Cell::new(Some(false)),
+            checkpoints: RefCell::new(checkpoints),
+        };
+        Member { node, replica, config: config.clone(), _path: path }
     })
 }
 

@@ -125,6 +125,8 @@ pub struct Follower {
     /// The high watermark in the leader's last response.
     leader_watermark: Option<Offset>,
     appending: Option<Append>,
+    /// The log may start at this offset or before it; see [`Follower::is_start_unverified`].
+    verified_start: Offset,
 }
 
 impl Follower {
@@ -153,6 +155,7 @@ impl Follower {
             delayed_until: None,
             leader_watermark: None,
             appending: None,
+            verified_start: 0,
         }
     }
 

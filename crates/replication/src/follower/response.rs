@@ -171,6 +171,8 @@ impl Follower {
         };
         let append = Append { up_to_epoch: self.leader_epoch, restart_at, high_watermark, log_start };
         self.appending = Some(append);
+        // The leader has counted this fetch, so the log must not move back any more.
+        self.accept_start();
         Step::Append(append)
     }
 

@@ -56,7 +56,8 @@ impl Follower {
         }
     }
 
-    /// Records that the log is empty and starts at `offset`. Fetching resumes there.
+    /// Records that the log is empty and starts at `offset`. Fetching resumes there, unless that start is
+    /// [unverified](Follower::is_start_unverified).
     pub fn restarted(&mut self, offset: Offset) {
         self.log = LogEnds { start: offset, end: offset, last_epoch: None };
         self.high_watermark = offset;

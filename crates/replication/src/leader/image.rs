@@ -15,6 +15,7 @@ impl Leader {
             return progress;
         }
         invariants::leads_its_replica(self.id, &new.replicas);
+        let low = self.low_watermark(brokers);
         if new.partition_epoch > self.partition_epoch {
             invariants::in_sync_are_replicas(&new.isr, &new.replicas, None);
             // A proposal for an older partition epoch is either included in this image or will never be
@@ -26,7 +27,6 @@ impl Leader {
         }
         // With an equal partition epoch, the AlterPartition response brought the ISR and only the replicas
         // are new. A proposal based on that epoch stays in flight and in the maximal ISR.
-        let low = self.low_watermark(brokers);
         self.remotes.retain(|remote| new.replicas.contains(&remote.id));
         for id in new.replicas.iter().filter(|id| **id != self.id) {
             if self.remote(*id).is_none() {

@@ -157,13 +157,18 @@ impl Leader {
     /// Proposes an ISR expansion (Kafka's `maybeExpandIsr`) if the follower has reached both the high
     /// watermark and the start of this leader epoch. Records between the two may be committed without this
     /// leader knowing yet. The high watermark waits for the new member from now on.
+    ///
+    /// The follower must also have reached the log start offset, or its election would undo DeleteRecords. A Fetch before
+    /// version 5 reports none.
     pub(super) fn propose_expansion(&mut self, at: usize, brokers: &impl Brokers) -> Option<Proposal> {
         let remote = &self.remotes[at];
         let reached = remote.log_end?;
+        let has_deleted_records = (0..self.log_start).contains(&remote.log_start?);
         if self.pending.is_some()
             || self.isr.contains(&remote.id)
             || (reached < self.high_watermark && !mutant::is("joins-behind-watermark"))
             || (reached < self.epoch_start && !mutant::is("joins-behind-epoch-start"))
+            || (has_deleted_records && !mutant::is("joins-with-deleted-records"))
             || !is_isr_eligible(remote, brokers)
         {
             return None;

@@ -74,11 +74,21 @@ impl Leader {
         self.isr.len() + usize::from(self.pending.as_ref().is_some_and(|pending| pending.is_expansion()))
     }
 
-    /// Returns the low watermark: the smallest log start offset of all live replicas, or -1 while one of them
-    /// has not fetched yet.
-    pub fn low_watermark(&self, brokers: &impl Brokers) -> Offset {
-        let alive = self.remotes.iter().filter(|remote| brokers.alive_epoch(remote.id).is_some());
-        alive.map(|remote| remote.log_start.unwrap_or(-1)).fold(self.log_start, Offset::min)
+    /// Returns the low watermark, which is [`Leader::electable_log_start`].
+    pub fn low_watermark(&self, _: &impl Brokers) -> Offset {
+        self.electable_log_start()
+    }
+
+    /// Returns the smallest log start offset of the replicas that could be elected, or -1 while one of them has not fetched
+    /// yet. No clean election brings back the records before it.
+    ///
+    /// These are the maximal ISR, because another replica joins it only at the leader's log start offset. Below
+    /// `min.insync.replicas`, any replica may be in the ELR (KIP-966).
+    pub fn electable_log_start(&self) -> Offset {
+        let may_have_elr = self.is_under_min_isr() && !mutant::is("deletion-ignores-elr");
+        let counts_all = may_have_elr || mutant::is("deletion-awaits-dead-replica");
+        let electable = self.remotes.iter().filter(|remote| counts_all || self.in_maximal_isr(remote.id));
+        electable.map(|remote| remote.log_start.unwrap_or(-1)).fold(self.log_start, Offset::min)
     }
 }
 

@@ -122,7 +122,7 @@ impl Dir {
         {
             // The partition is not here after all, so a later log with its name must not inherit the
             // checkpoints.
-            let _ = self.lower_checkpoints(&name.topic, name.partition, 0, 0);
+            let _ = self.reset_checkpoints(&[(&name.topic, name.partition)]);
             return Err(error);
         }
         self.copies.lock().unclosed.remove(name);

@@ -61,6 +61,12 @@ impl Log {
         let _ = self.accept_gaps();
     }
 
+    /// Returns false while a log that was recovered after a crash waits for [`Log::confirm`].
+    #[inline]
+    pub fn is_confirmed(&self) -> bool {
+        self.unconfirmed == Offset::MAX
+    }
+
     /// Returns the clean and dirty sizes, for deciding whether to compact.
     pub fn dirtiness(&mut self, rules: &CompactionRules, now_ms: i64) -> Result<Dirtiness, Error> {
         let dirty = self.segment_at(self.first_dirty());
