@@ -142,6 +142,47 @@ pub const MUTANTS: &[Mutant] = &[
     ),
     in_cluster("former-leader-heard", "replica: a follower accepts a response from its previous leader", 400),
     in_cluster(
+        "empty-log-unverified",
+        "replica: an empty log joins the ISR without the records that reuse its offsets",
+        2000,
+    ),
+    in_cluster(
+        "empty-member-restarts",
+        "replica: an empty log in the ISR restarts at its leader's log start offset",
+        2000,
+    ),
+    in_cluster(
+        "log-start-outlives-truncation",
+        "replica: a truncation does not lower the log start offset checkpoint",
+        2000,
+    ),
+    in_cluster(
+        "watermark-outlives-truncation",
+        "replica: a truncation does not lower the high watermark checkpoint",
+        2000,
+    ),
+    in_cluster(
+        "deletion-not-durable",
+        "replica: DeleteRecords is acknowledged before it is checkpointed",
+        400,
+    ),
+    in_cluster(
+        "deletion-ignores-elr",
+        "replication: DeleteRecords is acknowledged while the ELR has the records",
+        2000,
+    ),
+    in_cluster(
+        "deletion-awaits-dead-replica",
+        "replication: DeleteRecords waits for a replica outside the ISR",
+        200,
+    ),
+    in_cluster(
+        "joins-with-deleted-records",
+        "replication: a replica that still has deleted records joins the ISR",
+        2000,
+    ),
+    in_cluster("retention-too-early", "replica: retention deletes records a second before they expire", 400),
+    in_cluster(
         "checkpoint-outlives-truncation",
         "replica: the checkpoint still covers truncated records",
         400,

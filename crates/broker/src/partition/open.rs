@@ -94,7 +94,7 @@ impl Partition {
             removed.map_err(log_error)?;
         };
         dir.opened(&dir.checkpointed(topic, index), &log, topic, index).map_err(log_error)?;
-        dir.take_checkpointed(topic, index);
+        let checkpointed = dir.take_checkpointed(topic, index);
         brokers.alarms.clear(Alarm::OfflineLog, path.display());
         for repair in &report.repairs {
             warn!("[UnifiedLog partition={topic}-{index}] repaired: {repair}");

@@ -108,7 +108,10 @@ impl World {
             | FaultKind::UnknownTopic
             | FaultKind::FullStore => self.lose_knowledge(kind, node),
             FaultKind::LowDisk => _ = self.free_uploaded(node),
-            FaultKind::DeleteRecords => _ = self.delete_records(node),
+            FaultKind::DeleteRecords if self.plan.tier.is_some() => _ = self.delete_records(node),
+            FaultKind::DeleteRecords => self.request_deletion(node),
+            FaultKind::Cascade => self.replace_isr(other),
+            FaultKind::Retention => self.apply_retention(node),
             FaultKind::Kill | FaultKind::Shutdown => {}
         }
     }
@@ -133,6 +136,27 @@ impl World {
                 self.start(index);
             }
         }
+    }
+
+    /// Stops the ISR of a partition and starts its other replicas, so that one that is behind may be elected. If there is none,
+    /// stops one replica instead.
+    fn replace_isr(&mut self, pick: usize) {
+        let key = self.topic.map(|topic| (topic, pick as i32 % self.plan.partitions));
+        let Some(registered) = key.and_then(|key| self.rules.registered(key)) else { return };
+        let node = |id: &i32| *id as usize - 1;
+        let (mut in_sync, behind): (Vec<i32>, Vec<i32>) =
+            registered.replicas.iter().partition(|id| registered.isr.contains(id));
+        if behind.is_empty() {
+            in_sync = vec![in_sync[self.random.index(in_sync.len())]];
+        }
+        for node in in_sync.iter().map(node) {
+            match self.random.chance(500) {
+                _ if self.nodes[node].process.is_none() => {}
+                true => self.leave(node),
+                false => self.down(node),
+            }
+        }
+        behind.iter().map(node).for_each(|node| self.start(node));
     }
 
     fn inject_disk_fault(&mut self, node: usize, fault: DiskFault) {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ottla_controller::{LocalBroker, LocalRole, QuorumEvent};
-use ottla_log::{CheckpointKind, DirKind, PartitionDir};
+use ottla_log::{DirKind, PartitionDir};
 use ottla_metadata::delta::LocalPartition;
 use ottla_metadata::{Delta, Image};
 use ottla_quorum::Time;
@@ -191,7 +191,6 @@ impl World {
                         let high_watermark = partition.log().high_watermark();
                         partition.news.push(PartitionEvent::Committed { epoch, high_watermark });
                     }
-                    partition.is_compared = true;
                     taken.extend((is_new && is_coordinated).then_some((key, epoch)));
                     is_new
                 }
@@ -211,6 +210,14 @@ impl World {
                 process.shares.leave(key);
             }
             touched.push(key);
+        }
+        for (key, partition) in &mut process.partitions {
+            // A tiered topic gets its configuration first.
+            partition.has_current_metadata |= process.has_current_metadata && self.plan.tier.is_none();
+            let known = process.image.topics.by_id(key.0).and_then(|topic| topic.partition(key.1));
+            partition.electable_in = known
+                .filter(|_| process.has_current_metadata)
+                .map(|it| (it.leader_epoch, it.isr.contains(&id) || it.elr().contains(&id)));
         }
         if let Some(why) = failed {
             return self.failed(node, &why);
@@ -240,10 +247,7 @@ fn discard(
         Some(mut partition) => {
             let log = partition.replica.end().expect("SIM: it is open");
             let is_there = log.rename_for_deletion(&doomed)?;
-            process.checkpoints.borrow_mut().lower(topic, index, 0, 0)?;
-            if process.checkpoints.borrow().offset(CheckpointKind::LogStart, topic, index).is_some() {
-                process.checkpoints.borrow_mut().reset(&[(topic, index)])?;
-            }
+            process.checkpoints.borrow_mut().reset(&[(topic, index)])?;
             is_there
         }
         None if process.unopened.holds(topic, index) => {
@@ -284,6 +288,6 @@ fn open(
     let key = (local.topic_id, local.index);
     let mut partition = Partition::new(local.topic.clone(), key, *log, config);
     partition.shared = process.lifecycle.shared.clone();
-    partition.is_compared = process.clean;
+    partition.replica.track_log_start(checkpointed.log_start);
     Ok(partition)
 }

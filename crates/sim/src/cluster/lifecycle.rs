@@ -54,6 +54,7 @@ impl World {
         self.run_flushes(node);
         self.compact(node);
         self.tick_tier(node);
+        self.tick_deletions(node);
         self.write_checkpoints(node);
     }
 
@@ -249,7 +250,7 @@ impl World {
             }
             let kinds = [CheckpointKind::RecoveryPoint, CheckpointKind::HighWatermark];
             process.to_checkpoint = kinds.map(|kind| process.collect_checkpoint(kind)).into();
-            if self.plan.tier.is_some() {
+            if self.plan.deletes_records() {
                 process.to_checkpoint.push(process.collect_checkpoint(CheckpointKind::LogStart));
             }
         }

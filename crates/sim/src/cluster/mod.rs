@@ -26,6 +26,7 @@
 //! | `connections` | group members' connections and disconnects |
 //! | `principals` | clients that are subject to ACLs |
 //! | `compact`, `flush` | log compaction and background flushes |
+//! | `deletions` | retention and DeleteRecords |
 //! | `worker`, `workers` | transactional consume-transform-produce workers |
 //! | `reader` | a `read_committed` consumer of their output |
 //! | `tier/` | tiered storage: the object store, the metadata topic and the brokers' tasks |
@@ -37,6 +38,7 @@ mod connections;
 mod consumers;
 mod controller;
 mod coordinator;
+mod deletions;
 mod faults;
 mod flush;
 mod follow;

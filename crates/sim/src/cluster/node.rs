@@ -21,6 +21,7 @@ use uuid::Uuid;
 
 use super::connections::Connections;
 use super::controller::{Reply, controller};
+use super::deletions::PendingLogStarts;
 use super::heartbeats::{Membership, Watched};
 use super::outbox::{Outbox, Output, Quorum, Wire};
 use super::partition::{Partition, ReplicaHost, topic_config};
@@ -140,6 +141,8 @@ pub struct Process {
     pub checkpoint_at: i64,
     /// Checkpoints that are collected but not yet written; the logs keep changing meanwhile.
     pub to_checkpoint: Vec<PendingCheckpoint>,
+    /// The log start offsets for DeleteRecords that are collected but not yet written.
+    pub log_starts: Option<PendingLogStarts>,
     pub checkpoints: RefCell<CheckpointFiles>,
     pub unopened: Unopened,
     pub clean: bool,
@@ -252,6 +255,7 @@ impl Node {
             proposing: None,
             checkpoint_at: now + 3_000,
             to_checkpoint: Vec::new(),
+            log_starts: None,
             checkpoints: RefCell::new(checkpoints),
             unopened,
             clean: shutdown.is_some(),
@@ -273,6 +277,11 @@ impl Node {
     /// Whether the machine runs.
     pub fn has_power(&self) -> bool {
         self.disk.is_on()
+    }
+
+    /// Returns a partition of a running process.
+    pub fn partition(&self, key: Key) -> Option<&Partition> {
+        self.process.as_ref().filter(|_| self.has_power())?.partitions.get(&key)
     }
 
     /// Returns true if a power loss or an injected disk fault explains a stop.
@@ -395,6 +404,7 @@ pub fn around<'a>(
         wall_ms: time.wall,
         lag_ms: plan.lag_ms,
         has_current_metadata: partition.has_current_metadata,
+        electable_in: partition.electable_in,
     }
 }
 

@@ -19,6 +19,7 @@ use ottla_replication::{Broker, BrokerId, Brokers};
 use super::heartbeats::Shared;
 use super::plan::Plan;
 use super::rpc::{Fetched, Key, Read, Route};
+use super::rules::hold;
 
 /// `replica.fetch.backoff.ms`
 pub const BACKOFF_MS: i64 = 200;
@@ -36,6 +37,7 @@ pub struct ReplicaHost<'a> {
     pub wall_ms: i64,
     pub lag_ms: i64,
     pub has_current_metadata: bool,
+    pub electable_in: Option<(i32, bool)>,
 }
 
 impl Brokers for ReplicaHost<'_> {
@@ -81,6 +83,14 @@ impl Host for ReplicaHost<'_> {
     fn lower_checkpoints(&self, recovery_point: i64, first_dirty: i64) -> Result<(), Error> {
         self.checkpoints.borrow_mut().lower(&self.topic, self.index, recovery_point, first_dirty)
     }
+
+    fn prepare_truncation(&self, offset: i64) -> Result<(), Error> {
+        self.checkpoints.borrow_mut().prepare_truncation(&self.topic, self.index, offset)
+    }
+
+    fn is_electable(&self, leader_epoch: i32) -> Option<bool> {
+        self.electable_in.filter(|(epoch, _)| *epoch == leader_epoch).map(|(_, is_electable)| is_electable)
+    }
 }
 
 /// A produce that waits for the in-sync replicas.
@@ -120,8 +130,8 @@ pub enum PartitionEvent {
     Adopted { epoch: i32, start: i64 },
     /// A leader's high watermark changed.
     Committed { epoch: i32, high_watermark: i64 },
-    /// A follower truncated records below its high watermark.
-    Lost { records: i64 },
+    /// A leader acknowledged DeleteRecords.
+    Deleted { epoch: i32, offset: i64 },
 }
 
 /// A partition.
@@ -140,12 +150,15 @@ pub struct Partition {
     pub news: Vec<PartitionEvent>,
     /// The flush of rolled segments that waits for the node's flusher.
     pub flush: Option<FlushWork>,
-    high_watermark: i64,
+    /// The offset of the DeleteRecords request that waits.
+    deleting: Option<i64>,
     /// Where the log ended when it was opened.
     pub opened_end: i64,
-    /// Whether the log has been reconciled with a leader's. After an unclean shutdown it may diverge: a power
-    /// loss can undo a truncation without the high watermark checkpoint reflecting it.
-    pub is_compared: bool,
+    /// The last leader epoch in which this process led, or had a fetch accepted. Until then the log may diverge below its
+    /// high watermark, because a power loss can undo a truncation.
+    pub compared_in: Option<i32>,
+    /// The leader epoch in current metadata, and whether the replica is in its ISR or ELR.
+    pub electable_in: Option<(i32, bool)>,
     /// Whether its configuration is from metadata that has reached the process's registration.
     pub has_current_metadata: bool,
 }
@@ -155,7 +168,8 @@ pub fn topic_config(plan: &Plan, compact: bool) -> Arc<TopicRules> {
     Arc::new(TopicRules::from(TopicConfig {
         segment_bytes: plan.segment_bytes as i32,
         index_interval_bytes: 500,
-        retention_ms: -1,
+        retention_ms: plan.retention_ms,
+        retention_bytes: plan.retention_bytes,
         cleanup: Cleanup { compact, delete: !compact },
         delete_retention_ms: plan.tombstone_ms,
         min_cleanable_dirty_ratio: plan.dirty_ratio,
@@ -167,7 +181,7 @@ pub fn topic_config(plan: &Plan, compact: bool) -> Arc<TopicRules> {
 
 impl Partition {
     pub fn new(topic: Arc<str>, key: Key, log: Log, config: Arc<TopicRules>) -> Partition {
-        let (high_watermark, opened_end) = (log.high_watermark(), log.log_end());
+        let opened_end = log.log_end();
         Partition {
             topic,
             key,
@@ -180,9 +194,10 @@ impl Partition {
             parked: Vec::new(),
             news: Vec::new(),
             flush: None,
-            high_watermark,
+            deleting: None,
             opened_end,
-            is_compared: true,
+            compared_in: None,
+            electable_in: None,
             has_current_metadata: false,
         }
     }
@@ -208,16 +223,27 @@ impl Partition {
             "invariant 40 broken: the cleaner checkpoint of {:?} is {checkpointed}, but it is compacted only up to {compacted}",
             self.key
         );
-        if let Some(high_watermark) = effects.high_watermark {
-            let before = std::mem::replace(&mut self.high_watermark, high_watermark);
-            let epoch = self.replica.leader_epoch();
-            match self.replica.leader() {
-                Some(_) => self.news.push(PartitionEvent::Committed { epoch, high_watermark }),
-                None if high_watermark < before => {
-                    self.news.push(PartitionEvent::Lost { records: before - high_watermark });
-                }
-                None => {}
-            }
+        let log = self.log();
+        for (kind, offset) in [
+            (CheckpointKind::LogStart, log.log_start()),
+            (CheckpointKind::HighWatermark, log.high_watermark()),
+        ] {
+            let (checkpointed, key) = (checkpoint(kind), self.key);
+            hold!(
+                38,
+                checkpointed <= offset,
+                "the {kind:?} checkpoint of {key:?} is {checkpointed}, above {offset}"
+            );
+        }
+        let (epoch, is_leader) = (self.replica.leader_epoch(), self.replica.leader().is_some());
+        if let Some(high_watermark) = effects.high_watermark.filter(|_| is_leader) {
+            self.news.push(PartitionEvent::Committed { epoch, high_watermark });
+        }
+        if is_leader || self.replica.follower().is_some_and(|it| it.lag().is_some()) {
+            self.compared_in = Some(epoch);
+        }
+        if self.complete_deletion() {
+            hold!(45, effects.wakes, "a DeleteRecords request of {:?} was not woken", self.key);
         }
         if effects.asks_anew {
             (self.in_flight, self.rests_until) = (None, 0);
@@ -227,6 +253,41 @@ impl Partition {
             assert!(fits, "invariant 12 broken: {:?} failed to append its leader's records", self.key);
         }
         effects
+    }
+
+    /// Handles DeleteRecords, and returns the log start offset. The request waits without a timeout.
+    pub fn delete_records(&mut self, offset: i64, around: &ReplicaHost<'_>) -> Result<i64, ErrorCode> {
+        let start = self.replica.delete_records(offset, around)?;
+        self.deleting = Some(start);
+        self.complete_deletion();
+        Ok(start)
+    }
+
+    /// Returns whether a DeleteRecords request waits.
+    pub fn is_deleting(&self) -> bool {
+        self.deleting.is_some()
+    }
+
+    /// Responds to the waiting DeleteRecords request if that is due, and returns whether it was.
+    fn complete_deletion(&mut self) -> bool {
+        let Some(offset) = self.deleting else { return false };
+        match (self.replica.deletion_progress(offset), self.replica.leader()) {
+            (Ok(low_watermark), Some(leader)) if low_watermark < offset => {
+                let is_behind =
+                    |id: &BrokerId| leader.remote(*id).is_some_and(|it| it.log_start() < Some(offset));
+                let has_reason = leader.electable_log_start() >= offset
+                    || leader.in_flight().is_some()
+                    || leader.isr().iter().any(is_behind);
+                hold!(45, has_reason, "DeleteRecords waits for a replica of {:?} outside the ISR", self.key);
+                return false;
+            }
+            (Ok(_), _) => {
+                self.news.push(PartitionEvent::Deleted { epoch: self.replica.leader_epoch(), offset })
+            }
+            (Err(_), _) => {}
+        }
+        self.deleting = None;
+        true
     }
 
     /// Queues the flush that the replica asks for, and checks that no rolled segment is left without one.

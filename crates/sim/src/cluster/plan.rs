@@ -64,7 +64,7 @@ pub enum FaultKind {
     MetadataErrors,
     /// A broker deletes its uploaded segments to free space.
     LowDisk,
-    /// A client raises the log start offset of a tiered partition.
+    /// A client raises the log start offset of a partition.
     DeleteRecords,
     /// A leader is isolated during a slow upload, which the other brokers take for abandoned.
     StaleUploader,
@@ -78,6 +78,10 @@ pub enum FaultKind {
     UnknownTopic,
     /// The object store starts or stops to reject new objects.
     FullStore,
+    /// Each replica of a topic without tiered storage applies retention.
+    Retention,
+    /// The replicas in a partition's ISR stop together, and the others start.
+    Cascade,
 }
 
 /// The fault types that need no tiered storage.
@@ -213,6 +217,9 @@ pub struct Plan {
     pub compacts: u64,
     /// Background fsyncs alternately run for this many milliseconds and hang for twice as long; 0 if they never hang.
     pub stall_ms: i64,
+    /// `retention.ms` and `retention.bytes` without tiered storage. They take effect with [`FaultKind::Retention`].
+    pub retention_ms: i64,
+    pub retention_bytes: i64,
     /// Set if the producers' topic is tiered.
     pub tier: Option<TierPlan>,
 }
@@ -262,7 +269,32 @@ impl Plan {
             plan.vary_coordinators(&mut beside);
         }
         plan.stall_ms = [0, 0, 500, 3_000][beside.index(4)];
+        if kind == Kind::Cluster && beside.chance(400) {
+            plan.add_deletions(&mut beside);
+        }
         plan
+    }
+
+    /// Adds retention, DeleteRecords or both. `--without` these faults restores the seed's plain run.
+    fn add_deletions(&mut self, random: &mut Random) {
+        use FaultKind::{Cascade, DeleteRecords, Retention};
+        let both = [Retention, DeleteRecords];
+        self.faults.extend([&both[..1], &both[1..], &both, &both][random.index(4)]);
+        self.faults.extend(random.chance(600).then_some(Cascade));
+        (self.retention_ms, self.retention_bytes) =
+            [(300, -1), (3_000, -1), (-1, 0), (-1, 7_000), (5_000, 25_000)][random.index(5)];
+    }
+
+    /// Whether a log start offset can rise.
+    pub fn deletes_records(&self) -> bool {
+        let deletes = |fault: &FaultKind| matches!(fault, FaultKind::Retention | FaultKind::DeleteRecords);
+        self.tier.is_some() || self.faults.iter().any(deletes)
+    }
+
+    /// Enables what the fault types need, once they are final.
+    pub fn finish(&mut self) {
+        // Half of the cascades end in an unclean election.
+        self.unclean |= self.faults.contains(&FaultKind::Cascade) && self.gap_ms % 2 == 0;
     }
 
     /// Uses a separate generator, so that these options do not change the seed's other draws.
@@ -438,6 +470,8 @@ impl Plan {
             map_keys: 0,
             compacts: 0,
             stall_ms: 0,
+            retention_ms: -1,
+            retention_bytes: -1,
             tier: None,
         }
     }

@@ -155,7 +155,11 @@ impl World {
             )) => {
                 let key = self.topic.map(|topic| (topic, self.producers[client].partition));
                 self.note(format_args!("client {client} received {error:?} and takes a new producer id"));
-                self.rules.sequence_refused(key.expect("SIM: it wrote there"), error);
+                self.rules.sequence_refused(
+                    key.expect("SIM: it wrote there"),
+                    self.producers[client].id,
+                    error,
+                );
                 let id = self.new_producer_id();
                 let producer = &mut self.producers[client];
                 (producer.id, producer.sequence, producer.batch) = (id, 0, None);

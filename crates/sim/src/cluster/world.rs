@@ -201,6 +201,7 @@ impl World {
         let mut random = Plan::random(seed, kind);
         let mut plan = Plan::draw(&mut random, kind);
         change(&mut plan);
+        plan.finish();
         let nodes = (0..plan.nodes()).map(|index| Node::new(index).expect("SIM: an empty disk can be used"));
         let mut world = World {
             now: 0,
@@ -483,7 +484,6 @@ impl World {
             self.nodes[node].kill(seed);
             return self.post(500, Event::Start { node });
         }
-        self.rules.started(node);
         let incarnation = self.nodes[node].incarnation;
         self.post(1, Event::Tick { node, incarnation });
         self.step(node, |_, _| {});

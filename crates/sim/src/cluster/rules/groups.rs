@@ -1,5 +1,5 @@
 //! Checks the group coordinators' responses against the committed log of one `__consumer_offsets` partition.
-//! The checks stop after an unclean election, which may have lost records.
+//! The checks stop when an unclean election loses records of that partition.
 
 use std::collections::BTreeMap;
 

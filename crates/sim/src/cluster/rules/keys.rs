@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_log::{Log, ReadUpTo};
 use ottla_records::Record;
 
+use super::exemptions::Exemption;
 use super::{hold, ledger};
 use crate::cluster::reader;
 
@@ -35,6 +36,8 @@ impl Line {
 /// All records that are committed in one compacted partition.
 #[derive(Debug, Default)]
 pub struct Keys {
+    /// The first known offset. Earlier records are from before an unclean election that lost some.
+    start: i64,
     lines: BTreeMap<i64, Line>,
     /// Records of transactions that have not ended, by producer.
     open: BTreeMap<i64, Vec<i64>>,
@@ -43,6 +46,11 @@ pub struct Keys {
 }
 
 impl Keys {
+    /// Forgets all records, and continues at `start`.
+    pub fn restart_at(&mut self, start: i64) {
+        *self = Keys { start, ..Keys::default() };
+    }
+
     /// Applies the newly committed records of a leader's log.
     pub fn committed(&mut self, log: &Log, from: i64, to: i64) {
         ledger::each_record(log, from, to, |header, record| {
@@ -87,7 +95,8 @@ impl Keys {
                     && line.key == key
                     && line.value.as_deref() == record.value
             });
-            hold!(40, is_it || record.offset >= to, "{whose} returns {record:?}, but {line:?} was written");
+            let is_known = (self.start..to).contains(&record.offset);
+            hold!(40, is_it || !is_known, "{whose} returns {record:?}, but {line:?} was written");
             match found.get_mut(key) {
                 Some(newest) => *newest = record.offset,
                 None => drop(found.insert(key.to_vec(), record.offset)),
@@ -110,7 +119,8 @@ impl Keys {
             // restart may have lowered its high watermark. Nodes may also have seen a transaction marker that
             // is not committed yet.
             let mut later = self.lines.range(log.last_stable_offset().max(to)..);
-            let is_missed = may_miss && self.lines[&offset].value.is_none();
+            let is_missed =
+                Exemption::ExpiredTombstone.applies(may_miss && self.lines[&offset].value.is_none());
             let fits = fits
                 || is_missed
                 || later.any(|(_, line)| line.status != TxnStatus::Aborted && line.key == *key);

@@ -1,5 +1,5 @@
 //! Invariants 12 and 14: ISR and ELR members have all committed records, and every record below a replica's
-//! high watermark is committed.
+//! high watermark is committed. Their log start offsets are checked too (56 and 57).
 
 use ottla_metadata::image::Partition as Registered;
 
@@ -23,21 +23,21 @@ pub fn has_everything(id: i32, partition: &Partition, registered: &Registered, h
         partition.key.1,
         history.end()
     );
+    history.check_start(partition.log());
+    history.deletions.check_deleted(partition.log());
 }
 
 /// Checks that a replica's log below its high watermark equals the committed log.
 pub fn is_prefix(id: i32, partition: &Partition, history: &PartitionHistory) {
     let high_watermark = partition.log().high_watermark();
-    if history.had_unclean_election() {
+    if !history.is_compared(partition) {
         return;
     }
-    let known = history.end();
+    let known = history.highest_watermark();
     hold!(
         12,
         high_watermark <= known,
         "{id} has high watermark {high_watermark}, above the committed offset {known}"
     );
-    if partition.is_compared {
-        history.same(partition.log(), high_watermark, 12);
-    }
+    history.same(partition.log(), high_watermark.min(history.end()), 12);
 }

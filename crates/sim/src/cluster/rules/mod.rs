@@ -4,6 +4,8 @@
 mod commits;
 pub(super) mod consumers;
 mod controllers;
+mod deletions;
+pub(super) mod exemptions;
 mod generations;
 mod groups;
 mod images;
@@ -38,6 +40,7 @@ use super::principals::Operation;
 use super::rpc::{Key, NodeResponse};
 use super::world::{OFFSETS, OUTPUT, SHARES, STATES, TOPIC};
 pub(super) use crate::invariants::hold;
+use exemptions::Exemption;
 use records::PartitionHistory;
 
 /// The records returned to a `read_committed` consumer.
@@ -70,6 +73,7 @@ pub struct Rules {
     pub shares: shares::Shares,
     /// For tiered partitions only.
     pub tier: BTreeMap<Key, tier::TierHistory>,
+    is_tiered: bool,
     acknowledged: u64,
 }
 
@@ -89,13 +93,9 @@ impl Rules {
             transactions: transactions::Transactions::default(),
             shares: shares::Shares::new(plan.delivery_limit, plan.lock_ms),
             tier: BTreeMap::new(),
+            is_tiered: plan.tier.is_some(),
             acknowledged: 0,
         }
-    }
-
-    /// Records a process start, which may reset in-memory state.
-    pub fn started(&mut self, node: usize) {
-        self.watermarks.started(node);
     }
 
     /// Records a committed metadata batch. Returns its deltas the first time it is delivered.
@@ -105,11 +105,6 @@ impl Rules {
             self.leases.changed(delta, self.offers.contains(&(batch.epoch, batch.base_offset)));
             for (key, epoch) in self.registrations.changed(delta) {
                 self.histories.entry(key).or_default().unclean_election(epoch);
-                self.transactions.forget();
-                self.shares.forget();
-                if self.images.newest().topics.id_of(STATES).is_some() {
-                    self.histories.values_mut().for_each(|history| history.producers_are_unsure = true);
-                }
             }
         }
         deltas
@@ -133,52 +128,84 @@ impl Rules {
     /// Checks a replica that may have changed. `trusted` means that the broker's current incarnation is
     /// registered.
     pub fn look(&mut self, node: usize, partition: &mut Partition, trusted: bool) {
-        if partition.log().is_tiered() {
+        if self.is_tiered && partition.log().is_tiered() {
             self.tier.entry(partition.key).or_default().record(partition);
         }
         let history = self.histories.entry(partition.key).or_default();
-        history.is_compacted = partition.replica.is_compacted();
+        (history.is_compacted, history.is_tiered) = (partition.replica.is_compacted(), self.is_tiered);
         for news in std::mem::take(&mut partition.news) {
-            match news {
-                PartitionEvent::Leads { epoch, fresh } => {
-                    self.leaders.begins(partition.key, epoch, node);
-                    self.registrations.leads(partition.key, epoch, node);
-                    if fresh && trusted {
-                        history.begins(epoch, partition.log());
-                    }
-                }
-                PartitionEvent::Adopted { epoch, start } => {
-                    self.tier.entry(partition.key).or_default().adopted(node, partition, start);
-                    history.adopted(epoch, partition.log());
-                }
-                PartitionEvent::Committed { epoch, high_watermark } => {
-                    let before = history.end();
-                    history.committed(epoch, high_watermark, partition.log());
-                    let after = history.end();
-                    if before < after && history.is_compacted {
-                        let keys = self.keys.entry(partition.key).or_default();
-                        keys.committed(partition.log(), before, after);
-                    }
-                    if before < after && [OFFSETS, OUTPUT].contains(&&*partition.topic) {
-                        self.transactions.committed(partition, before, after);
-                    }
-                    if before < after && *partition.topic == *SHARES {
-                        self.shares.committed(partition.log(), before, after);
-                    }
-                    if before < after && *partition.topic == *OFFSETS && !history.had_unclean_election() {
-                        let group_history = self.group_histories.entry(partition.key).or_default();
-                        group_history.committed(partition.log(), before, after);
-                    }
-                }
-                PartitionEvent::Lost { records } => {
-                    self.watermarks.lost(history, node, partition.key, records)
-                }
-            }
+            self.handle_event(node, partition, news, trusted);
         }
-        self.watermarks.look(node, partition, history);
+        self.watermarks.look(node, partition, &self.histories[&partition.key]);
         if trusted {
             self.transactions.look(partition);
         }
+    }
+
+    fn handle_event(&mut self, node: usize, partition: &Partition, event: PartitionEvent, trusted: bool) {
+        let (key, log) = (partition.key, partition.log());
+        let history = self.histories.entry(key).or_default();
+        let (before, was_open) = (history.end(), history.is_open());
+        match event {
+            PartitionEvent::Leads { epoch, fresh } => {
+                self.leaders.begins(key, epoch, node);
+                self.registrations.leads(key, epoch, node);
+                if fresh && trusted {
+                    history.begins(epoch, log);
+                }
+                if fresh {
+                    history.leads(log);
+                }
+            }
+            PartitionEvent::Committed { epoch, high_watermark } => {
+                history.committed(epoch, high_watermark, log)
+            }
+            PartitionEvent::Adopted { epoch, start } => {
+                self.tier.entry(key).or_default().adopted(node, partition, start);
+                history.adopted(epoch, log);
+            }
+            PartitionEvent::Deleted { epoch, offset } => {
+                let registered = self.images.newest().topics.by_id(key.0).and_then(|it| it.partition(key.1));
+                if let Some(it) = registered.filter(|_| !history.is_replaced(epoch)) {
+                    history.deletions.acknowledge(offset, it.isr.iter().chain(it.elr()).copied());
+                }
+            }
+        }
+        let (after, has_lost) = (history.end(), history.has_lost_records());
+        if history.is_compacted && was_open && !history.is_open() && has_lost {
+            self.keys.entry(key).or_default().restart_at(history.start());
+        } else if history.is_compacted && before < after {
+            self.keys.entry(key).or_default().committed(log, before, after);
+        }
+        if Exemption::LostCoordinatorState.applies(has_lost) {
+            return self.forget_coordinators();
+        }
+        if before < after && [OFFSETS, OUTPUT].contains(&&*partition.topic) {
+            self.transactions.committed(partition, before, after);
+        }
+        if before < after && *partition.topic == *SHARES {
+            self.shares.committed(log, before, after);
+        }
+        if before < after && *partition.topic == *OFFSETS {
+            self.group_histories.entry(key).or_default().committed(log, before, after);
+        }
+    }
+
+    /// Ends the checks that span partitions, because records were lost.
+    fn forget_coordinators(&mut self) {
+        self.transactions.forget();
+        self.shares.forget();
+        // The producers of the clients' topic do not get their ids from a coordinator.
+        let (clients, has_coordinator) = (self.topic(TOPIC), self.topic(STATES).is_some());
+        for (key, history) in &mut self.histories {
+            history.producers_are_unsure |= has_coordinator && Some(key.0) != clients;
+        }
+    }
+
+    /// Returns whether the groups on a partition are no longer checked.
+    fn has_lost_groups(&self, key: Key) -> bool {
+        Exemption::LostCoordinatorState
+            .applies(self.histories.get(&key).is_some_and(PartitionHistory::has_lost_records))
     }
 
     /// Checks a write that was acknowledged at offset `base`.
@@ -189,8 +216,7 @@ impl Rules {
 
     /// Checks a response from the group coordinator of a `__consumer_offsets` partition.
     pub fn coordinator_answers(&mut self, key: Key, epoch: i32, request: &Request, response: &Response) {
-        let lost = self.histories.get(&key).is_some_and(PartitionHistory::had_unclean_election);
-        if !lost {
+        if !self.has_lost_groups(key) {
             let group_history = self.group_histories.entry(key).or_default();
             self.acknowledged += group_history.answered(epoch, request, response);
         }
@@ -198,19 +224,17 @@ impl Rules {
 
     /// Checks a heartbeat response to a member of a consumer or streams group.
     pub fn handle_consumer_response(&mut self, key: Key, group: &str, told: &consumers::HeartbeatResult) {
-        let lost = self.histories.get(&key).is_some_and(PartitionHistory::had_unclean_election);
-        if let Some(group_history) = self.group_histories.get(&key).filter(|_| !lost) {
+        if let Some(group_history) = self.group_histories.get(&key).filter(|_| !self.has_lost_groups(key)) {
             group_history.consumers.told(group, told);
         }
     }
 
-    /// Returns true if the committed log has this consumer or streams group member. Always false after an
-    /// unclean election.
+    /// Returns true if the committed log has this consumer or streams group member. Always false once records
+    /// of its partition were lost.
     pub fn is_consumer(&self, group: &str, member: &str) -> bool {
-        let lost = |key| self.histories.get(key).is_some_and(PartitionHistory::had_unclean_election);
-        self.group_histories
-            .iter()
-            .any(|(key, group_history)| group_history.consumers.has_member(group, member) && !lost(key))
+        self.group_histories.iter().any(|(key, group_history)| {
+            group_history.consumers.has_member(group, member) && !self.has_lost_groups(*key)
+        })
     }
 
     /// Checks an authorization decision on the clients' topic, made with the metadata up to `offset`.
@@ -248,7 +272,7 @@ impl Rules {
         self.transactions.are_over()
     }
 
-    /// Returns true if an unclean election may have lost records. Transactions may then be incomplete and are
+    /// Returns true if an unclean election has lost records. Transactions may then be incomplete and are
     /// not checked.
     pub fn has_lost_something(&self) -> bool {
         self.transactions.are_forgotten()
@@ -260,8 +284,9 @@ impl Rules {
     }
 
     /// Checks a sequence error returned to a producer.
-    pub fn sequence_refused(&self, key: Key, error: ErrorCode) {
-        sequences::refused(self.histories.get(&key), error);
+    pub fn sequence_refused(&self, key: Key, producer_id: i64, error: ErrorCode) {
+        let history = &self.histories[&key];
+        history.sequences.refused(producer_id, error, history.has_lost_records());
     }
 
     /// Returns the latest leader's epoch if a stale leader has committed records since it started.
@@ -278,21 +303,25 @@ impl Rules {
     }
 
     /// Checks a newly opened partition: everything below its cleaner checkpoint must be committed.
-    pub fn opened(&self, node: usize, partition: &Partition) {
+    pub fn opened(&mut self, node: usize, partition: &Partition) {
+        self.watermarks.opened(node, partition.key);
+        self.histories.entry(partition.key).or_default().deletions.opened(node as i32 + 1, partition.log());
         if let Some(tier) = self.tier.get(&partition.key) {
             tier.check_replica(node, partition.log());
         }
         self.keys_are_in(partition, partition.log().first_dirty(), "a newly opened log");
     }
 
-    /// Returns the keys of a compacted partition, unless it had an unclean election.
-    fn keys(&self, key: Key) -> Option<&keys::Keys> {
-        let is_lost = self.histories.get(&key).is_some_and(PartitionHistory::had_unclean_election);
-        self.keys.get(&key).filter(|_| !is_lost)
+    /// Returns the keys of a compacted partition, unless this replica may have those from before an unclean election.
+    fn keys(&self, partition: &Partition) -> Option<&keys::Keys> {
+        let history = self.histories.get(&partition.key)?;
+        self.keys
+            .get(&partition.key)
+            .filter(|_| !history.had_unclean_election() || history.is_compared(partition))
     }
 
     fn keys_are_in(&self, partition: &Partition, to: i64, whose: &str) -> BTreeSet<i64> {
-        let keys = self.keys(partition.key);
+        let keys = self.keys(partition);
         let seen =
             |keys: &keys::Keys| keys.are_in(partition.log(), to, self.tombstone_ms < FOR_EVER_MS, whose);
         keys.map(seen).unwrap_or_default()
@@ -309,7 +338,7 @@ impl Rules {
     /// Checks a log after compaction.
     pub fn compacted(&self, node: usize, partition: &Partition, before: &BTreeSet<i64>, since_ms: i64) {
         let there = self.keys_are_in(partition, i64::MAX, &format!("node {}", node + 1));
-        if let Some(keys) = self.keys(partition.key) {
+        if let Some(keys) = self.keys(partition) {
             keys.went((before, &there), partition.log(), since_ms, self.tombstone_ms);
         }
     }
@@ -331,7 +360,7 @@ impl Rules {
         if let Some(history) = self.histories.get(&partition.key) {
             members::is_prefix(id, partition, history);
         }
-        if partition.is_compared {
+        if partition.compared_in.is_some() {
             self.keys_are_in(partition, i64::MAX, &format!("broker {id}"));
         }
     }

@@ -7,7 +7,11 @@ use std::collections::BTreeMap;
 use ottla_log::{Log, ReadUpTo};
 use ottla_records::BatchIter;
 
+use super::deletions::Deletions;
+use super::exemptions::Exemption;
 use super::hold;
+use super::sequences::Sequences;
+use crate::cluster::partition::Partition;
 
 /// A committed batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,21 +43,28 @@ pub struct PartitionHistory {
     /// The first offset of `records`.
     start: i64,
     end: i64,
-    sequences: super::sequences::Sequences,
+    pub sequences: Sequences,
+    pub deletions: Deletions,
     /// The epoch of an unclean election whose leader has not started yet.
     open: Option<i32>,
     /// The epoch of the last unclean election; 0 for none.
     unclean: i32,
+    /// The committed end offset at that election.
+    replaced_end: i64,
+    /// The log end offset of the leader that it elected. A follower may know that more of it was committed.
+    inherited_end: i64,
+    /// Whether an unclean election has lost committed records, or may have.
+    has_lost_records: bool,
     /// The highest epoch in which a leader has started.
     newest: i32,
     /// Producer ids and epochs may have been reused, so writes cannot be attributed.
     pub producers_are_unsure: bool,
     /// Set when an older leader committed something.
     pub suspect: Option<i32>,
-    /// Compaction removes records, so the losses of an unclean election cannot be determined.
+    /// Whether compaction removes records.
     pub is_compacted: bool,
-    /// Whether the log start offset has risen. A new replica does not know the producers of the deleted records.
-    pub has_deletions: bool,
+    /// Whether invariant 52 checks the log start offset, instead of 56.
+    pub is_tiered: bool,
 }
 
 /// Batches of a log between two offsets.
@@ -116,26 +127,58 @@ impl PartitionHistory {
         self.open.is_some()
     }
 
-    /// Whether records may have been lost by an election.
+    /// Returns the first offset of the known records.
+    pub fn start(&self) -> i64 {
+        self.start
+    }
+
+    /// Whether a leader was elected that was in neither the ISR nor the ELR.
     pub fn had_unclean_election(&self) -> bool {
         self.unclean > 0
+    }
+
+    /// Whether such an election has lost committed records.
+    pub fn has_lost_records(&self) -> bool {
+        self.has_lost_records
+    }
+
+    /// Whether an unclean election has replaced the leader of `epoch`.
+    pub fn is_replaced(&self, epoch: i32) -> bool {
+        Exemption::UncleanElection.applies(epoch < self.unclean)
+    }
+
+    /// Whether a replica's log has been compared with a leader's since its restart and the last unclean election.
+    pub fn is_compared(&self, partition: &Partition) -> bool {
+        !Exemption::NotCompared.applies(self.is_open() || partition.compared_in < Some(self.unclean))
+    }
+
+    /// Returns the highest high watermark that a compared replica may have.
+    pub fn highest_watermark(&self) -> i64 {
+        self.end.max(self.inherited_end)
     }
 
     /// A leader was elected that may lack records.
     pub fn unclean_election(&mut self, epoch: i32) {
         self.open = Some(epoch);
         self.unclean = epoch;
+        self.replaced_end = self.end;
+    }
+
+    /// Notes which producers a new leader knows.
+    pub fn leads(&mut self, log: &Log) {
+        if log.log_start() > 0 {
+            self.sequences.leader_begins(log, self.records.values().rev());
+        }
     }
 
     /// Checks the log of a new leader.
     pub fn begins(&mut self, epoch: i32, log: &Log) {
-        if epoch < self.unclean || epoch < self.newest {
+        if self.is_replaced(epoch) || epoch < self.newest {
             // This leader learned of its election late and has already been replaced.
             return;
         }
         self.newest = epoch;
         match self.open {
-            Some(_) if self.is_compacted => {}
             Some(_) => self.settle_anew(log),
             None => self.complete(log),
         }
@@ -149,32 +192,61 @@ impl PartitionHistory {
         }
     }
 
-    /// Truncates the history to the log of an uncleanly elected leader.
+    /// Replaces the history with the log of an uncleanly elected leader. Every later member of the ISR has all of that log.
     fn settle_anew(&mut self, log: &Log) {
-        self.open = None;
-        if log.is_tiered() && self.start.max(log.local_log_start()) > 0 {
-            // The history restarts at the local records. Invariant 51 covers the remote ones.
-            let mut local = read(log, 0, log.log_end()).into_iter();
-            let kept = local.rfind(|it| self.records.get(&it.base) == Some(it)).map_or(0, |it| it.next);
-            (self.records, self.bytes, self.begins) = Default::default();
-            (self.start, self.end) = (log.local_log_start(), log.local_log_start());
-            self.sequences.forget();
-            return self.committed(self.newest, kept, log);
+        (self.open, self.inherited_end) = (None, log.log_end());
+        self.deletions.unclean_leader(log);
+        let local = read(log, 0, log.log_end());
+        // An offset and a leader epoch identify a batch and all batches before it.
+        let is_known =
+            |it: &&Record| self.records.get(&it.base).is_some_and(|known| known.place() == it.place());
+        let shared_end = local.iter().rfind(is_known).map(|it| it.next);
+        self.has_lost_records |=
+            shared_end.unwrap_or(0) < self.end || (shared_end.is_none() && log.log_start() > 0);
+        if self.has_lost_records {
+            match shared_end {
+                // Compaction may have removed some of the unknown records, so the history restarts after them.
+                _ if self.is_compacted => self.restart_at(log.log_end()),
+                Some(end) => self.truncate(end),
+                None => self.restart_at(local.first().map_or(log.log_end(), |it| it.base)),
+            }
+            each(log, self.end, log.log_end(), |record, bytes| self.push(record, bytes));
         }
-        let has: BTreeMap<i64, Record> =
-            read(log, 0, self.end.min(log.log_end())).into_iter().map(|it| (it.base, it)).collect();
-        let lost =
-            self.records.iter().find(|(base, record)| has.get(base) != Some(record)).map(|(base, _)| *base);
-        if let Some(lost) = lost {
-            self.records.split_off(&lost);
-            let kept = self.begins.partition_point(|(_, base)| *base < lost);
-            self.bytes.truncate(self.begins.get(kept).map_or(self.bytes.len(), |(begin, _)| *begin));
-            self.begins.truncate(kept);
-            self.end = lost;
-        }
-        self.sequences.forget();
-        for record in self.records.values() {
-            self.sequences.restore(record);
+        self.sequences.restart(self.records.values());
+    }
+
+    fn restart_at(&mut self, offset: i64) {
+        self.truncate(0);
+        (self.start, self.end) = (offset, offset);
+    }
+
+    fn truncate(&mut self, end: i64) {
+        self.records.split_off(&end);
+        let kept = self.begins.partition_point(|(_, base)| *base < end);
+        self.bytes.truncate(self.begins.get(kept).map_or(self.bytes.len(), |(begin, _)| *begin));
+        self.begins.truncate(kept);
+        self.end = end;
+    }
+
+    fn push(&mut self, record: Record, bytes: &[u8]) {
+        hold!(12, record.base == self.end, "{record:?} is committed at {}", self.end);
+        self.end = record.next;
+        self.begins.push((self.bytes.len(), record.base));
+        self.bytes.extend_from_slice(bytes);
+        self.records.insert(record.base, record);
+    }
+
+    /// Checks that a log has deleted no committed record without a decision.
+    pub fn check_start(&self, log: &Log) {
+        if !self.is_tiered && !self.is_compacted {
+            let (start, end) = (log.log_start(), self.highest_watermark());
+            hold!(
+                56,
+                start <= end,
+                "{} starts at {start}, after the committed offset {end}",
+                log.path().display()
+            );
+            self.deletions.check_kept(log, self.records.values());
         }
     }
 
@@ -190,6 +262,7 @@ impl PartitionHistory {
             log.log_end(),
             self.end
         );
+        self.deletions.check_deleted(log);
         self.same(log, self.end, 13);
     }
 
@@ -197,23 +270,25 @@ impl PartitionHistory {
     pub fn same(&self, log: &Log, to: i64, rule: u32) {
         if self.is_compacted {
             // Invariant 40 checks which records remain.
-            for batch in read(log, 0, to) {
+            for batch in read(log, self.start, to) {
                 let written = self.records.get(&batch.base);
                 let fits = written.is_some_and(|it| it.place() == batch.place());
                 assert!(fits, "invariant {rule} broken: {written:?} was committed, but a log has {batch:?}");
             }
             return;
         }
-        if self.has_bytes(log, to) {
+        self.check_start(log);
+        let from = self.start.max(log.local_log_start());
+        if from >= to {
             return;
         }
-        let from = if log.is_tiered() || self.has_deletions {
-            self.start.max(log.local_log_start()).min(to)
-        } else {
-            self.start.min(to)
-        };
+        // The log may start inside a batch.
+        let first = self.begins.partition_point(|(_, base)| *base <= from).saturating_sub(1);
+        if self.has_bytes(log, first, to) {
+            return;
+        }
         let mut has = read(log, from, to).into_iter();
-        for record in self.records.range(from..to).map(|(_, record)| record) {
+        for record in self.records.range(..to).map(|(_, record)| record).filter(|it| it.next > from) {
             let other = has.next();
             assert!(
                 other.as_ref() == Some(record),
@@ -222,15 +297,18 @@ impl PartitionHistory {
         }
     }
 
-    /// The fast path of the comparison: returns true if a log has exactly the committed bytes up to `to`.
-    fn has_bytes(&self, log: &Log, to: i64) -> bool {
+    /// The fast path of the comparison: returns true if a log has exactly the committed bytes from the batch with the index
+    /// `first` up to the offset `to`.
+    fn has_bytes(&self, log: &Log, first: usize, to: i64) -> bool {
         let end = self.begins.partition_point(|(_, base)| *base < to);
         let end = self.begins.get(end).map_or(self.bytes.len(), |(begin, _)| *begin);
-        let mut at = 0;
+        let mut at = self.begins.get(first).map_or(end, |(begin, _)| *begin);
         while at < end {
             let next = self.begins.binary_search_by_key(&at, |(begin, _)| *begin);
             let Ok(next) = next.map(|next| self.begins[next].1) else { return false };
-            let Ok(read) = log.read(next, 1 << 20, true, ReadUpTo::LogEnd) else { return false };
+            let Ok(read) = log.read(next.max(log.local_log_start()), 1 << 20, true, ReadUpTo::LogEnd) else {
+                return false;
+            };
             let Ok(bytes) = read.slice.to_vec() else { return false };
             let len = bytes.len().min(end - at);
             if len == 0 || bytes[..len] != self.bytes[at..at + len] {
@@ -243,11 +321,9 @@ impl PartitionHistory {
 
     /// Records a leader's new high watermark.
     pub fn committed(&mut self, epoch: i32, high_watermark: i64, log: &Log) {
-        if epoch < self.unclean {
+        if self.is_replaced(epoch) {
             // This leader does not know yet that it was replaced.
-            return;
-        }
-        if self.is_open() && self.is_compacted {
+            self.has_lost_records |= high_watermark > self.replaced_end;
             return;
         }
         if self.is_open() {
@@ -259,14 +335,10 @@ impl PartitionHistory {
         }
         let from = self.end;
         each(log, from, high_watermark, |record, bytes| {
-            hold!(12, record.base == self.end, "{record:?} is committed at {}", self.end);
-            self.end = record.next;
-            if !self.producers_are_unsure && !self.has_deletions {
-                self.sequences.committed(&record);
+            if !Exemption::LostCoordinatorState.applies(self.producers_are_unsure) {
+                self.sequences.committed(&record, self.unclean, self.has_lost_records);
             }
-            self.begins.push((self.bytes.len(), record.base));
-            self.bytes.extend_from_slice(bytes);
-            self.records.insert(record.base, record);
+            self.push(record, bytes);
         });
         hold!(19, self.end == high_watermark, "the high watermark {high_watermark} is inside of a batch");
         if epoch < self.newest {
@@ -276,7 +348,11 @@ impl PartitionHistory {
 
     /// Checks a write that was acknowledged at offset `base`.
     pub fn acknowledged(&self, epoch: i32, base: i64, number: u64) {
-        if epoch < self.unclean || self.is_open() || self.producers_are_unsure || base < self.start {
+        // A retry may be acknowledged at an offset from before the known history.
+        if self.is_replaced(epoch)
+            || Exemption::UncleanElection.applies(self.is_open() || base < self.start)
+            || Exemption::LostCoordinatorState.applies(self.producers_are_unsure)
+        {
             return;
         }
         let found = self.records.get(&base).map(|record| record.number);

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use ottla_metadata::Delta;
 use ottla_metadata::image::{Image, LeaderRecovery, Partition};
 
+use super::exemptions::Exemption;
 use super::hold;
 use crate::cluster::rpc::Key;
 
@@ -52,7 +53,7 @@ impl Registrations {
                 let last = last && before.last_known_elr().contains(&after.leader);
                 hold!(
                     13,
-                    last || self.unclean,
+                    self.unclean || Exemption::LastKnownLeader.applies(last),
                     "unclean election although it is disabled: {before:?}, {after:?}"
                 );
                 unclean.push((key, after.leader_epoch));

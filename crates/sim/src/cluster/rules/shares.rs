@@ -58,7 +58,7 @@ pub struct Shares {
     limit: i16,
     /// `share.record.lock.duration.ms`
     lock_ms: i64,
-    /// Set after an unclean election, which disables the checks.
+    /// Set when an unclean election has lost records, which disables the checks.
     is_forgotten: bool,
 }
 
@@ -67,7 +67,7 @@ impl Shares {
         Shares { pages: BTreeMap::new(), limit, lock_ms, is_forgotten: false }
     }
 
-    /// Disables the checks, because an election may have lost records.
+    /// Disables the checks, because an election has lost records.
     pub fn forget(&mut self) {
         (self.pages, self.is_forgotten) = (BTreeMap::new(), true);
     }

@@ -12,6 +12,7 @@ use ottla_records::{BatchHeader, BatchIter, Decompressor};
 use ottla_replica::FetchRead;
 use ottla_tiering::{RemoteLog, RemoteSegment, SegmentState};
 
+use super::exemptions::Exemption;
 use super::{Rules, hold, ledger, records};
 use crate::cluster::partition::Partition;
 use crate::cluster::plan::Plan;
@@ -41,9 +42,6 @@ pub struct TierHistory {
     deletable: BTreeSet<(i64, i32)>,
     /// The offset after the highest of them.
     deletable_end: i64,
-    /// The highest log start offset of any leader. After an unclean election, other records get the offsets before it. As in
-    /// Apache Kafka, a replica that had deleted those offsets may never fetch them again.
-    highest_start: i64,
 }
 
 /// Reads the local batches between two offsets.
@@ -129,7 +127,7 @@ impl TierHistory {
     }
 
     fn is_required(&self, batch: &Batch) -> bool {
-        batch.header.base_offset >= self.highest_start && !self.deletable.contains(&batch.id())
+        !self.deletable.contains(&batch.id())
     }
 
     fn allow_deletion(&mut self, batches: &[Rc<Batch>]) {
@@ -242,8 +240,8 @@ impl TierHistory {
         let whole = needs_local.then(|| self.whole(log));
         let (id, whole) = (node + 1, whole.as_deref().unwrap_or_else(|| self.before_local(log)));
         hold!(53, next <= log.high_watermark(), "node {id} serves up to {next}, above its high watermark");
-        if offset < whole.first().map_or(i64::MAX, |it| it.header.base_offset).min(self.deletable_end) {
-            // A crash has undone a deletion, and the reference begins after it.
+        let known_from = whole.first().map_or(i64::MAX, |it| it.header.base_offset);
+        if Exemption::UndoneRetention.applies(offset < known_from.min(self.deletable_end)) {
             return next;
         }
         let expected = split(split(whole, next).0, offset).1;
@@ -295,10 +293,7 @@ impl Rules {
         let tier = self.tier.entry(key).or_default();
         let deleted = split(&tier.logs[&epoch], offset).0.to_vec();
         tier.allow_deletion(&deleted);
-        self.histories.entry(key).or_default().has_deletions |= !deleted.is_empty();
-        let start = deleted.last().map_or(0, |it| it.header.next_offset());
-        tier.highest_start = tier.highest_start.max(start);
-        start
+        deleted.last().map_or(0, |it| it.header.next_offset())
     }
 
     /// Checks a leader's log start offset after remote retention, and records the segments that it will delete.

@@ -43,7 +43,7 @@ pub struct Transactions {
 }
 
 impl Transactions {
-    /// Disables the checks, because an election may have lost records.
+    /// Disables the checks, because an election has lost records.
     pub fn forget(&mut self) {
         *self = Transactions { is_forgotten: true, ..Transactions::default() };
     }

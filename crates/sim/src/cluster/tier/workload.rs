@@ -96,6 +96,6 @@ impl World {
         let offset = self.random.between(0, high_watermark * 9 / 8).min(high_watermark);
         let offset = self.rules.delete_records(key, epoch, offset);
         self.note(format_args!("{} tier: deletes the records of -{} before {offset}", node + 1, key.1));
-        self.at_broker(node, key, |partition, host| partition.replica.delete_records(offset, host)).ok()
+        self.at_broker(node, key, |partition, host| partition.delete_records(offset, host)).ok()
     }
 }
