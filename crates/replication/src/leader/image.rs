@@ -35,10 +35,16 @@ impl Leader {
         }
         (self.replicas, self.adding, self.removing) = (new.replicas, new.adding, new.removing);
         if new.leader_epoch > self.leader_epoch {
+            // Another broker may have led in a skipped epoch, and the followers may have truncated their logs to match it.
+            let has_skipped = new.leader_epoch - self.leader_epoch > 1;
             self.leader_epoch = new.leader_epoch;
             self.epoch_start = self.log_end;
             for remote in &mut self.remotes {
-                remote.begin_epoch(self.isr.contains(&remote.id), self.log_end, now_ms);
+                let in_sync = self.isr.contains(&remote.id);
+                match has_skipped {
+                    true => *remote = Remote::new(remote.id, in_sync, now_ms),
+                    false => remote.begin_epoch(in_sync, self.log_end, now_ms),
+                }
             }
         }
         let raised = self.low_watermark(brokers);
