@@ -165,9 +165,9 @@ pub struct CheckpointFiles {
     missing: Vec<CheckpointKind>,
     /// Counts the changes that outdate offsets which were collected earlier.
     changes: u64,
-    /// The count at the last truncation, and at the last [`CheckpointFiles::set_log_starts`].
+    /// The count at the last truncation, and at the last write of each file.
     truncated_at: u64,
-    log_starts_set_at: u64,
+    written_at: HashMap<CheckpointKind, u64>,
 }
 
 impl CheckpointFiles {
@@ -185,7 +185,7 @@ impl CheckpointFiles {
             missing: Vec::new(),
             changes: 0,
             truncated_at: 0,
-            log_starts_set_at: 0,
+            written_at: HashMap::new(),
         };
         let present = partitions.into_iter().map(|name| (name, Checkpoints::default())).collect();
         let mut unopened = Unopened { present, absent: HashMap::new() };
@@ -239,7 +239,7 @@ impl CheckpointFiles {
         entry.map(|entry| entry.offset)
     }
 
-    /// Returns a count that rises with every log truncation and every [`CheckpointFiles::set_log_starts`]. Read it before
+    /// Returns a count that rises with every log truncation and every write. Read it before
     /// collecting the offsets to write.
     #[must_use]
     pub fn truncations(&self) -> u64 {
@@ -255,7 +255,8 @@ impl CheckpointFiles {
     /// cover both the open and the [unopened](Unopened::entries) partitions.
     ///
     /// Returns whether the file is up to date. It is not written if a log was truncated after `truncations` was read,
-    /// because `entries` may then be ahead of that log. Nor does it overwrite newer log start offsets.
+    /// because `entries` may then be ahead of that log. Nor is it if it was written since, because older offsets would undo
+    /// DeleteRecords, or leave compacted segments above the recovery point.
     ///
     /// # Errors
     /// The file could not be written.
@@ -266,13 +267,15 @@ impl CheckpointFiles {
         truncations: u64,
     ) -> Result<bool, Error> {
         let is_ahead = truncations < self.truncated_at && !mutant::is("checkpoint-of-before-a-cut");
-        if is_ahead || (kind == CheckpointKind::LogStart && truncations < self.log_starts_set_at) {
+        if is_ahead || self.written_at.get(&kind).is_some_and(|at| truncations < *at) {
             return Ok(false);
         }
         entries.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         if self.contents.get(&kind) != Some(&entries) {
             self.dir.write_checkpoint(kind, entries.clone())?;
             self.contents.insert(kind, entries);
+            self.changes += 1;
+            self.written_at.insert(kind, self.changes);
         }
         Ok(true)
     }
@@ -287,12 +290,7 @@ impl CheckpointFiles {
         let before = self.contents.get(&CheckpointKind::LogStart).into_iter().flatten();
         let others = before.filter(|it| !names.contains(&(&*it.topic, it.partition)));
         let entries = others.chain(changed).cloned().collect();
-        let is_written = self.write(CheckpointKind::LogStart, entries, truncations)?;
-        if is_written {
-            self.changes += 1;
-            self.log_starts_set_at = self.changes;
-        }
-        Ok(is_written)
+        self.write(CheckpointKind::LogStart, entries, truncations)
     }
 
     /// Lowers a partition's log start offset and high watermark to at most `offset`. Call it before truncating the log there:

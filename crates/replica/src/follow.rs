@@ -13,7 +13,7 @@ use tracing::{error, info, warn};
 use crate::role::{Role, follower_ends};
 use crate::{Host, Replica};
 
-/// The interval at which an empty log checks whether the metadata has become current.
+/// The interval at which a follower checks whether the metadata has become current.
 const METADATA_WAIT_MS: i64 = 50;
 
 /// The next request that a follower sends to its leader.
@@ -51,18 +51,22 @@ impl Replica {
         self.apply_tiering(host);
         loop {
             let Role::Follows(follower) = &mut self.role else { return FollowerRequest::Nothing };
-            match follower.next(host.now_ms()) {
+            let now_ms = host.now_ms();
+            let wait = FollowerRequest::Wait { until_ms: now_ms + METADATA_WAIT_MS };
+            match follower.next(now_ms) {
                 Next::Fetch(fetch)
                     if follower.is_start_unverified() && !mutant::is("empty-log-unverified") =>
                 {
                     match host.is_electable(fetch.leader_epoch) {
                         Some(true) if !mutant::is("empty-member-restarts") => follower.accept_start(),
                         Some(_) => follower.verify_start(),
-                        None => return FollowerRequest::Wait { until_ms: host.now_ms() + METADATA_WAIT_MS },
+                        None => return wait,
                     }
                 }
                 // A fetch from the log end would let this replica rejoin the ISR with what may be a hole.
                 Next::Fetch(fetch) => match self.log.as_ref().and_then(Log::unverified_gap) {
+                    // Until its registration, the replica may turn out to be the last one that has these records.
+                    Some(_) if host.is_electable(fetch.leader_epoch).is_none() => return wait,
                     Some(gap) => self.truncate(gap, host),
                     None => {
                         let log_start = self.log_start.durable(fetch.log_start);

@@ -56,7 +56,8 @@ impl Replica {
     /// Makes DeleteRecords wait for the log start offset checkpoint, which has `checkpointed` for this partition. The host
     /// must then check [`Replica::is_log_start_checkpoint_due`] whenever it calls [`Replica::take_effects`].
     pub fn track_log_start(&mut self, checkpointed: Option<i64>) {
-        self.log_start.durable = checkpointed.unwrap_or(0).clamp(0, self.log.as_ref().map_or(0, Log::log_start));
+        self.log_start.durable =
+            checkpointed.unwrap_or(0).clamp(0, self.log.as_ref().map_or(0, Log::log_start));
     }
 
     /// Returns whether [`Replica::begin_log_start_checkpoint`] has an offset to write.

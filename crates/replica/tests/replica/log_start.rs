@@ -221,3 +221,13 @@ fn retention_on_a_leader_needs_no_checkpoint_but_stays_in_the_periodic_one() {
     // The deletion of the segments is not durable.
     assert_eq!(Checkpoints::of(one.replica.log().unwrap()).log_start, Some(10));
 }
+
+#[test]
+fn an_older_recovery_point_does_not_replace_a_newer_one() {
+    let [mut one, ..] = three();
+    let (files, kind) = (one.node.checkpoints.get_mut(), CheckpointKind::RecoveryPoint);
+    let before = files.truncations();
+    assert!(files.write(kind, vec![entry(139)], before).unwrap());
+    assert!(!files.write(kind, vec![entry(0)], before).unwrap());
+    assert_eq!(files.offset(kind, "t", 0), Some(139));
+}
