@@ -77,6 +77,18 @@ pub struct LocalRoles {
     pub partitions: Vec<(LocalPartition, LocalRole)>,
 }
 
+/// The handling of a log that cannot be opened because it is damaged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DamagedLog {
+    /// Another broker leads, and no election counts on this one: the log is set aside, and the replica starts empty.
+    FetchAgain,
+    /// The replica stays offline, and reports its directory as lost so that it leaves the leadership, the ISR and the ELR.
+    ReportLost,
+    /// The replica stays offline.
+    Keep,
+}
+
 impl LocalBroker {
     /// Returns this broker's role changes in `delta`.
     #[must_use]
@@ -100,6 +112,19 @@ impl LocalBroker {
             local.followers.into_iter().filter(|it| !self.is_sole_replica_in_shutdown(&it.partition));
         let partitions = local.leaders.into_iter().map(leads).chain(followers.map(follows));
         LocalRoles { deletes: local.deletes, partitions: partitions.collect() }
+    }
+
+    /// Returns what broker `id` does with its replica of `partition` if the log is damaged.
+    #[must_use]
+    pub fn damaged_log(id: i32, partition: &Partition) -> DamagedLog {
+        let is_electable = partition.isr.contains(&id) || partition.elr().contains(&id);
+        if partition.has_leader() && !is_electable {
+            DamagedLog::FetchAgain
+        } else if partition.has_leader() && partition.replicas.len() > 1 {
+            DamagedLog::ReportLost
+        } else {
+            DamagedLog::Keep
+        }
     }
 
     /// Returns whether this broker has the only replica and lost the leadership only through its controlled

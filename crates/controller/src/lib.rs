@@ -33,7 +33,7 @@ mod periodic_tasks;
 mod quorum_controller;
 mod snapshots;
 
-pub use assignment::{LocalBroker, LocalRole, LocalRoles, assignment};
+pub use assignment::{DamagedLog, LocalBroker, LocalRole, LocalRoles, assignment};
 pub use backlog::{Backlog, BacklogPermit};
 pub use broker_lifecycle::{
     BrokerLifecycle, DirState, LifecycleEnd, LifecycleHost, LifecycleRequest, LifecycleResponse,

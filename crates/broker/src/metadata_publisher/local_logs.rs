@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_config::TopicRules;
-use ottla_controller::LocalRole;
+use ottla_controller::{DamagedLog, LocalBroker, LocalRole};
 use ottla_log::{Error, LogIdentity, PartitionDir};
 use ottla_metadata::Image;
 use ottla_metadata::delta::LocalPartition;
@@ -26,14 +26,6 @@ struct RoleChange {
     role: LocalRole,
     config: Arc<TopicRules>,
     _resignation: Option<PendingResignation>,
-}
-
-/// Whether broker `me` may start its replica again from an empty log: another broker leads, and no election counts on
-/// this one for committed records.
-fn is_replaceable(local: &LocalPartition, me: i32) -> bool {
-    let partition = &local.partition;
-    let is_electable = [&partition.isr[..], partition.elr()].iter().any(|replicas| replicas.contains(&me));
-    partition.has_leader() && partition.leader != me && !is_electable
 }
 
 /// Opens and creates local logs.
@@ -96,7 +88,8 @@ impl LocalLogs {
                 if let Some(partition) = logs.open(local, change.config.clone(), dir, image.provenance.offset)
                 {
                     act(&partition, change);
-                } else if matches!(change.role, LocalRole::Leads { .. }) && local.partition.replicas.len() > 1
+                } else if LocalBroker::damaged_log(me, &local.partition) == DamagedLog::ReportLost
+                    && (matches!(change.role, LocalRole::Leads { .. }) || logs.is_damaged(local, dir))
                 {
                     logs.controller.report_lost(&image, (local.topic_id, local.index));
                 }
@@ -152,8 +145,10 @@ impl LocalLogs {
     ) -> Option<Arc<Partition>> {
         let replicas = &self.replicas;
         let (home, name) = (&replicas.dirs()[dir], PartitionDir::current(&*local.topic, local.index));
-        let (alarms, is_replaceable) =
-            (&replicas.brokers().alarms, is_replaceable(local, replicas.node_id()));
+        let (alarms, is_replaceable) = (
+            &replicas.brokers().alarms,
+            LocalBroker::damaged_log(replicas.node_id(), &local.partition) == DamagedLog::FetchAgain,
+        );
         let opened = loop {
             if home.is_damaged(&name) {
                 // Removing the files of a partition's only replica is how an operator gives up its records.
@@ -233,6 +228,10 @@ impl LocalLogs {
                 None
             }
         }
+    }
+
+    fn is_damaged(&self, local: &LocalPartition, dir: usize) -> bool {
+        self.replicas.dirs()[dir].is_damaged(&PartitionDir::current(&*local.topic, local.index))
     }
 
     /// Counts the partitions in each directory.

@@ -10,6 +10,7 @@ use ottla_protocol::messages::assign_replicas_to_dirs_response::{
 use uuid::Uuid;
 
 use super::{ChangeBuilder, Decision, Election, Record, View};
+use crate::image::directory::LOST;
 
 impl View<'_> {
     /// Handles AssignReplicasToDirs. A replica in an offline directory immediately loses leadership and
@@ -49,7 +50,7 @@ impl View<'_> {
                         Ok(record) => {
                             records.extend(record);
                             if !online {
-                                stranded.insert((topic.topic_id, index));
+                                stranded.insert((topic.topic_id, index, directory.id == LOST));
                             }
                             0
                         }
@@ -61,8 +62,8 @@ impl View<'_> {
             }
             directories.push(DirectoryData { id: directory.id, topics });
         }
-        for (topic_id, index) in stranded {
-            records.extend(self.leave_partition(id, topic_id, index));
+        for (topic_id, index, is_lost) in stranded {
+            records.extend(self.leave_partition(id, topic_id, index, is_lost));
         }
         let response =
             AssignReplicasToDirsResponse { directories, ..AssignReplicasToDirsResponse::default() };
@@ -85,7 +86,7 @@ impl View<'_> {
     }
 
     /// Takes a broker out of one partition's leadership and ISR.
-    fn leave_partition(&self, broker: i32, topic_id: Uuid, index: i32) -> Option<Record> {
+    fn leave_partition(&self, broker: i32, topic_id: Uuid, index: i32, is_lost: bool) -> Option<Record> {
         let topic = self.image.topics.by_id(topic_id)?;
         let partition = topic.partition(index)?;
         let image = self.image;
@@ -93,6 +94,11 @@ impl View<'_> {
         let mut builder = ChangeBuilder::new(*self, topic, index, partition)
             .acceptable(move |other| other != broker && image.is_active(other))
             .isr(isr);
+        // Beside another leader, a replica without its log would otherwise stay in the ELR until the ISR has recovered, which
+        // may need that very replica.
+        if partition.has_leader() && partition.leader != broker && is_lost {
+            builder = builder.unclean_shutdown(broker);
+        }
         if self.unclean_election_enabled(&topic.name) {
             builder = builder.election(Election::Unclean);
         }
