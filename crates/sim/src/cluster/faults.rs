@@ -111,6 +111,8 @@ impl World {
             FaultKind::DeleteRecords if self.plan.tier.is_some() => _ = self.delete_records(node),
             FaultKind::DeleteRecords => self.request_deletion(node),
             FaultKind::Cascade => self.replace_isr(other),
+            FaultKind::LostStateFile => self.damage_state_file(node),
+            FaultKind::DamagedSegment => self.damage_segment(node),
             FaultKind::Retention => self.apply_retention(node),
             FaultKind::Kill | FaultKind::Shutdown => {}
         }

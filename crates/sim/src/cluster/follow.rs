@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ottla_controller::{LocalBroker, LocalRole, QuorumEvent};
+use ottla_controller::{DamagedLog, LocalBroker, LocalRole, QuorumEvent};
 use ottla_log::{DirKind, PartitionDir};
 use ottla_metadata::delta::LocalPartition;
 use ottla_metadata::{Delta, Image};
@@ -12,6 +12,7 @@ use ottla_replica::{Opened, Opening, log_config};
 use ottla_replication::Broker;
 use uuid::Uuid;
 
+use super::damage::Damage;
 use super::node::{Process, around};
 use super::outbox::Output;
 use super::partition::{Partition, PartitionEvent};
@@ -130,7 +131,7 @@ impl World {
         process.know(image);
         process.lifecycle.look(&process.image);
         self.configure_shards(node, &delta);
-        let super::node::Node { process: Some(process), unflushed, tier, .. } = &mut self.nodes[node] else {
+        let super::node::Node { process: Some(process), unflushed, tier, damage, .. } = &mut self.nodes[node] else {
             return;
         };
         if !process.serves || process.closed.is_some() || !process.lifecycle.is_broker {
@@ -149,6 +150,7 @@ impl World {
             let gone = discard(process, (topic, *topic_id, *index), time.wall);
             failed = failed.or(gone.err().map(|error| error.to_string()));
             process.shares.leave((*topic_id, *index));
+            process.damaged.remove(&(*topic_id, *index));
             left.extend(is_coordinated(topic).then_some((*topic_id, *index)));
         }
         let mut touched: Vec<Key> = Vec::new();
@@ -156,8 +158,9 @@ impl World {
         for (local, role) in roles.partitions {
             let key = (local.topic_id, local.index);
             if !process.partitions.contains_key(&key) {
-                match open(process, &local, &self.plan, time) {
-                    Ok(partition) => {
+                match open_or_replace(process, (id, damage.as_ref()), &local, &self.plan, time) {
+                    Ok(None) => continue,
+                    Ok(Some(partition)) => {
                         if let Some(before) = unflushed.remove(&key) {
                             before.are_whole_in(partition.log());
                         }
@@ -260,6 +263,33 @@ fn discard(
     if is_there { process.dir.remove_partition(&doomed) } else { Ok(()) }
 }
 
+/// Opens a partition. Returns `None` if its log stays offline because of the injected `damage`.
+fn open_or_replace(
+    process: &mut Process,
+    (id, damage): (i32, Option<&Damage>),
+    local: &LocalPartition,
+    plan: &Plan,
+    time: Time,
+) -> Result<Option<Partition>, ottla_log::Error> {
+    let (key, name) =
+        ((local.topic_id, local.index), PartitionDir::current(local.topic.as_ref(), local.index));
+    if !process.damaged.contains(&key) {
+        let is_injected = damage.is_some_and(|it| it.is_in(&process.dir.partition_path(&name)));
+        match open(process, local, plan, time) {
+            Err(ottla_log::Error::Corrupt { .. }) if is_injected => process.damaged.insert(key),
+            opened => return opened.map(Some),
+        };
+    }
+    if LocalBroker::damaged_log(id, &local.partition) != DamagedLog::FetchAgain {
+        return Ok(None);
+    }
+    let stray = name.with_kind(DirKind::Stray(Uuid::from_u128(time.wall as u128)));
+    process.dir.rename_partition(&name, &stray)?;
+    process.unopened.mark_renamed(&local.topic, local.index);
+    process.damaged.remove(&key);
+    open(process, local, plan, time).map(Some)
+}
+
 /// Opens or creates a partition's log.
 fn open(
     process: &mut Process,
@@ -269,7 +299,7 @@ fn open(
 ) -> Result<Partition, ottla_log::Error> {
     let config = process.config(plan, &local.topic);
     let is_held = process.unopened.holds(&local.topic, local.index);
-    let checkpointed = process.unopened.take(&local.topic, local.index);
+    let checkpointed = process.unopened.get(&local.topic, local.index);
     if !is_held {
         process.checkpoints.borrow_mut().reset(&[(&local.topic, local.index)])?;
     }
@@ -285,9 +315,10 @@ fn open(
     };
     let Opened::Log(log, _) = opening.open_whole()? else { panic!("SIM: topic names are never reused") };
     process.checkpoints.borrow_mut().opened(&checkpointed, &log, &local.topic, local.index)?;
+    process.unopened.take(&local.topic, local.index);
     let key = (local.topic_id, local.index);
     let mut partition = Partition::new(local.topic.clone(), key, *log, config);
     partition.shared = process.lifecycle.shared.clone();
-    partition.replica.track_log_start(checkpointed.log_start);
+    partition.replica.track_log_start(checkpointed.log_start.filter(|_| is_held));
     Ok(partition)
 }

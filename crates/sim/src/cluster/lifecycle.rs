@@ -66,6 +66,8 @@ impl World {
             return;
         }
         process.lifecycle.report_at = now + REPORT_MS;
+        self.handle_damaged_logs(node);
+        let Some(process) = &self.nodes[node].process else { return };
         let recorded = |key: &Key| process.image.topics.by_id(key.0)?.partition(key.1)?.directory(id);
         let misplaced = |key: &&Key| recorded(key).is_some_and(|known| known != dir_id);
         let topics: Vec<dirs::TopicData> = process

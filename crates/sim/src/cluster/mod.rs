@@ -31,6 +31,7 @@
 //! | `reader` | a `read_committed` consumer of their output |
 //! | `tier/` | tiered storage: the object store, the metadata topic and the brokers' tasks |
 //! | `faults` | crashes, power loss, partitions, replaced disks, reassignments and more |
+//! | `damage` | lost and damaged files |
 //! | `rules/` | the invariants, one per file |
 
 mod compact;
@@ -38,6 +39,7 @@ mod connections;
 mod consumers;
 mod controller;
 mod coordinator;
+mod damage;
 mod deletions;
 mod faults;
 mod flush;

@@ -21,6 +21,7 @@ use uuid::Uuid;
 
 use super::connections::Connections;
 use super::controller::{Reply, controller};
+use super::damage::{Damage, DamagedLogs};
 use super::deletions::PendingLogStarts;
 use super::heartbeats::{Membership, Watched};
 use super::outbox::{Outbox, Output, Quorum, Wire};
@@ -45,7 +46,7 @@ const BACKLOG_BYTES: usize = 4_096;
 /// Snapshots are taken only by the `Snapshot` fault.
 const SNAPSHOTS: SnapshotRules = SnapshotRules { after_bytes: u64::MAX, after_ms: None };
 /// The log directory of every node, on its own disk.
-const DIRECTORY: &str = "/d";
+pub const DIRECTORY: &str = "/d";
 
 /// An in-flight AlterPartition request: its id, send time (ms) and proposals.
 pub type Proposing = (u64, i64, Vec<(Key, Proposal)>);
@@ -94,6 +95,8 @@ pub struct Node {
     /// Each log's unflushed segments at the last crash, kept until it is reopened.
     pub unflushed: BTreeMap<Key, Unflushed>,
     pub tier: NodeTier,
+    /// The file that a fault has damaged, until all logs are open again.
+    pub damage: Option<Damage>,
     /// The index of the last disk call that was scheduled to fail.
     failing_call: Option<u64>,
 }
@@ -145,6 +148,7 @@ pub struct Process {
     pub log_starts: Option<PendingLogStarts>,
     pub checkpoints: RefCell<CheckpointFiles>,
     pub unopened: Unopened,
+    pub damaged: DamagedLogs,
     pub clean: bool,
     /// Whether its partitions are open. They open only once the image has caught up with the quorum's high
     /// watermark, because an older image could show this broker as the only ISR member when there are two.
@@ -174,6 +178,7 @@ impl Node {
             skew_ms: 0,
             unflushed: BTreeMap::new(),
             tier: NodeTier::default(),
+            damage: None,
             failing_call: None,
         })
     }
@@ -258,6 +263,7 @@ impl Node {
             log_starts: None,
             checkpoints: RefCell::new(checkpoints),
             unopened,
+            damaged: DamagedLogs::new(),
             clean: shutdown.is_some(),
             serves: false,
             closed: None,
@@ -268,7 +274,9 @@ impl Node {
 
     /// Schedules a disk call to fail, unless a failure is already pending.
     pub fn inject_disk_fault(&mut self, call: u64, fault: Fault) {
-        if self.failing_call.is_none_or(|planned| planned < self.disk.calls()) {
+        // The process may not have noticed the last failure yet.
+        let has_failed = self.process.as_ref().is_some_and(|it| it.dir.offline().is_some());
+        if !has_failed && self.failing_call.is_none_or(|planned| planned < self.disk.calls()) {
             self.failing_call = Some(call);
             self.disk.fail_at(call, fault);
         }
@@ -318,7 +326,7 @@ impl Node {
         self.outbox.lock().clear();
         self.failing_call = None;
         self.disk = empty_disk().expect("SIM: an empty disk can be used");
-        self.dir_id = dir_id;
+        (self.dir_id, self.damage) = (dir_id, None);
     }
 
     /// Completes a clean shutdown after the Raft replica has stopped, as the server does.

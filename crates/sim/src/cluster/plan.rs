@@ -82,6 +82,10 @@ pub enum FaultKind {
     Retention,
     /// The replicas in a partition's ISR stop together, and the others start.
     Cascade,
+    /// A stopped broker's checkpoint, index, snapshot or other state file is removed, emptied or overwritten.
+    LostStateFile,
+    /// An old segment of a stopped broker is damaged.
+    DamagedSegment,
 }
 
 /// The fault types that need no tiered storage.
@@ -272,15 +276,20 @@ impl Plan {
         if kind == Kind::Cluster && beside.chance(400) {
             plan.add_deletions(&mut beside);
         }
+        plan.faults.extend(beside.chance(250).then_some(FaultKind::LostStateFile));
+        plan.faults.extend(beside.chance(150).then_some(FaultKind::DamagedSegment));
         plan
     }
 
-    /// Adds retention, DeleteRecords or both. `--without` these faults restores the seed's plain run.
+    /// Adds retention, DeleteRecords or both.
     fn add_deletions(&mut self, random: &mut Random) {
         use FaultKind::{Cascade, DeleteRecords, Retention};
         let both = [Retention, DeleteRecords];
         self.faults.extend([&both[..1], &both[1..], &both, &both][random.index(4)]);
-        self.faults.extend(random.chance(600).then_some(Cascade));
+        if random.chance(600) {
+            self.faults.push(Cascade);
+            self.unclean |= random.chance(600);
+        }
         (self.retention_ms, self.retention_bytes) =
             [(300, -1), (3_000, -1), (-1, 0), (-1, 7_000), (5_000, 25_000)][random.index(5)];
     }
@@ -289,12 +298,6 @@ impl Plan {
     pub fn deletes_records(&self) -> bool {
         let deletes = |fault: &FaultKind| matches!(fault, FaultKind::Retention | FaultKind::DeleteRecords);
         self.tier.is_some() || self.faults.iter().any(deletes)
-    }
-
-    /// Enables what the fault types need, once they are final.
-    pub fn finish(&mut self) {
-        // Half of the cascades end in an unclean election.
-        self.unclean |= self.faults.contains(&FaultKind::Cascade) && self.gap_ms % 2 == 0;
     }
 
     /// Uses a separate generator, so that these options do not change the seed's other draws.

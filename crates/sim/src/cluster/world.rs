@@ -201,7 +201,6 @@ impl World {
         let mut random = Plan::random(seed, kind);
         let mut plan = Plan::draw(&mut random, kind);
         change(&mut plan);
-        plan.finish();
         let nodes = (0..plan.nodes()).map(|index| Node::new(index).expect("SIM: an empty disk can be used"));
         let mut world = World {
             now: 0,
@@ -478,7 +477,7 @@ impl World {
         let started = self.nodes[node].start(&self.plan, self.now, seed);
         self.note(format_args!("{} starts: {}", node + 1, if started.is_ok() { "up" } else { "failed" }));
         if let Err(error) = started {
-            let reason = self.nodes[node].has_reason_to_stop();
+            let reason = self.nodes[node].has_reason_to_stop() || self.remove_unreadable_file(node, &error);
             assert!(reason, "invariant 38 broken: node {} failed to restart: {error:#}", node + 1);
             let seed = self.random.bits();
             self.nodes[node].kill(seed);

@@ -1,4 +1,4 @@
-//! Invariants 56 and 57: a log start offset rises only past records that retention or DeleteRecords has given up, and an
+//! Invariants 70 and 71: a log start offset rises only past records that retention or DeleteRecords has given up, and an
 //! acknowledged DeleteRecords is never undone.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +33,7 @@ impl Deletions {
         for record in committed.take_while(|it| it.base < start) {
             let permitted = self.permitted.get(&(record.base, record.epoch)).copied();
             hold!(
-                56,
+                70,
                 permitted >= Some(record.next.min(start)),
                 "{} starts at {start}, but nothing has deleted {record:?}",
                 log.path().display()
@@ -45,7 +45,7 @@ impl Deletions {
     pub fn check_deleted(&self, log: &Log) {
         let (start, offset) = (log.log_start(), self.acknowledged);
         let name = log.path().display();
-        hold!(57, start >= offset, "{name} starts at {start}, but the records before {offset} were deleted");
+        hold!(71, start >= offset, "{name} starts at {start}, but the records before {offset} were deleted");
     }
 
     /// Records a DeleteRecords response, and the brokers in the ISR and ELR.
@@ -73,7 +73,7 @@ impl Deletions {
             self.promised.remove(&id);
         } else {
             hold!(
-                57,
+                71,
                 start >= offset,
                 "broker {id} restarts at {start}, but had deleted the records before {offset}"
             );
@@ -91,6 +91,11 @@ impl Rules {
     pub fn deletion_requested(&mut self, leader: &Partition, offset: i64) {
         let deletions = &mut self.histories.entry(leader.key).or_default().deletions;
         records::each(leader.log(), 0, offset, |record, _| deletions.permit(&record, offset));
+    }
+
+    /// Records that a stopped broker has lost its log start offset checkpoint.
+    pub fn log_start_checkpoint_lost(&mut self, id: i32) {
+        self.histories.values_mut().for_each(|history| _ = history.deletions.forgetful.insert(id));
     }
 
     /// Records the batches that the retention limits allow a replica to delete at `wall_ms`.

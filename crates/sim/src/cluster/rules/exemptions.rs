@@ -18,14 +18,15 @@ macro_rules! exemptions {
 
 exemptions! {
     LastKnownLeader: "13", "When no member of the ISR or ELR is left, a former member is elected although unclean elections are disabled (KIP-966). That counts as an unclean election.";
-    UncleanElection: "13, 14, 18, 57", "An unclean election loses the records that the new leader lacks, and brings back those that it has not deleted. The replaced leader's later acknowledgements are lost too. Everything that the new leader commits is checked.";
+    UncleanElection: "13, 14, 18, 71", "An unclean election loses the records that the new leader lacks, and brings back those that it has not deleted. The replaced leader's later acknowledgements are lost too. Everything that the new leader commits is checked.";
     NotCompared: "12, 19, 23, 40", "A replica may have other records, and lower its high watermark, until its first matching fetch after a restart or an unclean election.";
     EmptyLog: "19, 23", "A log without records lowers its high watermark when it restarts at its leader's log start offset.";
     LostSequences: "24, 25", "A producer that wrote before an unclean election which lost records may get a sequence error, or continue after the gap if its earlier batches were deleted.";
     DeletedBatch: "24, 25", "A leader that never had one of a producer's last five batches, because it was deleted, may store a retry of a deleted batch or reject that producer's sequence. No log has both copies.";
-    LostCoordinatorState: "24, 27-29, 33, 34, 37", "Once an unclean election has lost records, the groups on that partition are not checked. Nor are transactions, their producer ids and share groups, whose state spans all partitions.";
+    LostCoordinatorState: "24, 27-29, 33, 34, 37", "Once an unclean election has lost records, or brought back truncated ones, the groups on that partition are not checked. Nor are transactions, their producer ids and share groups, whose state spans all partitions.";
     ExpiredTombstone: "40", "A replica or reader that is away for longer than `delete.retention.ms` may miss a tombstone.";
-    LostLogStart: "57", "A replica whose `log-start-offset-checkpoint` is lost keeps the records that are still in its segments.";
+    DeposedController: "57", "With several controllers, a fenced leader may acknowledge `acks=1` records, because the simulator's short sessions can expire while a deposed controller still renews leases.";
+    LostLogStart: "71", "A replica whose `log-start-offset-checkpoint` is lost keeps the records that are still in its segments.";
     UndoneRetention: "51", "A crash may undo a deletion that no client was told of. The records that return are compared only as far as the reference has them.";
 }
 

@@ -38,6 +38,7 @@ impl Line {
 pub struct Keys {
     /// The first known offset. Earlier records are from before an unclean election that lost some.
     start: i64,
+    is_restarted: bool,
     lines: BTreeMap<i64, Line>,
     /// Records of transactions that have not ended, by producer.
     open: BTreeMap<i64, Vec<i64>>,
@@ -48,7 +49,7 @@ pub struct Keys {
 impl Keys {
     /// Forgets all records, and continues at `start`.
     pub fn restart_at(&mut self, start: i64) {
-        *self = Keys { start, ..Keys::default() };
+        *self = Keys { start, is_restarted: true, ..Keys::default() };
     }
 
     /// Applies the newly committed records of a leader's log.
@@ -168,7 +169,10 @@ impl Keys {
     ) {
         let end = log.last_stable_offset();
         for offset in before.difference(there) {
-            let Some(line) = self.lines.get(offset) else { continue };
+            // The compaction may have begun with other records at these offsets.
+            let is_unknown = self.is_restarted && !self.met.contains_key(offset);
+            let line = self.lines.get(offset).filter(|_| !Exemption::NotCompared.applies(is_unknown));
+            let Some(line) = line else { continue };
             let mut later = self.lines.range(offset + 1..end.max(offset + 1));
             let is_outdated =
                 later.any(|(_, other)| other.status != TxnStatus::Aborted && other.key == line.key);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_metadata::Delta;
 
+use super::exemptions::Exemption;
 use super::hold;
 use crate::cluster::rpc::Key;
 
@@ -27,7 +28,9 @@ impl Leases {
             let (Some(before), Some(after)) = (change.before, change.after) else { continue };
             let leader = delta.after().broker(before.leader).filter(|_| after.leader != before.leader);
             if leader.is_some_and(|it| {
-                is_offer || it.in_controlled_shutdown || (it.fenced && self.has_one_controller)
+                is_offer
+                    || it.in_controlled_shutdown
+                    || (it.fenced && !Exemption::DeposedController.applies(!self.has_one_controller))
             }) {
                 self.lost.insert(((change.topic.id, change.index), before.leader), before.leader_epoch);
             }

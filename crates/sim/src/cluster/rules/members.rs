@@ -1,5 +1,5 @@
 //! Invariants 12 and 14: ISR and ELR members have all committed records, and every record below a replica's
-//! high watermark is committed. Their log start offsets are checked too (56 and 57).
+//! high watermark is committed. Their log start offsets are checked too (70 and 71).
 
 use ottla_metadata::image::Partition as Registered;
 

@@ -286,7 +286,7 @@ impl Rules {
     /// Checks a sequence error returned to a producer.
     pub fn sequence_refused(&self, key: Key, producer_id: i64, error: ErrorCode) {
         let history = &self.histories[&key];
-        history.sequences.refused(producer_id, error, history.has_lost_records());
+        history.sequences.refused(producer_id, error, history.has_lost_records() || history.is_open());
     }
 
     /// Returns the latest leader's epoch if a stale leader has committed records since it started.
@@ -329,7 +329,10 @@ impl Rules {
 
     /// Records the start of a compaction and returns the tombstones in the log.
     pub fn compaction_begins(&mut self, partition: &Partition, since_ms: i64) -> BTreeSet<i64> {
-        let Some(keys) = self.keys.get_mut(&partition.key) else { return BTreeSet::new() };
+        let is_known = self.keys(partition).is_some();
+        let Some(keys) = self.keys.get_mut(&partition.key).filter(|_| is_known) else {
+            return BTreeSet::new();
+        };
         let deletions = keys.deletions(partition.log());
         keys.meets(&deletions, since_ms);
         deletions

@@ -49,8 +49,9 @@ pub struct PartitionHistory {
     open: Option<i32>,
     /// The epoch of the last unclean election; 0 for none.
     unclean: i32,
-    /// The committed end offset at that election.
+    /// The committed end offset at that election, and the epoch of the last leader before it.
     replaced_end: i64,
+    replaced_epoch: i32,
     /// The log end offset of the leader that it elected. A follower may know that more of it was committed.
     inherited_end: i64,
     /// Whether an unclean election has lost committed records, or may have.
@@ -63,7 +64,7 @@ pub struct PartitionHistory {
     pub suspect: Option<i32>,
     /// Whether compaction removes records.
     pub is_compacted: bool,
-    /// Whether invariant 52 checks the log start offset, instead of 56.
+    /// Whether invariant 52 checks the log start offset, instead of 70.
     pub is_tiered: bool,
 }
 
@@ -161,7 +162,8 @@ impl PartitionHistory {
     pub fn unclean_election(&mut self, epoch: i32) {
         self.open = Some(epoch);
         self.unclean = epoch;
-        self.replaced_end = self.end;
+        self.sequences.unclean_election();
+        (self.replaced_end, self.replaced_epoch) = (self.end, self.newest);
     }
 
     /// Notes which producers a new leader knows.
@@ -203,6 +205,8 @@ impl PartitionHistory {
         let shared_end = local.iter().rfind(is_known).map(|it| it.next);
         self.has_lost_records |=
             shared_end.unwrap_or(0) < self.end || (shared_end.is_none() && log.log_start() > 0);
+        // Records that a later leader did not have contradict what it served, just as lost ones do.
+        self.has_lost_records |= local.iter().any(|it| it.next > self.end && it.epoch < self.replaced_epoch);
         if self.has_lost_records {
             match shared_end {
                 // Compaction may have removed some of the unknown records, so the history restarts after them.
@@ -241,7 +245,7 @@ impl PartitionHistory {
         if !self.is_tiered && !self.is_compacted {
             let (start, end) = (log.log_start(), self.highest_watermark());
             hold!(
-                56,
+                70,
                 start <= end,
                 "{} starts at {start}, after the committed offset {end}",
                 log.path().display()

@@ -23,9 +23,14 @@ pub struct Sequences {
 }
 
 impl Sequences {
+    /// Records an unclean election, which may lose the batches of all producers so far.
+    pub fn unclean_election(&mut self) {
+        self.recent.clear();
+    }
+
     /// Resets the state to the `kept` records after an unclean election.
     pub fn restart<'a>(&mut self, kept: impl Iterator<Item = &'a Record>) {
-        (self.last, self.writes, self.recent) = Default::default();
+        (self.last, self.writes) = Default::default();
         kept.for_each(|record| self.restore(record));
     }
 

@@ -1,0 +1,197 @@
+//! Faults that lose or damage one file of a stopped broker, and what the broker and its operator do about them.
+//!
+//! The metadata log's directory is spared: a voter that forgets its vote or its log is outside Raft's model.
+
+use std::collections::BTreeSet;
+use std::io::IoSlice;
+use std::path::{Path, PathBuf};
+
+use ottla_controller::{DamagedLog, LocalBroker};
+use ottla_log::fs::{Disk, OpenMode, SimDisk};
+use ottla_log::{CheckpointKind, DirOptions, LogDir};
+use ottla_metadata::image::directory::LOST;
+use ottla_protocol::messages::AssignReplicasToDirsRequest;
+use ottla_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+
+use super::node::{DIRECTORY, is_ours};
+use super::rpc::{Key, NodeRequest, Party, Purpose};
+use super::world::World;
+
+/// A file that was damaged, with its former content.
+#[derive(Debug)]
+pub struct Damage {
+    path: PathBuf,
+    original: Vec<u8>,
+}
+
+/// The partitions whose logs failed to open in this process.
+pub type DamagedLogs = BTreeSet<Key>;
+
+impl Damage {
+    /// Returns whether the file is in the directory `dir`.
+    pub fn is_in(&self, dir: &Path) -> bool {
+        self.path.parent() == Some(dir)
+    }
+}
+
+fn list(disk: &SimDisk, dir: &Path) -> Vec<PathBuf> {
+    let mut paths: Vec<PathBuf> =
+        disk.list(dir).expect("SIM: a directory").iter().map(|it| dir.join(&it.name)).collect();
+    paths.sort();
+    paths
+}
+
+fn read(disk: &SimDisk, path: &Path) -> Vec<u8> {
+    let file = disk.open(path, OpenMode::Read).expect("SIM: a file");
+    let mut bytes = vec![0; file.len().expect("SIM: a file") as usize];
+    file.read_at(&mut bytes, 0).expect("SIM: a file");
+    bytes
+}
+
+/// Durably replaces or removes a file.
+fn write(disk: &SimDisk, path: &Path, content: Option<&[u8]>) {
+    let done = match content {
+        Some(bytes) => disk.open(path, OpenMode::Replace).and_then(|file| {
+            file.write_at(&mut [IoSlice::new(bytes)], 0)?;
+            file.sync()
+        }),
+        None => disk.remove(path),
+    };
+    done.and_then(|()| disk.sync_dir(path.parent().expect("SIM: a file"))).expect("SIM: the disk works");
+}
+
+fn log_dir(disk: &SimDisk) -> LogDir {
+    let options = DirOptions { disk: std::sync::Arc::new(disk.clone()), ..DirOptions::default() };
+    LogDir::open(Path::new(DIRECTORY), options).expect("SIM: the node is stopped")
+}
+
+fn is_segment(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.to_string_lossy().split('.').nth(1) == Some("log"))
+}
+
+impl World {
+    /// Returns a stopped broker, after killing `node` if there is none. It has no other damage, and its disk has no faults.
+    fn stopped_broker(&mut self, node: usize) -> Option<usize> {
+        let brokers = (node..self.nodes.len()).chain(0..node).filter(|it| self.plan.is_broker(*it));
+        let node = brokers.min_by_key(|it| self.nodes[*it].process.is_some())?;
+        if self.nodes[node].damage.is_some() {
+            return None;
+        }
+        if self.nodes[node].process.is_some() {
+            self.down(node);
+        }
+        self.nodes[node].clear_disk_faults();
+        Some(node)
+    }
+
+    /// Removes, empties or overwrites any one file that is not a segment.
+    pub(super) fn damage_state_file(&mut self, node: usize) {
+        let Some(node) = self.stopped_broker(node) else { return };
+        let disk = self.nodes[node].disk.clone();
+        let dir = log_dir(&disk);
+        let partitions =
+            dir.partitions().expect("SIM: the disk works").into_iter().filter(|it| is_ours(&it.topic));
+        let mut dirs: Vec<PathBuf> = partitions.map(|it| dir.partition_path(&it)).collect();
+        dirs.sort();
+        dirs.push(dir.path().to_owned());
+        let is_state = |path: &PathBuf| {
+            !is_segment(path) && disk.stat(path).is_ok_and(|it| it.is_some_and(|it| !it.is_dir))
+        };
+        let files: Vec<PathBuf> = dirs.iter().flat_map(|dir| list(&disk, dir)).filter(is_state).collect();
+        // Every kind of file is equally likely, however many there are of it.
+        let kind = |path: &PathBuf| path.extension().or(path.file_name()).map(ToOwned::to_owned);
+        let kinds: Vec<_> = files.iter().map(kind).collect::<BTreeSet<_>>().into_iter().collect();
+        let Some(chosen) = kinds.get(self.random.index(kinds.len())) else { return };
+        let files: Vec<&PathBuf> = files.iter().filter(|path| kind(path) == *chosen).collect();
+        let path = files[self.random.index(files.len())].clone();
+        let original = read(&disk, &path);
+        let (how, content) = match self.random.index(4) {
+            0 => ("emptied", Some(Vec::new())),
+            1 => ("overwritten", Some(vec![0xff; original.len()])),
+            _ => ("removed", None),
+        };
+        write(&disk, &path, content.as_deref());
+        self.note(format_args!("{} has {} {how}", node + 1, path.display()));
+        if path.ends_with(CheckpointKind::LogStart.file_name()) {
+            self.rules.log_start_checkpoint_lost(self.nodes[node].id());
+        }
+        self.nodes[node].damage = Some(Damage { path, original });
+    }
+
+    /// Changes the last byte of a segment below the recovery point, and removes its offset index so that the next start reads it.
+    pub(super) fn damage_segment(&mut self, node: usize) {
+        let Some(node) = self.stopped_broker(node) else { return };
+        let disk = self.nodes[node].disk.clone();
+        let dir = log_dir(&disk);
+        let mut old = Vec::new();
+        for entry in dir.read_checkpoint(CheckpointKind::RecoveryPoint).unwrap_or_default() {
+            let path = dir.path().join(format!("{}-{}", entry.topic, entry.partition));
+            let files =
+                if disk.stat(&path).is_ok_and(|it| it.is_some()) { list(&disk, &path) } else { Vec::new() };
+            let segments: Vec<&PathBuf> =
+                files.iter().filter(|it| it.extension() == Some("log".as_ref())).collect();
+            let durable = path.join(format!("{:020}.log", entry.offset));
+            old.extend(segments.windows(2).filter(|pair| *pair[1] <= durable).map(|pair| pair[0].clone()));
+        }
+        let Some(path) = old.get(self.random.index(old.len())).cloned() else { return };
+        let original = read(&disk, &path);
+        let Some((last, rest)) = original.split_last() else { return };
+        write(&disk, &path, Some(&[rest, &[!last]].concat()));
+        let index = path.with_extension("index");
+        if disk.stat(&index).is_ok_and(|it| it.is_some()) {
+            write(&disk, &index, None);
+        }
+        self.note(format_args!("{} has {} damaged", node + 1, path.display()));
+        self.nodes[node].damage = Some(Damage { path, original });
+    }
+
+    /// Removes the damaged checkpoint file that kept a node from starting, as its operator would. Returns whether there is one.
+    pub(super) fn remove_unreadable_file(&mut self, node: usize, error: &anyhow::Error) -> bool {
+        let host = &mut self.nodes[node];
+        let Some(ottla_log::Error::Corrupt { path, .. }) = error.downcast_ref() else { return false };
+        let is_injected =
+            host.damage.as_ref().is_some_and(|it| it.path == *path && it.is_in(Path::new(DIRECTORY)));
+        if is_injected && host.has_power() {
+            host.clear_disk_faults();
+            write(&host.disk, path, None);
+        }
+        is_injected
+    }
+
+    /// Reports the damaged logs that an election counts on. Once the faults have ended, the operator restores a file if
+    /// that is the only way for its partition to get a leader.
+    pub(super) fn handle_damaged_logs(&mut self, node: usize) {
+        let (id, incarnation) = (self.nodes[node].id(), self.nodes[node].incarnation);
+        let host = &mut self.nodes[node];
+        let Some(process) = host.process.as_ref().filter(|it| it.lifecycle.serving) else { return };
+        if process.damaged.is_empty() {
+            return host.damage = None;
+        }
+        let (mut topics, mut is_leaderless) = (Vec::new(), false);
+        for (topic_id, index) in &process.damaged {
+            let Some(partition) = process.image.topics.by_id(*topic_id).and_then(|it| it.partition(*index))
+            else {
+                continue;
+            };
+            is_leaderless |= !partition.has_leader();
+            if LocalBroker::damaged_log(id, partition) == DamagedLog::ReportLost {
+                let partitions = vec![PartitionData { partition_index: *index }];
+                topics.push(TopicData { topic_id: *topic_id, partitions });
+            }
+        }
+        if let Some(controller) = process.controller().filter(|_| !topics.is_empty()) {
+            let (broker_epoch, directories) =
+                (process.lifecycle.epoch, vec![DirectoryData { id: LOST, topics }]);
+            let request = AssignReplicasToDirsRequest { broker_id: id, broker_epoch, directories };
+            let party = Party::Node { index: node, incarnation };
+            self.send(party, controller, NodeRequest::AssignDirs(request), Purpose::Nothing);
+        }
+        if is_leaderless && !self.injecting_faults {
+            let Damage { path, original } =
+                self.nodes[node].damage.take().expect("SIM: it caused the failure");
+            self.note(format_args!("{} has {} restored", node + 1, path.display()));
+            write(&self.nodes[node].disk, &path, Some(&original));
+            self.leave(node);
+        }
+    }
+}
