@@ -112,6 +112,11 @@ impl Opening<'_> {
             }
             log.set_topic_id(self.topic_id)?;
         }
+        // A crash can bring back deleted records without their epochs, and no divergence would be found among them.
+        if !log.is_tiered() {
+            log.restore_leader_epochs()
+                .or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })?;
+        }
         log.set_first_dirty(found.first_dirty.unwrap_or(0));
         Ok(Opened::Log(Box::new(log), report))
     }

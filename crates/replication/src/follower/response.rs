@@ -82,8 +82,8 @@ pub struct Append {
     /// Stop at the first batch with a higher leader epoch than this: it was written after a leader change
     /// that this follower has not seen (KAFKA-18723).
     pub up_to_epoch: LeaderEpoch,
-    /// If set, first truncate the whole log and start at this offset: the local log is empty and starts
-    /// inside the leader's first batch.
+    /// If set, first truncate the whole log and start at this offset: the local log ends inside the leader's first
+    /// batch, or has only deleted records that could not be compared.
     pub restart_at: Option<Offset>,
     /// The leader's high watermark.
     pub(super) high_watermark: Offset,
@@ -151,7 +151,7 @@ impl Follower {
     }
 
     /// Batches may start after the log end offset, because compaction leaves gaps. They may start before it
-    /// only if the log is empty, which happens when the leader's log start offset is inside its first batch.
+    /// only if the log is empty or all of it is deleted, when the leader's log start offset is inside its first batch.
     fn take_records(
         &mut self,
         span: Option<(Offset, Offset)>,
@@ -159,14 +159,18 @@ impl Follower {
         log_start: Offset,
     ) -> Step {
         let end = self.log.end;
+        // A leader has no epochs before its log start offset, so a fetch at that offset matches any log.
+        let is_unmatched = log_start >= end && self.leader_watermark.is_none();
         let restart_at = match span {
             Some((first, last)) if first < end => {
-                if self.log.start != end || last < end || first < 0 {
+                if (self.log.start != end && !is_unmatched) || last < end || first < 0 {
                     self.fail(Failure::Unexpected);
                     return Step::Nothing;
                 }
                 Some(first)
             }
+            // The uncommitted tail may not be the leader's, and its producers' retries would count as duplicates.
+            _ if is_unmatched && self.high_watermark < end => Some(end),
             _ => None,
         };
         let append = Append { up_to_epoch: self.leader_epoch, restart_at, high_watermark, log_start };
