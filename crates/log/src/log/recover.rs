@@ -41,6 +41,9 @@ impl Log {
             if let Some(reason) = invalid.or_else(broken) {
                 let file = files.path_of(FileKind::Log);
                 report.repairs.push(Repair::RebuiltIndexes { file, reason });
+                if at + 1 < self.segments.len() {
+                    self.verify_segment(at)?;
+                }
                 let recovered = self.recover_segment(at, None, options, report)?;
                 // The segment is below the recovery point, so no flush would sync its new indexes.
                 self.sync_indexes(at)?;
@@ -151,6 +154,19 @@ impl Log {
         // Make the deletion durable. Otherwise another power loss could restore records of an older epoch
         // after newer ones.
         self.dir.sync_dir(&self.path)
+    }
+
+    /// Checks the batches of a durable segment before its indexes are rebuilt. A crash could otherwise leave incomplete
+    /// indexes, which would hide the damage from the next start.
+    fn verify_segment(&self, at: usize) -> Result<(), Error> {
+        let files = self.segments[at].files(&self.dir, &self.path);
+        let file = files.file(FileKind::Log)?;
+        let mut batches = Batches::new(files, &*file, 0, self.segments[at].size.into());
+        while let Some((position, entry)) = batches.next()? {
+            let verified = entry.and_then(|entry| entry.verify());
+            verified.map_err(|error| files.corrupt(FileKind::Log, position.into(), error.to_string()))?;
+        }
+        Ok(())
     }
 
     /// Reads a whole segment, truncates it at the first invalid batch, and rebuilds its indexes. `before` is
