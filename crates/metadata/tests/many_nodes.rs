@@ -134,6 +134,26 @@ fn below_the_minimum_members_stay_eligible_and_are_elected_cleanly() {
 }
 
 #[test]
+fn a_replica_that_reports_its_log_as_lost_leaves_the_elr() {
+    let mut cluster = Cluster::latest();
+    cluster.start(&[1, 2]);
+    let topic_id = cluster.create_on("t", &[&[1, 2]], &[("min.insync.replicas", "2")]);
+    cluster.expire_except(&[1]);
+    assert!(cluster.alive(2));
+    assert_eq!(cluster.state("t"), (Some(1), vec![1], vec![2]));
+    let topics =
+        vec![dirs::TopicData { topic_id, partitions: vec![dirs::PartitionData { partition_index: 0 }] }];
+    let request = dirs::AssignReplicasToDirsRequest {
+        broker_id: 2,
+        broker_epoch: cluster.image().broker(2).unwrap().epoch,
+        directories: vec![dirs::DirectoryData { id: ottla_metadata::image::directory::LOST, topics }],
+    };
+    let decision = cluster.controller.view().assign_replicas_to_dirs(&request);
+    cluster.run(decision);
+    assert_eq!(cluster.state("t"), (Some(1), vec![1], vec![]));
+}
+
+#[test]
 fn unclean_shutdown_removes_a_broker_from_the_elr() {
     let mut cluster = Cluster::latest();
     cluster.start(&[1, 2]);

@@ -183,6 +183,12 @@ pub const MUTANTS: &[Mutant] = &[
     ),
     in_cluster("retention-too-early", "replica: retention deletes records a second before they expire", 400),
     in_cluster(
+        "damaged-log-opened-as-new",
+        "replica: a log that fails to open is opened again without its checkpoints",
+        2000,
+    ),
+    in_cluster("lost-epochs-taken-for-none", "log: a lost leader epoch checkpoint is not rebuilt", 2000),
+    in_cluster(
         "checkpoint-outlives-truncation",
         "replica: the checkpoint still covers truncated records",
         400,

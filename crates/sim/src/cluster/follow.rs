@@ -18,6 +18,7 @@ use super::outbox::Output;
 use super::partition::{Partition, PartitionEvent};
 use super::plan::Plan;
 use super::rpc::Key;
+use super::rules::recovery::check_opened;
 use super::txn_requests::is_coordinated;
 use super::world::{Event, Ticket, World};
 
@@ -316,6 +317,9 @@ fn open(
     let Opened::Log(log, _) = opening.open_whole()? else { panic!("SIM: topic names are never reused") };
     process.checkpoints.borrow_mut().opened(&checkpointed, &log, &local.topic, local.index)?;
     process.unopened.take(&local.topic, local.index);
+    if is_held {
+        check_opened(&log, checkpointed.recovery_point);
+    }
     let key = (local.topic_id, local.index);
     let mut partition = Partition::new(local.topic.clone(), key, *log, config);
     partition.shared = process.lifecycle.shared.clone();

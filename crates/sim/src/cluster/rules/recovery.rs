@@ -29,3 +29,11 @@ impl Unflushed {
         }
     }
 }
+
+/// Checks that an opened log has the records below its checkpointed recovery point, and leader epochs.
+pub fn check_opened(log: &Log, recovery_point: i64) {
+    let (name, start, end) = (log.path().display(), log.local_log_start(), log.log_end());
+    hold!(38, end >= recovery_point, "{name} ends at {end}, below its recovery point {recovery_point}");
+    let has_records = start < log.stored_end() && log.size() > 0;
+    hold!(21, !has_records || log.latest_epoch().is_some(), "{name} has records, but no leader epoch");
+}
