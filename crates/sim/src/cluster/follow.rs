@@ -132,7 +132,8 @@ impl World {
         process.know(image);
         process.lifecycle.look(&process.image);
         self.configure_shards(node, &delta);
-        let super::node::Node { process: Some(process), unflushed, tier, damage, .. } = &mut self.nodes[node] else {
+        let super::node::Node { process: Some(process), unflushed, tier, damage, .. } = &mut self.nodes[node]
+        else {
             return;
         };
         if !process.serves || process.closed.is_some() || !process.lifecycle.is_broker {

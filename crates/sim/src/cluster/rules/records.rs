@@ -204,7 +204,7 @@ impl PartitionHistory {
             |it: &&Record| self.records.get(&it.base).is_some_and(|known| known.place() == it.place());
         let shared_end = local.iter().rfind(is_known).map(|it| it.next);
         self.has_lost_records |=
-            shared_end.unwrap_or(0) < self.end || (shared_end.is_none() && log.log_start() > 0);
+            shared_end.unwrap_or(0) < self.end || (shared_end.is_none() && log.local_log_start() > 0);
         // Records that a later leader did not have contradict what it served, just as lost ones do.
         self.has_lost_records |= local.iter().any(|it| it.next > self.end && it.epoch < self.replaced_epoch);
         if self.has_lost_records {

@@ -144,7 +144,9 @@ impl TierHistory {
     pub fn required_remote_offsets(&self, log: &Log) -> Vec<i64> {
         let remote = split(self.before_local(log), log.log_start()).1.iter();
         remote
-            .filter(|it| self.is_required(it) && !log.lacks_remote_epochs())
+            .filter(|it| {
+                self.is_required(it) && !Exemption::LostRemoteEpochs.applies(log.lacks_remote_epochs())
+            })
             .map(|it| it.header.base_offset)
             .collect()
     }
@@ -183,7 +185,7 @@ impl TierHistory {
                 54,
                 found == Some(epoch)
                     || !self.is_required(batch)
-                    || (found.is_none() && log.lacks_remote_epochs()),
+                    || Exemption::LostRemoteEpochs.applies(found.is_none() && log.lacks_remote_epochs()),
                 "offset {offset} of {name} has epoch {epoch}, but node {id} has {:?}",
                 log.epochs()
             );
@@ -268,7 +270,9 @@ impl TierHistory {
     pub fn check_timestamp_lookup(&self, node: usize, partition: &Partition, remote: &RemoteLog, pick: u64) {
         let batches = split(self.before_local(partition.log()), partition.log().log_start()).1;
         let Some(at) = pick.checked_rem(batches.len() as u64).map(|at| at as usize) else { return };
-        if batches[..=at].iter().all(|it| self.is_required(it)) && !partition.log().lacks_remote_epochs() {
+        if batches[..=at].iter().all(|it| self.is_required(it))
+            && !Exemption::LostRemoteEpochs.applies(partition.log().lacks_remote_epochs())
+        {
             let (header, from) = (batches[at].header, batches[0].header.base_offset);
             let found = partition.replica.remote_range_at(header.max_timestamp, from, remote);
             let is_found = matches!(&found, Ok(Some((_, range))) if range.start <= header.base_offset);

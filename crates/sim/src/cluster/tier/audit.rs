@@ -9,6 +9,7 @@ use ottla_tiering::{RemoteLog, SegmentState};
 use super::remote::{Source, remote_log};
 use crate::cluster::node::around;
 use crate::cluster::rpc::Key;
+use crate::cluster::rules::exemptions::Exemption;
 use crate::cluster::rules::hold;
 use crate::cluster::world::World;
 
@@ -191,7 +192,8 @@ impl World {
             return Some(format!("-{} keeps {size} bytes", key.1));
         }
         let is_known = |id| {
-            remote.latest.logs().any(|log| log.segment(id).is_some()) || remote.lost_journal.contains(&id)
+            remote.latest.logs().any(|log| log.segment(id).is_some())
+                || Exemption::LostJournal.applies(remote.lost_journal.contains(&id))
         };
         remote
             .objects
