@@ -10,6 +10,8 @@ fn only_records_and_watermarks_wake_delayed_operations() {
     one.lead(1, &[1, 2]);
     two.follow(1, 1);
     assert!(one.effects().wakes && two.effects().wakes, "their parts are new");
+    two.fetch(&mut one).unwrap();
+    assert!(one.effects().wakes, "the low watermark is known");
     let end = one.append(1, "a");
     let effects = one.effects();
     assert_eq!((effects.wakes, effects.high_watermark), (true, None), "a follower has something to fetch");

@@ -13,6 +13,7 @@ use super::tasks::Running;
 use crate::cluster::partition::{Partition, PartitionEvent};
 use crate::cluster::plan::FaultKind;
 use crate::cluster::rpc::Key;
+use crate::cluster::rules::exemptions::Exemption;
 use crate::cluster::rules::hold;
 use crate::cluster::world::World;
 
@@ -135,7 +136,8 @@ impl World {
         self.on_disk(node, key, |it, _| it.replica.restore_remote_epochs(&remote))?;
         let view = self.with(node, key, |it, host| it.replica.leader_view(host))??;
         let gap = view.gap(&remote, view.log_start).filter(|gap| gap.end > remote.deleted_end())?;
-        if self.replica_on(node, key)?.log().lacks_remote_epochs() && self.rules.had_unclean_election(key) {
+        let lacks_epochs = self.replica_on(node, key)?.log().lacks_remote_epochs();
+        if Exemption::LostRemoteEpochs.applies(lacks_epochs && self.rules.had_unclean_election(key)) {
             // Two histories may have the record before its first known epoch.
             self.rules.delete_records(key, epoch, gap.end);
         }
