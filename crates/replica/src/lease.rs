@@ -1,6 +1,7 @@
 //! `acks=1` on a leader that may have been replaced: without its [lease](Host::has_lease), it waits for the ISR.
 
 use ottla_protocol::ErrorCode;
+use ottla_records::mutant;
 
 use crate::{AppendRejection, Host, Replica};
 
@@ -38,7 +39,7 @@ impl Replica {
         host: &impl Host,
     ) -> Option<Result<(), ErrorCode>> {
         match self.acked(leader_epoch, required) {
-            None => host.has_lease().then_some(Ok(())),
+            None => (host.has_lease() || mutant::is("acks-1-without-lease")).then_some(Ok(())),
             Some(Err(ErrorCode::NotEnoughReplicasAfterAppend)) => Some(Ok(())),
             done => done,
         }

@@ -82,6 +82,11 @@ pub const MUTANTS: &[Mutant] = &[
     mutant("snapshot-skipped", "quorum: a snapshot is installed but not applied to the state machine", 400),
     mutant("cut-batches-delivered", "quorum: truncated batches are applied to the state machine", 2000),
     in_cluster(
+        "acks-1-without-lease",
+        "replica: a leader that may have been replaced acknowledges acks=1 at once",
+        400,
+    ),
+    in_cluster(
         "batch-overtakes-failed-one",
         "replica: a new producer's batch is written after an earlier one failed",
         200,

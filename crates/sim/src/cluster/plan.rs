@@ -491,6 +491,11 @@ impl Plan {
         all.into_iter().filter(|(_, partitions)| *partitions > 0).collect()
     }
 
+    /// Whether the first producer uses `acks=1`, because leaders will offer their leaderships.
+    pub fn stresses_leases(&self) -> bool {
+        self.pipelines && self.faults.contains(&FaultKind::StalledDisk)
+    }
+
     /// Whether groups see which topics there are.
     pub fn shows_topics(&self) -> bool {
         self.consumers + self.sharers > 0

@@ -42,7 +42,7 @@ impl World {
                 true => index as i32 % self.plan.partitions,
                 false => self.random.index(self.plan.partitions as usize) as i32,
             };
-            let acks_all = self.random.chance(850);
+            let acks_all = self.random.chance(850) && !(index == 0 && self.plan.stresses_leases());
             let id = self.new_producer_id();
             self.producers.push(Producer {
                 partition,

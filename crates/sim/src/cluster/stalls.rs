@@ -56,7 +56,8 @@ impl QueuedAppends {
 impl World {
     /// Stalls a node's disk. Half of the time it also has the metadata log, which then needs a moment to catch up.
     pub(super) fn stall_disk(&mut self, node: usize) {
-        let until = self.now + self.random.between(200, 5_000);
+        let longest = [1_200, 5_000][self.random.index(2)];
+        let until = self.now + self.random.between(200, longest);
         let metadata_until = if self.random.chance(500) { until + self.random.between(0, 800) } else { 0 };
         self.nodes[node].stall = Stall { since: self.now, until, metadata_until };
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_metadata::Delta;
+use ottla_metadata::image::Broker;
 
 use super::exemptions::Exemption;
 use super::hold;
@@ -27,6 +28,13 @@ impl Leases {
         for change in delta.partition_changes() {
             let (Some(before), Some(after)) = (change.before, change.after) else { continue };
             let leader = delta.after().broker(before.leader).filter(|_| after.leader != before.leader);
+            let is_reported = |it: &Broker| it.cordoned.as_ref().is_some_and(|dirs| !dirs.is_empty());
+            hold!(
+                57,
+                !is_offer || leader.is_none_or(is_reported),
+                "an offer deposes {}, which made none",
+                before.leader
+            );
             if leader.is_some_and(|it| {
                 is_offer
                     || it.in_controlled_shutdown
