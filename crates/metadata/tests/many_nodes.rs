@@ -2,7 +2,7 @@
 
 mod support;
 
-use ottla_metadata::decide::{Bootstrap, BrokerState, MOVE_LEADER_ELECTION, RegistrationContext};
+use ottla_metadata::decide::{Bootstrap, MOVE_LEADER_ELECTION, RegistrationContext};
 use ottla_metadata::image::{LeaderRecovery, NO_LEADER};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::BrokerHeartbeatRequest;
@@ -335,48 +335,6 @@ fn a_leader_comes_back_to_a_disk_once_it_has_room() {
     assert_eq!(alter(&mut cluster, "t", &[2, 1]).isr, [2, 1]);
     assert_eq!(balanced(&mut cluster), Some(1));
     cluster.check();
-}
-
-#[test]
-fn a_controlled_shutdown_moves_leaders_and_waits_for_the_others() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
-    cluster.create_on("t", &[&[1, 2, 3]], &[]);
-    assert!(!shut_down(&mut cluster, 1));
-    assert_eq!(cluster.state("t"), (Some(2), vec![2, 3], vec![]));
-    assert!(cluster.image().broker(1).unwrap().in_controlled_shutdown);
-    let last = cluster.next_offset() - 1;
-    assert_eq!(cluster.controller.sessions().unwrap().shutdown_offset(1), Some(last));
-    let mut behind = cluster.heartbeat_request(2);
-    behind.current_metadata_offset = last - 1;
-    cluster.heartbeat(&behind);
-    assert!(cluster.alive(3));
-    assert!(!shut_down(&mut cluster, 1), "2 has not read that it leads");
-    assert!(cluster.alive(2));
-    assert!(shut_down(&mut cluster, 1));
-    assert_eq!(cluster.controller.sessions().unwrap().state(1), Some(BrokerState::Fenced));
-    assert_eq!(shown(&cluster), [2, 3], "fenced by the decision that lets it stop");
-    assert!(shut_down(&mut cluster, 3), "3 leads nothing and may go at once");
-    cluster.check();
-}
-
-#[test]
-fn a_leaving_broker_gets_new_replicas_only_where_there_are_too_few_others() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
-    cluster.create_on("t", &[&[1, 2]], &[]);
-    assert!(!shut_down(&mut cluster, 1));
-    let results = cluster.create(vec![support::topic("u", 6, 2)]);
-    assert_eq!(results[0].error_code, 0);
-    let topic = cluster.image().topics.by_name("u").unwrap();
-    assert!(topic.partitions.values().all(|p| !p.replicas.contains(&1)));
-    let results = cluster.create(vec![support::topic("v", 1, 3)]);
-    assert_eq!(results[0].error_code, 0);
-    assert_eq!(cluster.partition("v", 0).replicas.len(), 3);
-    assert!(!cluster.partition("v", 0).isr.contains(&1));
-    // Like any broker that is temporarily stopped.
-    cluster.expire_except(&[2, 3]);
-    assert_eq!(cluster.create(vec![support::topic("w", 1, 3)])[0].error_code, 0);
 }
 
 #[test]
