@@ -41,6 +41,8 @@ pub struct Consumer {
     pub(super) instances: BTreeMap<String, String>,
     /// For members that just received partitions, the number of early heartbeats left. Not persisted.
     pub(super) starting: BTreeMap<String, u8>,
+    /// For members that have not reported owning exactly their assignment, since when. Not persisted.
+    pub(super) unacknowledged: BTreeMap<String, i64>,
 }
 
 /// The change made by a record type that only consumer groups have.
@@ -204,6 +206,7 @@ impl Kind for Consumer {
         }
         if new.is_none() {
             self.starting.remove(id);
+            self.unacknowledged.remove(id);
         }
     }
 
@@ -234,6 +237,12 @@ impl Kind for Consumer {
     }
 
     fn forget_unlogged(&mut self) {
+        self.starting.clear();
+        self.unacknowledged.clear();
+    }
+
+    fn step_taken_back(&mut self) {
+        // The responses that other members have missed still need to be sent again.
         self.starting.clear();
     }
 

@@ -77,6 +77,40 @@ impl ConsumerGroup {
         Ok(Step { response, rebalance_timer, ..step.done() })
     }
 
+    /// Adds the assignment to the response to `request` if the member has not acknowledged it for a heartbeat interval.
+    ///
+    /// The response that carried it may have been lost, and librdkafka then repeats its request unchanged. Kafka does not
+    /// send the assignment again, so such a member revokes nothing until its rebalance timeout, and never takes new
+    /// partitions.
+    pub(crate) fn repeat_assignment(
+        &mut self,
+        request: &ConsumerGroupHeartbeatRequest,
+        response: &mut ConsumerGroupHeartbeatResponse,
+        now_ms: i64,
+        interval_ms: i32,
+    ) {
+        let id = &request.member_id;
+        let Some(current) = self.currents.get(id) else { return };
+        let is_acknowledged = owned(request).map(|owned| owned == plain(&current.assigned));
+        if is_acknowledged == Some(true) {
+            self.own.unacknowledged.remove(id);
+        } else if let Some(since_ms) = self.own.unacknowledged.get(id) {
+            if now_ms.saturating_sub(*since_ms) >= interval_ms.into() {
+                response.assignment.get_or_insert_with(|| assignment(&current.assigned));
+            }
+        } else {
+            let may_be_missed = match response.assignment {
+                // The next request's epoch shows whether a response with a new epoch has arrived.
+                Some(_) => response.member_epoch == request.member_epoch,
+                // An earlier response, maybe of another coordinator.
+                None => is_acknowledged == Some(false) || self.is_revoking(id),
+            };
+            if may_be_missed {
+                self.own.unacknowledged.insert(id.clone(), now_ms);
+            }
+        }
+    }
+
     /// Checks that the sender is a member or may join. Returns the static member that it replaces, if any.
     fn admit(
         &self,

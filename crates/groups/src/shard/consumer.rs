@@ -74,12 +74,18 @@ impl Shard {
             opened,
             |group, sender, settings| group.heartbeat(sender, request, &*settings.image, &config),
         )?;
-        if self.context.settings.early_heartbeats
-            && epoch >= 0
+        if epoch >= 0
             && let Some(group) = self.groups.get_mut(&id).and_then(Consumer::of_mut)
-            && group.needs_early_heartbeat(member, had)
         {
-            response.heartbeat_interval_ms = (config.heartbeat_interval_ms / 500).max(1);
+            group.repeat_assignment(
+                request,
+                &mut response,
+                self.context.now_ms,
+                config.heartbeat_interval_ms,
+            );
+            if self.context.settings.early_heartbeats && group.needs_early_heartbeat(member, had) {
+                response.heartbeat_interval_ms = (config.heartbeat_interval_ms / 500).max(1);
+            }
         }
         self.match_expressions(&id, visible);
         Ok((append, response))

@@ -199,6 +199,14 @@ impl Shard {
             _ => {}
         }
         context.follow_rebalance(id, &member, step.rebalance_timer);
+        // A failed write restores a pending revocation, but not the timer that its step has stopped.
+        if epoch >= 0
+            && group.is_revoking(&member)
+            && !context.timers.is_set(&Timer::Rebalance { group: id.clone(), member: member.clone() })
+        {
+            let timeout_ms = group.members.get(&*member).map_or(0, K::rebalance_timeout_ms);
+            context.follow_rebalance(id, &member, RebalanceTimer::Start { timeout_ms });
+        }
         let (mut response, background_task) = (step.response.clone(), step.errand.clone());
         let default_ms = *K::heartbeat_interval_ms(&mut response);
         let is_early = context.settings.early_heartbeats && epoch >= 0;

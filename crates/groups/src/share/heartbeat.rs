@@ -71,6 +71,8 @@ impl ShareGroup {
         self.admit(request, config)?;
         let before = self.currents.get(id).map(|current| plain(&current.assigned)).unwrap_or_default();
         let epoch_before = self.epoch();
+        // The lost response may have carried the assignment. (Kafka does not send it again.)
+        let has_missed_response = request.member_epoch != self.member_epoch(id);
         let mut step = StepBuilder::of(self);
         let has_new_subscription = step.update_member(sender, request);
         // Unassigned partitions also bump the group epoch.
@@ -83,8 +85,10 @@ impl ShareGroup {
         let background_task = step.begin_new(sender.wall_ms, topics, config);
         let current = step.group.currents.get(id).expect("GROUPS-33 a reconciled member exists");
         let reads = plain(&current.assigned);
-        let sends_assignment =
-            request.member_epoch == 0 || request.subscribed_topic_names.is_some() || reads != before;
+        let sends_assignment = request.member_epoch == 0
+            || request.subscribed_topic_names.is_some()
+            || reads != before
+            || has_missed_response;
         let assignment = sends_assignment.then(|| {
             let topic = |(topic_id, partitions)| TopicPartitions { topic_id, partitions };
             Assignment { topic_partitions: listed(&reads).map(topic).collect() }

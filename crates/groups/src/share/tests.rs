@@ -121,7 +121,9 @@ fn epochs_are_checked_and_the_previous_one_is_accepted() {
     world.group.initialized_by(&[(TOPIC, 0), (TOPIC, 1)], &[]);
     world.now_ms += 1_000;
     assert_eq!(world.beat("m", 2).0.response.member_epoch, 3);
-    assert_eq!(world.beat("m", 2).0.response.member_epoch, 3, "its answer was lost");
+    let (repeated, _) = world.beat("m", 2);
+    assert_eq!((repeated.response.member_epoch, given(&repeated)), (3, Some(2)), "its response was lost");
+    assert_eq!(given(&world.beat("m", 3).0), None);
     let sender = Sender { client_id: "c", client_host: "h", wall_ms: 0 };
     let mut refused = |member: &str, member_epoch| {
         let request = ShareGroupHeartbeatRequest {

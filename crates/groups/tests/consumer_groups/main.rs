@@ -37,6 +37,70 @@ fn new_coordinator_restores_the_group() {
     assert_eq!(stage.beat(heartbeat("m2", 0)), "INVALID_REQUEST");
 }
 
+/// Returns a group in which `m1`, with epoch 2, has just been sent the revocation of the partitions that `m2` waits for.
+fn revoking() -> Stage {
+    let mut stage = Stage::new();
+    stage.beat(join("m1", &["t"]));
+    stage.beat(owning("m1", 2, "t", &[0, 1, 2, 3]));
+    stage.pass(1_000);
+    stage.beat(join("m2", &["t"]));
+    assert_eq!(stage.beat(heartbeat("m1", 2)), "2 Some({\"t\": [0, 1]})");
+    stage
+}
+
+#[test]
+fn assignment_is_repeated_until_it_is_acknowledged() {
+    let mut stage = revoking();
+    stage.pass(4_999);
+    assert_eq!(stage.beat(heartbeat("m1", 2)), "2 None", "it may still be revoking");
+    stage.pass(1);
+    assert_eq!(stage.beat(heartbeat("m1", 2)), "2 Some({\"t\": [0, 1]})");
+    assert_eq!(stage.beat(owning("m1", 2, "t", &[0, 1])), "3 None");
+    // The response with the released partitions is lost too. No timer would ever remove this member.
+    assert_eq!(stage.beat(heartbeat("m2", 3)), "3 Some({\"t\": [2, 3]})");
+    stage.is_full = true;
+    assert_eq!(stage.beat(join("m3", &["t"])), "NOT_COORDINATOR");
+    stage.is_full = false;
+    stage.pass(5_000);
+    assert_eq!(stage.beat(heartbeat("m2", 3)), "3 Some({\"t\": [2, 3]})");
+    assert_eq!(stage.beat(owning("m2", 3, "t", &[2, 3])), "3 None");
+    stage.pass(5_000);
+    assert_eq!([stage.beat(heartbeat("m1", 3)), stage.beat(heartbeat("m2", 3))], ["3 None"; 2]);
+}
+
+#[test]
+fn new_coordinator_repeats_a_pending_revocation() {
+    let mut stage = revoking();
+    stage.shard = stage.next();
+    stage.shard.loaded(stage.now_ms);
+    stage.beat(heartbeat("m1", 2));
+    stage.pass(5_000);
+    assert_eq!(stage.beat(heartbeat("m1", 2)), "2 Some({\"t\": [0, 1]})");
+}
+
+#[test]
+fn rebalance_timeout_applies_again_after_a_failed_write() {
+    let heartbeats = |stage: &mut Stage, count| {
+        for _ in 0..count {
+            stage.beat(heartbeat("m1", 2));
+            stage.beat(heartbeat("m2", 3));
+            stage.pass(20_000);
+        }
+    };
+    // The write that fails is the member's acknowledgement, or its removal.
+    for is_acknowledgement in [true, false] {
+        let mut stage = revoking();
+        stage.is_full = true;
+        match is_acknowledgement {
+            true => assert_eq!(stage.beat(owning("m1", 2, "t", &[0, 1])), "NOT_COORDINATOR"),
+            false => heartbeats(&mut stage, 3),
+        }
+        stage.is_full = false;
+        heartbeats(&mut stage, 3);
+        assert_eq!(stage.beat(heartbeat("m1", 2)), "UNKNOWN_MEMBER_ID");
+    }
+}
+
 #[test]
 fn failed_writes_are_rolled_back() {
     let mut stage = Stage::new();
