@@ -21,6 +21,8 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 const PACE: Duration = Duration::from_millis(4);
 /// The time limit for the final reads, after all faults are healed.
 const LAST: Duration = Duration::from_secs(60);
+/// Added to the number of a process when it reads everything again.
+const REREADING: usize = 1000;
 /// NOT_ENOUGH_REPLICAS, which is returned before anything is appended.
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 const DUPLICATE_SEQUENCE: i16 = 46;
@@ -114,8 +116,8 @@ impl Process {
             let begin = self.zero.elapsed();
             let what = if (state >> 40).is_multiple_of(3) {
                 match self.poll(partition) {
-                    Ok(records) => What::Poll { records },
-                    // A failed fetch is not recorded as a poll.
+                    Ok(records) => What::Poll { records: records? },
+                    // A fetch that fails is not recorded as a poll. A deposed leader may even find it out of range.
                     Err(_) => continue,
                 }
             } else {
@@ -132,6 +134,12 @@ impl Process {
         }
         for partition in 0..self.partitions {
             self.poll_to_the_end(partition)?;
+        }
+        // Records may also vanish after every process has read them, so read them again as a new process.
+        let ends = std::mem::take(&mut self.positions);
+        self.number += REREADING;
+        for (partition, end) in ends {
+            self.poll_up_to(partition, end)?;
         }
         Ok(())
     }
@@ -235,8 +243,8 @@ impl Process {
         bail!("no broker knows a leader")
     }
 
-    /// Fetches from this client's position and advances it.
-    fn poll(&mut self, partition: i32) -> Result<Vec<(i64, u64)>> {
+    /// Fetches from this client's position and advances it. The inner error is an invalid response, which no fault excuses.
+    fn poll(&mut self, partition: i32) -> Result<Result<Vec<(i64, u64)>>> {
         let position = *self.positions.get(&partition).unwrap_or(&0);
         let body = Bytes::new().i32(-1).i32(100).i32(1).i32(1 << 20).i8(0).i32(1).string(&self.topic);
         let body = body.i32(1).i32(partition).i64(position).i32(1 << 16);
@@ -250,13 +258,26 @@ impl Process {
             ensure!(code != 1, "position {position} of {partition} is out of range");
             bail!("Fetch: error {code}");
         }
-        let aborted = i32::from_be_bytes(answer.get(at + 18..at + 22).context("aborted")?.try_into()?);
-        ensure!(aborted <= 0, "aborted transactions where there are none");
-        let records = records(answer.get(at + 26..).context("records")?, position)?;
-        if let Some((last, _)) = records.last() {
+        let parse = || {
+            let aborted = i32::from_be_bytes(answer.get(at + 18..at + 22).context("aborted")?.try_into()?);
+            ensure!(aborted <= 0, "aborted transactions where there are none");
+            records(answer.get(at + 26..).context("records")?, position)
+        };
+        let records = parse().context("an invalid Fetch response");
+        if let Ok([.., (last, _)]) = records.as_deref() {
             self.positions.insert(partition, last + 1);
         }
         Ok(records)
+    }
+
+    /// Polls until the position has reached `end`.
+    fn poll_up_to(&mut self, partition: i32, end: i64) -> Result<()> {
+        let start = Instant::now();
+        while self.positions.get(&partition).is_none_or(|position| *position < end) {
+            ensure!(start.elapsed() < LAST, "partition {partition} no longer reaches offset {end}");
+            self.poll_to_the_end(partition)?;
+        }
+        Ok(())
     }
 
     /// Polls until two consecutive fetches are empty.
@@ -266,6 +287,7 @@ impl Process {
             let begin = self.zero.elapsed();
             match self.poll(partition) {
                 Ok(records) => {
+                    let records = records?;
                     nothing = if records.is_empty() { nothing + 1 } else { 0 };
                     self.note(partition, begin, What::Poll { records });
                 }
