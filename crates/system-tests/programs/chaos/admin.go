@@ -1,4 +1,4 @@
-// Admin requests: topics, reassignments, elections, the quorum and end offsets.
+// Admin requests: topics, reassignments, elections, settings, the quorum and offsets.
 
 package main
 
@@ -18,7 +18,10 @@ import (
 const metadataTopic = "__cluster_metadata"
 
 // The workloads' topics and their partition counts.
-var topics = map[string]int32{"log": 4, "source": 2, "middle": 2, "sink": 2, "table": 2, "queue": 2}
+var topics = map[string]int32{
+	"log": 4, "source": 2, "middle": 2, "sink": 2, "table": 2, "queue": 2,
+	"acks1": 4, "first": 4, "trimmed": 1, "archive": 1, "expiring": 1,
+}
 
 type admin struct{ client *kgo.Client }
 
@@ -35,9 +38,13 @@ func (a admin) createTopics() error {
 			set("segment.ms", "500")
 			set("min.cleanable.dirty.ratio", "0.2")
 		}
-		if name == "source" || name == "middle" || name == "queue" {
+		if name == "source" || name == "middle" || name == "queue" || name == "archive" {
 			set("remote.storage.enable", "true")
 			set("local.retention.ms", "2000")
+		}
+		if name == "expiring" {
+			// src/chaos/history/deletions.rs has the same value.
+			set("retention.ms", "8000")
 		}
 		if name == "log" && *unclean {
 			set("unclean.leader.election.enable", "true")
@@ -144,8 +151,24 @@ func (a admin) electPreferred() error {
 	})
 }
 
-// highWatermarks covers every partition, including those of the internal topics and the metadata log.
-func (a admin) highWatermarks() (ends map[string]map[int32]int64, err error) {
+func (a admin) setStallTimeout(millis string) error {
+	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	request.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeBroker,
+		Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "ottla.disk.stall.ms", Value: &millis}},
+	}}
+	return retry(func(ctx context.Context) error {
+		response, err := request.RequestWith(ctx, a.client)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(response.Resources[0].ErrorCode)
+	})
+}
+
+// offsets returns the earliest or latest offset of every partition, including those of the internal topics. For the
+// metadata log it always returns the high watermark.
+func (a admin) offsets(which int64) (ends map[string]map[int32]int64, err error) {
 	err = retry(func(ctx context.Context) error {
 		metadata, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, a.client)
 		if err != nil {
@@ -155,9 +178,9 @@ func (a admin) highWatermarks() (ends map[string]map[int32]int64, err error) {
 		for _, topic := range metadata.Topics {
 			wanted := kmsg.ListOffsetsRequestTopic{Topic: *topic.Topic}
 			for _, partition := range topic.Partitions {
-				latest := kmsg.NewListOffsetsRequestTopicPartition()
-				latest.Partition, latest.Timestamp, latest.CurrentLeaderEpoch = partition.Partition, -1, partition.LeaderEpoch
-				wanted.Partitions = append(wanted.Partitions, latest)
+				one := kmsg.NewListOffsetsRequestTopicPartition()
+				one.Partition, one.Timestamp, one.CurrentLeaderEpoch = partition.Partition, which, partition.LeaderEpoch
+				wanted.Partitions = append(wanted.Partitions, one)
 			}
 			request.Topics = append(request.Topics, wanted)
 		}

@@ -9,6 +9,7 @@
 //	voters                          ID=DIRECTORY of each voter of the metadata quorum
 //	reassign TOPIC PARTITION ID...  start a reassignment
 //	elect                           elect the preferred leaders
+//	stall MILLISECONDS              set ottla.disk.stall.ms on all brokers
 //	finish                          stop writing, drain the consumers and read every topic from its start
 //
 // The program checks nothing itself. src/chaos/history.rs describes the history's format.
@@ -42,7 +43,8 @@ var (
 // The longest wait for anything that a healthy cluster must do.
 const deadline = 120 * time.Second
 
-func now() int64 { return time.Since(started).Microseconds() }
+// now returns the microseconds since 1970, without any step of the wall clock since the start.
+func now() int64 { return started.UnixMicro() + time.Since(started).Microseconds() }
 
 // record appends one line to the history.
 func record(fields ...any) {
@@ -157,6 +159,8 @@ func main() {
 			err = admin.reassign(words[1], words[2:])
 		case "elect":
 			err = admin.electPreferred()
+		case "stall":
+			err = admin.setStallTimeout(words[1])
 		case "finish":
 			err = work.finish(admin)
 		default:

@@ -56,6 +56,18 @@ func (w *workloads) start() {
 		w.commitOffsets(fmt.Sprint("offsets-", group))
 	}
 	w.tail()
+	client := newClient("leaders")
+	w.onLeaders(client, "acks1", 300*time.Millisecond, w.writeWithAcks1)
+	// Behind a frozen disk, one append of a partition blocks in the kernel, and the other waits for its deadline.
+	for range 2 {
+		w.onLeaders(client, "first", 1400*time.Millisecond, w.writeAsNewProducer)
+	}
+	w.onLeaders(client, "trimmed", 500*time.Millisecond, w.writeAndDelete)
+	w.onLeaders(client, "archive", 500*time.Millisecond, w.writeAndDelete)
+	w.onLeaders(client, "expiring", 500*time.Millisecond, w.writeExpiring)
+	w.rebalance()
+	describer := newClient("describer")
+	w.consumers.every(time.Second, func() { describeGroups(describer) })
 }
 
 func (w *workloads) id() int64 { return w.lastID.Add(1) }
@@ -75,7 +87,10 @@ func (w *workloads) mark(set map[string]bool, key []byte) {
 func (w *workloads) progress() (text string) {
 	w.mutex.Lock()
 	defer w.mutex.Unlock()
-	for _, name := range []string{"log", "classic", "consumer", "table", "table-transactions", "share", "offsets"} {
+	for _, name := range []string{
+		"log", "classic", "consumer", "table", "table-transactions", "share", "offsets",
+		"acks1", "first", "trimmed", "archive", "expiring",
+	} {
 		text += fmt.Sprintf("%s=%d ", name, w.counts[name])
 	}
 	return text
@@ -122,7 +137,7 @@ func write(client *kgo.Client, process int64, r *kgo.Record) bool {
 
 func newProducer(name string, options ...kgo.Opt) *kgo.Client {
 	return newClient(name, append(options, kgo.ProducerOnDataLossDetected(func(topic string, partition int32) {
-		record("error", fmt.Sprintf("sequence-lost: the leader of %s-%d rejected the next sequence number", topic, partition))
+		record("symptom", "sequence-lost", topic, partition, now())
 	}))...)
 }
 
@@ -133,7 +148,8 @@ func poll(client *kgo.Client, limit int) []*kgo.Record {
 	fetches := client.PollRecords(ctx, limit)
 	fetches.EachError(func(topic string, partition int32, err error) {
 		if loss := (*kgo.ErrDataLoss)(nil); errors.As(err, &loss) {
-			record("error", "truncated:", err)
+			log.Print(err)
+			record("symptom", "truncated", topic, partition, now())
 		} else if ctx.Err() == nil {
 			log.Printf("fetch from %s-%d failed: %v", topic, partition, err)
 		}
@@ -233,7 +249,7 @@ func (w *workloads) copyExactlyOnce(group string, member int, from, to string, p
 	name, process := fmt.Sprint(group, "-", member), w.id()
 	options := clientOptions(name, append(protocol,
 		kgo.ConsumerGroup(group), kgo.ConsumeTopics(from), kgo.RequireStableFetchOffsets(),
-		kgo.SessionTimeout(4*time.Second), kgo.HeartbeatInterval(700*time.Millisecond), kgo.RebalanceTimeout(5*time.Second),
+		kgo.SessionTimeout(4*time.Second), kgo.HeartbeatInterval(700*time.Millisecond), kgo.RebalanceTimeout(rebalanceTimeout),
 		kgo.TransactionalID(name), kgo.TransactionTimeout(transactionTimeout))...)
 	var session *kgo.GroupTransactSession
 	transact := func() error {
@@ -355,15 +371,16 @@ func (w *workloads) commitOffsets(group string) {
 		commit.Topics = []kmsg.OffsetCommitRequestTopic{
 			{Topic: "log", TopicID: topicID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{partition}},
 		}
+		begin := now()
 		committed, err := commit.RequestWith(ctx, coordinator)
 		if err == nil {
 			err = kerr.ErrorForCode(committed.Topics[0].Partitions[0].ErrorCode)
 		}
 		if err != nil {
-			record("offset", "unknown", group, partition.Partition, partition.Offset)
+			record("offset", "unknown", group, partition.Partition, partition.Offset, begin)
 			return err
 		}
-		record("offset", "acked", group, partition.Partition, partition.Offset)
+		record("offset", "acked", group, partition.Partition, partition.Offset, begin)
 
 		wanted := kmsg.NewOffsetFetchRequestGroup()
 		wanted.Group = group
@@ -381,7 +398,7 @@ func (w *workloads) commitOffsets(group string) {
 			if err := kerr.ErrorForCode(partition.ErrorCode); err != nil {
 				return err
 			}
-			record("offset", "read", group, partition.Partition, partition.Offset)
+			record("offset", "read", group, partition.Partition, partition.Offset, now())
 		}
 		w.count("offsets")
 		return nil
@@ -417,7 +434,7 @@ func logTopicID(ctx context.Context, client *kgo.Client) (id [16]byte, err error
 
 // tail reads committed records while the faults last.
 func (w *workloads) tail() {
-	client, process := newClient("tail", kgo.ConsumeTopics("log", "sink", "table")), w.id()
+	client, process := newClient("tail", kgo.ConsumeTopics("log", "sink", "table", "acks1")), w.id()
 	w.consumers.every(200*time.Millisecond, func() {
 		begin := now()
 		for _, r := range poll(client, 1000) {
@@ -446,8 +463,9 @@ func (w *workloads) finish(admin admin) error {
 	for begin := time.Now(); w.undelivered() > 0 && time.Since(begin) < deadline; {
 		time.Sleep(100 * time.Millisecond)
 	}
+	waitForStableGroups(admin.client)
 	w.consumers.stop("consumers")
-	ends, err := admin.highWatermarks()
+	ends, err := admin.offsets(latest)
 	if err != nil {
 		return err
 	}
@@ -471,7 +489,22 @@ func (w *workloads) finish(admin admin) error {
 			return fmt.Errorf("a read_committed consumer does not reach these high watermarks: %v", unread)
 		}
 		begin := now()
-		for _, r := range poll(client, 10000) {
+		records := poll(client, 10000)
+		if len(records) == 0 {
+			// Retention may have left nothing to read.
+			starts, err := admin.offsets(earliest)
+			if err != nil {
+				return err
+			}
+			for topic, partitions := range starts {
+				for partition, start := range partitions {
+					if name := fmt.Sprint(topic, "-", partition); start >= unread[name] {
+						delete(unread, name)
+					}
+				}
+			}
+		}
+		for _, r := range records {
 			if !r.Attrs.IsControl() {
 				recordEvent("read", finalReader, begin, r, r.Offset)
 			}
@@ -480,5 +513,17 @@ func (w *workloads) finish(admin admin) error {
 			}
 		}
 	}
+	starts, err := admin.offsets(earliest)
+	if err != nil {
+		return err
+	}
+	for topic, partitions := range starts {
+		for partition, start := range partitions {
+			if topics[topic] > 0 && topic != "table" {
+				record("start", "read", topic, partition, start, now())
+			}
+		}
+	}
+	record("finished")
 	return nil
 }

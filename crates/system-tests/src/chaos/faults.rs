@@ -2,19 +2,25 @@
 
 use std::fs::{self, File};
 use std::process::{Command, Stdio};
-use std::sync::atomic::Ordering;
 use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use ottla_local_cluster::Process;
 use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
 
+use super::history::Exposure;
 use super::node::{BROKER_PORT, CONTROLLER_PORT, Node, TIMEOUT, execute};
 use super::round::{Cluster, wait_until};
-use super::schedule::{Fault, NODES, Random, Step, Traffic};
+use super::schedule::{Fault, NODES, Random, Step, Traffic, VOTERS};
+use super::state_files;
 use crate::cluster::rig::host;
+use crate::cluster::wire::View;
 use crate::process;
+
+/// A connection that has received no more than this has carried no requests beyond its handshake.
+const IDLE_BYTES: u64 = 400;
 
 /// Injects the fault, waits for its duration and heals it. `index` distinguishes the steps of an episode.
 pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
@@ -52,6 +58,21 @@ pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
             hold();
             nft(cluster.node(node), &format!("delete {table}\n"))
         }
+        Fault::ResetControllerConnections => {
+            let node = cluster.node(NODES[VOTERS.len()]);
+            let voters = VOTERS.map(|id| cluster.bridge.address(id)).join(", ");
+            let (table, refuse) =
+                (format!("table ip fault{index}"), "tcp flags == syn reject with tcp reset");
+            let input = chain("input", &format!("ip saddr {{ {voters} }} tcp dport {BROKER_PORT} {refuse}"));
+            let output = chain("output", &format!("tcp dport {CONTROLLER_PORT} {refuse}"));
+            nft(node, &format!("{table} {{\n{input}{output}}}\n"))?;
+            close_connections(node, &format!("dport = :{CONTROLLER_PORT}"), u64::MAX)?;
+            // The controllers' connections are idle. The followers' come from the same hosts, and stay.
+            let from_voters = VOTERS.map(|id| format!("dst {}", cluster.bridge.address(id))).join(" or ");
+            close_connections(node, &format!("sport = :{BROKER_PORT} and ( {from_voters} )"), IDLE_BYTES)?;
+            hold();
+            nft(node, &format!("delete {table}\n"))
+        }
         Fault::PowerLoss { node, stall, keep_names, again } => {
             let node = cluster.node(node);
             power_loss(node, stall, keep_names)?;
@@ -75,6 +96,37 @@ pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
             let _freeze = host::freeze(&cluster.node(id).disk())?;
             hold();
             Ok(())
+        }
+        Fault::FreezeDiskLong { node, keeps_leaderships } => {
+            if keeps_leaderships {
+                cluster.client.call("stall 60000")?;
+                // A node applies no metadata while its disk is frozen.
+                sleep(Duration::from_millis(300));
+            }
+            let freeze = host::freeze(&cluster.node(node).disk())?;
+            hold();
+            drop(freeze);
+            cluster.client.call("stall 5000").map(drop)
+        }
+        Fault::LoseStateFile { node, kill, seed } => {
+            let node = cluster.node(node);
+            let partitions = node.view().unwrap_or_default().partitions.into_iter();
+            let led = partitions.filter(|(_, partition)| partition.replicas.first() == Some(&node.id));
+            let led: Vec<String> = led.map(|((topic, index), _)| format!("{topic}-{index}")).collect();
+            if kill { node.kill() } else { node.stop() }?;
+            cluster.note(&format!("{} of node {}", state_files::damage(&node.data(), &led, seed)?, node.id));
+            hold();
+            node.start()
+        }
+        Fault::ExhaustDescriptors(id) => {
+            let prlimit = |arguments: &[&str]| {
+                let pid = format!("--pid={}", cluster.node(id).pid()?);
+                process::checked(Command::new("prlimit").arg(pid).args(arguments), TIMEOUT)
+            };
+            let limit = prlimit(&["--nofile", "--output=SOFT", "--noheadings"])?;
+            prlimit(&["--nofile=3:"])?;
+            hold();
+            prlimit(&[&format!("--nofile={}:", limit.trim())]).map(drop)
         }
         Fault::FullDisk { node, kill } => {
             let node = cluster.node(node);
@@ -135,6 +187,40 @@ fn nft(node: &Node, script: &str) -> Result<()> {
     Ok(())
 }
 
+/// Closes the node's connections that match a filter of `ss` and have received at most `max_bytes`. Both ends see what
+/// they would if a proxy between them exited: the end of the stream, not a reset.
+fn close_connections(node: &Node, filter: &str, max_bytes: u64) -> Result<()> {
+    let number = |line: &str, name: &str| {
+        line.split_once(name)?.1.split(|c: char| !c.is_ascii_digit()).next()?.parse::<u64>().ok()
+    };
+    let list =
+        process::checked(node.nsenter().args(["ss", "-tinpOH", "state", "established", filter]), TIMEOUT)?;
+    for line in list.lines().filter(|line| number(line, "bytes_received:").unwrap_or(0) <= max_bytes) {
+        if let (Some(pid), Some(fd)) = (number(line, "pid="), number(line, "fd=")) {
+            shut_down_socket(pid.try_into()?, fd.try_into()?)?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(target_os = "linux")]
+fn shut_down_socket(pid: i32, fd: i32) -> Result<()> {
+    use rustix::net::{Shutdown, shutdown};
+    use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
+    let process = pidfd_open(Pid::from_raw(pid).context("ss lists process 0")?, PidfdFlags::empty());
+    let socket = process.and_then(|process| pidfd_getfd(process, fd, PidfdGetfdFlags::empty()));
+    match socket.and_then(|socket| shutdown(socket, Shutdown::Both)) {
+        // The node has closed the connection or exited in the meantime.
+        Ok(()) | Err(Errno::SRCH | Errno::BADF | Errno::NOTSOCK | Errno::NOTCONN) => Ok(()),
+        Err(error) => Err(error).context("failed to close a node's connection"),
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn shut_down_socket(_pid: i32, _fd: i32) -> Result<()> {
+    anyhow::bail!("closing another process's connection needs Linux")
+}
+
 /// The nftables chains that block `traffic` between a node and `hosts`.
 fn chains(hosts: &[String], traffic: Traffic, reset: bool) -> String {
     let listeners = format!("tcp dport {{ {BROKER_PORT}, {CONTROLLER_PORT} }}");
@@ -151,11 +237,14 @@ fn chains(hosts: &[String], traffic: Traffic, reset: bool) -> String {
     let (exception, verdict) =
         if reset { ("tcp flags & rst == rst accept\n", "reject with tcp reset") } else { ("", "drop") };
     let hosts = hosts.join(", ");
-    let chain = |hook: &str, address: &str, matcher: Option<String>| {
-        let rule = format!("ip {address} {{ {hosts} }} {} {verdict}", matcher?);
-        Some(format!("chain {hook} {{\ntype filter hook {hook} priority 0;\n{exception}{rule}\n}}\n"))
+    let block = |hook: &str, address: &str, matcher: Option<String>| {
+        Some(chain(hook, &format!("{exception}ip {address} {{ {hosts} }} {} {verdict}", matcher?)))
     };
-    [chain("input", "saddr", input), chain("output", "daddr", output)].into_iter().flatten().collect()
+    [block("input", "saddr", input), block("output", "daddr", output)].into_iter().flatten().collect()
+}
+
+fn chain(hook: &str, rules: &str) -> String {
+    format!("chain {hook} {{\ntype filter hook {hook} priority 0;\n{rules}\n}}\n")
 }
 
 /// Holds every fsync of the node at its entry until the returned process is dropped.
@@ -188,20 +277,27 @@ fn power_loss(node: &Node, stall: Duration, keep_names: bool) -> Result<()> {
 
 /// Kafka survives the loss of unsynced data on two replicas only while the third stays in the ISR, and an overloaded
 /// machine can push it out at any time. If that happens before the cut, the disks are synced first. If it happens
-/// before both nodes are back, the round is marked as outside the guarantees.
+/// before both nodes are back, the partitions concerned are exposed.
 fn double_power_loss(cluster: &Cluster, ids: [i32; 2], keep_names: bool, duration: Duration) -> Result<()> {
     let victims = ids.map(|id| cluster.node(id));
-    let survivors_in_sync = || {
-        let mut survivors = cluster.nodes.iter().filter(|node| !ids.contains(&node.id));
-        survivors.all(|survivor| {
-            survivor.view().is_ok_and(|view| {
-                let mut held = view.partitions.values().filter(|p| p.replicas.contains(&survivor.id));
-                held.all(|partition| partition.isr.contains(&survivor.id))
-            })
-        })
+    // The partitions on both victims whose third replica is not known to be in the ISR.
+    let at_risk = |before: &View| {
+        let mut at_risk = Vec::new();
+        for survivor in cluster.nodes.iter().filter(|node| !ids.contains(&node.id)) {
+            let now = survivor.view().unwrap_or_default();
+            for (name, partition) in &before.partitions {
+                let is_third = [ids[0], ids[1], survivor.id].iter().all(|id| partition.replicas.contains(id));
+                if is_third && now.partitions.get(name).is_none_or(|now| !now.isr.contains(&survivor.id)) {
+                    at_risk.push(name.clone());
+                }
+            }
+        }
+        at_risk
     };
+    let before = cluster.wait_until_healthy()?;
     victims.iter().try_for_each(|node| node.kill())?;
-    let loses_data = !cluster.flush && survivors_in_sync();
+    let time = cluster.now();
+    let loses_data = !cluster.flush && at_risk(&before).is_empty();
     for node in victims {
         if !loses_data && !cluster.flush {
             cluster.note(&format!("a survivor is out of sync: syncing the disk of node {}", node.id));
@@ -213,8 +309,13 @@ fn double_power_loss(cluster: &Cluster, ids: [i32; 2], keep_names: bool, duratio
     sleep(duration);
     victims.iter().try_for_each(|node| node.start())?;
     let watch = || {
-        if loses_data && !survivors_in_sync() && !cluster.outside_guarantees.swap(true, Ordering::Relaxed) {
-            cluster.note("a survivor of the double power loss left an ISR");
+        for (topic, partition) in if loses_data { at_risk(&before) } else { Vec::new() } {
+            let exposure = Exposure { topic, partition, time };
+            let exposures = &mut cluster.timeline().incidents.exposures;
+            if !exposures.contains(&exposure) {
+                cluster.note(&format!("the survivor left the ISR of {}-{partition}", exposure.topic));
+                exposures.push(exposure);
+            }
         }
     };
     victims.iter().try_for_each(|node| wait_until_serving(node, watch))
@@ -227,7 +328,7 @@ fn fill(file: &File) -> Result<()> {
         loop {
             match fallocate(file, FallocateFlags::empty(), length, piece) {
                 Ok(()) => length += piece,
-                Err(rustix::io::Errno::NOSPC) => break,
+                Err(Errno::NOSPC) => break,
                 Err(error) => return Err(error).context("failed to fill a disk"),
             }
         }

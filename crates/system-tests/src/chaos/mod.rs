@@ -11,6 +11,7 @@ mod replicas;
 mod round;
 mod sandbox;
 mod schedule;
+mod state_files;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -24,7 +25,7 @@ use crate::machine::{self, Need};
 use crate::tally::Tally;
 use crate::{process, server, store};
 use round::Weakening;
-use schedule::Random;
+use schedule::{KINDS, Random};
 
 pub const NEEDS: &[Need] = &[
     Need::Namespaces,
@@ -37,11 +38,14 @@ pub const NEEDS: &[Need] = &[
 ];
 
 const USAGE: &str = "usage: cargo xtask chaos [--seed N] [--minutes M] [--faults N] [--program FILE] \
-                     [--acks 1] [--unclean] [--self-test]";
+                     [--only KIND,...] [--acks 1] [--unclean] [--self-test]";
 
 const CLIENT_SOURCES: &str = "crates/system-tests/programs/chaos";
 /// Faults in a round. Short rounds keep the logs of a failure small.
 const ROUND_FAULTS: usize = 50;
+/// The round of the CI stage. Its seed is chosen for a short schedule with every kind of fault that has a conclusive result.
+const STAGE_SEED: u64 = 18102;
+const STAGE_FAULTS: usize = 28;
 /// A run stops after this many failed rounds, each of which keeps its files.
 const MAX_FAILED_ROUNDS: usize = 5;
 /// The self-test fails if a weakened cluster survives this many faults.
@@ -53,6 +57,7 @@ struct Options {
     duration: Option<Duration>,
     faults: Option<usize>,
     program: Option<String>,
+    kinds: Vec<&'static str>,
     weakening: Weakening,
     self_test: bool,
     /// The built client program. Only the process inside the sandbox has it.
@@ -62,7 +67,7 @@ struct Options {
 impl Options {
     fn parse(mut words: &[&str]) -> Result<Options> {
         let seed = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
-        let mut options = Options { seed, ..Options::default() };
+        let mut options = Options { seed, kinds: KINDS.into(), ..Options::default() };
         while let [flag, rest @ ..] = words {
             words = rest;
             let mut value =
@@ -77,6 +82,15 @@ impl Options {
                         Some(Duration::try_from_secs_f64(minutes * 60.0).with_context(invalid)?);
                 }
                 "--program" => options.program = Some(value()?.to_owned()),
+                "--only" => {
+                    let known = |name| {
+                        let kind = KINDS.into_iter().find(|kind| *kind == name);
+                        kind.with_context(|| {
+                            format!("unknown kind of fault '{name}'; use {}", KINDS.join(", "))
+                        })
+                    };
+                    options.kinds = value()?.split(',').map(known).collect::<Result<_>>()?;
+                }
                 "--acks" => match value()? {
                     "1" => options.weakening.acks_1 = true,
                     "all" | "-1" => options.weakening.acks_1 = false,
@@ -134,14 +148,16 @@ pub fn stage() -> Result<()> {
         let mut vet = go::go(&process::root().join(CLIENT_SOURCES))?;
         process::checked(vet.args(["vet", "."]), Duration::from_secs(600)).map(drop)
     });
-    tally.check("28 faults: no anomaly, equal replicas", || run(&["--seed", "1", "--faults", "28"]));
+    tally.check(&format!("{STAGE_FAULTS} faults: no anomaly, equal replicas"), || {
+        run(&["--seed", &STAGE_SEED.to_string(), "--faults", &STAGE_FAULTS.to_string()])
+    });
     tally.close()
 }
 
 fn soak(bridge: &Bridge, options: &Options) -> Result<()> {
     let mut failed = Vec::new();
     rounds(bridge, options, |report| {
-        if !report.findings.is_empty() {
+        if !report.findings.failures.is_empty() {
             failed.push(report.seed);
         }
         failed.len() < MAX_FAILED_ROUNDS
@@ -162,7 +178,7 @@ fn self_test(bridge: &Bridge, options: &Options) -> Result<()> {
         println!("self-test with {name}: a round must fail");
         let mut detected = false;
         rounds(bridge, &Options { weakening, ..options.clone() }, |report| {
-            detected = report.findings.iter().any(|finding| finding.starts_with("lost: log-"));
+            detected = report.findings.failures.iter().any(|finding| finding.starts_with("lost: log-"));
             !detected
         })?;
         ensure!(detected, "no lost record was detected with {name}; the faults or the checks are too weak");
@@ -180,12 +196,19 @@ fn rounds(bridge: &Bridge, options: &Options, mut proceed: impl FnMut(&round::Re
     let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
     loop {
         let faults = options.faults.map_or(ROUND_FAULTS, |limit| (limit - injected).min(ROUND_FAULTS));
-        let settings = round::Settings { seed, faults, deadline, weakening: options.weakening, client };
+        let settings = round::Settings {
+            seed,
+            faults,
+            kinds: &options.kinds,
+            deadline,
+            weakening: options.weakening,
+            client,
+        };
         let report = round::run(bridge, &settings)?;
         report.faults.iter().for_each(|kind| *kinds.entry(kind).or_default() += 1);
         injected += report.faults.len();
         count += 1;
-        failed += usize::from(!report.findings.is_empty());
+        failed += usize::from(!report.findings.failures.is_empty());
         let done = options.faults.is_some_and(|limit| injected >= limit)
             || deadline.is_some_and(|deadline| Instant::now() >= deadline);
         if !proceed(&report) || done {
@@ -216,11 +239,26 @@ mod tests {
         );
         assert!(options.weakening.acks_1 && options.weakening.unclean);
         assert_eq!(Options::parse(&["--faults", "9"]).unwrap().duration, None);
+        assert_eq!(Options::parse(&["--only", "pause,kill"]).unwrap().kinds, ["pause", "kill"]);
+    }
+
+    #[test]
+    fn stage_has_every_kind_of_fault_but_the_double_power_loss() {
+        let steps = schedule::Schedule::new(STAGE_SEED, STAGE_FAULTS, &KINDS).episodes.concat();
+        let is_missing = |kind: &&str| steps.iter().all(|step| step.fault.kind() != *kind);
+        assert_eq!(KINDS.into_iter().filter(is_missing).collect::<Vec<_>>(), ["double-power-loss"]);
     }
 
     #[test]
     fn invalid_options_are_rejected() {
-        for words in [&["--seed"][..], &["--minutes", "-1"], &["--faults", "0"], &["--acks", "0"], &["--x"]] {
+        for words in [
+            &["--seed"][..],
+            &["--minutes", "-1"],
+            &["--faults", "0"],
+            &["--acks", "0"],
+            &["--only", "x"],
+            &["--x"],
+        ] {
             assert!(Options::parse(words).is_err(), "{words:?}");
         }
     }

@@ -19,6 +19,8 @@ use crate::store::{Proxy, url_settings};
 
 /// The longest wait for anything that must happen. It is generous because the machine may be overloaded.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
+/// `broker.session.timeout.ms`.
+pub const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
 pub const BROKER_PORT: u16 = 9092;
 pub const CONTROLLER_PORT: u16 = 9093;
 /// Just above the minimum of `mkfs.xfs`. The image is sparse.

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
@@ -15,17 +16,22 @@ use crate::batch::{crc32c, read_signed, take};
 
 const COMPACTED: [&str; 3] = [TABLE, "__consumer_offsets", "__transaction_state"];
 pub const TIERED: [&str; 3] = ["source", "middle", "queue"];
-const METADATA: &str = "__cluster_metadata";
+pub const METADATA: &str = "__cluster_metadata";
 const HEADER_BYTES: usize = 61;
 const COMPRESSION: i16 = 0x07;
 const TRANSACTIONAL: i16 = 0x10;
 const CONTROL: i16 = 0x20;
 /// The key of a commit marker: version 0, type 1.
 const COMMIT: [u8; 4] = [0, 0, 0, 1];
+/// The start of a `BrokerRegistrationChangeRecord`: frame version 1, type 17.
+const REGISTRATION_CHANGE: [u8; 2] = [1, 17];
+/// Its first tagged field if it fences the broker: tag 0, one byte, value 1.
+const FENCED: [u8; 3] = [0, 1, 1];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Record {
     leader_epoch: i32,
+    timestamp: i64,
     producer_id: i64,
     transactional: bool,
     control: bool,
@@ -44,6 +50,12 @@ pub struct Replica {
 impl Replica {
     /// Reads the partition directory of a stopped node. A damaged batch is an error.
     pub fn read(node: i32, dir: &Path) -> Result<Replica> {
+        let mut replica = Replica { node, start: 0, records: BTreeMap::new() };
+        replica.add_directory(dir).map(|()| replica)
+    }
+
+    fn add_directory(&mut self, dir: &Path) -> Result<()> {
+        let node = self.node;
         let mut segments = BTreeMap::new();
         for entry in fs::read_dir(dir).with_context(|| format!("node {node} has no such directory"))? {
             let path = entry?.path();
@@ -51,14 +63,11 @@ impl Replica {
                 path.file_name().and_then(|name| name.to_str()?.strip_suffix(".log")?.parse::<i64>().ok());
             segments.extend(base.map(|base| (base, path)));
         }
-        let start = segments.keys().next().copied().unwrap_or_default();
-        let mut replica = Replica { node, start, records: BTreeMap::new() };
+        self.start = segments.keys().next().copied().unwrap_or_default();
         for (base, path) in segments {
-            replica
-                .add_segment(&fs::read(path)?)
-                .with_context(|| format!("segment {base} of node {node}"))?;
+            self.add_segment(&fs::read(path)?).with_context(|| format!("segment {base} of node {node}"))?;
         }
-        Ok(replica)
+        Ok(())
     }
 
     fn add_segment(&mut self, mut bytes: &[u8]) -> Result<()> {
@@ -77,21 +86,24 @@ impl Replica {
         ensure!(header[5..9] == crc32c(&batch[9..]).to_be_bytes(), "wrong CRC");
         let leader_epoch = i32::from_be_bytes(header[..4].try_into()?);
         let attributes = i16::from_be_bytes(header[9..11].try_into()?);
+        let base_timestamp = i64::from_be_bytes(header[15..23].try_into()?);
         let producer_id = i64::from_be_bytes(header[31..39].try_into()?);
         ensure!(attributes & COMPRESSION == 0, "compressed, although no workload compresses");
         let (transactional, control) = (attributes & TRANSACTIONAL != 0, attributes & CONTROL != 0);
         while !rest.is_empty() {
             let length = read_signed(&mut rest)?;
             let mut record = take(&mut rest, length)?;
-            // Attributes and timestamp delta.
+            // Attributes.
             take(&mut record, 1)?;
-            read_signed(&mut record)?;
+            let timestamp = base_timestamp + read_signed(&mut record)?;
             let offset = base + read_signed(&mut record)?;
             let (key, value) = (nullable_bytes(&mut record)?, nullable_bytes(&mut record)?);
             let ascends = self.records.last_key_value().is_none_or(|(last, _)| *last < offset);
             ensure!(ascends, "offset {offset} is not above the previous one");
-            self.records
-                .insert(offset, Record { leader_epoch, producer_id, transactional, control, key, value });
+            self.records.insert(
+                offset,
+                Record { leader_epoch, timestamp, producer_id, transactional, control, key, value },
+            );
         }
         Ok(())
     }
@@ -130,6 +142,21 @@ fn nullable_bytes(rest: &mut &[u8]) -> Result<Option<Vec<u8>>> {
     }
 }
 
+/// Returns each broker that a node's metadata log shows as fenced, with the time since 1970. The node may be running,
+/// so the log is read up to its first incomplete batch.
+pub fn fencings(node: i32, data: &Path) -> Vec<(i32, Duration)> {
+    let mut log = Replica { node, start: 0, records: BTreeMap::new() };
+    let _ = log.add_directory(&data.join(format!("{METADATA}-0")));
+    let fencing = |record: &Record| {
+        // The version, the broker's id and epoch, and the number of tagged fields follow.
+        let fields = record.value.as_ref()?.strip_prefix(&REGISTRATION_CHANGE)?;
+        let broker = i32::from_be_bytes(fields.get(1..5)?.try_into().ok()?);
+        let time = Duration::from_millis(record.timestamp.try_into().ok()?);
+        (fields.get(14..17)? == FENCED).then_some((broker, time))
+    };
+    log.records.values().filter_map(fencing).collect()
+}
+
 /// Adds the records of remote segments below each replica's local start. Returns a finding for each segment that is
 /// corrupt, or that disagrees with a replica or with an earlier segment.
 pub fn add_remote(name: &str, replicas: &mut [Replica], segments: &[Vec<u8>]) -> Vec<String> {
@@ -154,8 +181,9 @@ pub fn add_remote(name: &str, replicas: &mut [Replica], segments: &[Vec<u8>]) ->
         .collect()
 }
 
-/// Returns the differences between the replicas of the partition `name` (`TOPIC-INDEX`).
-pub fn compare(name: &str, replicas: &[Replica], high_watermark: i64) -> Vec<String> {
+/// Returns the differences between the replicas of the partition `name` (`TOPIC-INDEX`). Records below `deletable` may
+/// be gone.
+pub fn compare(name: &str, replicas: &[Replica], deletable: i64, high_watermark: i64) -> Vec<String> {
     let topic = name.rsplit_once('-').map_or(name, |(topic, _)| topic);
     let mut found = Vec::new();
     for (index, one) in replicas.iter().enumerate() {
@@ -175,8 +203,8 @@ pub fn compare(name: &str, replicas: &[Replica], high_watermark: i64) -> Vec<Str
         return found;
     }
     for replica in replicas {
-        // Only internal logs lose their head, and the metadata log has no ISR that would bound a replica's lag.
-        let start = if topic.starts_with("__") { replica.start } else { 0 };
+        // Internal logs drop their obsolete head, and the metadata log has no ISR that would bound a replica's lag.
+        let start = if topic.starts_with("__") { replica.start } else { deletable };
         let log_end = replica.records.last_key_value().map_or(start, |(last, _)| last + 1);
         let end = if topic == METADATA { high_watermark.min(log_end) } else { high_watermark };
         if let Some(offset) = (start..end).find(|offset| !replica.records.contains_key(offset)) {
@@ -216,14 +244,22 @@ mod tests {
                 _ => word.trim_start_matches('+').into(),
             };
             let transactional = control || word.starts_with('+');
-            Record { leader_epoch: 0, producer_id: 7, transactional, control, key: Some(key), value: None }
+            Record {
+                leader_epoch: 0,
+                timestamp: 0,
+                producer_id: 7,
+                transactional,
+                control,
+                key: Some(key),
+                value: None,
+            }
         };
         let records = (0..).zip(words.split(' ')).filter(|(_, word)| *word != "_");
         Replica { node, start: 0, records: records.map(|(offset, word)| (offset, record(word))).collect() }
     }
 
     fn first_name(name: &str, one: &str, other: &str, high_watermark: i64) -> String {
-        let found = compare(name, &[replica(1, one), replica(2, other)], high_watermark);
+        let found = compare(name, &[replica(1, one), replica(2, other)], 0, high_watermark);
         found.first().map_or("", |finding| finding.split(':').next().unwrap()).to_owned()
     }
 
@@ -234,6 +270,13 @@ mod tests {
         assert_eq!(first_name("log-0", "a b c", "a _ c", 3), "replica-hole");
         assert_eq!(first_name("log-0", "a b c", "a b", 3), "replica-hole");
         assert_eq!(first_name("__cluster_metadata-0", "a b c", "a b", 3), "");
+    }
+
+    #[test]
+    fn only_deletable_records_may_be_missing() {
+        let replicas = [replica(1, "a b c"), replica(2, "_ _ c")];
+        assert_eq!(compare("trimmed-0", &replicas, 2, 3), [""; 0]);
+        assert_eq!(compare("trimmed-0", &replicas, 1, 3), ["replica-hole: trimmed-0@1 is missing on node 2"]);
     }
 
     #[test]
@@ -260,7 +303,7 @@ mod tests {
         let findings = |remote: &[Vec<u8>]| {
             let mut local = [Replica { node: 1, start: 2, records: BTreeMap::new() }];
             local[0].add_segment(&batch(2, b'c')).unwrap();
-            [add_remote("source-0", &mut local, remote), compare("source-0", &local, 3)].concat().concat()
+            [add_remote("source-0", &mut local, remote), compare("source-0", &local, 0, 3)].concat().concat()
         };
         assert_eq!(findings(&[batch(0, b'a'), batch(1, b'b'), batch(1, b'b'), batch(2, b'c')]), "");
         assert!(findings(&[batch(0, b'a')]).starts_with("replica-hole"));

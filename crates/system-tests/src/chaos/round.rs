@@ -1,10 +1,10 @@
 //! One round: a new cluster, its workloads, a schedule of faults, and the checks at the end.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -14,8 +14,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ottla_local_cluster::Process;
 
 use super::client::{self, Client};
-use super::history::History;
-use super::node::{CONTROLLER_PORT, Node, TIMEOUT};
+use super::history::{Findings, History, Incidents, Outage, utc};
+use super::node::{CONTROLLER_PORT, Node, SESSION_TIMEOUT, TIMEOUT};
 use super::schedule::{NODES, Schedule, Step, VOTERS};
 use super::{faults, replicas, sandbox};
 use crate::cluster::bridge::Bridge;
@@ -38,6 +38,8 @@ pub struct Weakening {
 pub struct Settings<'a> {
     pub seed: u64,
     pub faults: usize,
+    /// The kinds of faults to inject.
+    pub kinds: &'a [&'static str],
     /// No episode but the first starts after this time.
     pub deadline: Option<Instant>,
     pub weakening: Weakening,
@@ -49,8 +51,35 @@ pub struct Report {
     pub seed: u64,
     /// The kind of each injected fault.
     pub faults: Vec<&'static str>,
-    /// Empty if the round passed. Each finding starts with its name and a colon.
-    pub findings: Vec<String>,
+    pub findings: Findings,
+}
+
+/// What the checks need to know of a round's faults. All times count from 1970.
+#[derive(Default)]
+pub struct Timeline {
+    /// The kills and the exposures.
+    pub incidents: Incidents,
+    /// The times at which a broker was shut down in order, or had a frozen disk.
+    spared: Vec<Outage>,
+    /// The times at which the cluster was found healthy.
+    healthy: Vec<Duration>,
+}
+
+impl Timeline {
+    /// Adds an outage for each expired session: a pause, a partition or an overloaded machine cut the broker off. It
+    /// lasts from the last heartbeat until the cluster was healthy again.
+    fn with_fencings(&self, fencings: impl IntoIterator<Item = (i32, Duration)>) -> Incidents {
+        let mut incidents = self.incidents.clone();
+        for (node, time) in fencings {
+            if !self.spared.iter().any(|span| span.node == node && (span.from..=span.until).contains(&time)) {
+                // A check that began before the fencing may end after it.
+                let healthy = self.healthy.iter().find(|began| **began > time);
+                let until = healthy.copied().unwrap_or(Duration::MAX);
+                incidents.outages.push(Outage { node, from: time.saturating_sub(SESSION_TIMEOUT), until });
+            }
+        }
+        incidents
+    }
 }
 
 pub struct Cluster<'a> {
@@ -64,8 +93,9 @@ pub struct Cluster<'a> {
     pub flush: bool,
     /// All partitions, including those of the internal topics.
     pub partitions: Vec<(String, i32)>,
-    /// Set if a fault went beyond what Kafka guarantees to survive.
-    pub outside_guarantees: AtomicBool,
+    timeline: Mutex<Timeline>,
+    /// The start of the round, on the monotonic clock and since 1970.
+    started: (Instant, Duration),
     journal: File,
 }
 
@@ -82,9 +112,9 @@ pub fn wait_until(goal: &str, mut obstacle: impl FnMut() -> Result<Option<String
 /// Runs a round and prints its result. An error means that the round could not be set up.
 pub fn run(bridge: &Bridge, settings: &Settings) -> Result<Report> {
     let (start, dir, seed) = (Instant::now(), Path::new(sandbox::WORK), settings.seed);
-    let schedule = Schedule::new(seed, settings.faults);
+    let schedule = Schedule::new(seed, settings.faults, settings.kinds);
     let mut cluster = Cluster::create(bridge, dir, settings, schedule.flush)?;
-    let mut report = Report { seed, faults: Vec::new(), findings: Vec::new() };
+    let mut report = Report { seed, faults: Vec::new(), findings: Findings::default() };
     let mut failures = Vec::new();
     let mut summary = String::new();
     match cluster.start() {
@@ -98,23 +128,22 @@ pub fn run(bridge: &Bridge, settings: &Settings) -> Result<Report> {
         }
         Err(error) => failures.push(error),
     }
-    if cluster.outside_guarantees.load(Ordering::Relaxed) && !report.findings.is_empty() {
-        println!(
-            "round {seed}: inconclusive, its faults do not count: a double power loss met a lagging survivor"
-        );
-        report.faults.clear();
-        report.findings.clear();
-        failures.clear();
-    }
     failures.extend(cluster.nodes.iter().filter_map(|node| {
         no_panic(&node.log()).with_context(|| format!("node {} panicked", node.id)).err()
     }));
-    report.findings.splice(0..0, failures.iter().map(|error| format!("failure: {error:#}")));
-    let verdict = if report.findings.is_empty() { "ok" } else { "FAILED" };
+    let found = &mut report.findings;
+    found.failures.splice(0..0, failures.iter().map(|error| format!("failure: {error:#}")));
+    let verdict = match (found.failures.is_empty(), found.inconclusive.is_empty()) {
+        (false, _) => "FAILED",
+        (true, false) => "inconclusive",
+        (true, true) => "ok",
+    };
     let (faults, seconds) = (report.faults.len(), start.elapsed().as_secs());
     println!("round {seed}: {verdict}, {faults} faults in {seconds} s; {summary}");
-    if !report.findings.is_empty() {
-        print_findings(&report.findings);
+    for (label, findings) in labelled(&report.findings) {
+        print_findings(label, findings);
+    }
+    if verdict != "ok" {
         println!("  evidence: {}", cluster.save(dir, &report)?.display());
     }
     drop(cluster);
@@ -122,14 +151,18 @@ pub fn run(bridge: &Bridge, settings: &Settings) -> Result<Report> {
     Ok(report)
 }
 
+fn labelled(found: &Findings) -> [(&str, &[String]); 3] {
+    [("", &found.failures), ("excused: ", &found.inconclusive), ("excused by acks=1: ", &found.unreplicated)]
+}
+
 /// Prints the first finding of each name.
-fn print_findings(findings: &[String]) {
+fn print_findings(label: &str, findings: &[String]) {
     let mut by_name: BTreeMap<&str, Vec<&String>> = BTreeMap::new();
     for finding in findings {
         by_name.entry(finding.split(':').next().unwrap_or_default()).or_default().push(finding);
     }
     for same in by_name.values() {
-        println!("  {} x {}", same.len(), same[0].chars().take(400).collect::<String>());
+        println!("  {label}{} x {}", same.len(), same[0].chars().take(800).collect::<String>());
     }
 }
 
@@ -157,7 +190,8 @@ impl<'a> Cluster<'a> {
             store,
             flush,
             partitions: Vec::new(),
-            outside_guarantees: AtomicBool::new(false),
+            timeline: Mutex::default(),
+            started: (Instant::now(), SystemTime::now().duration_since(UNIX_EPOCH)?),
             journal: File::options().create(true).append(true).open(dir.join(FAULTS_FILE))?,
         })
     }
@@ -166,13 +200,18 @@ impl<'a> Cluster<'a> {
         &self.nodes[id as usize - 1]
     }
 
+    pub fn timeline(&self) -> MutexGuard<'_, Timeline> {
+        self.timeline.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The time since 1970. Like the workloads' clock, it ignores steps of the wall clock.
+    pub fn now(&self) -> Duration {
+        self.started.1 + self.started.0.elapsed()
+    }
+
     /// Writes a line with the UTC time into the log of faults.
     pub fn note(&self, text: &str) {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let (seconds, millis) = (now.as_secs(), now.subsec_millis());
-        let time =
-            format!("{:02}:{:02}:{:02}.{millis:03}", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
-        let _ = (&self.journal).write_all(format!("{time} {text}\n").as_bytes());
+        let _ = (&self.journal).write_all(format!("{} {text}\n", utc(self.now())).as_bytes());
     }
 
     fn start(&mut self) -> Result<()> {
@@ -211,8 +250,12 @@ impl<'a> Cluster<'a> {
         let run = |index: usize, step: &Step| {
             thread::sleep(step.delay);
             self.note(&format!("begin {:?}", step.fault));
+            let from = self.now();
             let result = faults::run(self, index, step).with_context(|| format!("during {:?}", step.fault));
             self.note(&format!("end   {:?}", step.fault));
+            let (span, mut timeline) = (|node| Outage { node, from, until: self.now() }, self.timeline());
+            timeline.incidents.outages.extend(step.fault.kills().into_iter().map(span));
+            timeline.spared.extend(step.fault.spares().into_iter().map(span));
             result
         };
         thread::scope(|scope| {
@@ -225,13 +268,15 @@ impl<'a> Cluster<'a> {
     }
 
     /// Waits until every node reports all brokers and complete ISRs, and every voter votes with its current disk.
-    fn wait_until_healthy(&self) -> Result<View> {
-        let mut healthy = View::default();
+    pub fn wait_until_healthy(&self) -> Result<View> {
+        let (mut healthy, mut began) = (View::default(), Duration::ZERO);
         wait_until("a healthy cluster", || {
+            began = self.now();
             self.nodes.iter().try_for_each(|node| node.pid().map(drop))?;
             Ok(self.healthy_view().map(|view| healthy = view).err().map(|error| format!("{error:#}")))
         })?;
         self.note("healthy");
+        self.timeline().healthy.push(began);
         Ok(healthy)
     }
 
@@ -273,8 +318,8 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
-    /// Ends the workloads, stops the nodes and runs all checks. Returns a summary of what was checked.
-    fn check(&self, dir: &Path, findings: &mut Vec<String>) -> Result<String> {
+    /// Ends the workloads with the final read.
+    fn finish(&self) -> Result<()> {
         self.nodes.iter().try_for_each(|node| node.pid().map(drop))?;
         // Otherwise the final read might not need the store.
         wait_until("a freed segment of each tiered topic", || {
@@ -287,14 +332,32 @@ impl<'a> Cluster<'a> {
                 .map(|topic| format!("a replica of {topic}-0 has its first segment")))
         })?;
         self.note("finishing");
-        self.client.call("finish")?;
-        let history = History::parse(&fs::read_to_string(dir.join(client::HISTORY_FILE))?)?;
-        findings.extend(history.check());
+        self.client.call("finish").map(drop)
+    }
+
+    /// Ends the workloads, stops the nodes and runs all checks. Returns a summary of what was checked.
+    fn check(&self, dir: &Path, found: &mut Findings) -> Result<String> {
+        let finished = self.finish();
+        let fencings = self.nodes.iter().flat_map(|node| replicas::fencings(node.id, &node.data()));
+        let incidents = self.timeline().with_fencings(fencings.collect::<BTreeSet<_>>());
+        for Outage { node, from, until } in &incidents.outages {
+            self.note(&format!(
+                "node {node} had an outage from {} to {}",
+                utc(*from),
+                utc(*until.min(&self.now()))
+            ));
+        }
+        let history;
+        (history, *found) =
+            History::parse(&fs::read_to_string(dir.join(client::HISTORY_FILE))?)?.judge(&incidents);
+        finished?;
+        let findings = &mut found.failures;
         // Every member of a complete ISR has the log up to the high watermarks in the history.
         let view = self.wait_until_healthy()?;
         self.nodes.iter().try_for_each(|node| node.with_process(Process::terminate))?;
         self.nodes.iter().try_for_each(Node::wait_for_exit)?;
         self.note("stopped");
+        let stopped = self.now();
         let (mut compared, objects) = (0, self.store.bucket().list("")?);
         for ((topic, index), high_watermark) in &history.high_watermarks {
             let name = format!("{topic}-{index}");
@@ -310,7 +373,8 @@ impl<'a> Cluster<'a> {
             match ids.iter().map(read).collect::<Result<Vec<_>>>() {
                 Ok(mut logs) => {
                     findings.extend(replicas::add_remote(&name, &mut logs, &remote));
-                    findings.extend(replicas::compare(&name, &logs, *high_watermark));
+                    let deletable = history.deletable_below(topic, *index, stopped);
+                    findings.extend(replicas::compare(&name, &logs, deletable, *high_watermark));
                 }
                 Err(error) => findings.push(format!("corrupt-replica: {name}: {error:#}")),
             }
@@ -324,7 +388,10 @@ impl<'a> Cluster<'a> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis();
         let to = process::target().join("system-tests/chaos").join(format!("{}-{now}", report.seed));
         fs::create_dir_all(&to)?;
-        fs::write(to.join("findings.txt"), report.findings.join("\n") + "\n")?;
+        let mut file = File::create(to.join("findings.txt"))?;
+        for (label, findings) in labelled(&report.findings) {
+            findings.iter().try_for_each(|finding| writeln!(file, "{label}{finding}"))?;
+        }
         fs::write(to.join("store-requests.log"), self.proxy.requests(&[]).join("\n"))?;
         for node in &self.nodes {
             // A running node would delete files during the copy.
@@ -335,5 +402,24 @@ impl<'a> Cluster<'a> {
             fs::copy(dir.join(name), to.join(name)).with_context(|| format!("failed to save {name}"))?;
         }
         Ok(to)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fencing_is_an_outage_unless_the_broker_was_shut_down_or_frozen() {
+        let at = Duration::from_secs;
+        let spared = vec![Outage { node: 1, from: at(10), until: at(20) }];
+        let timeline = Timeline { spared, healthy: vec![at(5), at(25), at(40)], ..Timeline::default() };
+        assert_eq!(
+            timeline.with_fencings([(1, at(15)), (2, at(15)), (1, at(30))]).outages,
+            [
+                Outage { node: 2, from: at(13), until: at(25) },
+                Outage { node: 1, from: at(28), until: at(40) }
+            ]
+        );
     }
 }

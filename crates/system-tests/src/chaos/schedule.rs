@@ -9,6 +9,7 @@
 //! * Beside a node that loses data, no other node crashes. A crashed broker leaves the eligible leader replicas even if
 //!   its log is complete, and the last known leader, which is then elected, could be the one that lost data.
 //! * Two nodes lose power together only in an episode of their own; see `faults::double_power_loss`.
+//! * A node that loses a state file has no other fault beside it, so two in-sync replicas have what it has lost.
 //! * In a round that flushes every record, power loss destroys no acknowledged data and counts as a crash.
 
 use std::time::Duration;
@@ -19,6 +20,29 @@ use crate::store;
 pub const NODES: [i32; 4] = [1, 2, 3, 4];
 /// The nodes that are also controllers.
 pub const VOTERS: [i32; 3] = [1, 2, 3];
+
+/// The names of the kinds of faults.
+pub const KINDS: [&str; 19] = [
+    "kill",
+    "pause",
+    "controlled-shutdown",
+    "dropping-partition",
+    "resetting-partition",
+    "one-way-partition",
+    "controller-reset",
+    "power-loss",
+    "double-power-loss",
+    "stalled-fsync",
+    "frozen-disk",
+    "long-frozen-disk",
+    "full-disk",
+    "disk-wipe",
+    "lost-state-file",
+    "no-descriptors",
+    "rolling-restart",
+    "reassignment",
+    "store-fault",
+];
 
 /// SplitMix64.
 pub struct Random(u64);
@@ -87,6 +111,9 @@ pub enum Fault {
         traffic: Traffic,
         reset: bool,
     },
+    /// As if a proxy between the broker without a controller role and the controllers restarted: their connections are
+    /// closed, and new ones are refused in both directions, for less than a session.
+    ResetControllerConnections,
     /// Fsync stalls for `stall` first. With `keep_names`, files survive without their unsynced contents.
     /// With `again`, the power fails a second time that long after the restart, during recovery or catch-up.
     PowerLoss {
@@ -102,12 +129,26 @@ pub enum Fault {
     StallFsync(i32),
     /// Every write to the node's file system blocks, including those to the metadata log.
     FreezeDisk(i32),
+    /// A frozen disk that outlasts the deadline of the appends that wait for it. With `keeps_leaderships`, it stays below
+    /// `ottla.disk.stall.ms`, so the appends that are left at the thaw are committed.
+    FreezeDiskLong {
+        node: i32,
+        keeps_leaderships: bool,
+    },
     /// With `kill`, the node also has to restart on the full disk.
     FullDisk {
         node: i32,
         kill: bool,
     },
     Wipe(i32),
+    /// The node is killed or shut down, and restarts with one file, chosen by `seed`, missing or damaged.
+    LoseStateFile {
+        node: i32,
+        kill: bool,
+        seed: u64,
+    },
+    /// The node can open no file and no connection.
+    ExhaustDescriptors(i32),
     RollingRestart([i32; 4]),
     /// Moves a few partitions, chosen by `seed`, and elects the preferred leaders.
     Reassign {
@@ -123,19 +164,49 @@ impl Fault {
         match self {
             Fault::Kill(_) | Fault::KillAll => "kill",
             Fault::Pause(_) => "pause",
-            Fault::Stop { .. } => "controlled shutdown",
-            Fault::Partition { traffic: Traffic::All, reset: false, .. } => "dropping partition",
-            Fault::Partition { traffic: Traffic::All, reset: true, .. } => "resetting partition",
-            Fault::Partition { .. } => "one-way partition",
-            Fault::PowerLoss { .. } => "power loss",
-            Fault::DoublePowerLoss { .. } => "double power loss",
-            Fault::StallFsync(_) => "stalled fsync",
-            Fault::FreezeDisk(_) => "frozen disk",
-            Fault::FullDisk { .. } => "full disk",
-            Fault::Wipe(_) => "disk wipe",
-            Fault::RollingRestart(_) => "rolling restart",
+            Fault::Stop { .. } => "controlled-shutdown",
+            Fault::Partition { traffic: Traffic::All, reset: false, .. } => "dropping-partition",
+            Fault::Partition { traffic: Traffic::All, reset: true, .. } => "resetting-partition",
+            Fault::Partition { .. } => "one-way-partition",
+            Fault::PowerLoss { .. } => "power-loss",
+            Fault::DoublePowerLoss { .. } => "double-power-loss",
+            Fault::StallFsync(_) => "stalled-fsync",
+            Fault::FreezeDisk(_) => "frozen-disk",
+            Fault::FullDisk { .. } => "full-disk",
+            Fault::Wipe(_) => "disk-wipe",
+            Fault::RollingRestart(_) => "rolling-restart",
             Fault::Reassign { .. } => "reassignment",
-            Fault::Store(_) => "store fault",
+            Fault::Store(_) => "store-fault",
+            Fault::ResetControllerConnections => "controller-reset",
+            Fault::FreezeDiskLong { .. } => "long-frozen-disk",
+            Fault::LoseStateFile { .. } => "lost-state-file",
+            Fault::ExhaustDescriptors(_) => "no-descriptors",
+        }
+    }
+
+    /// The nodes that this fault ends without a controlled shutdown.
+    pub fn kills(&self) -> Vec<i32> {
+        match self {
+            Fault::Kill(_)
+            | Fault::KillAll
+            | Fault::PowerLoss { .. }
+            | Fault::DoublePowerLoss { .. }
+            | Fault::Wipe(_)
+            | Fault::FullDisk { kill: true, .. }
+            | Fault::LoseStateFile { kill: true, .. } => self.nodes(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// The nodes that must lose no acks=1 record during this fault, even if they are fenced.
+    pub fn spares(&self) -> Vec<i32> {
+        match self {
+            Fault::Stop { .. }
+            | Fault::RollingRestart(_)
+            | Fault::FreezeDisk(_)
+            | Fault::FreezeDiskLong { .. }
+            | Fault::LoseStateFile { kill: false, .. } => self.nodes(),
+            _ => Vec::new(),
         }
     }
 
@@ -148,11 +219,17 @@ impl Fault {
             | Fault::PowerLoss { node, .. }
             | Fault::StallFsync(node)
             | Fault::FreezeDisk(node)
+            | Fault::FreezeDiskLong { node, .. }
             | Fault::FullDisk { node, .. }
+            | Fault::LoseStateFile { node, .. }
+            | Fault::ExhaustDescriptors(node)
             | Fault::Wipe(node) => vec![node],
             Fault::DoublePowerLoss { nodes, .. } => nodes.to_vec(),
             Fault::KillAll | Fault::RollingRestart(_) => NODES.to_vec(),
-            Fault::Partition { .. } | Fault::Reassign { .. } | Fault::Store(_) => Vec::new(),
+            Fault::Partition { .. }
+            | Fault::ResetControllerConnections
+            | Fault::Reassign { .. }
+            | Fault::Store(_) => Vec::new(),
         }
     }
 }
@@ -174,7 +251,8 @@ pub struct Schedule {
 
 impl Schedule {
     /// A schedule of exactly `faults` faults. A shorter schedule of the same seed is a prefix of a longer one.
-    pub fn new(seed: u64, mut faults: usize) -> Schedule {
+    /// It has only faults of these `kinds`, of which at least one must be in [`KINDS`].
+    pub fn new(seed: u64, mut faults: usize, kinds: &[&str]) -> Schedule {
         let random = &mut Random::new(seed);
         let store_random = &mut Random::new(!seed);
         let mut schedule = Schedule { flush: random.one_in(5), episodes: Vec::new() };
@@ -184,9 +262,10 @@ impl Schedule {
             if episode.len() > 1 && !store_random.one_in(3) {
                 episode.push(store_fault(store_random));
             }
+            episode.retain(|step| kinds.contains(&step.fault.kind()));
             episode.truncate(faults);
             faults -= episode.len();
-            schedule.episodes.push(episode);
+            schedule.episodes.extend((!episode.is_empty()).then_some(episode));
         }
         schedule
     }
@@ -194,7 +273,7 @@ impl Schedule {
 
 fn episode(random: &mut Random, flush: bool) -> Vec<Step> {
     let nodes = random.shuffled(NODES);
-    let (first, crashes) = match random.below(20) {
+    let (first, crashes) = match random.below(25) {
         0..2 => return stale_replica(random),
         2..4 => {
             let fault = Fault::DoublePowerLoss { nodes: [nodes[0], nodes[1]], keep_names: random.one_in(2) };
@@ -204,13 +283,20 @@ fn episode(random: &mut Random, flush: bool) -> Vec<Step> {
         5 => (Fault::RollingRestart(nodes), true),
         6..8 => (Fault::Wipe(nodes[0]), false),
         8..14 => (power_loss(random, nodes[0]), flush),
+        14..18 => {
+            let lose =
+                Fault::LoseStateFile { node: nodes[0], kill: random.one_in(2), seed: random.next() >> 32 };
+            let reassign = Fault::Reassign { seed: random.next() >> 32 };
+            return vec![step(random, lose), step(random, reassign)];
+        }
+        18 => (Fault::FreezeDiskLong { node: nodes[0], keeps_leaderships: !random.one_in(3) }, true),
         _ => (Fault::Kill(nodes[0]), true),
     };
     let wanted = if first.nodes().len() == NODES.len() { 3 } else { 4 + random.below(3) };
     let mut steps = vec![step(random, first)];
     while steps.len() < wanted {
         let node = NODES[random.below(NODES.len())];
-        let fault = match random.below(18) {
+        let fault = match random.below(21) {
             0..2 if crashes => Fault::Kill(node),
             2..5 if crashes && flush => power_loss(random, node),
             0..5 => continue,
@@ -220,6 +306,8 @@ fn episode(random: &mut Random, flush: bool) -> Vec<Step> {
             9 => Fault::FullDisk { node, kill: crashes && random.one_in(2) },
             10..12 => Fault::Reassign { seed: random.next() >> 32 },
             12..14 => Fault::FreezeDisk(node),
+            14 => Fault::ExhaustDescriptors(node),
+            15..17 => Fault::ResetControllerConnections,
             _ => partition(random, node),
         };
         if !steps.iter().any(|step| step.fault.nodes().iter().any(|node| fault.nodes().contains(node))) {
@@ -230,11 +318,15 @@ fn episode(random: &mut Random, flush: bool) -> Vec<Step> {
 }
 
 /// Durations lie on both sides of the session timeout and the replica lag time, and for a frozen disk on both sides of
-/// `ottla.disk.stall.ms`.
+/// `ottla.disk.stall.ms`. An append waits 10 s for a frozen disk or for a file descriptor.
 fn step(random: &mut Random, fault: Fault) -> Step {
     let (shortest, longest) = match (&fault, random.one_in(2)) {
         (Fault::FreezeDisk(_), true) => (2000, 5000),
         (Fault::FreezeDisk(_), false) => (5000, 12_000),
+        (Fault::FreezeDiskLong { .. }, _) => (12_000, 14_000),
+        (Fault::ExhaustDescriptors(_), true) => (1000, 4000),
+        (Fault::ExhaustDescriptors(_), false) => (4000, 13_000),
+        (Fault::ResetControllerConnections, _) => (500, 1100),
         (_, true) => (50, 1200),
         (_, false) => (50, 3500),
     };
@@ -296,39 +388,48 @@ mod tests {
 
     #[test]
     fn seed_determines_the_schedule() {
-        assert_eq!(Schedule::new(3, 50), Schedule::new(3, 50));
-        assert_ne!(Schedule::new(3, 50), Schedule::new(4, 50));
-        assert_eq!(Schedule::new(3, 17).episodes.concat(), Schedule::new(3, 50).episodes.concat()[..17]);
+        assert_eq!(Schedule::new(3, 50, &KINDS), Schedule::new(3, 50, &KINDS));
+        assert_ne!(Schedule::new(3, 50, &KINDS), Schedule::new(4, 50, &KINDS));
+        assert_eq!(
+            Schedule::new(3, 17, &KINDS).episodes.concat(),
+            Schedule::new(3, 50, &KINDS).episodes.concat()[..17]
+        );
     }
 
     #[test]
     fn every_kind_of_fault_is_scheduled() {
-        let steps = Schedule::new(1, 500).episodes.concat();
-        assert_eq!(steps.iter().map(|step| step.fault.kind()).collect::<BTreeSet<_>>().len(), 15);
+        let steps = Schedule::new(1, 500, &KINDS).episodes.concat();
+        assert_eq!(steps.iter().map(|step| step.fault.kind()).collect::<BTreeSet<_>>(), KINDS.into());
+    }
+
+    #[test]
+    fn kinds_can_be_selected() {
+        for kind in KINDS {
+            let schedule = Schedule::new(1, 5, &[kind]);
+            assert!(schedule.episodes.iter().all(|episode| !episode.is_empty()));
+            assert_eq!(
+                schedule.episodes.concat().iter().map(|step| step.fault.kind()).collect::<Vec<_>>(),
+                [kind; 5]
+            );
+        }
     }
 
     #[test]
     fn episodes_stay_within_the_guarantees() {
-        for schedule in (0..500).map(|seed| Schedule::new(seed, 50)) {
+        for schedule in (0..500).map(|seed| Schedule::new(seed, 50, &KINDS)) {
             for episode in &schedule.episodes {
                 let count = |test: &dyn Fn(&Fault) -> bool| episode.iter().filter(|s| test(&s.fault)).count();
                 let lossy = count(&|fault| match fault {
                     Fault::PowerLoss { .. } => !schedule.flush,
                     other => matches!(other, Fault::Wipe(_)),
                 });
-                let crashes = count(&|fault| {
-                    matches!(
-                        fault,
-                        Fault::Kill(_)
-                            | Fault::KillAll
-                            | Fault::PowerLoss { .. }
-                            | Fault::Wipe(_)
-                            | Fault::FullDisk { kill: true, .. }
-                    )
-                });
+                let crashes = count(&|fault| !fault.kills().is_empty());
                 assert!(lossy == 0 || crashes == 1, "{episode:?}");
                 let double = count(&|fault| matches!(fault, Fault::DoublePowerLoss { .. }));
                 assert!(double == 0 || episode.len() == 1, "{episode:?}");
+                let lost_files = count(&|fault| matches!(fault, Fault::LoseStateFile { .. }));
+                let harmless = count(&|fault| matches!(fault, Fault::Reassign { .. } | Fault::Store(_)));
+                assert!(lost_files == 0 || harmless + 1 == episode.len(), "{episode:?}");
                 let nodes: Vec<i32> = episode.iter().flat_map(|step| step.fault.nodes()).collect();
                 assert_eq!(nodes.len(), nodes.iter().collect::<BTreeSet<_>>().len(), "{episode:?}");
             }
