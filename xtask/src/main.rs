@@ -30,7 +30,8 @@ usage: cargo xtask COMMAND
                       run the deterministic cluster simulator
   it [GROUP [WORD]]   run system tests on the release tree; --set NAME runs the groups of one stage,
                       --prove-on-apache runs a group against Apache Kafka
-  chaos [--seed N] [--minutes M] [--faults N] [--program FILE] [--only KIND,...] [--acks 1] [--unclean] [--self-test]
+  chaos [--seed N] [--minutes M] [--faults N] [--program FILE] [--only KIND,...] [--spare-acks1] [--acks 1]
+        [--unclean] [--self-test]
                       run real nodes under kills, partitions, power loss and disk faults
   compat SUITE        compare with Apache Kafka: wire, clients, disk, config, mixed, tools, librdkafka, franz-go
   fuzz [--seconds N] [TARGET ...]

@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"log"
 	"strconv"
 	"time"
 
@@ -143,12 +144,38 @@ func (a admin) reassign(topic string, words []string) error {
 
 // electPreferred ignores the partitions' results: a preferred replica may be out of sync.
 func (a admin) electPreferred() error {
-	request := kmsg.NewPtrElectLeadersRequest()
-	request.TimeoutMillis = 2000
 	return retry(func(ctx context.Context) error {
+		request := kmsg.NewPtrElectLeadersRequest()
+		request.TimeoutMillis = 2000
+		if *spareAcks1 {
+			metadata, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, a.client)
+			if err != nil {
+				return err
+			}
+			// A null list would mean all topics.
+			request.Topics = []kmsg.ElectLeadersRequestTopic{}
+			for _, topic := range metadata.Topics {
+				wanted := kmsg.ElectLeadersRequestTopic{Topic: *topic.Topic}
+				for _, partition := range topic.Partitions {
+					wanted.Partitions = append(wanted.Partitions, partition.Partition)
+				}
+				if wanted.Topic != "acks1" {
+					request.Topics = append(request.Topics, wanted)
+				}
+			}
+		}
 		_, err := request.RequestWith(ctx, a.client)
 		return err
 	})
+}
+
+// rebalanceLeaders takes the place of auto.leader.rebalance.enable.
+func (a admin) rebalanceLeaders() {
+	for range time.Tick(5 * time.Second) {
+		if err := a.electPreferred(); err != nil {
+			log.Printf("preferred election failed: %v", err)
+		}
+	}
 }
 
 func (a admin) setStallTimeout(millis string) error {

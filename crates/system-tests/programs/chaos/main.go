@@ -1,6 +1,6 @@
 // The clients of `cargo xtask chaos`: franz-go workloads that record a history, and an admin client.
 //
-//	chaos-client -bootstrap HOSTS -history FILE [-acks1] [-unclean]
+//	chaos-client -bootstrap HOSTS -history FILE [-acks1] [-unclean] [-spare-acks1]
 //
 // Each line on standard input is a command. It gets one line in response, "ok ..." or "error ...":
 //
@@ -34,6 +34,7 @@ var (
 	historyPath = flag.String("history", "", "the file for the history")
 	acks1       = flag.Bool("acks1", false, "write the topic `log` with acks=1")
 	unclean     = flag.Bool("unclean", false, "enable unclean leader election for the topic `log`")
+	spareAcks1  = flag.Bool("spare-acks1", false, "elect the preferred leaders periodically, but never in the topic `acks1`")
 
 	background = context.Background()
 	started    = time.Now()
@@ -150,6 +151,9 @@ func main() {
 		case "start":
 			if err = admin.createTopics(); err == nil {
 				work.start()
+				if *spareAcks1 {
+					go admin.rebalanceLeaders()
+				}
 			}
 		case "progress":
 			response, err = work.progress(), nil

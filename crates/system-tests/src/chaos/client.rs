@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use anyhow::{Context, Result, bail};
 
 use super::node::Node;
-use super::round::Weakening;
+use super::round::Settings;
 
 pub const HISTORY_FILE: &str = "history.txt";
 pub const LOG_FILE: &str = "clients.log";
@@ -20,9 +20,11 @@ pub struct Client(Mutex<(Child, BufReader<ChildStdout>)>);
 
 impl Client {
     /// Starts the program, which writes its history and its log into `dir`.
-    pub fn start(program: &Path, dir: &Path, nodes: &[Node], weakening: Weakening) -> Result<Client> {
+    pub fn start(settings: &Settings, dir: &Path, nodes: &[Node]) -> Result<Client> {
         let bootstrap: Vec<String> = nodes.iter().map(|node| node.address.to_string()).collect();
-        let mut command = Command::new(program);
+        let mut command = Command::new(settings.client);
+        let weakening = settings.weakening;
+        command.args(settings.spare_acks_1.then_some("-spare-acks1"));
         command.args(["-bootstrap", &bootstrap.join(","), "-history"]).arg(dir.join(HISTORY_FILE));
         command.args(weakening.acks_1.then_some("-acks1")).args(weakening.unclean.then_some("-unclean"));
         // The workloads are light, and idle threads of Go's scheduler would take CPU time from the nodes.

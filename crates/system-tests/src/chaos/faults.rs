@@ -25,6 +25,7 @@ const IDLE_BYTES: u64 = 400;
 /// Injects the fault, waits for its duration and heals it. `index` distinguishes the steps of an episode.
 pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
     let hold = || sleep(step.duration);
+    let freeze = |id| cluster.spare(id, || host::freeze(&cluster.node(id).disk()).map(|_frozen| hold()));
     match step.fault {
         Fault::Kill(id) => {
             cluster.node(id).kill()?;
@@ -43,7 +44,7 @@ pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
         }
         Fault::Stop { node, power_loss } => {
             let node = cluster.node(node);
-            node.stop()?;
+            cluster.spare(node.id, || node.stop())?;
             if power_loss {
                 node.cut_power(false)?;
                 node.restore_power()?;
@@ -92,20 +93,14 @@ pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
             hold();
             Ok(())
         }
-        Fault::FreezeDisk(id) => {
-            let _freeze = host::freeze(&cluster.node(id).disk())?;
-            hold();
-            Ok(())
-        }
+        Fault::FreezeDisk(id) => freeze(id),
         Fault::FreezeDiskLong { node, keeps_leaderships } => {
             if keeps_leaderships {
                 cluster.client.call("stall 60000")?;
                 // A node applies no metadata while its disk is frozen.
                 sleep(Duration::from_millis(300));
             }
-            let freeze = host::freeze(&cluster.node(node).disk())?;
-            hold();
-            drop(freeze);
+            freeze(node)?;
             cluster.client.call("stall 5000").map(drop)
         }
         Fault::LoseStateFile { node, kill, seed } => {
@@ -113,7 +108,7 @@ pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
             let partitions = node.view().unwrap_or_default().partitions.into_iter();
             let led = partitions.filter(|(_, partition)| partition.replicas.first() == Some(&node.id));
             let led: Vec<String> = led.map(|((topic, index), _)| format!("{topic}-{index}")).collect();
-            if kill { node.kill() } else { node.stop() }?;
+            if kill { node.kill() } else { cluster.spare(node.id, || node.stop()) }?;
             cluster.note(&format!("{} of node {}", state_files::damage(&node.data(), &led, seed)?, node.id));
             hold();
             node.start()
@@ -149,7 +144,7 @@ pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
             node.start()
         }
         Fault::RollingRestart(order) => order.into_iter().try_for_each(|id| {
-            cluster.node(id).stop()?;
+            cluster.spare(id, || cluster.node(id).stop())?;
             cluster.node(id).start()?;
             wait_until_serving(cluster.node(id), || ())
         }),

@@ -25,7 +25,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 
 use crate::cluster::checker::{self, Operation, Outcome, What};
-pub use excuses::{Exposure, Incidents, Outage};
+pub use excuses::{ACKS_1, Exposure, Incidents, Outage};
 
 const FINAL_READER: usize = 0;
 const TOMBSTONE: &str = "-";

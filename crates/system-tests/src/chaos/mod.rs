@@ -38,7 +38,7 @@ pub const NEEDS: &[Need] = &[
 ];
 
 const USAGE: &str = "usage: cargo xtask chaos [--seed N] [--minutes M] [--faults N] [--program FILE] \
-                     [--only KIND,...] [--acks 1] [--unclean] [--self-test]";
+                     [--only KIND,...] [--spare-acks1] [--acks 1] [--unclean] [--self-test]";
 
 const CLIENT_SOURCES: &str = "crates/system-tests/programs/chaos";
 /// Faults in a round. Short rounds keep the logs of a failure small.
@@ -59,6 +59,7 @@ struct Options {
     program: Option<String>,
     kinds: Vec<&'static str>,
     weakening: Weakening,
+    spare_acks_1: bool,
     self_test: bool,
     /// The built client program. Only the process inside the sandbox has it.
     client: Option<PathBuf>,
@@ -96,6 +97,7 @@ impl Options {
                     "all" | "-1" => options.weakening.acks_1 = false,
                     other => bail!("--acks takes 1 or all, not '{other}'"),
                 },
+                "--spare-acks1" => options.spare_acks_1 = true,
                 "--unclean" => options.weakening.unclean = true,
                 "--self-test" => options.self_test = true,
                 "--sandboxed-client" => options.client = Some(value()?.into()),
@@ -149,7 +151,7 @@ pub fn stage() -> Result<()> {
         process::checked(vet.args(["vet", "."]), Duration::from_secs(600)).map(drop)
     });
     tally.check(&format!("{STAGE_FAULTS} faults: no anomaly, equal replicas"), || {
-        run(&["--seed", &STAGE_SEED.to_string(), "--faults", &STAGE_FAULTS.to_string()])
+        run(&["--seed", &STAGE_SEED.to_string(), "--faults", &STAGE_FAULTS.to_string(), "--spare-acks1"])
     });
     tally.close()
 }
@@ -202,6 +204,7 @@ fn rounds(bridge: &Bridge, options: &Options, mut proceed: impl FnMut(&round::Re
             kinds: &options.kinds,
             deadline,
             weakening: options.weakening,
+            spare_acks_1: options.spare_acks_1,
             client,
         };
         let report = round::run(bridge, &settings)?;

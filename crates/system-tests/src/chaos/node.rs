@@ -101,8 +101,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Creates the node's configuration and an empty disk. With `flush`, the node flushes every record.
-    pub fn create(bridge: &Bridge, dir: &Path, id: i32, flush: bool, store: &Proxy) -> Result<Node> {
+    /// Creates the node's configuration, with the `extra` lines, and an empty disk.
+    pub fn create(bridge: &Bridge, dir: &Path, id: i32, extra: &[String], store: &Proxy) -> Result<Node> {
         let host = bridge.address(id);
         let node = Node {
             id,
@@ -135,9 +135,7 @@ impl Node {
         }
         let tier = url_settings(store, "chaos");
         lines.extend(tier.iter().map(|(key, value)| format!("{key}={value}")));
-        if flush {
-            lines.push("log.flush.interval.messages=1".into());
-        }
+        lines.extend_from_slice(extra);
         fs::write(node.configuration(), format!("{}\n{SETTINGS}", lines.join("\n")))?;
         Ok(node)
     }

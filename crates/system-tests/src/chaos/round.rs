@@ -14,7 +14,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ottla_local_cluster::Process;
 
 use super::client::{self, Client};
-use super::history::{Findings, History, Incidents, Outage, utc};
+use super::history::{ACKS_1, Findings, History, Incidents, Outage, utc};
 use super::node::{CONTROLLER_PORT, Node, SESSION_TIMEOUT, TIMEOUT};
 use super::schedule::{NODES, Schedule, Step, VOTERS};
 use super::{faults, replicas, sandbox};
@@ -43,6 +43,8 @@ pub struct Settings<'a> {
     /// No episode but the first starts after this time.
     pub deadline: Option<Instant>,
     pub weakening: Weakening,
+    /// Whether reassignments and preferred elections leave out the acks=1 topic.
+    pub spare_acks_1: bool,
     /// The client program.
     pub client: &'a Path,
 }
@@ -59,9 +61,11 @@ pub struct Report {
 pub struct Timeline {
     /// The kills and the exposures.
     pub incidents: Incidents,
-    /// The times at which a broker was shut down in order, or had a frozen disk.
+    /// The times of controlled shutdowns and frozen disks.
     spared: Vec<Outage>,
-    /// The times at which the cluster was found healthy.
+    /// The brokers that a fault cut off for longer than a session, with the end of that session.
+    cut_off: Vec<(i32, Duration)>,
+    /// The start of each check that found the cluster healthy.
     healthy: Vec<Duration>,
 }
 
@@ -70,13 +74,12 @@ impl Timeline {
     /// lasts from the last heartbeat until the cluster was healthy again.
     fn with_fencings(&self, fencings: impl IntoIterator<Item = (i32, Duration)>) -> Incidents {
         let mut incidents = self.incidents.clone();
-        for (node, time) in fencings {
-            if !self.spared.iter().any(|span| span.node == node && (span.from..=span.until).contains(&time)) {
-                // A check that began before the fencing may end after it.
-                let healthy = self.healthy.iter().find(|began| **began > time);
-                let until = healthy.copied().unwrap_or(Duration::MAX);
-                incidents.outages.push(Outage { node, from: time.saturating_sub(SESSION_TIMEOUT), until });
-            }
+        let counts = |(node, time): &(i32, Duration)| {
+            !self.spared.iter().any(|span| span.node == *node && (span.from..=span.until).contains(time))
+        };
+        for (node, time) in fencings.into_iter().filter(counts).chain(self.cut_off.iter().copied()) {
+            let until = self.healthy.iter().copied().find(|began| *began > time).unwrap_or(Duration::MAX);
+            incidents.outages.push(Outage { node, from: time.saturating_sub(SESSION_TIMEOUT), until });
         }
         incidents
     }
@@ -91,7 +94,7 @@ pub struct Cluster<'a> {
     store: Store,
     /// Whether the brokers flush every record.
     pub flush: bool,
-    /// All partitions, including those of the internal topics.
+    /// The partitions that may be reassigned, including those of the internal topics.
     pub partitions: Vec<(String, i32)>,
     timeline: Mutex<Timeline>,
     /// The start of the round, on the monotonic clock and since 1970.
@@ -117,7 +120,7 @@ pub fn run(bridge: &Bridge, settings: &Settings) -> Result<Report> {
     let mut report = Report { seed, faults: Vec::new(), findings: Findings::default() };
     let mut failures = Vec::new();
     let mut summary = String::new();
-    match cluster.start() {
+    match cluster.start(settings) {
         Ok(()) => {
             failures.extend(cluster.inject(&schedule, settings.deadline, &mut report.faults).err());
             // Even after a failure, the history may show its cause.
@@ -170,8 +173,10 @@ impl<'a> Cluster<'a> {
     fn create(bridge: &'a Bridge, dir: &Path, settings: &Settings, flush: bool) -> Result<Cluster<'a>> {
         let store = Store::start(Kind::Minio, &dir.join("store"))?;
         let proxy = Proxy::start_on(bridge.own_address().parse()?, &store)?;
+        let mut extra = vec![format!("auto.leader.rebalance.enable={}", !settings.spare_acks_1)];
+        extra.extend(flush.then(|| "log.flush.interval.messages=1".to_owned()));
         let nodes: Vec<Node> =
-            NODES.iter().map(|id| Node::create(bridge, dir, *id, flush, &proxy)).collect::<Result<_>>()?;
+            NODES.iter().map(|id| Node::create(bridge, dir, *id, &extra, &proxy)).collect::<Result<_>>()?;
         let voters = VOTERS.map(|id| {
             format!(
                 "{id}@{}:{CONTROLLER_PORT}:{}",
@@ -184,7 +189,7 @@ impl<'a> Cluster<'a> {
         }
         Ok(Cluster {
             bridge,
-            client: Client::start(settings.client, dir, &nodes, settings.weakening)?,
+            client: Client::start(settings, dir, &nodes)?,
             nodes,
             proxy,
             store,
@@ -209,18 +214,26 @@ impl<'a> Cluster<'a> {
         self.started.1 + self.started.0.elapsed()
     }
 
+    /// Runs a fault during which the broker must lose no acks=1 record, even if it is fenced.
+    pub fn spare(&self, node: i32, fault: impl FnOnce() -> Result<()>) -> Result<()> {
+        let (from, result) = (self.now(), fault());
+        self.timeline().spared.push(Outage { node, from, until: self.now() });
+        result
+    }
+
     /// Writes a line with the UTC time into the log of faults.
     pub fn note(&self, text: &str) {
         let _ = (&self.journal).write_all(format!("{} {text}\n", utc(self.now())).as_bytes());
     }
 
-    fn start(&mut self) -> Result<()> {
+    fn start(&mut self, settings: &Settings) -> Result<()> {
         self.note(&format!("starting; flush every record: {}", self.flush));
         self.nodes.iter().try_for_each(Node::start)?;
         self.wait_until_healthy()?;
         self.client.call("start")?;
         self.wait_for_progress()?;
         self.partitions = self.wait_until_healthy()?.partitions.into_keys().collect();
+        self.partitions.retain(|(topic, _)| !settings.spare_acks_1 || topic != ACKS_1);
         Ok(())
     }
 
@@ -253,9 +266,11 @@ impl<'a> Cluster<'a> {
             let from = self.now();
             let result = faults::run(self, index, step).with_context(|| format!("during {:?}", step.fault));
             self.note(&format!("end   {:?}", step.fault));
-            let (span, mut timeline) = (|node| Outage { node, from, until: self.now() }, self.timeline());
-            timeline.incidents.outages.extend(step.fault.kills().into_iter().map(span));
-            timeline.spared.extend(step.fault.spares().into_iter().map(span));
+            let (until, mut timeline) = (self.now(), self.timeline());
+            let killed = step.fault.kills().into_iter();
+            timeline.incidents.outages.extend(killed.map(|node| Outage { node, from, until }));
+            let cut_off = step.fault.cuts_off().filter(|_| until - from > SESSION_TIMEOUT);
+            timeline.cut_off.extend(cut_off.map(|node| (node, from + SESSION_TIMEOUT)));
             result
         };
         thread::scope(|scope| {
@@ -420,6 +435,11 @@ mod tests {
                 Outage { node: 2, from: at(13), until: at(25) },
                 Outage { node: 1, from: at(28), until: at(40) }
             ]
+        );
+        let cut_off_too = Timeline { cut_off: vec![(1, at(14))], ..timeline };
+        assert_eq!(
+            cut_off_too.with_fencings([(1, at(15))]).outages,
+            [Outage { node: 1, from: at(12), until: at(25) }]
         );
     }
 }

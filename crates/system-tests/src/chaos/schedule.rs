@@ -198,15 +198,13 @@ impl Fault {
         }
     }
 
-    /// The nodes that must lose no acks=1 record during this fault, even if they are fenced.
-    pub fn spares(&self) -> Vec<i32> {
-        match self {
-            Fault::Stop { .. }
-            | Fault::RollingRestart(_)
-            | Fault::FreezeDisk(_)
-            | Fault::FreezeDiskLong { .. }
-            | Fault::LoseStateFile { kill: false, .. } => self.nodes(),
-            _ => Vec::new(),
+    /// The node that this fault keeps from reaching any controller.
+    pub fn cuts_off(&self) -> Option<i32> {
+        match *self {
+            Fault::Partition { traffic: Traffic::Replication | Traffic::ConnectionsIn, .. } => None,
+            Fault::Partition { node, ref peers, .. } => (peers.len() + 1 == NODES.len()).then_some(node),
+            Fault::Pause(node) => Some(node),
+            _ => None,
         }
     }
 

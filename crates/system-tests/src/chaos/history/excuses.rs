@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::{Event, Findings, History, Record, utc};
 
 /// The topic that is written with acks=1. Each key names the broker that received the record.
-const ACKS_1: &str = "acks1";
+pub const ACKS_1: &str = "acks1";
 /// `offsets.topic.num.partitions`.
 const OFFSETS_PARTITIONS: i32 = 3;
 
