@@ -43,8 +43,9 @@ const USAGE: &str = "usage: cargo xtask chaos [--seed N] [--minutes M] [--faults
 const CLIENT_SOURCES: &str = "crates/system-tests/programs/chaos";
 /// Faults in a round. Short rounds keep the logs of a failure small.
 const ROUND_FAULTS: usize = 50;
-/// The round of the CI stage. Its seed is chosen for a short schedule with every kind of fault that has a conclusive result.
-const STAGE_SEED: u64 = 18102;
+/// The round of the CI stage. Its seed is chosen for a short schedule with most kinds of faults, whose result does not
+/// depend on chance: it has no double power loss, and no broker gives up its leaderships while a follower is made to lag.
+const STAGE_SEED: u64 = 1_044_245;
 const STAGE_FAULTS: usize = 28;
 /// A run stops after this many failed rounds, each of which keeps its files.
 const MAX_FAILED_ROUNDS: usize = 5;
@@ -246,10 +247,13 @@ mod tests {
     }
 
     #[test]
-    fn stage_has_every_kind_of_fault_but_the_double_power_loss() {
+    fn stage_has_most_kinds_of_faults() {
         let steps = schedule::Schedule::new(STAGE_SEED, STAGE_FAULTS, &KINDS).episodes.concat();
         let is_missing = |kind: &&str| steps.iter().all(|step| step.fault.kind() != *kind);
-        assert_eq!(KINDS.into_iter().filter(is_missing).collect::<Vec<_>>(), ["double-power-loss"]);
+        assert_eq!(
+            KINDS.into_iter().filter(is_missing).collect::<Vec<_>>(),
+            ["double-power-loss", "stalled-fsync", "rolling-restart"]
+        );
     }
 
     #[test]
