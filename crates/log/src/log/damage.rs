@@ -3,7 +3,6 @@
 //! Recovery removes a torn tail with everything after it. So whatever may have been durable counts as damage.
 
 use ottla_records::ids::Offset;
-use ottla_records::mutant;
 
 use super::Log;
 use super::open::OpenOptions;
@@ -56,7 +55,7 @@ impl Log {
     /// Whether recovery may remove everything after offset `end` of the segment at index `at`.
     pub(super) fn may_end_at(&self, at: usize, end: Offset, options: &OpenOptions) -> bool {
         match options.is_recovery_point_lost() {
-            true => !self.has_records_after(at) || mutant::is("lost-recovery-point-taken-for-zero"),
+            true => !self.has_records_after(at),
             false => end >= options.recovery_point,
         }
     }
