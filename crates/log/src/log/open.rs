@@ -327,6 +327,8 @@ impl Log {
         let has_lost_epochs = is_damaged || (log.epochs().is_empty() && has_durable_records);
         let was_compacting =
             report.repairs.iter().any(|repair| matches!(repair, Repair::FinishedSwap { .. }));
+        let saved_start =
+            log.epochs().first().map(|first| first.start_offset).filter(|_| options.log_start < 0);
         let recovered = log.check_segments(&names.transaction_indexes, options, &mut report)?;
         let known_end = match &recovered {
             Some(producers) => Some(producers.end_offset),
@@ -351,6 +353,10 @@ impl Log {
         let has_lost_epochs = is_damaged || (has_lost_epochs && !log.epochs().is_empty());
         if has_lost_epochs {
             report.repairs.push(Repair::RebuiltEpochs { file: log.path.join(crate::epochs::FILE) });
+        }
+        if let Some(start) = saved_start {
+            // Recovery has also found the epochs of deleted batches.
+            log.epochs.truncate_start(start);
         }
         log.init_state(known_end, recovered, has_lost_epochs, options, &mut report)?;
         log.load_boundaries()?;

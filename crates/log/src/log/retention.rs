@@ -59,6 +59,16 @@ impl Log {
         moved
     }
 
+    /// Durably saves the leader epochs, if deleted records are still in the segments. The first epoch begins at the log start
+    /// offset, so it stands in for a [lost](crate::OpenOptions::LOST) checkpoint. A full disk is not an error.
+    pub fn save_log_start(&mut self) -> Result<(), Error> {
+        if self.start <= self.segments[0].base {
+            return Ok(());
+        }
+        self.dir.check()?;
+        self.write_epochs().or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })
+    }
+
     pub(super) fn raise_start(&mut self, offset: Offset) {
         self.start = offset;
         self.high_watermark = self.high_watermark.max(offset);

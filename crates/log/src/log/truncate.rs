@@ -60,12 +60,20 @@ impl Log {
         self.recovery_point = self.recovery_point.min(base);
         self.high_watermark = self.high_watermark.min(offset);
         self.first_dirty = self.first_dirty.min(base);
+        let is_below_epochs = self.epochs().first().is_some_and(|first| offset < first.start_offset);
         self.epochs.truncate_end(offset);
         if mutant::is("producers-outlive-truncation") {
             self.producers.end_offset = self.end;
             return Ok(true);
         }
         self.rebuild_producers(now_ms)?;
+        if is_below_epochs {
+            // The first saved epoch stands in for a lost log start offset, and must not hide the next records.
+            match self.dir.clone().with_descriptors(|| self.write_epochs()) {
+                Err(Error::DiskFull { .. }) => {}
+                written => written?,
+            }
+        }
         Ok(true)
     }
 

@@ -118,9 +118,17 @@ fn a_lost_log_start_offset_is_taken_from_the_leader_epochs() {
     let (bench, _) = closed();
     let (mut log, _) = bench.open(true, 50);
     log.delete_records_before(25).unwrap();
-    log.close().unwrap();
-    let options = OpenOptions { log_start: LOST, ..bench.options(true) };
+    log.save_log_start().unwrap();
+    drop(log);
+    let options = OpenOptions { log_start: LOST, ..bench.options(false) };
     assert_eq!(Log::open(&bench.dir(), &partition(), &options).unwrap().0.log_start(), 25);
+
+    let (mut log, _) = Log::open(&bench.dir(), &partition(), &options).unwrap();
+    log.truncate_to(10, NOW).unwrap();
+    fill(&mut log, 5, 5);
+    drop(log);
+    let (log, _) = Log::open(&bench.dir(), &partition(), &options).unwrap();
+    assert!(log.log_start() <= 10, "the offset does not outlive a truncation");
 }
 
 #[test]
