@@ -113,7 +113,7 @@ fn logs_that_new_metadata_does_not_know_are_kept() {
 #[test]
 fn the_log_of_a_topic_whose_deletion_is_recorded_is_deleted_at_startup() {
     let disk = Disk::with_topic();
-    fs::rename(disk.path("t-0"), disk.path(".hidden")).unwrap();
+    crate::moves::copy_dir(&disk.path("t-0"), &disk.path(".hidden"));
     delete_topic(&disk.start(""));
     fs::rename(disk.path(".hidden"), disk.path("t-0")).unwrap();
     let _server = disk.start("");
