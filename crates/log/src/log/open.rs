@@ -476,8 +476,12 @@ impl Log {
     ) -> Result<(), Error> {
         match known_end {
             Some(end) if end >= self.start => self.end = end,
-            // A log that was closed ends at its recovery point, which is not below its start.
-            Some(end) if options.clean && options.recovery_point != 0 => {
+            // A closed log has a snapshot at its end offset. That is above its batches after a truncation into one.
+            Some(end)
+                if options.clean
+                    && options.recovery_point != 0
+                    && self.snapshots.last() < Some(&self.start) =>
+            {
                 let reason = format!("the log ends at offset {end}, below its start offset {}", self.start);
                 return Err(Error::corrupt(&self.path, 0, reason));
             }

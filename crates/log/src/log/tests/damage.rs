@@ -199,3 +199,17 @@ fn every_removal_is_reported_with_its_reason() {
     ];
     assert_eq!(*reported.lock(), expected);
 }
+
+#[test]
+fn a_closed_log_ends_below_its_start_only_after_a_truncation_into_a_batch() {
+    let (bench, _) = closed();
+    let open = |log_start| {
+        let options = OpenOptions { log_start, recovery_point: 45, ..bench.options(true) };
+        Log::open(&bench.dir(), &partition(), &options).map(|(log, _)| log)
+    };
+    assert!(matches!(open(77), Err(Error::Corrupt { .. })));
+    let mut log = open(47).unwrap();
+    log.truncate_to(47, NOW).unwrap();
+    log.close().unwrap();
+    assert_eq!(open(47).unwrap().log_end(), 47);
+}
