@@ -12,7 +12,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
-use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_records::batch::LOG_OVERHEAD;
 use ottla_records::control::end_transaction_batch;
 use ottla_records::crc::crc32c;
@@ -26,7 +25,6 @@ use crate::verify::read_batches;
 use crate::write::Writer;
 use crate::{Error, ErrorKind, History, IndexKind, SegmentData, StoredSegment};
 
-const CONCURRENT_SEGMENTS: usize = 2;
 const LEADER_EPOCH: i32 = 0;
 
 pub(crate) struct Copier<'a> {
@@ -41,14 +39,16 @@ impl Copier<'_> {
     pub(crate) async fn run(&self, existing: &[StoredSegment]) -> Result<Vec<Arc<RemoteSegment>>, Error> {
         let done: HashMap<_, _> =
             existing.iter().filter_map(|it| Some((it.id, it.metadata.clone().ok()?))).collect();
-        let copies = self.history.pieces.iter().map(async |piece| {
+        // In order: a leader that restarts meanwhile records the copies that it finds, and starts its log at the first.
+        let mut copies = Vec::new();
+        for piece in &self.history.pieces {
             let id = self.history.copy_id(piece, self.target.topic_id);
-            match done.get(&id) {
-                Some(copy) => Ok(copy.clone()),
-                None => self.copy(piece, id).await.map(Arc::new),
-            }
-        });
-        stream::iter(copies).buffered(CONCURRENT_SEGMENTS).try_collect().await
+            copies.push(match done.get(&id) {
+                Some(copy) => copy.clone(),
+                None => Arc::new(self.copy(piece, id).await?),
+            });
+        }
+        Ok(copies)
     }
 
     async fn copy(&self, piece: &Piece, id: uuid::Uuid) -> Result<RemoteSegment, Error> {

@@ -18,7 +18,7 @@ pub use error::{ConfigError, Error, ErrorKind};
 pub use format::manifest::IndexKind;
 pub use history::History;
 pub use inventory::StoredSegment;
-pub use ottla_tiering::{RemoteSegment, SegmentState, TopicIdPartition};
+pub use ottla_tiering::{DeletionReason, RemoteSegment, SegmentState, TopicIdPartition};
 pub use read::indexes::{AbortedTransaction, TimestampOffset};
 pub use read::{Batches, ReadRequest};
 pub use storage::{RemoteStorage, Stats};

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Poll, Waker};
 
 use bytes::Bytes;
-use ottla_tiering::{RemoteSegment, TopicIdPartition};
+use ottla_tiering::{DeletionReason, RemoteSegment, TopicIdPartition};
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
@@ -222,11 +222,12 @@ impl RemoteStorage {
         .await
     }
 
-    /// Deletes exactly the objects that [`inventory`](Self::inventory) found for a segment.
-    pub async fn delete_stored(&self, stored: &StoredSegment) -> Result<(), Error> {
+    /// Deletes exactly the objects that [`inventory`](Self::inventory) found for a segment, and logs the reason.
+    pub async fn delete_stored(&self, stored: &StoredSegment, reason: DeletionReason) -> Result<(), Error> {
         self.writer()?;
         for key in stored.keys() {
             self.client.delete(&key).await?;
+            tracing::info!("deleted {} because {reason}", self.client.config.masked(&key));
         }
         Ok(())
     }
@@ -245,7 +246,7 @@ impl RemoteStorage {
     /// Copies a history from `source` into a new partition of this store, and returns the copies. Their batches have
     /// leader epoch 0, they carry no producer state, and they abort the transactions whose outcome is unknown.
     ///
-    /// Copies that are whole in `existing` are kept. Up to two segments at a time pass through the folder `scratch`, with
+    /// Copies that are whole in `existing` are kept. One segment at a time passes through the folder `scratch`, with
     /// blocking writes.
     pub async fn copy_history(
         &self,

@@ -24,6 +24,10 @@ pub enum DeletionReason {
     TopicDeleted,
     /// The start of its deletion is recorded.
     Resumed,
+    /// The metadata lacks it, a finished segment has the same records, and an operator approved the plan to prune it.
+    Duplicate,
+    /// An operator named its topic id, and approved the plan to prune it.
+    Pruned,
 }
 
 impl fmt::Display for DeletionReason {
@@ -36,6 +40,8 @@ impl fmt::Display for DeletionReason {
             Self::TieringDisabled => "tiering was disabled with remote.log.delete.on.disable=true",
             Self::TopicDeleted => "its topic was deleted",
             Self::Resumed => "its deletion had begun earlier",
+            Self::Duplicate => "a finished segment has the same records",
+            Self::Pruned => "an operator chose to prune its topic's unreferenced objects",
         })
     }
 }

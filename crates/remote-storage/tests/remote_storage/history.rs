@@ -176,7 +176,13 @@ async fn a_manifest_of_the_plug_in_gives_the_metadata_and_a_damaged_one_a_reason
     let stored = only().await;
     assert_eq!((stored.metadata.clone().unwrap(), &stored.cluster_id), (uploaded.segment, &None));
     assert_eq!(copy(&fixture, "", &history(&storage, false).await).await.1.len(), 1);
-    storage.delete_stored(&storage.inventory(|it, _| &*it.topic == "copy").await.unwrap()[0]).await.unwrap();
+    storage
+        .delete_stored(
+            &storage.inventory(|it, _| &*it.topic == "copy").await.unwrap()[0],
+            DeletionReason::Pruned,
+        )
+        .await
+        .unwrap();
 
     for (field, value) in [("endOffset", 99), ("startOffset", 0)] {
         fixture.edit_manifest(|manifest| manifest["remoteLogSegmentMetadata"][field] = value.into());

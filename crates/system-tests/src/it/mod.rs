@@ -36,6 +36,7 @@ mod start;
 mod storage;
 mod streams_groups;
 mod telemetry;
+mod tier_repair;
 mod tier_tools;
 mod tiered;
 mod transcript;

@@ -22,6 +22,7 @@ pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("dev --tiered serves remote records, also after a restart without the option", restart);
     tally.check("tier verify names missing, corrupt and incomplete objects", damage);
     tally.check("wrong credentials are reported, and appear in no log, output or bundle", secrets);
+    super::tier_repair::run(tally);
     Ok(())
 }
 

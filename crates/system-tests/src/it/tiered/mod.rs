@@ -12,7 +12,7 @@ mod operations;
 mod outages;
 mod reads;
 mod replicas;
-mod topic;
+pub(super) mod topic;
 
 use anyhow::Result;
 

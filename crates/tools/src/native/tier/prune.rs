@@ -12,7 +12,7 @@ use ottla_client::Cluster;
 use ottla_records::crc::crc32c;
 use ottla_records::uuid_text;
 use ottla_remote_storage::{FindingKind, StoredSegment};
-use ottla_tiering::{MetadataRecord, RemoteSegment, SegmentState};
+use ottla_tiering::{DeletionReason, MetadataRecord, RemoteSegment, SegmentState};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -42,6 +42,8 @@ struct Deletion {
     detail: String,
     keys: Vec<String>,
     bytes: u64,
+    #[serde(skip)]
+    decision: DeletionReason,
     #[serde(skip)]
     stored: StoredSegment,
     /// The segment, if the metadata has it although the cluster has lost its topic.
@@ -147,20 +149,24 @@ async fn plan(cluster: &Cluster, store: &Store, named: &[Uuid]) -> Result<Plan, 
             let recorded = metadata.segment(&stored).cloned();
             let fills_gap = (stored.metadata.as_ref().ok().zip(offsets.get(&stored.partition.partition)))
                 .is_some_and(|(segment, offsets)| is_needed(segment, *offsets, &metadata));
-            let objection = match () {
+            let decision = match why.deletion(named.contains(&topic_id)) {
                 // The brokers are deleting it.
-                () if why.is_orphaned() && recorded.is_some() => continue,
-                () if why.is_orphaned() => None,
-                () if !named.contains(&topic_id) => Some(
+                Some(DeletionReason::Resumed) if recorded.is_some() => continue,
+                Some(DeletionReason::Pruned) if is_recovering => {
+                    Err("ottla tier recover has not finished this topic")
+                }
+                Some(DeletionReason::Pruned) if fills_gap => {
+                    Err("the log lacks their records; run ottla tier recover")
+                }
+                Some(decision) => Ok(decision),
+                None => Err(
                     "they may be the only copy of their records, or another cluster's; run ottla tier recover, or name the topic with --topic-id",
                 ),
-                () if is_recovering => Some("ottla tier recover has not finished this topic"),
-                () if fills_gap => Some("the log lacks their records; run ottla tier recover"),
-                () => None,
             };
-            match objection {
-                Some(detail) => *counts.entry(detail).or_default() += 1,
-                None => deletions.push(Deletion {
+            match decision {
+                Err(detail) => *counts.entry(detail).or_default() += 1,
+                Ok(decision) => deletions.push(Deletion {
+                    decision,
                     reason: why.reason(),
                     detail: why.to_string(),
                     keys: stored.objects.iter().map(|(key, _)| key.clone()).collect(),
@@ -193,7 +199,7 @@ async fn delete(cluster: &Cluster, store: &Store, deletion: &Deletion) -> Result
         .await
     };
     record(SegmentState::DeleteStarted).await?;
-    store.storage.delete_stored(&deletion.stored).await.map_err(store.failed("prune"))?;
+    store.storage.delete_stored(&deletion.stored, deletion.decision).await.map_err(store.failed("prune"))?;
     record(SegmentState::DeleteFinished).await
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ottla_records::uuid_text;
 use ottla_remote_storage::StoredSegment;
-use ottla_tiering::RemoteSegment;
+use ottla_tiering::{DeletionReason, RemoteSegment};
 use uuid::Uuid;
 
 use super::metadata::Metadata;
@@ -47,9 +47,18 @@ impl Unreferenced {
         }
     }
 
+    /// Returns the decision that allows the deletion. `is_named` tells whether the operator gave the topic's id.
+    pub(super) fn deletion(&self, is_named: bool) -> Option<DeletionReason> {
+        match self {
+            Unreferenced::Deleted => Some(DeletionReason::Resumed),
+            Unreferenced::Duplicate(_) => Some(DeletionReason::Duplicate),
+            _ => is_named.then_some(DeletionReason::Pruned),
+        }
+    }
+
     /// Returns whether deleting the objects cannot lose a record.
     pub(super) fn is_orphaned(&self) -> bool {
-        matches!(self, Unreferenced::Deleted | Unreferenced::Duplicate(_))
+        self.deletion(false).is_some()
     }
 
     /// Returns the kind of the finding in `ottla tier verify`.
