@@ -186,9 +186,8 @@ impl World {
             let party = Party::Node { index: node, incarnation };
             self.send(party, controller, NodeRequest::AssignDirs(request), Purpose::Nothing);
         }
-        if is_leaderless && !self.injecting_faults {
-            let Damage { path, original } =
-                self.nodes[node].damage.take().expect("SIM: it caused the failure");
+        let is_due = is_leaderless && !self.injecting_faults;
+        if let Some(Damage { path, original }) = self.nodes[node].damage.take_if(|_| is_due) {
             self.note(format_args!("{} has {} restored", node + 1, path.display()));
             write(&self.nodes[node].disk, &path, Some(&original));
             self.leave(node);
