@@ -158,6 +158,17 @@ impl World {
         is_injected
     }
 
+    /// Stops a broker that has offline logs without a recovery point, and declares all its recovery points to be 0.
+    fn reset_lost_recovery_points(&mut self, node: usize) -> bool {
+        let (kind, process) = (CheckpointKind::RecoveryPoint, self.nodes[node].process.as_ref());
+        let is_lost = process.is_some_and(|it| it.unopened.entries(kind).any(|entry| entry.offset < 0));
+        if is_lost {
+            self.down(node);
+            write(&self.nodes[node].disk, &Path::new(DIRECTORY).join(kind.file_name()), Some(b"0\n0\n"));
+        }
+        is_lost
+    }
+
     /// Reports the damaged logs that an election counts on. Once the faults have ended, the operator restores a file if
     /// that is the only way for its partition to get a leader.
     pub(super) fn handle_damaged_logs(&mut self, node: usize) {
@@ -187,6 +198,9 @@ impl World {
             self.send(party, controller, NodeRequest::AssignDirs(request), Purpose::Nothing);
         }
         let is_due = is_leaderless && !self.injecting_faults;
+        if is_due && self.reset_lost_recovery_points(node) {
+            return;
+        }
         if let Some(Damage { path, original }) = self.nodes[node].damage.take_if(|_| is_due) {
             self.note(format_args!("{} has {} restored", node + 1, path.display()));
             write(&self.nodes[node].disk, &path, Some(&original));

@@ -276,7 +276,9 @@ fn open_or_replace(
     let (key, name) =
         ((local.topic_id, local.index), PartitionDir::current(local.topic.as_ref(), local.index));
     if !process.damaged.contains(&key) {
-        let is_injected = damage.is_some_and(|it| it.is_in(&process.dir.partition_path(&name)));
+        // Without a recovery point, a torn segment cannot be told from a damaged one.
+        let is_injected = damage.is_some_and(|it| it.is_in(&process.dir.partition_path(&name)))
+            || process.unopened.get(&local.topic, local.index).recovery_point < 0;
         match open(process, local, plan, time) {
             Err(ottla_log::Error::Corrupt { .. }) if is_injected => process.damaged.insert(key),
             opened => return opened.map(Some),

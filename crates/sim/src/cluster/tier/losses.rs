@@ -135,8 +135,15 @@ impl World {
         let remote = remote_log(&self.remote.latest, key);
         self.on_disk(node, key, |it, _| it.replica.restore_remote_epochs(&remote))?;
         let view = self.with(node, key, |it, host| it.replica.leader_view(host))??;
-        let gap = view.gap(&remote, view.log_start).filter(|gap| gap.end > remote.deleted_end())?;
-        let lacks_epochs = self.replica_on(node, key)?.log().lacks_remote_epochs();
+        let log = self.replica_on(node, key)?.log();
+        let lacks_epochs = log.lacks_remote_epochs();
+        // A segment has no epochs for the records that were deleted before its upload.
+        let without_epochs =
+            log.epochs().first().filter(|_| lacks_epochs).map(|it| view.log_start..it.start_offset);
+        let gap = view
+            .gap(&remote, view.log_start)
+            .or(without_epochs)
+            .filter(|gap| gap.end > remote.deleted_end())?;
         if Exemption::LostRemoteEpochs.applies(lacks_epochs && self.rules.had_unclean_election(key)) {
             // Two histories may have the record before its first known epoch.
             self.rules.delete_records(key, epoch, gap.end);
