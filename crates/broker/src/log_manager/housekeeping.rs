@@ -12,7 +12,6 @@ use tracing::{debug, error, info, warn};
 
 use crate::lifecycle::clock::wall_ms;
 use crate::log_manager::budget;
-use crate::partition::log_start::write_log_starts;
 use crate::partition::{Partition, ReplicaManager};
 use crate::storage::disk_pool::{DiskPool, in_parallel};
 
@@ -80,7 +79,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>) {
         (millis(log.producer_id_check_interval_ms.into()), Job::EachDir(expire_producers)),
         (flush_every.clamp(1, 3_600_000), Job::EachDir(flush)),
         (REMOVAL_MS, Job::EachDir(remove_files)),
-        (REMOVAL_MS, Job::EachDir(|replicas, dir| write_log_starts(&replicas.dirs()[dir]))),
+        (REMOVAL_MS, Job::EachDir(retry_log_starts)),
         (RELEASE_MS, Job::EachDir(release)),
         (ALARMS_MS, Job::EachDir(clear_alarms)),
         (BUDGET_MS.min(millis(log.retention_check_interval_ms)), Job::Node(budget::keep)),
@@ -184,6 +183,10 @@ fn high_watermarks(replicas: &ReplicaManager, dir: usize) {
 
 fn recovery_points(replicas: &ReplicaManager, dir: usize) {
     write(replicas, dir, CheckpointKind::RecoveryPoint);
+}
+
+fn retry_log_starts(replicas: &ReplicaManager, dir: usize) {
+    replicas.brokers().log_starts.start(dir, &replicas.dirs()[dir]);
 }
 
 fn log_starts(replicas: &ReplicaManager, dir: usize) {

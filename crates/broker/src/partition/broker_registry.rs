@@ -21,6 +21,7 @@ use crate::alarms::Alarms;
 use crate::metadata::deletions::RecordedDeletions;
 use crate::partition::Partition;
 use crate::partition::fetch_queue::FetchQueue;
+use crate::partition::log_start::LogStartQueues;
 use crate::partition::tier::RemoteTier;
 use crate::quota::replication::Throttle;
 
@@ -46,6 +47,8 @@ pub(crate) struct BrokerRegistry {
     proposed: Notify,
     /// The partitions that the replica fetchers must look at again.
     pub(crate) fetch_queue: FetchQueue,
+    /// The partitions whose DeleteRecords waits for a checkpoint.
+    pub(crate) log_starts: Arc<LogStartQueues>,
     /// The leader and follower replication quotas.
     pub(crate) leader_quota: Throttle,
     pub(crate) follower_quota: Throttle,
@@ -104,6 +107,7 @@ impl BrokerRegistry {
             proposals: Mutex::default(),
             proposed: Notify::new(),
             fetch_queue: FetchQueue::default(),
+            log_starts: Arc::default(),
             leader_quota: Throttle::new(windows.0, windows.1),
             follower_quota: Throttle::new(windows.0, windows.1),
             verifies_transactions: AtomicBool::new(true),

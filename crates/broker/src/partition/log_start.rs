@@ -1,6 +1,8 @@
 //! Checkpoints the log start offsets that DeleteRecords waits for. Each directory has one background job, which writes the
 //! offsets of all its waiting partitions together.
 
+use std::collections::HashMap;
+use std::mem::{replace, take};
 use std::sync::{Arc, Weak};
 
 use ottla_log::CheckpointEntry;
@@ -9,49 +11,52 @@ use parking_lot::Mutex;
 use super::Partition;
 use crate::storage::dirs::Dir;
 
-/// The partitions of a directory whose log start offset is due to be checkpointed. Each is listed once at most.
+/// For each directory's index, the partitions whose log start offset is due to be checkpointed. Each is listed once at most.
 #[derive(Debug, Default)]
-pub(crate) struct LogStartQueue(Mutex<Queue>);
+pub(crate) struct LogStartQueues(Mutex<HashMap<usize, Queue>>);
 
 #[derive(Debug, Default)]
 struct Queue {
     partitions: Vec<Weak<Partition>>,
     is_running: bool,
-    /// Whether the last write failed. New partitions then wait for the next [`write_log_starts`] too.
+    /// Whether the last write failed. New partitions then wait for the next [`LogStartQueues::start`] too.
     has_failed: bool,
 }
 
-/// Adds a partition to its directory's queue. Must be called without the partition's lock.
-pub(super) fn enqueue(partition: &Arc<Partition>, dir: &Arc<Dir>) {
-    let mut queue = dir.io().log_starts.0.lock();
-    queue.partitions.push(Arc::downgrade(partition));
-    if !queue.has_failed {
-        drop(queue);
-        write_log_starts(dir);
+impl LogStartQueues {
+    fn with<R>(&self, at: usize, act: impl FnOnce(&mut Queue) -> R) -> R {
+        act(self.0.lock().entry(at).or_default())
     }
-}
 
-/// Starts the directory's job, unless it is running or has nothing to do. Call it periodically to retry failed writes.
-pub(crate) fn write_log_starts(dir: &Arc<Dir>) {
-    let mut queue = dir.io().log_starts.0.lock();
-    if queue.partitions.is_empty() || std::mem::replace(&mut queue.is_running, true) {
-        return;
-    }
-    drop(queue);
-    let own = dir.clone();
-    dir.io().maintenance.run(move || {
-        let queue = &own.io().log_starts.0;
-        loop {
-            let partitions = std::mem::take(&mut queue.lock().partitions);
-            let has_failed = write(&own, partitions.iter().filter_map(Weak::upgrade).collect());
-            let mut queue = queue.lock();
-            queue.has_failed = has_failed;
-            if has_failed || queue.partitions.is_empty() {
-                queue.is_running = false;
-                return;
-            }
+    /// Adds a partition to the queue of `dir`, which has the index `at`. Must be called without the partition's lock.
+    pub(super) fn push(self: &Arc<Self>, partition: &Arc<Partition>, at: usize, dir: &Arc<Dir>) {
+        let has_failed = self.with(at, |queue| {
+            queue.partitions.push(Arc::downgrade(partition));
+            queue.has_failed
+        });
+        if !has_failed {
+            self.start(at, dir);
         }
-    });
+    }
+
+    /// Starts a directory's job, unless it is running or has nothing to do. Call it periodically to retry failed writes.
+    pub(crate) fn start(self: &Arc<Self>, at: usize, dir: &Arc<Dir>) {
+        if self.with(at, |queue| queue.partitions.is_empty() || replace(&mut queue.is_running, true)) {
+            return;
+        }
+        let (queues, own) = (self.clone(), dir.clone());
+        dir.io().maintenance.run(move || while queues.write_queued(at, &own) {});
+    }
+
+    /// Returns whether the job continues.
+    fn write_queued(&self, at: usize, dir: &Arc<Dir>) -> bool {
+        let partitions = self.with(at, |queue| take(&mut queue.partitions));
+        let has_failed = write(dir, partitions.iter().filter_map(Weak::upgrade).collect());
+        self.with(at, |queue| {
+            (queue.has_failed, queue.is_running) = (has_failed, !has_failed && !queue.partitions.is_empty());
+            queue.is_running
+        })
+    }
 }
 
 /// Writes the checkpoint once, and returns whether that failed. A partition that is still due enters the queue again.

@@ -14,7 +14,7 @@ pub(crate) mod delayed_produce;
 pub(crate) mod fetch_queue;
 mod flush;
 mod follow;
-pub(crate) mod log_start;
+mod log_start;
 mod maintenance;
 mod open;
 mod queued_append;
@@ -93,7 +93,7 @@ struct State {
     flushes: Flushes,
     /// The log end offset at the last [`Partition::release_if_idle`].
     idle_at: i64,
-    /// Whether the partition is in a directory's [`log_start::LogStartQueue`].
+    /// Whether the partition is in one of the [`log_start::LogStartQueues`].
     is_log_start_queued: bool,
     /// The leader epoch in which fetched records were dropped because the disk was full.
     disk_full_epoch: Option<i32>,
@@ -213,10 +213,10 @@ impl Partition {
         let flush = flush.map(|work| (work, state.dir.clone()));
         let is_due = state.replica.is_log_start_checkpoint_due() && !state.is_log_start_queued;
         state.is_log_start_queued |= is_due;
-        let checkpoint = is_due.then(|| state.dir.clone());
+        let checkpoint = is_due.then(|| (self.dir(), state.dir.clone()));
         drop(state);
-        if let Some(dir) = checkpoint {
-            log_start::enqueue(self, &dir);
+        if let Some((at, dir)) = checkpoint {
+            self.brokers.log_starts.push(self, at, &dir);
         }
         if let Some((work, dir)) = flush {
             self.flush_segments(work, dir.log());

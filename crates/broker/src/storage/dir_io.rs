@@ -8,7 +8,6 @@ use ottla_config::NodeConfig;
 use super::activity::Activity;
 use super::disk_pool::DiskPool;
 use crate::lifecycle::{Lifecycle, resources};
-use crate::partition::log_start::LogStartQueue;
 
 /// The threads for maintenance. With two, a long deletion does not hold up a checkpoint.
 const MAINTENANCE_THREADS: usize = 2;
@@ -26,7 +25,6 @@ pub(crate) struct DirIo {
     pub(crate) changes: DiskPool,
     /// Early writeback of segments.
     pub(super) writeback: DiskPool,
-    pub(crate) log_starts: LogStartQueue,
     queued_bytes: AtomicUsize,
     max_queued_bytes: AtomicUsize,
     /// The end of the lease of the leaders in this directory, by the clock of the broker registry.
@@ -48,7 +46,6 @@ impl Default for DirIo {
             maintenance: DiskPool::new("disk-maintain", MAINTENANCE_THREADS),
             changes: DiskPool::new("disk-metadata", 1).ignoring_pause(),
             writeback: DiskPool::new("disk-writeback", 1),
-            log_starts: LogStartQueue::default(),
             queued_bytes: AtomicUsize::new(0),
             max_queued_bytes: AtomicUsize::new(usize::MAX),
             lease_until_ms: AtomicI64::new(i64::MIN),
