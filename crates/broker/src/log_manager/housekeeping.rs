@@ -190,11 +190,6 @@ fn retry_log_starts(replicas: &ReplicaManager, dir: usize) {
 }
 
 fn log_starts(replicas: &ReplicaManager, dir: usize) {
-    for partition in replicas.partitions().in_dir(dir) {
-        if let Err(error) = partition.save_log_start() {
-            debug!("failed to save the leader epochs of {partition:?}: {error}");
-        }
-    }
     write(replicas, dir, CheckpointKind::LogStart);
 }
 

@@ -60,11 +60,6 @@ impl Partition {
         })
     }
 
-    /// See [`Log::save_log_start`](ottla_log::Log::save_log_start).
-    pub(crate) fn save_log_start(&self) -> Result<(), Error> {
-        self.state.lock().replica.log_mut().map_or(Ok(()), |log| log.save_log_start())
-    }
-
     /// Expires idle producer ids (`producer.id.expiration.ms`).
     pub(crate) fn expire_producers(&self, now_ms: i64) {
         let expired = self.state.lock().replica.log_mut().map_or(0, |log| log.expire_producers(now_ms));

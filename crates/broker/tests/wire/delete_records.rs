@@ -12,7 +12,7 @@ use crate::offsets::moment;
 use crate::support::{Client, Server, TEST_TIMEOUT, batch, batch_at, code, large};
 
 /// Deletes the records before `offset`. Returns the error code and the low watermark.
-fn delete(client: &mut Client, topic: &str, partition_index: i32, offset: i64) -> (i16, i64) {
+pub(crate) fn delete(client: &mut Client, topic: &str, partition_index: i32, offset: i64) -> (i16, i64) {
     let partitions = vec![DeleteRecordsPartition { partition_index, offset }];
     let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions }];
     let response = client.call(2, &DeleteRecordsRequest { topics, timeout_ms: 60_000 });

@@ -151,3 +151,17 @@ fn a_missing_partition_directory_raises_an_alarm() {
     assert!(has_notice(&server, "its records are missing"));
     assert_eq!(server.client().append("t", 0, batch(&["new"])), 0, "no other replica has them");
 }
+
+#[test]
+fn deleted_records_stay_deleted_if_their_checkpoint_is_lost_in_a_crash() {
+    let disk = Disk::with_topic();
+    let server = disk.start("");
+    assert_eq!(crate::delete_records::delete(&mut server.client(), "t", 0, 2), (0, 2));
+    server.node.kill();
+    drop(server);
+    fs::remove_file(disk.path("log-start-offset-checkpoint")).unwrap();
+    let server = disk.start("");
+    assert_eq!(record_at(&server, 1), Err(code(ErrorCode::OffsetOutOfRange)));
+    assert_eq!(record_at(&server, 2), Ok("three".into()));
+    assert!(has_notice(&server, "log-start-offset-checkpoint was missing"));
+}
