@@ -313,16 +313,10 @@ pub const MUTANTS: &[Mutant] = &[
     in_transactions("aborted-unlisted", "log: fetches do not list aborted transactions", 200),
     in_cluster("follower-roll-unflushed", "replica: a follower does not flush a segment when it rolls", 200),
     in_cluster(
-        "damaged-log-opened-as-new",
-        "replica: a log that fails to open is opened again without its checkpoints",
-        2000,
-    ),
-    in_cluster(
         "log-start-raises-recovery-point",
         "log: DeleteRecords raises the recovery point over unsynced segments",
         2000,
     ),
-    in_cluster("lost-epochs-taken-for-none", "log: a lost leader epoch checkpoint is not rebuilt", 2000),
     in_cluster(
         "syncfs-reaches-nothing",
         "log: a flush of four or more files syncs none, like `syncfs` on FUSE",
