@@ -86,9 +86,9 @@ fn prune(nodes: &Nodes, options: &str) -> Result<Vec<String>> {
     Ok(values(&report(nodes, &format!("prune --execute {id}{options}"))?, "deletions", "reason"))
 }
 
-/// Returns the objects of a store's segments.
+/// Returns the objects of a store's segments, without the marker and the brokers' probes.
 fn objects(store: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    contents(store).into_iter().filter(|(path, _)| path.extension().is_some()).collect()
+    contents(store).into_iter().filter(|(path, _)| topic_id(path).is_ok()).collect()
 }
 
 /// Returns the topic id in the key of an object of the topic `events`.
@@ -238,6 +238,9 @@ fn lost_cluster() -> Result<()> {
     (topic.written, topic.time) = (lost.written, lost.time);
     topic.written.retain(|base, _| *base < end);
     topic.expect_offset(LATEST, end + 1)?;
+    // The test's producer expects its coordinator on the partition's leader.
+    let coordinator = [nodes.leader("events", 0)?];
+    Topic::create(&nodes, "__transaction_state", &coordinator, &[("min.insync.replicas", "1")])?;
     // The new cluster hands out the old one's producer ids again. No batch may count as a duplicate, and no commit may
     // expose an old transaction.
     for _ in 0..3 {
