@@ -28,7 +28,7 @@ use crate::partition::ReplicaManager;
 /// The interval at which the other brokers are asked whether they still list this one.
 const UNLIST_INTERVAL: Duration = Duration::from_millis(10);
 /// Longer than a controlled shutdown can take.
-const MAX_WAIT: Duration = Duration::from_secs(10);
+const MAX_WAIT: Duration = Duration::from_secs(20);
 /// How long the other brokers get to drop a fenced broker from their Metadata responses.
 const UNLIST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval between probes of the other voters.
@@ -39,7 +39,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 const NO_MAJORITY_PROBES: u32 = 3;
 
 impl ControllerHost {
-    /// Performs a controlled shutdown: moves this broker's leaderships, then has it fenced. Blocks for a few
+    /// Performs a controlled shutdown: moves this broker's leaderships, then has it fenced. Blocks for 16
     /// seconds at most. Returns early if no majority of controllers is left or `controlled.shutdown.enable`
     /// is false.
     pub(crate) fn leave_cluster(self: &Arc<Self>) {

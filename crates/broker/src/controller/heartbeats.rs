@@ -96,7 +96,8 @@ impl Heartbeats {
                 LifecycleStep::Send { id, request, timeout_ms } => {
                     // This abandons a request that the controlled shutdown has superseded.
                     in_flight = Some((id, Box::pin(send(channel, request, timeout_ms))));
-                    MAX_SLEEP_MS
+                    // The lifecycle may have a timer although a request is in flight.
+                    0
                 }
                 LifecycleStep::Wait(until_ms) => {
                     (until_ms - replicas.brokers().now_ms()).clamp(0, MAX_SLEEP_MS)
@@ -196,6 +197,10 @@ impl LifecycleHost for Broker<'_> {
 
     fn has_active_peers(&self) -> bool {
         !active_peers(self.replicas).is_empty()
+    }
+
+    fn has_unreplicated_acks(&self, topic_id: Uuid, index: i32) -> bool {
+        self.replicas.partitions().by_id(topic_id, index).is_some_and(|it| it.has_unreplicated_acks())
     }
 }
 

@@ -41,7 +41,10 @@ impl DelayedProduce {
             || match acks {
                 -1 => false,
                 // The lease must hold at the time of the response, which is after any flush.
-                1 => done.pending_flush.is_none() && partition.leads_with_lease(done.leader_epoch),
+                1 => {
+                    done.pending_flush.is_none()
+                        && partition.acknowledges_by_lease(done.leader_epoch, done.next_offset)
+                }
                 _ => true,
             };
         let replicated = (!is_safe).then_some((done.leader_epoch, done.next_offset));
@@ -79,7 +82,7 @@ impl DelayedProduce {
         let deadline = self.unreplicated_since.map_or(deadline, |since| since + lease_wait);
         let acked = || match acks_all {
             true => partition.acked(leader_epoch, required),
-            false if partition.leads_with_lease(leader_epoch) => Some(Ok(())),
+            false if partition.acknowledges_by_lease(leader_epoch, required) => Some(Ok(())),
             false => partition.acked_unreplicated(leader_epoch, required),
         };
         let mut retry = Retry::default();

@@ -93,8 +93,12 @@ impl Partition {
                 let done = self.call(&mut state, |replica, host| {
                     replica.acked_unreplicated(leader_epoch, required, host)
                 });
-                // The lease may have been renewed just after a resignation began.
-                done.map(|done| if self.is_deposed() { Err(ErrorCode::NotLeaderOrFollower) } else { done })
+                // A lease that was renewed just now counts only once the acknowledgement is noted.
+                done.filter(|done| {
+                    done.is_err()
+                        || state.replica.acked(leader_epoch, required).is_some()
+                        || self.acknowledges_by_lease(leader_epoch, required)
+                })
             }
             Err(ErrorCode::KafkaStorageError) => None,
             Err(error) => Some(Err(error)),

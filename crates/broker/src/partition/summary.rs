@@ -61,6 +61,8 @@ pub(super) struct Summary {
     pub(super) log_end: i64,
     pub(super) high_watermark: i64,
     pub(super) last_stable_offset: i64,
+    /// The offset after the last record that this leader acknowledged under its lease.
+    acknowledged_end: i64,
     /// The high watermark in the last Fetch response.
     pub(super) leader_high_watermark: i64,
     /// The log's size and segment count and the leader's metrics, as of the last time that they were asked for.
@@ -88,6 +90,9 @@ impl Summary {
             }
             _ => Role::Idle,
         };
+        if replica.leader().is_none() {
+            self.acknowledged_end = 0;
+        }
         (self.log_start, self.log_end) = (log.log_start(), log.log_end());
         (self.tier_hold, self.lacks_remote_epochs) = (replica.tier_hold(), log.lacks_remote_epochs());
         self.local_start = log.is_tiered().then(|| log.local_log_start());
@@ -211,10 +216,24 @@ impl Partition {
         self.brokers.now_ms() < self.io.load().lease_until_ms()
     }
 
-    /// Returns whether records of `leader_epoch` may be acknowledged although no follower has them.
-    pub(super) fn leads_with_lease(&self, leader_epoch: i32) -> bool {
-        // In this order, because a lease is renewed only after every resignation has begun.
-        self.has_lease() && !self.has_pending_resignation() && self.high_watermark_of(leader_epoch).is_some()
+    /// Returns whether the records of `leader_epoch` before offset `end` may be acknowledged although no follower has them,
+    /// and notes that they are.
+    pub(super) fn acknowledges_by_lease(&self, leader_epoch: i32, end: i64) -> bool {
+        // In this order: a lease is renewed only after every resignation has begun, and once it has ended,
+        // `has_unreplicated_acks` sees everything that it covered.
+        let mut summary = self.summary.lock();
+        let is_leader = matches!(summary.role, Role::Leader { epoch, .. } if epoch == leader_epoch);
+        let acknowledges = is_leader && self.has_lease() && !self.has_pending_resignation();
+        if acknowledges {
+            summary.acknowledged_end = summary.acknowledged_end.max(end);
+        }
+        acknowledges
+    }
+
+    /// Returns whether records that were acknowledged with `acks=1` are still above the high watermark.
+    pub(crate) fn has_unreplicated_acks(&self) -> bool {
+        let summary = self.summary.lock();
+        summary.high_watermark < summary.acknowledged_end
     }
 
     /// Returns whether this node leads the partition, also according to the latest metadata.

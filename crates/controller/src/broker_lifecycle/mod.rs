@@ -97,6 +97,9 @@ pub trait LifecycleHost {
 
     /// Returns whether another broker is neither fenced nor in controlled shutdown.
     fn has_active_peers(&self) -> bool;
+
+    /// Returns whether the broker has acknowledged records of a partition that are still above its high watermark.
+    fn has_unreplicated_acks(&self, topic_id: Uuid, index: i32) -> bool;
 }
 
 /// A request to the active controller.
@@ -182,6 +185,8 @@ pub struct BrokerLifecycle {
     /// Whether a running broker must register again, because the controller has dropped its epoch.
     is_dropped: bool,
     is_fenced: bool,
+    /// Set while a controlled shutdown waits for the followers to fetch acknowledged records: the end of that wait.
+    drains_until_ms: Option<i64>,
     last_id: u64,
     is_in_flight: bool,
     /// When the last request ended.
@@ -209,6 +214,7 @@ impl BrokerLifecycle {
             has_joined: false,
             is_dropped: false,
             is_fenced: false,
+            drains_until_ms: None,
             last_id: 0,
             is_in_flight: false,
             responded_ms: now_ms,
@@ -273,7 +279,8 @@ impl BrokerLifecycle {
         self.lease.revoke();
     }
 
-    /// Starts the controlled shutdown of a registered broker.
+    /// Starts the controlled shutdown of a registered broker. It keeps its leaderships until the ISRs have what it has
+    /// acknowledged, or a follower that lacks it would have been fenced.
     pub fn begin_shutdown(&mut self, now_ms: i64) {
         if matches!(self.phase, Phase::Leaving(_) | Phase::Ended(_)) {
             return;
@@ -281,8 +288,27 @@ impl BrokerLifecycle {
         if !mutant::is("lease-outlives-shutdown") {
             self.lease.revoke();
         }
-        self.phase = Phase::Leaving(Leaving::new(now_ms));
-        (self.is_in_flight, self.responded_ms, self.pause_ms) = (false, now_ms, Some(0));
+        self.drains_until_ms.get_or_insert(now_ms + shutdown::DRAIN_MS);
+    }
+
+    /// Ends that wait if it is over. Otherwise returns when to look again.
+    fn drain(&mut self, now_ms: i64, host: &impl LifecycleHost) -> Option<i64> {
+        let until_ms = self.drains_until_ms.take()?;
+        if matches!(self.phase, Phase::Running) && shutdown::would_lose_records(self.settings.broker_id, host)
+        {
+            if now_ms < until_ms {
+                self.drains_until_ms = Some(until_ms);
+                return Some(now_ms + FAST_INTERVAL_MS);
+            }
+            warn!(
+                "{self} an in-sync replica still lacks records that were acknowledged with acks=1; they may be lost"
+            );
+        }
+        if self.end().is_none() {
+            self.phase = Phase::Leaving(Leaving::new(now_ms));
+            (self.is_in_flight, self.responded_ms, self.pause_ms) = (false, now_ms, Some(0));
+        }
+        None
     }
 
     /// Advances the startup as far as a new image allows. [`BrokerLifecycle::poll`] does this too.
@@ -303,6 +329,13 @@ impl BrokerLifecycle {
     /// Returns the next step.
     pub fn poll(&mut self, now_ms: i64, host: &impl LifecycleHost) -> LifecycleStep {
         self.handle_image(host.image());
+        match (self.drain(now_ms, host), self.next_step(now_ms, host)) {
+            (Some(again_ms), LifecycleStep::Wait(until_ms)) => LifecycleStep::Wait(until_ms.min(again_ms)),
+            (_, step) => step,
+        }
+    }
+
+    fn next_step(&mut self, now_ms: i64, host: &impl LifecycleHost) -> LifecycleStep {
         let (dirs, interval_ms) = (host.dirs(), host.heartbeat_interval_ms().max(1));
         self.check_deadlines(now_ms, &dirs);
         let due_ms = match &self.phase {
@@ -312,9 +345,9 @@ impl BrokerLifecycle {
             Phase::Leaving(leaving) => leaving.due_ms(self.responded_ms + self.pause_ms.unwrap_or(0), host),
             Phase::Running if std::mem::take(&mut self.is_offer_due) => {
                 let unwritable = ids_in(&self.reported, &[DirState::Unwritable]);
-                return match offers::request(host.image(), self.settings.broker_id, &unwritable) {
+                return match offers::request(host, self.settings.broker_id, &unwritable) {
                     Some(request) => self.send(LifecycleRequest::Offer(request), interval_ms),
-                    None => self.poll(now_ms, host),
+                    None => self.next_step(now_ms, host),
                 };
             }
             _ => {
@@ -492,7 +525,8 @@ impl BrokerLifecycle {
             return;
         }
         // A broker that has not caught up may have lost a leadership without knowing it.
-        match !response.is_fenced && (response.is_caught_up || mutant::is("lease-ignores-metadata-lag")) {
+        let is_current = response.is_caught_up || mutant::is("lease-ignores-metadata-lag");
+        match is_current && !response.is_fenced && self.drains_until_ms.is_none() {
             true => self.lease.renew(self.lease_ms()),
             false => self.lease.revoke(),
         }

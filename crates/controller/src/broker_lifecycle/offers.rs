@@ -8,16 +8,21 @@ use ottla_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use tracing::{debug, info};
 use uuid::Uuid;
 
+use super::LifecycleHost;
+
 const TIMEOUT_MS: i32 = 5_000;
 /// The most partitions in one request.
 const MAX_PARTITIONS: usize = 1_000;
 
-/// Requests new leaders for the partitions that broker `own` leads in `dirs`, if any has an eligible replica.
-pub(super) fn request(image: &Image, own: i32, dirs: &[Uuid]) -> Option<ElectLeadersRequest> {
-    let offered = image.partitions().filter(|(_, _, partition)| {
+/// Requests new leaders for the partitions that broker `own` leads in `dirs`, if any has an eligible replica. A partition stays
+/// while its successor could lack acknowledged records.
+pub(super) fn request(host: &impl LifecycleHost, own: i32, dirs: &[Uuid]) -> Option<ElectLeadersRequest> {
+    let image = host.image();
+    let offered = image.partitions().filter(|(topic, index, partition)| {
         partition.leader == own
             && partition.directory(own).is_some_and(|dir| dirs.contains(&dir))
             && has_successor(image, partition)
+            && !host.has_unreplicated_acks(topic.id, *index)
     });
     let mut topics: Vec<TopicPartitions> = Vec::new();
     // The image lists partitions grouped by topic.

@@ -7,12 +7,21 @@
 
 use super::LifecycleHost;
 
+/// How long the broker waits for its followers beforehand: a little longer than Kafka's default session timeout.
+pub(super) const DRAIN_MS: i64 = 10_000;
 /// The time limit. The broker stops after it regardless.
 pub(super) const TIMEOUT_MS: i64 = 5_000;
 /// The final part of that limit, in which the broker requests fencing even if other brokers have not seen the new leaders.
 const FORCE_FENCE_MS: i64 = 1_000;
 /// How long a broker that has moved its leaderships away stays listed, at most: Apache Kafka's default heartbeat interval.
 pub(super) const LINGER_MS: i64 = 2_000;
+
+/// Returns whether a successor of broker `own` could lack records that it has acknowledged.
+pub(super) fn would_lose_records(own: i32, host: &impl LifecycleHost) -> bool {
+    host.image().partitions().any(|(topic, index, partition)| {
+        partition.leader == own && partition.isr.len() > 1 && host.has_unreplicated_acks(topic.id, index)
+    })
+}
 
 /// A controlled shutdown in progress.
 #[derive(Debug)]

@@ -11,6 +11,7 @@ const EPOCH: i64 = 40;
 struct Host {
     image: Image,
     states: [DirState; 2],
+    has_unreplicated_acks: bool,
 }
 
 impl LifecycleHost for Host {
@@ -32,6 +33,10 @@ impl LifecycleHost for Host {
 
     fn has_active_peers(&self) -> bool {
         true
+    }
+
+    fn has_unreplicated_acks(&self, _: Uuid, _: i32) -> bool {
+        self.has_unreplicated_acks
     }
 }
 
@@ -69,7 +74,11 @@ impl Broker {
             ..Default::default()
         };
         delta.replay(&partition.into()).unwrap();
-        let host = Host { image: delta.after().clone(), states: [DirState::Online; 2] };
+        let host = Host {
+            image: delta.after().clone(),
+            states: [DirState::Online; 2],
+            has_unreplicated_acks: false,
+        };
         Broker { lifecycle: BrokerLifecycle::new(LifecycleSettings::new(1), 0), host, now_ms: 0 }
     }
 
@@ -212,4 +221,23 @@ fn a_broker_stops_if_it_cannot_report_a_failed_directory() {
     };
     assert!(matches!(end, LifecycleEnd::Failed(why) if why.contains("log.dir.failure.timeout.ms")));
     assert_eq!(broker.now_ms - failed_ms, 30_000);
+}
+
+#[test]
+fn no_leadership_is_given_up_before_the_isr_has_the_acknowledged_records() {
+    let mut broker = Broker::running();
+    (broker.host.states[0], broker.host.has_unreplicated_acks) = (DirState::Unwritable, true);
+    broker.heartbeat(true);
+    assert!(!broker.heartbeat(true).want_shut_down, "a heartbeat, and no offer");
+    for is_replicated in [true, false] {
+        let mut broker = Broker::running();
+        broker.host.has_unreplicated_acks = true;
+        let began_ms = broker.now_ms;
+        broker.lifecycle.begin_shutdown(began_ms);
+        assert!(!broker.heartbeat(true).want_shut_down);
+        assert_eq!(broker.leases(), [false, false]);
+        broker.host.has_unreplicated_acks = !is_replicated;
+        while !broker.heartbeat(true).want_shut_down {}
+        assert_eq!(broker.now_ms - began_ms, if is_replicated { 100 } else { 10_000 });
+    }
 }

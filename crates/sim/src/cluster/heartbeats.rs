@@ -1,6 +1,7 @@
 //! Runs a broker's production [`BrokerLifecycle`], and each controller's [`BrokerWatch`]es, on the simulated network.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use ottla_controller::{
@@ -14,8 +15,9 @@ use ottla_replica::ProducerOrder;
 use uuid::Uuid;
 
 use super::node::{Node, Process};
+use super::partition::Partition;
 use super::plan::Plan;
-use super::rpc::{NodeRequest, NodeResponse, Party, Purpose};
+use super::rpc::{Key, NodeRequest, NodeResponse, Party, Purpose};
 use super::rules::hold;
 use super::world::World;
 
@@ -89,6 +91,7 @@ struct Broker<'a> {
     incarnation_id: Uuid,
     previous_epoch: i64,
     image: &'a Image,
+    partitions: &'a BTreeMap<Key, Partition>,
     dir: (Uuid, DirState),
 }
 
@@ -122,6 +125,12 @@ impl LifecycleHost for Broker<'_> {
     fn has_active_peers(&self) -> bool {
         self.image.brokers.values().any(|other| other.id != self.id && other.is_active())
     }
+
+    fn has_unreplicated_acks(&self, topic_id: Uuid, index: i32) -> bool {
+        self.partitions
+            .get(&(topic_id, index))
+            .is_some_and(|it| it.log().high_watermark() < it.acknowledged_end)
+    }
 }
 
 impl Node {
@@ -133,9 +142,12 @@ impl Node {
     ) -> Option<R> {
         let state = if self.stall.is_detected(now) { DirState::Unwritable } else { DirState::Online };
         let (id, dir) = (self.id(), (self.dir_id, state));
-        let Process { lifecycle, image, .. } = self.process.as_mut()?;
+        let Process { lifecycle, image, partitions, .. } = self.process.as_mut()?;
         let Membership { incarnation_id, previous_epoch, .. } = *lifecycle;
-        let result = call(&mut lifecycle.machine, &Broker { id, incarnation_id, previous_epoch, image, dir });
+        let result = call(
+            &mut lifecycle.machine,
+            &Broker { id, incarnation_id, previous_epoch, image, partitions, dir },
+        );
         (lifecycle.epoch, lifecycle.serving) = (lifecycle.machine.epoch(), lifecycle.machine.has_joined());
         lifecycle.shared.lease_until_ms.set(lifecycle.machine.lease_until_ms(dir.0));
         Some(result)
@@ -225,7 +237,7 @@ impl World {
         if !process.lifecycle.is_broker || process.lifecycle.epoch < 0 {
             return self.close_partitions(node);
         }
-        (process.lifecycle.is_leaving, process.lifecycle.in_flight) = (true, None);
+        process.lifecycle.is_leaving = true;
         self.nodes[node].with_lifecycle(now, |lifecycle, _| lifecycle.begin_shutdown(now));
     }
 

@@ -145,6 +145,8 @@ pub struct Partition {
     /// The end of the backoff after the leader was unreachable.
     pub rests_until: i64,
     pub next_poll: i64,
+    /// The offset after the last record that this leader acknowledged under its lease.
+    pub acknowledged_end: i64,
     pub waiting: Vec<Waiting>,
     pub parked: Vec<Parked>,
     pub news: Vec<PartitionEvent>,
@@ -190,6 +192,7 @@ impl Partition {
             in_flight: None,
             rests_until: 0,
             next_poll: 0,
+            acknowledged_end: 0,
             waiting: Vec::new(),
             parked: Vec::new(),
             news: Vec::new(),
@@ -244,6 +247,9 @@ impl Partition {
         }
         if self.complete_deletion() {
             hold!(45, effects.wakes, "a DeleteRecords request of {:?} was not woken", self.key);
+        }
+        if self.replica.leader().is_none() {
+            self.acknowledged_end = 0;
         }
         if effects.asks_anew {
             (self.in_flight, self.rests_until) = (None, 0);

@@ -255,6 +255,7 @@ impl World {
                         if waiting.acks_all {
                             acked.push((waiting.base, waiting.number));
                         } else if replicated.is_none() {
+                            partition.acknowledged_end = partition.acknowledged_end.max(required);
                             rules.leases.acknowledged(key, id, epoch, waiting.number);
                         }
                         answers.push((waiting.route, NodeResponse::Produced(Ok(waiting.base))));

@@ -177,12 +177,14 @@ async fn acks_1_waits_for_the_isr_or_the_lease() {
     let replicated = unleased();
     io.set_lease_until_ms(i64::MAX);
     assert!(produce().is_none(), "the lease holds");
+    assert!(leader.has_unreplicated_acks());
     io.set_lease_until_ms(i64::MIN);
     assert_eq!(replicated.await, Ok(()));
     let renewed = unleased();
     io.set_lease_until_ms(i64::MAX);
     assert_eq!(renewed.await, Ok(()));
     let deposed = unleased();
+    assert!(!leader.has_unreplicated_acks(), "the last record is not acknowledged");
     let _resignation = leader.begin_resignation();
     io.set_lease_until_ms(i64::MAX);
     assert_eq!(deposed.await, Err(ErrorCode::NotLeaderOrFollower));

@@ -1,6 +1,7 @@
 //! Invariant 57: a leader that was replaced through its own request or failure acknowledges no record that only it has.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use ottla_metadata::Delta;
 use ottla_metadata::image::Broker;
@@ -28,7 +29,7 @@ impl Leases {
         for change in delta.partition_changes() {
             let (Some(before), Some(after)) = (change.before, change.after) else { continue };
             let leader = delta.after().broker(before.leader).filter(|_| after.leader != before.leader);
-            let is_reported = |it: &Broker| it.cordoned.as_ref().is_some_and(|dirs| !dirs.is_empty());
+            let is_reported = |it: &Arc<Broker>| it.cordoned.as_ref().is_some_and(|dirs| !dirs.is_empty());
             hold!(
                 57,
                 !is_offer || leader.is_none_or(is_reported),
