@@ -130,7 +130,12 @@ pub const STAGES: &[Stage] = {
         compute("reproducible", Nightly, dist::reproducible::check),
         system("it-long", Nightly, ReleaseTree, &["it --set long"]),
         system("tutorials", Nightly, ReleaseTree, &["it --set tutorials"]),
-        system("chaos-long", Nightly, ReleaseTree, &["chaos --minutes 30", "chaos --self-test"]),
+        system(
+            "chaos-long",
+            Nightly,
+            ReleaseTree,
+            &["chaos --minutes 30 --spare-acks1", "chaos --self-test"],
+        ),
         system("mixed-long", Nightly, Peers, &["compat mixed"]).needs(JAVA_AND_KCAT),
         system("tools", Nightly, Peers, &["compat tools"]).needs(JAVA),
         system("franz-go", Nightly, Peers, &["compat franz-go"]).needs(&[Need::NewerGo]),
