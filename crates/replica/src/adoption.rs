@@ -95,16 +95,15 @@ impl Replica {
             high_watermark: log.high_watermark(),
         });
         restarted.and(host.lower_checkpoints(log.recovery_point(), log.first_dirty()))?;
-        let open = log.producers().filter(|(_, producer)| producer.open_transaction().is_some()).count();
+        self.tier_hold = TierHold::None;
+        let open = self.abort_open_transactions(host);
         self.tier_hold = hold;
         warn!(
             "the log of {self:?} ended at offset {end}, but tiered storage has the offsets {start} to {}; continuing after them",
             segment.end_offset
         );
         if open > 0 {
-            warn!(
-                "{open} transactions of {self:?} ended in records that were not uploaded; read_committed consumers wait until you abort them with kafka-transactions.sh"
-            );
+            warn!("aborted {open} transactions of {self:?}, which ended in records that were not uploaded");
         }
         self.restore_remote_epochs(remote).map(|()| true)
     }

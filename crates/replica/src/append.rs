@@ -2,6 +2,7 @@
 
 use ottla_log::{AppendError, Error, LeaderAppend, Origin, Transaction, VerificationGuard};
 use ottla_protocol::ErrorCode;
+use ottla_records::control::end_transaction_batch;
 use ottla_records::validate::{Accepted, Rejected};
 use ottla_records::{Batch, TimestampType, mutant};
 use ottla_replication::leader::Admission;
@@ -173,6 +174,35 @@ impl Replica {
                 ErrorCode::KafkaStorageError
             }
         })
+    }
+
+    /// Aborts the transactions whose markers were lost, and returns their number. The producer's next marker would otherwise
+    /// decide them. The ISR may be too small, because the markers must precede every other append.
+    pub(crate) fn abort_open_transactions(&mut self, host: &impl Host) -> usize {
+        let (now_ms, leader_epoch) = (host.wall_ms(), self.leader_epoch);
+        let producers = self.log.iter().flat_map(|log| log.producers());
+        let mut open: Vec<_> = producers
+            .filter_map(|(id, it)| {
+                Some((it.open_transaction()?, (id, it.epoch), it.coordinator_epoch.max(0)))
+            })
+            .collect();
+        open.sort_unstable();
+        let mut aborted = 0;
+        for (_, producer, coordinator_epoch) in open {
+            let marker = end_transaction_batch(0, -1, now_ms, producer, false, coordinator_epoch);
+            let batch = Batch::parse(&marker).expect("REPLICA-2 a batch that was built can be parsed");
+            let transaction = TransactionCheck::default().with(host);
+            let append = LeaderAppend { now_ms, leader_epoch, origin: Origin::Coordinator, transaction };
+            let accepted = Accepted { batch, timestamp: (TimestampType::CreateTime, batch.max_timestamp) };
+            match self.write(&append, accepted, host) {
+                Ok(_) => aborted += 1,
+                Err(why) => error!(
+                    "failed to abort the transaction of producer {} in {self:?}: {why:?}; abort it with kafka-transactions.sh",
+                    producer.0
+                ),
+            }
+        }
+        aborted
     }
 
     fn write(

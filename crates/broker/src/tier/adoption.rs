@@ -57,9 +57,7 @@ impl RemoteLogManager {
             && let Some(remote) = self.metadata.remote_log(&name)
             && (hold == TierHold::All || is_longer(&remote))
         {
-            let stored = self.unrecorded_segments(partition, &remote).await;
-            // If the metadata knows of no records, an outage of the store does not keep the partition unavailable.
-            let stored = if is_longer(&remote) { stored? } else { stored.unwrap_or_default() };
+            let stored = self.unrecorded_segments(partition, &remote).await?;
             self.record(partition, &stored).await?;
         }
         while let Some(remote) = self.metadata.remote_log(&name).filter(is_longer) {

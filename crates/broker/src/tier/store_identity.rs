@@ -62,10 +62,18 @@ impl RemoteLogManager {
 
     /// Checks that this broker can read a recent segment of each uploader that is not in `identified`.
     pub(super) async fn check_samples(&self) -> Result<(), String> {
+        let mut alarm = None;
         for (uploader, samples) in self.samples() {
             match self.read_any(&samples).await {
                 Err(error) if error.kind() == ErrorKind::Unavailable => return Err(self.store_failed(&error)),
                 Err(error) if error.kind() == ErrorKind::NotFound && uploader == OLDEST => {}
+                // New uploads do not depend on it.
+                Err(error) if uploader == OLDEST => {
+                    alarm = Some(format!(
+                        "this broker cannot read the cluster's oldest segment ({error}); restore its key pairs and permissions"
+                    ));
+                    continue;
+                }
                 Err(error) => {
                     let (problem, remedy) = match error.kind() {
                         ErrorKind::NotFound => (
@@ -88,7 +96,7 @@ impl RemoteLogManager {
             }
             self.identified.lock().insert(uploader);
         }
-        self.set_alarm(Subject::Store, None, None);
+        self.set_alarm(Subject::Store, None, alarm);
         Ok(())
     }
 
@@ -117,7 +125,9 @@ impl RemoteLogManager {
         for segment in segments {
             match self.check_segment(segment).await {
                 Ok(false) => {}
-                Err(error) if error.kind() == ErrorKind::NotFound => result = Err(error),
+                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Denied) => {
+                    result = Err(error);
+                }
                 Err(error) if error.kind() != ErrorKind::Corrupt => return Err(error),
                 _ => return Ok(()),
             }
