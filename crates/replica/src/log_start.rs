@@ -69,9 +69,12 @@ impl Replica {
     }
 
     /// Returns the offset for [`CheckpointFiles::set_log_starts`](crate::CheckpointFiles::set_log_starts), if one is due.
+    /// The log first saves a second copy, which waits for the disk.
     /// Write it without the replica's lock, then call [`Replica::end_log_start_checkpoint`].
     pub fn begin_log_start_checkpoint(&mut self) -> Option<i64> {
         let offset = self.log.as_ref().filter(|_| self.is_log_start_checkpoint_due())?.log_start();
+        // A failure takes the directory offline, which the caller's write reports.
+        let _ = self.log.as_mut().map(Log::save_log_start);
         self.log_start.writing = Some(offset);
         Some(offset)
     }

@@ -66,8 +66,6 @@ fn write(dir: &Arc<Dir>, partitions: Vec<Arc<Partition>>) -> bool {
         let mut state = partition.state.lock();
         // The partition may have moved to another directory.
         let offset = Arc::ptr_eq(&state.dir, dir).then(|| state.replica.begin_log_start_checkpoint())??;
-        // A failure takes the directory offline, which the write below reports.
-        let _ = state.replica.log_mut().map(ottla_log::Log::save_log_start);
         Some(CheckpointEntry { topic: partition.shared_topic(), partition: partition.index, offset })
     };
     let entries: Vec<CheckpointEntry> = partitions.iter().filter_map(entry).collect();

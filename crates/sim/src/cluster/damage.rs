@@ -112,9 +112,6 @@ impl World {
         };
         write(&disk, &path, content.as_deref());
         self.note(format_args!("{} has {} {how}", node + 1, path.display()));
-        if path.ends_with(CheckpointKind::LogStart.file_name()) {
-            self.rules.log_start_checkpoint_lost(self.nodes[node].id());
-        }
         self.nodes[node].damage = Some(Damage { path, original });
     }
 

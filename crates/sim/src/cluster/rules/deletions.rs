@@ -1,7 +1,7 @@
 //! Invariants 70 and 71: a log start offset rises only past records that retention or DeleteRecords has given up, and an
 //! acknowledged DeleteRecords is never undone.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use ottla_log::Log;
 use ottla_records::Batch;
@@ -22,8 +22,6 @@ pub struct Deletions {
     acknowledged: i64,
     /// For each broker, the highest such offset that was acknowledged while it could be elected.
     promised: BTreeMap<i32, i64>,
-    /// The stopped brokers that have lost their log start offset checkpoint.
-    forgetful: BTreeSet<i32>,
 }
 
 impl Deletions {
@@ -66,10 +64,7 @@ impl Deletions {
     /// Checks a log that broker `id` has just opened.
     pub fn opened(&mut self, id: i32, log: &Log) {
         let (start, offset) = (log.log_start(), self.promised.get(&id).copied().unwrap_or(0));
-        if Exemption::LostLogStart.applies(self.forgetful.remove(&id)) {
-            self.acknowledged = self.acknowledged.min(start);
-            self.promised.values_mut().for_each(|promised| *promised = start.min(*promised));
-        } else if start == log.log_end() {
+        if start == log.log_end() {
             self.promised.remove(&id);
         } else {
             hold!(
@@ -91,11 +86,6 @@ impl Rules {
     pub fn deletion_requested(&mut self, leader: &Partition, offset: i64) {
         let deletions = &mut self.histories.entry(leader.key).or_default().deletions;
         records::each(leader.log(), 0, offset, |record, _| deletions.permit(&record, offset));
-    }
-
-    /// Records that a stopped broker has lost its log start offset checkpoint.
-    pub fn log_start_checkpoint_lost(&mut self, id: i32) {
-        self.histories.values_mut().for_each(|history| _ = history.deletions.forgetful.insert(id));
     }
 
     /// Records the batches that the retention limits allow a replica to delete at `wall_ms`.

@@ -26,7 +26,6 @@ exemptions! {
     LostCoordinatorState: "24, 27-29, 33, 34, 37", "Once an unclean election has lost records, or brought back truncated ones, the groups on that partition are not checked. Nor are transactions, their producer ids and share groups, whose state spans all partitions.";
     ExpiredTombstone: "40", "A replica or reader that is away for longer than `delete.retention.ms` may miss a tombstone.";
     DeposedController: "57", "With several controllers, a fenced leader may acknowledge `acks=1` records, because the simulator's short sessions can expire while a deposed controller still renews leases.";
-    LostLogStart: "71", "A replica whose `log-start-offset-checkpoint` is lost keeps the records that are still in its segments.";
     LostRemoteEpochs: "51, 52, 54", "A replica that has lost its leader epochs keeps its remote records, but does not serve them until the epochs are restored. After an unclean election that may be impossible, and the operator deletes them.";
     LostJournal: "55", "An upload whose journal is lost with its disk may leave objects.";
     UndoneRetention: "51", "A crash may undo a deletion that no client was told of. The records that return are compared only as far as the reference has them.";
