@@ -615,19 +615,6 @@ fn broker_with_the_same_log_dirs_need_not_wait_for_a_suspect_session() {
     cluster.check();
 }
 
-#[test]
-fn invented_heartbeats_are_not_remembered() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1]);
-    cluster.now_ms += 5;
-    let before = cluster.controller.sessions().unwrap().clone();
-    for epoch in 1_000..2_000 {
-        cluster.controller.contact(1, epoch, cluster.now_ms);
-        cluster.controller.contact(7, epoch, cluster.now_ms);
-    }
-    assert_eq!(cluster.controller.sessions(), Some(&before));
-}
-
 /// Returns the brokers advertised to clients.
 fn shown(cluster: &Cluster) -> Vec<i32> {
     cluster.image().alive_brokers("PLAINTEXT").map(|(broker, _)| broker.id).collect()
@@ -757,6 +744,19 @@ fn restart_within_the_session_keeps_the_broker_advertised() {
     cluster.check();
 }
 
+/// Broker 2 reports its replica in another directory.
+fn report_new_disk(cluster: &mut Cluster, topic_id: Uuid) {
+    let topics =
+        vec![dirs::TopicData { topic_id, partitions: vec![dirs::PartitionData { partition_index: 0 }] }];
+    let request = dirs::AssignReplicasToDirsRequest {
+        broker_id: 2,
+        broker_epoch: cluster.image().broker(2).unwrap().epoch,
+        directories: vec![dirs::DirectoryData { id: directory(2, 7), topics }],
+    };
+    let decision = cluster.controller.view().assign_replicas_to_dirs(&request);
+    assert_eq!(cluster.run(decision).error_code, 0);
+}
+
 #[test]
 fn the_only_replica_leads_from_a_new_disk() {
     for elr in [false, true] {
@@ -768,18 +768,24 @@ fn the_only_replica_leads_from_a_new_disk() {
         assert_eq!(registers_again(&mut cluster, 2, directory(2, 7)), 0);
         assert!(cluster.alive(2));
         assert_eq!(cluster.partition("t", 0).leader, NO_LEADER, "its disk is not there");
-        let partitions = vec![dirs::PartitionData { partition_index: 0 }];
-        let request = dirs::AssignReplicasToDirsRequest {
-            broker_id: 2,
-            broker_epoch: cluster.image().broker(2).unwrap().epoch,
-            directories: vec![dirs::DirectoryData {
-                id: directory(2, 7),
-                topics: vec![dirs::TopicData { topic_id, partitions }],
-            }],
-        };
-        let decision = cluster.controller.view().assign_replicas_to_dirs(&request);
-        assert_eq!(cluster.run(decision).error_code, 0);
+        report_new_disk(&mut cluster, topic_id);
         assert_eq!(cluster.partition("t", 0).leader, 2, "ELR {elr}");
         cluster.check();
     }
+}
+
+#[test]
+fn a_last_leader_with_a_new_disk_yields_to_a_replica_that_has_its_log() {
+    let mut cluster = Cluster::latest();
+    cluster.start(&[1, 2, 3]);
+    let topic_id = cluster.create_on("t", &[&[2, 3]], &[]);
+    cluster.expire_except(&[1, 2]);
+    cluster.expire_except(&[1]);
+    assert_eq!(registers_again(&mut cluster, 2, directory(2, 7)), 0);
+    assert!(cluster.alive(2));
+    report_new_disk(&mut cluster, topic_id);
+    assert_eq!(cluster.state("t").0, None);
+    assert!(cluster.alive(3));
+    assert_eq!(cluster.state("t").0, Some(3));
+    cluster.check();
 }

@@ -691,3 +691,16 @@ fn the_remote_log_metadata_is_protected_while_a_topic_is_tiered() {
         assert_eq!(cluster.run(decision).responses[0].error_code, code(error), "{name}");
     }
 }
+
+#[test]
+fn invented_heartbeats_are_not_remembered() {
+    let mut cluster = Cluster::latest();
+    cluster.start(&[1]);
+    cluster.now_ms += 5;
+    let before = cluster.controller.sessions().unwrap().clone();
+    for epoch in 1_000..2_000 {
+        cluster.controller.contact(1, epoch, cluster.now_ms);
+        cluster.controller.contact(7, epoch, cluster.now_ms);
+    }
+    assert_eq!(cluster.controller.sessions(), Some(&before));
+}

@@ -165,11 +165,27 @@ impl<'a> ChangeBuilder<'a> {
         if !self.elr_enabled || !self.elr.is_empty() || !self.isr.is_empty() {
             return None;
         }
+        if let Some(heir) = self.heir() {
+            return self.is_acceptable(heir).then_some(heir);
+        }
         match self.partition.last_known_elr() {
             // A reassignment may have removed it.
             &[last] if self.replicas.contains(&last) && self.is_acceptable(last) => Some(last),
             _ => None,
         }
+    }
+
+    /// Returns the replica that takes the last known leader's place, if that one is moving from a lost disk to a new one. Its
+    /// empty log would make the other replicas truncate theirs.
+    fn heir(&self) -> Option<i32> {
+        let &[last] = self.partition.last_known_elr() else { return None };
+        let (before, now) = (self.partition.directory(last)?, *self.directories.get(&last)?);
+        let broker = self.view.image.broker(last)?;
+        if broker.has_online_dir(before) || !broker.has_online_dir(now) {
+            return None;
+        }
+        let mut others = self.replicas.iter().copied().filter(|&replica| replica != last);
+        others.clone().find(|&replica| self.is_acceptable(replica)).or_else(|| others.next())
     }
 
     /// Elects the partition leader (Kafka's `PartitionChangeBuilder.electLeader`), trying a clean election
@@ -346,6 +362,8 @@ impl<'a> ChangeBuilder<'a> {
             record.last_known_elr = Some(last).filter(|last| last[..] != *known);
         } else if !known.is_empty() && (record.leader >= 0 || gone) {
             record.last_known_elr = Some(Vec::new());
+        } else if let Some(heir) = self.heir() {
+            record.last_known_elr = Some(vec![heir]);
         }
     }
 

@@ -50,7 +50,9 @@ impl Registrations {
                 // The eligible replica has just returned from an unclean shutdown.
                 let gone = |id: &i32| delta.changes().brokers.contains(id);
                 let last = before.isr.iter().chain(before.elr()).all(gone);
-                let last = last && before.last_known_elr().contains(&after.leader);
+                let has_new_disk = |id: &i32| before.directory(*id) != after.directory(*id);
+                let last =
+                    last && before.last_known_elr().iter().any(|id| *id == after.leader || has_new_disk(id));
                 hold!(
                     13,
                     self.unclean || Exemption::LastKnownLeader.applies(last),
