@@ -52,6 +52,14 @@ impl Deletions {
         self.promised.extend(electable.map(|id| (id, self.acknowledged)));
     }
 
+    /// Records that broker `id` won an unclean election. Only the deletions that waited for it are durable there.
+    pub fn elected_uncleanly(&mut self, id: i32) {
+        let durable = self.promised.get(&id).copied().unwrap_or(0);
+        if Exemption::UncleanElection.applies(durable < self.acknowledged) {
+            self.acknowledged = durable;
+        }
+    }
+
     /// Takes the log of an uncleanly elected leader.
     pub fn unclean_leader(&mut self, log: &Log) {
         if Exemption::UncleanElection.applies(log.log_start() < self.acknowledged) {

@@ -150,6 +150,9 @@ impl Rules {
             PartitionEvent::Leads { epoch, fresh } => {
                 self.leaders.begins(key, epoch, node);
                 self.registrations.leads(key, epoch, node);
+                if fresh && was_open {
+                    history.deletions.elected_uncleanly(node as i32 + 1);
+                }
                 if fresh && trusted {
                     history.begins(epoch, log);
                 }
