@@ -22,7 +22,11 @@ pub(crate) struct RecordedDeletions(Mutex<Recorded>);
 struct Recorded {
     /// The offset of each deletion's batch, by topic id.
     deleted: HashMap<Uuid, i64>,
-    /// The topics that were created after a deletion, and so may have reused a name.
+    /// During startup, the name of each topic that was created in the log and still exists.
+    names: HashMap<Uuid, String>,
+    /// The names of the deleted topics. `None` stands for one that was created before the log's start.
+    deleted_names: HashSet<Option<String>>,
+    /// The topics that may have reused such a name.
     created_later: HashSet<Uuid>,
     /// Whether the logs found at startup have been opened, deleted or set aside.
     is_started: bool,
@@ -31,13 +35,19 @@ struct Recorded {
 impl RecordedDeletions {
     /// Notes the records of a committed batch that ends at `offset`.
     pub(crate) fn read<'a>(&self, offset: i64, records: impl IntoIterator<Item = &'a MetadataRecord>) {
-        let Recorded { deleted, created_later, is_started } = &mut *self.0.lock();
+        let Recorded { deleted, names, deleted_names, created_later, is_started } = &mut *self.0.lock();
         for record in records {
             match record {
-                _ if deleted.len() + created_later.len() >= MAX_RECORDS => {}
-                MetadataRecord::RemoveTopicRecord(record) => drop(deleted.insert(record.topic_id, offset)),
-                MetadataRecord::TopicRecord(record) if !*is_started && !deleted.is_empty() => {
-                    created_later.insert(record.topic_id);
+                _ if deleted.len() + names.len() >= MAX_RECORDS => {}
+                MetadataRecord::RemoveTopicRecord(record) => {
+                    deleted.insert(record.topic_id, offset);
+                    deleted_names.extend((!*is_started).then(|| names.remove(&record.topic_id)));
+                }
+                MetadataRecord::TopicRecord(record) if !*is_started => {
+                    if deleted_names.contains(&None) || deleted_names.contains(&Some(record.name.clone())) {
+                        created_later.insert(record.topic_id);
+                    }
+                    names.insert(record.topic_id, record.name.clone());
                 }
                 _ => {}
             }
@@ -46,7 +56,9 @@ impl RecordedDeletions {
 
     /// Records that the logs found at startup are dealt with.
     pub(crate) fn started(&self) {
-        self.0.lock().is_started = true;
+        let mut recorded = self.0.lock();
+        (recorded.is_started, recorded.names, recorded.deleted_names) =
+            (true, HashMap::new(), HashSet::new());
     }
 
     /// Forgets the deletions up to `offset`, which are applied, unless startup still needs them.

@@ -82,6 +82,12 @@ impl Partition {
                 }
                 Err(error) => return Err(log_error(error)),
             };
+            // Random ids do not resemble each other, so this one was altered. An empty log in its place could be elected.
+            let bytes = other.as_bytes().iter().zip(topic_id.as_bytes());
+            if bytes.filter(|(found, own)| found == own && **own != 0).count() >= 10 {
+                let (path, reason) = (path.join("partition.metadata"), "the topic id has changed".to_owned());
+                return Err(log_error(Error::Corrupt { path, position: 0, reason }));
+            }
             let removed = match brokers.deletions.contains(other) {
                 true => dir.delete_unopened(&name, RemovalReason::TopicDeleted),
                 false => {

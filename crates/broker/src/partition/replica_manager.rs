@@ -82,7 +82,7 @@ impl ReplicaManager {
     /// Prepares the log directories. Call it when the metadata has caught up, before the first log is opened.
     pub(crate) fn begin(&self) {
         let dirs = self.dirs.iter().filter(|_| self.static_config().roles.broker);
-        self.begun.get_or_init(|| dirs.for_each(|dir| dir.prepare(&self.brokers.alarms)));
+        self.begun.get_or_init(|| dirs.for_each(|dir| dir.prepare(&self.dirs, &self.brokers.alarms)));
     }
 
     pub(crate) fn has_begun(&self) -> bool {

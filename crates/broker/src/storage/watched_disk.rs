@@ -3,7 +3,7 @@
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -58,6 +58,8 @@ struct Shared {
 
 #[derive(Debug)]
 struct WatchedFile {
+    /// A segment's `partition.metadata`, until the first writeback has synced it.
+    topic_id_file: Mutex<Option<PathBuf>>,
     file: Arc<dyn DiskFile>,
     shared: Arc<Shared>,
 }
@@ -114,7 +116,9 @@ impl Disk for WatchedDisk {
         }
         let file = self.track(kind, |disk| disk.open(path, mode))?;
         self.0.open_files.count.fetch_add(1, Ordering::Relaxed);
-        Ok(Arc::new(WatchedFile { file, shared: self.0.clone() }))
+        let is_segment = path.extension().is_some_and(|extension| extension == "log");
+        let topic_id_file = Mutex::new(is_segment.then(|| path.with_file_name("partition.metadata")));
+        Ok(Arc::new(WatchedFile { topic_id_file, file, shared: self.0.clone() }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -201,8 +205,13 @@ impl WatchedFile {
     fn write_back(&self, written: Range<u64>) {
         let [start, end] = [written.start, written.end].map(|at| at - at % WRITEBACK_BYTES);
         if start < end && self.shared.may_start_writeback(Instant::now()) {
-            let file = self.file.clone();
+            let (file, disk) = (self.file.clone(), self.shared.disk.clone());
+            let topic_id_file = self.topic_id_file.lock().take();
             self.shared.io.writeback.run(move || {
+                // Records that outlive their topic id in a power loss may be those of a deleted topic, and stay offline.
+                if let Some(path) = topic_id_file {
+                    let _ = disk.open(&path, OpenMode::Read).and_then(|file| file.sync());
+                }
                 file.as_std().into_iter().for_each(|file| ottla_platform::start_writeback(file, start..end))
             });
         }

@@ -165,3 +165,50 @@ fn deleted_records_stay_deleted_if_their_checkpoint_is_lost_in_a_crash() {
     assert_eq!(record_at(&server, 2), Ok("three".into()));
     assert!(has_notice(&server, "log-start-offset-checkpoint was missing"));
 }
+
+#[test]
+fn a_log_that_lost_its_first_segment_or_its_topic_id_is_not_replaced() {
+    let damages: [fn(&Disk); 2] = [
+        |disk| fs::remove_file(disk.segment(0, "log")).unwrap(),
+        |disk| {
+            let mut text = fs::read(disk.path("t-0/partition.metadata")).unwrap();
+            let at = text.len() - 10;
+            text[at] = if text[at] == b'A' { b'B' } else { b'A' };
+            fs::write(disk.path("t-0/partition.metadata"), text).unwrap();
+        },
+    ];
+    for damage in damages {
+        let disk = Disk::with_topic();
+        damage(&disk);
+        let server = disk.start("");
+        assert_eq!(record_at(&server, 2), Err(code(ErrorCode::KafkaStorageError)));
+        assert!(disk.segment(2, "log").exists());
+    }
+}
+
+#[test]
+fn a_log_without_a_topic_id_opens_unless_a_deleted_topic_had_its_name() {
+    let disk = Disk::with_topic();
+    let server = disk.start("");
+    delete_topic(&server);
+    for topic in ["t", "u"] {
+        server.topic(topic, 1, &[]);
+        server.client().append(topic, 0, batch(&["new"]));
+    }
+    drop(server);
+    ["t-0", "u-0"].iter().for_each(|dir| fs::remove_file(disk.path(dir).join("partition.metadata")).unwrap());
+    let server = disk.start("");
+    assert_eq!(record_at(&server, 0), Err(code(ErrorCode::KafkaStorageError)));
+    assert_eq!(server.client().append("u", 0, batch(&["next"])), 1);
+}
+
+#[test]
+fn a_log_that_an_operator_moved_to_another_directory_is_served() {
+    let (disk, other) = (Disk::with_topic(), tempfile::tempdir().unwrap());
+    format(other.path(), MetadataVersion::LATEST);
+    fs::remove_dir_all(other.path().join("__cluster_metadata-0")).ok();
+    fs::rename(disk.path("t-0"), other.path().join("t-0")).unwrap();
+    let server = Server::with(&format!("log.dirs={},{}", disk.0.path().display(), other.path().display()));
+    crate::compaction::wait_until("it leads", || record_at(&server, 2).is_ok());
+    assert_eq!(record_at(&server, 2), Ok("three".into()));
+}

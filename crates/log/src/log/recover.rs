@@ -10,7 +10,7 @@ use super::open::{LoadReport, OpenOptions, Repair};
 use crate::dir::RemovalReason;
 use crate::error::Error;
 use crate::fs::read_file;
-use crate::index::{AbortedTxn, FileKind, SegmentFiles};
+use crate::index::{AbortedTxn, FileKind, Index, OffsetEntry, SegmentFiles};
 use crate::producers::{Checked, Incoming, Origin, Producers, Transaction, snapshot};
 use crate::segment::{MAX_SIZE, Segment};
 use crate::walk::Batches;
@@ -35,7 +35,7 @@ impl Log {
             let segment = &mut self.segments[at];
             let files = segment.files(&self.dir, &self.path);
             let transactions = transaction_indexes.contains(&segment.base);
-            let invalid = segment.load_indexes(files, transactions, !options.clean)?;
+            let invalid = segment.load_indexes(files, transactions, !options.clean || at + 1 < trusted)?;
             let broken =
                 || self.has_broken_seal(at).then_some("the transaction index is missing or has changed");
             if let Some(reason) = invalid.or_else(broken) {
@@ -162,9 +162,23 @@ impl Log {
         let files = self.segments[at].files(&self.dir, &self.path);
         let file = files.file(FileKind::Log)?;
         let mut batches = Batches::new(files, &*file, 0, self.segments[at].size.into());
+        let mut end = self.segments[at].base;
         while let Some((position, entry)) = batches.next()? {
-            let verified = entry.and_then(|entry| entry.verify());
-            verified.map_err(|error| files.corrupt(FileKind::Log, position.into(), error.to_string()))?;
+            let verified =
+                entry.and_then(|entry| entry.verify().map(|()| entry.last_offset().saturating_add(1)));
+            end =
+                verified.map_err(|error| files.corrupt(FileKind::Log, position.into(), error.to_string()))?;
+        }
+        // A file that was cut between two batches looks compacted, but its index still names the lost ones.
+        let (segment, next) = (&self.segments[at], self.segments[at + 1].base);
+        if let Some(index) = Index::<OffsetEntry>::load(files)?
+            && let Some(last) = index.last(files)?
+            && last.position >= segment.size.max(1)
+            && (self.start.max(end)..next).contains(&(segment.base + i64::from(last.offset)))
+        {
+            let reason =
+                format!("the file ends here, but its index has a batch at position {}", last.position);
+            return Err(files.corrupt(FileKind::Log, segment.size.into(), reason));
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ pub(crate) const UNASSIGNED: &str =
 impl Dir {
     /// Creates the checkpoint files and partition directories that are missing, and raises the alarms for lost checkpoints
     /// and earlier strays. Call it before the first partition is opened.
-    pub(crate) fn prepare(&self, alarms: &Alarms) {
+    pub(crate) fn prepare(&self, all: &[Arc<Dir>], alarms: &Alarms) {
         let created = self.checkpoints.lock().create_missing(&self.unopened.lock());
         match created {
             // Apache Kafka and earlier releases write both files only after their first minute.
@@ -44,8 +44,12 @@ impl Dir {
         for (topic, index) in missing {
             // An empty log ends below its recovery point, so it counts as damaged and does not lead other replicas.
             let path = self.log.partition_path(&PartitionDir::current(&*topic, index));
-            let is_renamed = |it: &PartitionDir| (&*it.topic, it.partition) == (&*topic, index);
-            if !found.iter().any(is_renamed) && self.log.disk().create_dir(&path).is_ok() {
+            // A stray may be much older than the checkpoint.
+            let is_renamed = |it: &PartitionDir| {
+                (&*it.topic, it.partition) == (&*topic, index) && !matches!(it.kind, DirKind::Stray(_))
+            };
+            let is_moved = all.iter().any(|dir| dir.holds(&topic, index));
+            if !is_moved && !found.iter().any(is_renamed) && self.log.disk().create_dir(&path).is_ok() {
                 self.unopened.lock().insert(&topic, index);
             }
         }

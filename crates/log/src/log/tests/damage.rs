@@ -79,6 +79,15 @@ fn a_missing_segment_is_damage() {
 }
 
 #[test]
+fn a_segment_that_was_emptied_is_damage() {
+    for clean in [true, false] {
+        let (bench, _) = closed();
+        bench.overwrite(&name(20, "log"), &[]);
+        bench.assert_damaged(clean, 50);
+    }
+}
+
+#[test]
 fn raising_the_log_start_makes_nothing_durable() {
     let bench = Bench::new(small());
     let mut log = bench.create();
