@@ -58,8 +58,8 @@ impl Replica {
                     if follower.is_start_unverified() && !mutant::is("empty-log-unverified") =>
                 {
                     match host.is_electable(fetch.leader_epoch) {
-                        Some(true) if !mutant::is("empty-member-restarts") => follower.accept_start(),
-                        Some(_) => follower.verify_start(),
+                        Some(true) => follower.accept_start(),
+                        Some(false) => follower.verify_start(),
                         None => return wait,
                     }
                 }

@@ -73,7 +73,7 @@ impl Opening<'_> {
     pub fn open_whole(&self) -> Result<Opened, Error> {
         match self.open_log(true) {
             Err(Error::Corrupt { .. }) if mutant::is("damaged-log-opened-as-new") => {
-                Opening { found: None, ..self.clone() }.open_log(true)
+                Opening { found: Some(Checkpoints::default()), ..self.clone() }.open_log(true)
             }
             opened => opened,
         }

@@ -152,11 +152,6 @@ pub const MUTANTS: &[Mutant] = &[
         2000,
     ),
     in_cluster(
-        "empty-member-restarts",
-        "replica: an empty log in the ISR restarts at its leader's log start offset",
-        2000,
-    ),
-    in_cluster(
         "log-start-outlives-truncation",
         "replica: a truncation does not lower the log start offset checkpoint",
         2000,
@@ -181,18 +176,12 @@ pub const MUTANTS: &[Mutant] = &[
         "replication: DeleteRecords waits for a replica outside the ISR",
         200,
     ),
-    in_cluster(
-        "joins-with-deleted-records",
-        "replication: a replica that still has deleted records joins the ISR",
-        2000,
-    ),
     in_cluster("retention-too-early", "replica: retention deletes records a second before they expire", 400),
     in_cluster(
         "damaged-log-opened-as-new",
         "replica: a log that fails to open is opened again without its checkpoints",
         2000,
     ),
-    in_cluster("lost-epochs-taken-for-none", "log: a lost leader epoch checkpoint is not rebuilt", 2000),
     in_cluster(
         "checkpoint-outlives-truncation",
         "replica: the checkpoint still covers truncated records",

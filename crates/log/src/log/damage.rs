@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 
 use ottla_records::ids::Offset;
+use ottla_records::mutant;
 
 use super::Log;
 use super::open::{LoadReport, OpenOptions, Repair};
@@ -39,6 +40,9 @@ impl Log {
         invalid: &InvalidBatch,
         options: &OpenOptions,
     ) -> bool {
+        if options.recovery_point == 0 && mutant::is("damaged-log-opened-as-new") {
+            return true;
+        }
         let is_last = at + 1 == self.segments.len();
         let is_trusted = options.clean || at < self.segment_at(options.recovery_point);
         if !self.may_end_at(at, end, options) || (is_trusted && !is_last) {

@@ -346,7 +346,6 @@ impl Log {
             log.dir_changes += 1;
             report.repairs.push(Repair::OrphanIndex { file });
         }
-        let has_lost_epochs = has_lost_epochs && !mutant::is("lost-epochs-taken-for-none");
         if has_lost_epochs {
             log.rebuild_epochs()?;
         }

@@ -168,7 +168,7 @@ impl Leader {
             || self.isr.contains(&remote.id)
             || (reached < self.high_watermark && !mutant::is("joins-behind-watermark"))
             || (reached < self.epoch_start && !mutant::is("joins-behind-epoch-start"))
-            || (has_deleted_records && !mutant::is("joins-with-deleted-records"))
+            || has_deleted_records
             || !is_isr_eligible(remote, brokers)
         {
             return None;

@@ -101,10 +101,16 @@ impl TierHistory {
 
     /// Replaces the log of a leader that has restarted after remote segments. Its log start offset was `start`.
     pub fn adopted(&mut self, node: usize, partition: &Partition, start: i64) {
-        self.logs.remove(&partition.replica.leader_epoch());
-        let batches = self.whole(partition.log());
+        let (log, epoch) = (partition.log(), partition.replica.leader_epoch());
+        self.logs.remove(&epoch);
+        // Its own epoch may already have the markers that abort the open transactions.
+        let remote = log.epoch_at(log.local_log_start() - 1).and_then(|last| self.logs.get(&last));
+        if let Some(remote) = remote.map(|batches| split(batches, log.local_log_start()).0.to_vec()) {
+            self.logs.insert(epoch, remote);
+        }
+        let batches = self.whole(log);
         self.allow_deletion(split(&batches, start).0);
-        self.logs.insert(partition.replica.leader_epoch(), batches);
+        self.logs.insert(epoch, batches);
         self.check_replica(node, partition.log());
     }
 
