@@ -47,6 +47,7 @@ impl World {
             return;
         }
         let is_ended = self.random.chance(20);
+        let disk = self.nodes[node].disk.clone();
         let (time, syncs) = (self.nodes[node].time(self.now), self.nodes[node].disk.syncs());
         self.nodes[node].disk.set_time(time.wall);
         let Some(process) = &mut self.nodes[node].process else { return };
@@ -66,6 +67,9 @@ impl World {
         if under.rests_until > self.now {
             process.cleaning = Some(under);
             return;
+        }
+        if !disk.is_on() {
+            return self.failed(node, "the power failed at the start of a compaction");
         }
         let key = under.key;
         let Some(partition) = process.partitions.get(&key) else { return };

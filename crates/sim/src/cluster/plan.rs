@@ -491,9 +491,10 @@ impl Plan {
         all.into_iter().filter(|(_, partitions)| *partitions > 0).collect()
     }
 
-    /// Whether the first producer uses `acks=1`, because leaders will offer their leaderships.
+    /// Whether the first producer uses `acks=1`, because leaders will offer their leaderships or outlive their sessions.
     pub fn stresses_leases(&self) -> bool {
-        self.pipelines && self.faults.contains(&FaultKind::StalledDisk)
+        let outlives_session = self.controllers == 1 && self.faults.contains(&FaultKind::Pause);
+        self.pipelines && (self.faults.contains(&FaultKind::StalledDisk) || outlives_session)
     }
 
     /// Whether groups see which topics there are.

@@ -174,6 +174,11 @@ impl World {
             return Some("an upload is not cleaned up".to_owned());
         }
         for segment in remote_log(&remote.latest, key).segments() {
+            // An upload that began after the clocks were advanced does not count as abandoned yet.
+            let age_ms = self.nodes[0].time(self.now).wall - segment.event_timestamp_ms;
+            if segment.state == SegmentState::CopyStarted && age_ms < ottla_tiering::ABANDONED_AFTER_MS {
+                continue;
+            }
             // An abandoned upload stays until the leader has rolled and uploaded its records, if it has them.
             let is_unfinished = match segment.state {
                 SegmentState::CopyStarted => {
