@@ -263,6 +263,8 @@ impl Replica {
             .and_then(|()| log.truncate_fully(offset, host.wall_ms()))
             .and_then(|()| host.lower_checkpoints(log.recovery_point(), log.first_dirty()));
         match &emptied {
+            // The first segment of a tiered log does not show where the log starts.
+            Ok(()) if self.config.remote.enabled => self.log_start.want(offset),
             Ok(()) => self.log_start.restarted(offset),
             Err(error) => {
                 follower.truncation_failed();
