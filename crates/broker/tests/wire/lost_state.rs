@@ -174,6 +174,8 @@ fn a_log_that_lost_its_first_segment_or_its_topic_id_is_not_replaced() {
             let mut text = fs::read(disk.path("t-0/partition.metadata")).unwrap();
             let at = text.len() - 10;
             text[at] = if text[at] == b'A' { b'B' } else { b'A' };
+            // Replacing the file invalidates the summary of the clean shutdown, which has the right id.
+            fs::remove_file(disk.path("t-0/partition.metadata")).unwrap();
             fs::write(disk.path("t-0/partition.metadata"), text).unwrap();
         },
     ];
