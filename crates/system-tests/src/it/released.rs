@@ -12,7 +12,7 @@ use crate::process;
 use crate::server::{System, binary};
 use crate::tally::Tally;
 
-const FORMATS: [u32; 2] = [1, 3];
+const FORMATS: [u32; 3] = [1, 2, 3];
 
 pub fn run(tally: &mut Tally) -> Result<()> {
     for format in FORMATS {
