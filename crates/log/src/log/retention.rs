@@ -60,7 +60,7 @@ impl Log {
     }
 
     /// Durably saves the leader epochs, if deleted records are still in the segments. The first epoch begins at the log start
-    /// offset, so it stands in for a [lost](crate::OpenOptions::LOST) checkpoint. A full disk is not an error.
+    /// offset, so it is the fallback for a [lost](crate::OpenOptions::LOST) checkpoint. A full disk is not an error.
     pub fn save_log_start(&mut self) -> Result<(), Error> {
         if self.start <= self.segments[0].base {
             return Ok(());

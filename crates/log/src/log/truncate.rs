@@ -68,7 +68,7 @@ impl Log {
         }
         self.rebuild_producers(now_ms)?;
         if is_below_epochs {
-            // The first saved epoch stands in for a lost log start offset, and must not hide the next records.
+            // The first saved epoch is the fallback for a lost log start offset, and must not hide the next records.
             match self.dir.clone().with_descriptors(|| self.write_epochs()) {
                 Err(Error::DiskFull { .. }) => {}
                 written => written?,
