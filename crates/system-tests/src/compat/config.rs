@@ -21,7 +21,7 @@ pub fn run() -> Result<()> {
     for test in ["table_vs_jar", "files_vs_jar", "answers_vs_broker"] {
         tally.check(test, || {
             let mut cargo: Command = process::cargo();
-            cargo.args(["test", "--quiet", "--workspace", "--test", test, "--", "--ignored"]);
+            cargo.args(["test", "--quiet", "--workspace", "--test", "it", "--", "--ignored", test]);
             cargo.env("KAFKA_LIBS", &jars.dir).env("JAVA_HOME", &jars.jdk).env("PATH", &path);
             let text = process::checked(&mut cargo, Duration::from_secs(3600))?;
             ensure!(text.contains("1 passed") || text.contains("2 passed"), "no test ran: {text}");

@@ -1,0 +1,10 @@
+//! The crate's integration tests. They are one executable, because each executable is linked separately.
+
+mod apache_bytes;
+mod apache_consumer_group;
+mod consumer_groups;
+mod keeper;
+mod logs;
+mod random;
+mod support;
+mod transcripts;

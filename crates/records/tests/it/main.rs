@@ -1,0 +1,5 @@
+//! The crate's integration tests. They are one executable, because each executable is linked separately.
+
+mod golden;
+mod hostile;
+mod round_trip;

@@ -1,0 +1,12 @@
+//! The crate's integration tests. They are one executable, because each executable is linked separately.
+
+mod commands;
+mod dashboards;
+mod dev_for_programs;
+mod failures;
+mod features;
+mod groups;
+mod handbook;
+mod local_cluster;
+mod quorum;
+mod secured;
