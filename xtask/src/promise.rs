@@ -129,7 +129,10 @@ fn compare(name: &str, before: &Path, now: &Path, names: &Names, kept: &[Kept]) 
     );
     let mut complaints = Vec::new();
     for it in &found {
-        let is_elsewhere = it.missing().is_some_and(|path| names.resolves(&path));
+        // The report of a missing macro does not name its crate.
+        let root = format!("ottla_{}::", name.replace('-', "_"));
+        let root = if it.lint == "declarative_macro_missing" { root.as_str() } else { "" };
+        let is_elsewhere = it.missing().is_some_and(|path| names.resolves(&format!("{root}{path}")));
         if !is_elsewhere && !kept.iter().any(|kept| kept.of == name && kept.covers(&it.lint, &it.message)) {
             complaints.push(format!("{}: {}", it.lint, it.message));
         }

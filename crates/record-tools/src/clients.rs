@@ -1,32 +1,7 @@
 //! Client creation and signal handling for the tools that produce and consume.
 
-use ottla_client::{
-    Cluster, Consumer, ConsumerError, Producer, ProducerError, Properties, Role, ShareConsumer,
-};
-
-use crate::runtime::{self, Stop};
-
-impl From<ProducerError> for Stop {
-    fn from(error: ProducerError) -> Stop {
-        match error {
-            ProducerError::Cluster(error) => Stop::from(error),
-            error => exception_exit(error.exception()),
-        }
-    }
-}
-
-impl From<ConsumerError> for Stop {
-    fn from(error: ConsumerError) -> Stop {
-        match error {
-            ConsumerError::Cluster(error) => Stop::from(error),
-            error => exception_exit(error.exception()),
-        }
-    }
-}
-
-fn exception_exit((class, message): (&'static str, String)) -> Stop {
-    Stop::error(format!("{class}: {message}"))
-}
+use ottla_cli::runtime::{self, Stop};
+use ottla_client::{Cluster, Consumer, Producer, Properties, Role, ShareConsumer};
 
 /// Connects to the cluster and warns about unknown configuration keys.
 pub async fn cluster(bootstrap: &str, properties: &Properties, role: Role) -> Result<Cluster, Stop> {

@@ -6,14 +6,14 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use ottla_cli::args::jopt::{self, ParsedOptions, Parser};
+use ottla_cli::args::shared;
+use ottla_cli::runtime::{self, Out, Stop, java};
 use ottla_client::{AcknowledgeType, ConsumerRecord, Properties, ShareConsumer, SharedRecords};
 
-use crate::args::jopt::{self, ParsedOptions, Parser};
-use crate::args::shared;
 use crate::clients::{self, Signals};
 use crate::console_consumer::formatter::Formatter;
 use crate::console_consumer::options::formatter;
-use crate::runtime::{self, Out, Stop, java};
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {

@@ -5,17 +5,17 @@ use std::io::Write as _;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{Consumer, Polled, Producer, Properties, Role, Start, ToSend, TopicPartition};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_records::Header;
 
-use crate::args::jopt::{ParsedOptions, Parser};
 use crate::clients::{self, Signals};
 use crate::java_format::fixed;
 use crate::perf::now_ms;
 use crate::record_json::java_double;
-use crate::runtime::{self, Out, Stop};
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {

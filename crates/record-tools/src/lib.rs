@@ -1,19 +1,18 @@
 #![doc = include_str!("../README.md")]
 
+// Imports `options!`, and `print!` and related macros, which do not panic when the output is a closed pipe.
 #[macro_use]
-pub mod stdio;
+extern crate ottla_cli;
 
-#[macro_use]
-pub mod args;
 pub mod clients;
 pub mod console_consumer;
 pub mod console_producer;
 pub mod console_share;
 pub mod dump_log;
 pub mod e2e;
-pub mod files;
 pub mod java_format;
 pub mod perf;
 pub mod record_json;
-pub mod runtime;
 pub mod verifiable;
+
+pub use ottla_cli::{args, eprintln, files, options, print, println, runtime, stdio};

@@ -3,12 +3,11 @@
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
 use ottla_config::NodeConfig;
-use ottla_tools::machine;
 
 /// Returns the lines that are appended to a bind error when the listener's address does not belong to this
 /// machine.
 pub(crate) fn explain_foreign_address(config: &str, listener: &str, address: SocketAddr) -> String {
-    let have: Vec<String> = machine::addresses().iter().map(ToString::to_string).collect();
+    let have: Vec<String> = ottla_platform::local_addresses().iter().map(ToString::to_string).collect();
     let have = if have.is_empty() { "only loopback".to_owned() } else { have.join(", ") };
     format!(
         "\n    cannot bind {config}: {} is not an address of this machine (have: {have})\n    next: use {listener}://:{} to \

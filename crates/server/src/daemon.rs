@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use ottla_tools::eprintln;
+use ottla_cli::eprintln;
 use rustix::event::{PollFd, PollFlags, poll};
 
 /// The hidden flag that marks a launched server, whose standard input is the pipe to the launcher.

@@ -19,7 +19,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use ottla_broker::{LogLevel, LoggingController};
-use ottla_tools::eprintln;
+use ottla_cli::eprintln;
 use time::UtcOffset;
 use tracing::warn;
 use tracing_subscriber::layer::SubscriberExt as _;

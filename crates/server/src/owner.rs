@@ -1,8 +1,8 @@
 //! Makes a node that was started by `ottla dev` or a test exit with its parent process, even if that is
 //! killed.
 
+use ottla_cli::eprintln;
 use ottla_local_cluster::OWNER;
-use ottla_tools::eprintln;
 
 /// Ties this process to the parent named in `OTTLA_OWNER`, if that is set. Exits with status 1 if that
 /// process is not the parent.

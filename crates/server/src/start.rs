@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use ottla_broker::{Node, StartError};
+use ottla_cli::println;
 use ottla_config::node::OpsListener;
 use ottla_config::{HostPort, NodeConfig};
 use ottla_ops::{Collector, Ops};
-use ottla_tools::println;
 use tracing::{info, warn};
 
 use crate::launcher::Launcher;
@@ -112,7 +112,7 @@ fn serve(arguments: &Arguments) -> Result<(), String> {
     if arguments.detached {
         daemon::detach();
     }
-    let loaded = ottla_tools::config_file::load_config(&arguments.file, &arguments.overrides)
+    let loaded = ottla_cli::config_file::load_config(&arguments.file, &arguments.overrides)
         .map_err(|error| error.to_string())?;
     if !loaded.unserved.is_empty() {
         let all: Vec<String> = loaded.unserved.iter().map(ToString::to_string).collect();
@@ -128,7 +128,7 @@ fn serve(arguments: &Arguments) -> Result<(), String> {
     for warning in &loaded.warnings {
         warn!("{warning}");
     }
-    if let Some(file) = ottla_tools::runtime::elsewhere::jaas_file() {
+    if let Some(file) = ottla_cli::runtime::elsewhere::jaas_file() {
         info!("SASL listeners without sasl.jaas.config use the JAAS file {file}");
     }
     let is_ignored = |options: &str| !SUPPORTED_PROPERTIES.iter().any(|property| options.contains(property));

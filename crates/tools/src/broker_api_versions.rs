@@ -5,13 +5,13 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_cli::args::jopt::Parser;
+use ottla_cli::runtime::{self, KAFKA_VERSION, Out, Stop};
 use ottla_client::Cluster;
 use ottla_protocol::ApiKey;
 use ottla_protocol::api::{APIS, Listener};
 use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
-use crate::args::jopt::Parser;
-use crate::runtime::{self, KAFKA_VERSION, Out, Stop};
 use crate::shared;
 
 options! {

@@ -4,6 +4,8 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::{self, Out, Stop, ToolException, java};
 use ottla_client::Cluster;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -12,8 +14,6 @@ use ottla_protocol::messages::{
 };
 use ottla_records::uuid_text;
 
-use crate::args::jopt::{ParsedOptions, Parser};
-use crate::runtime::{self, Out, Stop, ToolException, java};
 use crate::shared;
 
 const ABOUT: &str = "This tool helps to manipulate and describe client metrics configurations.";

@@ -5,13 +5,13 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_cli::args::argparse::{Arg, Namespace, Parser};
+use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, ClusterError, Properties};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{UnregisterBrokerRequest, UnregisterControllerRequest};
 
-use crate::args::argparse::{Arg, Namespace, Parser};
 use crate::broker_api_versions;
-use crate::runtime::{self, Out, Stop, ToolException};
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {

@@ -7,6 +7,8 @@ use std::process::ExitCode;
 use base64::engine::general_purpose::STANDARD;
 use base64::{DecodeError, Engine as _};
 use bytes::Bytes;
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_delegation_token_request::CreatableRenewers;
@@ -19,9 +21,7 @@ use ottla_protocol::messages::{
 use time::{OffsetDateTime, UtcOffset};
 
 use crate::acls::types::principal;
-use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::executed;
-use crate::runtime::{self, Out, Stop, ToolException};
 
 const ABOUT: &str = "This tool helps to create, renew, expire, or describe delegation tokens.";
 const ACTIONS: [&str; 4] = ["create", "renew", "expire", "describe"];

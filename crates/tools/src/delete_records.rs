@@ -5,15 +5,15 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_cli::args::jopt::Parser;
+use ottla_cli::files;
+use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{Cluster, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::DeleteRecordsRequest;
 use ottla_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use serde_json::Value;
 
-use crate::args::jopt::Parser;
-use crate::files;
-use crate::runtime::{self, Out, Stop};
 use crate::shared;
 
 options! {

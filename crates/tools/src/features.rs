@@ -5,14 +5,14 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_cli::args::argparse::{Arg, Namespace, Parser};
+use ottla_cli::runtime::{self, KAFKA_VERSION, Out, Stop, ToolException};
 use ottla_client::Cluster;
 use ottla_metadata::MetadataVersion;
 use ottla_metadata::features::{FEATURES, Feature, METADATA_VERSION};
 use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
 use ottla_protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
 
-use crate::args::argparse::{Arg, Namespace, Parser};
-use crate::runtime::{self, KAFKA_VERSION, Out, Stop, ToolException};
 use crate::shared;
 
 /// The features, in the order in which Kafka prints them.

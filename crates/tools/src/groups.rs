@@ -4,12 +4,12 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 
-use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::command::no_brokers;
 use crate::consumer_groups::server::{self, TYPES};
-use crate::runtime::{self, Out, Stop, ToolException};
 use crate::shared;
 
 const ABOUT: &str = "This tool helps to list groups of all types.";

@@ -1,8 +1,9 @@
 //! Compares each tool's help with FNV-1a digests of Apache Kafka 4.3.1's output. To see a difference, run
 //! both tools with `--help`.
 
-use crate::args::argparse;
-use crate::runtime::Out;
+use ottla_cli::args::argparse;
+use ottla_cli::runtime::Out;
+
 use crate::{
     acls, client_metrics, cluster, configs, consumer_groups, delegation_tokens, features, get_offsets,
     groups, leader_election, log_dirs, metadata_quorum, reassign, replica_verification, share_groups,

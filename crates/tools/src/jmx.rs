@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
-use crate::runtime::{self, Out, Stop};
+use ottla_cli::runtime::{self, Out, Stop};
 
 const ALTERNATIVES: &str = "kafka-jmx reads the management beans of a Java virtual machine, but Ottla does not run in one: there is no JMX port to connect to.
     use these instead:

@@ -5,16 +5,16 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::ElectLeadersRequest;
 use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
 use serde_json::Value;
 
-use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::{java_order, rethrown};
 use crate::reassign::json;
-use crate::runtime::{self, Out, Stop, ToolException};
 
 const ABOUT: &str = "This tool attempts to elect a new leader for a set of topic partitions. The type of elections supported are preferred replicas and unclean replicas.";
 const TIMEOUT_MS: i32 = 30_000;

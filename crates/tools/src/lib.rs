@@ -2,13 +2,12 @@
 
 // Imports `print!` and related macros, which do not panic when the output is a closed pipe.
 #[macro_use]
-extern crate ottla_record_tools;
+extern crate ottla_cli;
 
 pub mod acls;
 pub mod broker_api_versions;
 pub mod client_metrics;
 pub mod cluster;
-pub mod config_file;
 pub mod configs;
 pub mod consumer_groups;
 pub mod delegation_tokens;
@@ -40,10 +39,9 @@ pub mod transactions;
 #[cfg(test)]
 mod help_tests;
 
-use ottla_record_tools::files;
+pub use ottla_cli::{args, config_file, eprintln, print, println, runtime, stdio};
 pub use ottla_record_tools::{
-    args, console_consumer, console_producer, console_share, dump_log, e2e, eprintln, perf, print, println,
-    record_json, runtime, stdio, verifiable,
+    console_consumer, console_producer, console_share, dump_log, e2e, perf, record_json, verifiable,
 };
 
 use std::ffi::OsString;

@@ -5,15 +5,15 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_cli::args::jopt::Parser;
+use ottla_cli::runtime::{self, Out, Stop, ToolException, java};
 use ottla_client::{Cluster, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::DescribeLogDirsRequest;
 use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use serde::Serialize;
 
-use crate::args::jopt::Parser;
 use crate::json_output::json;
-use crate::runtime::{self, Out, Stop, ToolException, java};
 use crate::shared;
 
 /// The tool's JSON output, with keys in Kafka's order.

@@ -6,6 +6,9 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use ottla_cli::args::argparse::{Arg, Namespace, Parser};
+use ottla_cli::config_file;
+use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, Properties};
 use ottla_log::MetaProperties;
 use ottla_log::fs::RealDisk;
@@ -17,9 +20,6 @@ use ottla_protocol::messages::{
 use ottla_records::uuid_text;
 use uuid::Uuid;
 
-use crate::args::argparse::{Arg, Namespace, Parser};
-use crate::config_file;
-use crate::runtime::{self, Out, Stop, ToolException};
 use crate::shared;
 
 /// Runs the tool.

@@ -1,8 +1,8 @@
 //! Error messages for unknown topics and groups, with "did you mean" suggestions.
 
+use ottla_cli::args::nearest::nearest;
 use ottla_client::Cluster;
 
-use crate::args::nearest::nearest;
 use crate::consumer_groups::server;
 
 /// Returns all topic names, or an empty list if the request fails.

@@ -8,6 +8,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use ottla_cli::args::jopt::Parser;
+use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition, exception};
 use ottla_pattern::JavaPattern;
 use ottla_protocol::ErrorCode;
@@ -18,9 +20,7 @@ use ottla_records::BatchIter;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use crate::args::jopt::Parser;
 use crate::console_producer::check_bootstrap;
-use crate::runtime::{self, Out, Stop};
 
 const ABOUT: &str = "Validate that all replicas for a set of topics have the same data.";
 const LOGGER: &str = "org.apache.kafka.tools.ReplicaVerificationTool";

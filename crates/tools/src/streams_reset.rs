@@ -6,17 +6,17 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::files;
+use ottla_cli::runtime::{self, Out, Stop, ToolException, java};
 use ottla_client::{Cluster, CoordinatorKind, OffsetSpec, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
 use ottla_protocol::messages::{DeleteTopicsRequest, LeaveGroupRequest};
 
-use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::server::{self, Group};
 use crate::consumer_groups::{plan, reset};
-use crate::files;
-use crate::runtime::{self, Out, Stop, ToolException, java};
 use crate::shared;
 
 const ABOUT: &str = "This tool helps to quickly reset an application in order to reprocess its data from scratch.

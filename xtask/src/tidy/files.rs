@@ -20,6 +20,7 @@ const FILES: &[&str] = &[
     "quorum",
     "remote-storage",
     "security",
+    "cli",
     "tools",
     "record-tools",
     "server",

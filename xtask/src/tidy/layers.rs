@@ -27,6 +27,7 @@ const PLATFORM: &str = "ottla-platform";
 const PLATFORM_USERS: &[&str] = &[
     "ottla-log",
     "ottla-broker",
+    "ottla-cli",
     "ottla-tools",
     "ottla-ops",
     "ottla-server",
@@ -83,21 +84,21 @@ const RULES: &[CrateRule] = &[
         ]),
     ),
     rule("ottla-raft-grpc", 3, Some(&["ottla-quorum", "ottla-raft", "ottla-log"])),
+    rule("ottla-cli", 3, Some(&["ottla-client", "ottla-config", "ottla-protocol", "ottla-security"])),
     rule("ottla-broker", 4, None),
     rule(
         "ottla-record-tools",
-        3,
+        4,
         Some(&[
+            "ottla-cli",
             "ottla-client",
-            "ottla-config",
             "ottla-pattern",
             "ottla-protocol",
             "ottla-records",
-            "ottla-security",
             "ottla-tiering",
         ]),
     ),
-    rule("ottla-tools", 4, None),
+    rule("ottla-tools", 5, None),
     // The console rebalances and drains with the code of the commands.
     rule(
         "ottla-ops",
@@ -136,6 +137,7 @@ const RESTRICTED: &[(&str, &[&str])] = &[
             "ottla-broker",
             "ottla-raft-grpc",
             "ottla-remote-storage",
+            "ottla-cli",
             "ottla-record-tools",
             "ottla-tools",
             "ottla-ops",
@@ -220,6 +222,10 @@ fn check_internal(from: &str, to: &str, kind: &str, example: bool) -> Option<Str
     let Some(source) = RULES.iter().find(|r| r.name == from) else {
         return (!example).then(|| format!("{dependency}: this package has no layer"));
     };
+    // The console still rebalances and drains with the code of the commands.
+    if (from, to) == ("ottla-ops", "ottla-tools") {
+        return None;
+    }
     if to == BASE && from != BASE {
         return None;
     }

@@ -1,11 +1,11 @@
 //! Records as lines: Kafka's formatters, by the names of their classes.
 
+use ottla_cli::runtime;
 use ottla_client::ConsumerRecord;
 use ottla_records::TimestampType;
 
 use super::deserializer::Deserializer;
 use crate::record_json::{self, CoordinatorError, Family, Json};
-use crate::runtime;
 
 /// The output format for records.
 #[derive(Debug, PartialEq, Eq)]

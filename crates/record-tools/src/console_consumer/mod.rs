@@ -9,10 +9,10 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{ConsumedOffsets, Consumer, ConsumerRecord, Fetched, Polled, TopicPartition};
 
 use crate::clients::{self, Signals};
-use crate::runtime::{self, Out, Stop};
 use options::Options;
 
 /// Runs the tool.

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use ottla_cli::args::jopt::{self, ParsedOptions, Parser};
+use ottla_cli::args::shared;
+use ottla_cli::runtime::{self, Out, Stop, java};
 use ottla_client::{Properties, Start};
 
 use super::formatter::Formatter;
-use crate::args::jopt::{self, ParsedOptions, Parser};
-use crate::args::shared;
-use crate::runtime::{self, Out, Stop, java};
 
 const DEFAULT_FORMATTER: &str = "org.apache.kafka.tools.consumer.DefaultMessageFormatter";
 

@@ -12,12 +12,12 @@ use std::io::{self, IsTerminal as _, Read as _, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use ottla_cli::files::Beginning;
+use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{Producer, ProducerError, Sent, ToSend};
 use tokio::sync::mpsc;
 
 use crate::clients::{self, Signals};
-use crate::files::Beginning;
-use crate::runtime::{self, Out, Stop};
 use options::Options;
 
 #[allow(deprecated)]

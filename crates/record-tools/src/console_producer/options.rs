@@ -1,9 +1,8 @@
 //! The options of `kafka-console-producer` and the client configuration derived from them.
 
+use ottla_cli::args::jopt::{self, ParsedOptions, Parser};
+use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::Properties;
-
-use crate::args::jopt::{self, ParsedOptions, Parser};
-use crate::runtime::{self, Out, Stop};
 
 /// The only supported `--line-reader`.
 const LINE_READER: &str = "org.apache.kafka.tools.LineMessageReader";

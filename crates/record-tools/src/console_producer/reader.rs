@@ -1,8 +1,7 @@
 //! Splits standard input into lines, and lines into headers, key and value.
 
+use ottla_cli::files::{Beginning, MARK};
 use ottla_records::Header;
-
-use crate::files::{Beginning, MARK};
 
 /// An input buffer that yields lines ended by `\n`, `\r` or `\r\n`, as in Java.
 #[derive(Debug, Default)]

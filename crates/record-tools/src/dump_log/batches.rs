@@ -5,6 +5,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use ottla_cli::runtime::{Out, Stop};
 use ottla_records::batch::{FRAME_SIZE, HEADER_SIZE};
 use ottla_records::compress::Decompressor;
 use ottla_records::control::ControlType;
@@ -15,7 +16,6 @@ use ottla_records::{Compression, Record, TimestampType};
 use super::decoders::Decoders;
 use super::{DumpOptions, Findings, absolute, first_offset, thrown, unreadable};
 use crate::record_json;
-use crate::runtime::{Out, Stop};
 
 /// The maximum decompressed size of a batch.
 pub(super) const DECOMPRESSED_LIMIT: usize = i32::MAX as usize;

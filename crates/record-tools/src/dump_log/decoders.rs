@@ -1,11 +1,11 @@
 //! Decoders for keys and values: text, numbers, internal topic records and metadata records.
 
+use ottla_cli::args::jopt::ParsedOptions;
+use ottla_cli::runtime::Stop;
 use ottla_records::Record;
 
 use super::{remote_metadata, thrown};
-use crate::args::jopt::ParsedOptions;
 use crate::record_json::{self, CoordinatorError, Family, Json};
-use crate::runtime::Stop;
 
 /// A decoder for records of ordinary topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,11 +4,11 @@ use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
+use ottla_cli::runtime::{Out, Stop};
 use ottla_records::compress::Decompressor;
 
 use super::batches::{Batches, DECOMPRESSED_LIMIT};
 use super::{DumpOptions, Findings, absolute, first_offset, thrown, unreadable};
-use crate::runtime::{Out, Stop};
 
 const OFFSET_ENTRY: usize = 8;
 const TIME_ENTRY: usize = 12;

@@ -14,8 +14,9 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use crate::args::jopt::{ParsedOptions, Parser};
-use crate::runtime::{self, Out, Stop};
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::{self, Out, Stop};
+
 use decoders::Decoders;
 
 /// Runs the tool.

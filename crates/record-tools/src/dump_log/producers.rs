@@ -3,10 +3,10 @@
 use std::io::Write as _;
 use std::path::Path;
 
+use ottla_cli::runtime::{Out, Stop};
 use ottla_records::crc::crc32c;
 
 use super::unreadable;
-use crate::runtime::{Out, Stop};
 
 /// Version i16, checksum u32, count i32.
 const HEAD: usize = 10;

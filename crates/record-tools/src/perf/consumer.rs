@@ -6,14 +6,14 @@ use std::io::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use ottla_cli::args::jopt::{self, ParsedOptions, Parser};
+use ottla_cli::args::shared;
+use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{Consumer, Polled, Properties, TopicPartition};
 
 use super::now_ms;
-use crate::args::jopt::{self, ParsedOptions, Parser};
-use crate::args::shared;
 use crate::clients::{self, Signals};
 use crate::java_format::{DateFormat, fixed};
-use crate::runtime::{self, Out, Stop};
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {

@@ -7,6 +7,9 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use ottla_cli::args::argparse::{Arg, Namespace, Parser};
+use ottla_cli::files;
+use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{Producer, ProducerError, Properties, Sent, ToSend};
 use ottla_records::random::splitmix64;
 use ottla_records::uuid_text;
@@ -14,10 +17,7 @@ use ottla_records::uuid_text;
 use super::now_ms;
 use super::stats::Stats;
 use super::throttle::Throttle;
-use crate::args::argparse::{Arg, Namespace, Parser};
 use crate::clients::{self, Signals};
-use crate::files;
-use crate::runtime::{self, Out, Stop};
 
 /// The default of `--transaction-duration-ms`.
 const TRANSACTION_MS: i64 = 3_000;

@@ -7,16 +7,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use ottla_cli::args::jopt::{self, ParsedOptions, Parser};
+use ottla_cli::args::shared;
+use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{AcknowledgeType, Properties, ShareConsumer};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::now_ms;
-use crate::args::jopt::{self, ParsedOptions, Parser};
-use crate::args::shared;
 use crate::clients::{self, Signals};
 use crate::java_format::{DateFormat, fixed};
-use crate::runtime::{self, Out, Stop};
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {

@@ -7,13 +7,13 @@ mod share;
 
 use std::io::{self, Write as _};
 
+use ottla_cli::args::argparse::{Arg, Parser};
+use ottla_cli::args::table::OptionSpec;
+use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::Properties;
 
-use crate::args::argparse::{Arg, Parser};
-use crate::args::table::OptionSpec;
 use crate::perf::now_ms;
 use crate::record_json::Json;
-use crate::runtime::{self, Out, Stop};
 
 pub use share::run as run_share;
 

@@ -6,15 +6,15 @@ use std::io::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use ottla_cli::args::argparse::Parser;
+use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{Delivered, Producer, ProducerError, Properties, Sent, ToSend};
 
 use super::event;
-use crate::args::argparse::Parser;
 use crate::clients::{self, Signals};
 use crate::perf::now_ms;
 use crate::perf::throttle::Throttle;
 use crate::record_json::Json;
-use crate::runtime::{self, Out, Stop};
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {

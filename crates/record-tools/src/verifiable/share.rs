@@ -5,15 +5,15 @@ use std::io::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use ottla_cli::args::argparse::Parser;
+use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{AcknowledgeOutcome, AcknowledgeType, Cluster, ShareConsumer, SharedRecords};
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 
 use super::event;
-use crate::args::argparse::Parser;
 use crate::clients::{self, Signals};
 use crate::record_json::Json;
-use crate::runtime::{self, Out, Stop};
 
 /// `ConfigResource.Type.GROUP`.
 const GROUP: i8 = 32;

@@ -22,8 +22,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use clap::Parser;
+use ottla_cli::eprintln;
 use ottla_local_cluster::{Temporary, Topology};
-use ottla_tools::eprintln;
 use ottla_tools::storage::{self, DirectoryLocks};
 
 use ports::Ports;

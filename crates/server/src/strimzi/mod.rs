@@ -9,11 +9,11 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
+use ottla_cli::eprintln;
+use ottla_cli::runtime::elsewhere::ProcessEnvironment;
 use ottla_config::Properties;
 use ottla_config::providers::ProviderEnvironment;
 use ottla_security::tls::{self, ClientAuth};
-use ottla_tools::eprintln;
-use ottla_tools::runtime::elsewhere::ProcessEnvironment;
 use tokio_rustls::rustls::ServerConfig;
 
 use crate::start;

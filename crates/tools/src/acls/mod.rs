@@ -14,15 +14,15 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, ErrorCodes};
 use ottla_protocol::messages::create_acls_request::AclCreation;
 use ottla_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use ottla_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use ottla_protocol::wire::Request;
 
-use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::executed;
-use crate::runtime::{self, Out, Stop, ToolException};
 use rules::Rules;
 use types::{Entry, Operation, Pattern, Permission, Resource, ResourcePattern};
 

@@ -1,8 +1,9 @@
 //! The options of `kafka-acls` and their validation.
 
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::{Out, Stop};
+
 use super::types::Operation;
-use crate::args::jopt::{ParsedOptions, Parser};
-use crate::runtime::{Out, Stop};
 
 const ABOUT: &str = "This tool helps to manage acls on kafka.";
 const SERVERS: &str = "A list of host/port pairs to use for establishing the connection to the Kafka cluster. This list should be in the form host1:port1,host2:port2,... This config is required for acl management using admin client API.";

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::args::nearest;
+use ottla_cli::runtime::{self, ToolException};
+
 use super::Failure;
 use super::types::{Entry, Operation, Pattern, Permission, Resource, ResourcePattern, principal};
-use crate::args::jopt::{ParsedOptions, Parser};
-use crate::args::nearest;
-use crate::runtime::{self, ToolException};
 
 /// Access control entries by resource pattern.
 pub(super) type Rules = BTreeMap<ResourcePattern, BTreeSet<Entry>>;

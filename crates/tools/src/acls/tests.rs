@@ -1,8 +1,9 @@
 //! Tests of how `kafka-acls` translates options into ACLs.
 
+use ottla_cli::runtime::{Out, Stop};
+
 use super::types::{Operation, Resource};
 use super::{Plan, options};
-use crate::runtime::{Out, Stop};
 
 fn plan(line: &str) -> Result<Plan, Stop> {
     let args: Vec<String> =

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::runtime::ToolException;
+use ottla_cli::runtime::ToolException;
 
 /// Defines an enum whose variants have a wire code and the name of Kafka's enum constant.
 macro_rules! codes {

@@ -13,11 +13,10 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_cli::args::jopt::ParsedOptions;
+use ottla_cli::runtime::{self, Out, Reason, Stop, ToolException};
 use ottla_client::{Cluster, ClusterError};
 use ottla_protocol::ApiKey;
-
-use crate::args::jopt::ParsedOptions;
-use crate::runtime::{self, Out, Reason, Stop, ToolException};
 
 use options::{CLIENTS, Entities, IPS, USERS};
 

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::net::ToSocketAddrs;
 
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::Stop;
+
 use super::names;
-use crate::args::jopt::{ParsedOptions, Parser};
-use crate::runtime::Stop;
 use crate::topics::CONFIGS;
 
 pub(super) const TOPICS: &str = "topics";

@@ -1,9 +1,8 @@
 //! Parses configuration values from a file or from the `k1=v1,k2=[v1,v2],k3=v3` syntax.
 
+use ottla_cli::args::jopt::ParsedOptions;
+use ottla_cli::runtime::Stop;
 use ottla_client::Properties;
-
-use crate::args::jopt::ParsedOptions;
-use crate::runtime::Stop;
 
 /// Returns the keys and values to set. The last value of a key wins.
 pub(super) fn to_add(opts: &ParsedOptions) -> Result<Vec<(String, String)>, Stop> {

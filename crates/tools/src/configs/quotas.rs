@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use ottla_cli::runtime::{Out, ToolException, java, java_list};
 use ottla_client::Cluster;
 use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use ottla_protocol::messages::alter_user_scram_credentials_request::ScramCredentialDeletion;
@@ -16,7 +17,6 @@ use ottla_security::sasl::scram::Hash;
 
 use super::options::{CLIENTS, Entities, IPS, USERS};
 use super::{Failure, names, reject};
-use crate::runtime::{Out, ToolException, java, java_list};
 use crate::scram;
 
 const EXACT: i8 = 0;

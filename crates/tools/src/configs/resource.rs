@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
+use ottla_cli::runtime::{Out, ToolException};
 use ottla_client::Cluster;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
@@ -13,7 +14,6 @@ use ottla_protocol::messages::{
 
 use super::options::{BROKERS, CLIENT_METRICS, GROUPS, LOGGERS, TOPICS};
 use super::{Failure, reject, singular};
-use crate::runtime::{Out, ToolException};
 use crate::topics::filter;
 
 const SET: i8 = 0;

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn read(line: &str) -> (crate::args::jopt::Parser, ParsedOptions) {
+fn read(line: &str) -> (ottla_cli::args::jopt::Parser, ParsedOptions) {
     let args: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
     let mut parser = options::parser();
     let opts = parser.parse(&args).expect("read");

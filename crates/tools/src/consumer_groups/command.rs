@@ -3,14 +3,14 @@
 
 use std::io::Write;
 
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::{self, Out, Reason, Stop, ToolException};
 use ottla_client::{Cluster, CoordinatorKind, exception};
 use ottla_protocol::messages::DeleteGroupsRequest;
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 
 use super::options::available;
 use super::{Failure, error_line, executed, rethrown, server};
-use crate::args::jopt::{ParsedOptions, Parser};
-use crate::runtime::{self, Out, Reason, Stop, ToolException};
 
 /// The description of one group tool.
 pub(crate) struct Command {

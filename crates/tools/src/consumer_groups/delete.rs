@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
+use ottla_cli::args::jopt::ParsedOptions;
+use ottla_cli::runtime::{Out, Stop, java};
 use ottla_client::{Cluster, CoordinatorKind, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::OffsetDeleteRequest;
@@ -11,8 +13,6 @@ use ottla_protocol::messages::offset_delete_request::{
 };
 
 use super::{Failure, command, error_line, layout, plan, server};
-use crate::args::jopt::ParsedOptions;
-use crate::runtime::{Out, Stop, java};
 
 pub(super) async fn groups(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
     let names: BTreeSet<String> = if opts.has("all-groups") {

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
+use ottla_cli::args::jopt::ParsedOptions;
+use ottla_cli::runtime::{Out, ToolException};
 use ottla_client::{Cluster, OffsetSpec, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 
 use super::layout::{self, OffsetRow};
 use super::server::{self, Group};
 use super::{Failure, error_line, executed, rethrown};
-use crate::args::jopt::ParsedOptions;
 use crate::not_found;
-use crate::runtime::{Out, ToolException};
 
 pub(super) async fn describe(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
     let names = if opts.has("all-groups") {

@@ -2,11 +2,11 @@
 
 use std::io::Write;
 
+use ottla_cli::args::jopt::ParsedOptions;
+use ottla_cli::runtime::{Out, ToolException};
 use ottla_client::Cluster;
 
 use super::{Failure, layout, server};
-use crate::args::jopt::ParsedOptions;
-use crate::runtime::{Out, ToolException};
 
 /// States of consumer groups, as servers name them.
 const STATES: [&str; 7] =

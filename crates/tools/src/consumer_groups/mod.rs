@@ -21,10 +21,9 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, ClusterError};
-
-use crate::args::jopt::{ParsedOptions, Parser};
-use crate::runtime::{self, Out, Stop, ToolException};
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {

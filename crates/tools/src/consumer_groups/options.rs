@@ -1,8 +1,9 @@
 //! The options of `kafka-consumer-groups` and their validation.
 
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::{Out, Stop};
+
 use super::command;
-use crate::args::jopt::{ParsedOptions, Parser};
-use crate::runtime::{Out, Stop};
 use crate::shared;
 
 const ABOUT: &str = "This tool helps to list all consumer groups, describe a consumer group, delete consumer group info, or reset consumer group offsets.";

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use ottla_cli::files;
+use ottla_cli::runtime::{ToolException, java};
 use ottla_client::TopicPartition;
-
-use crate::files;
-use crate::runtime::{ToolException, java};
 
 /// Offsets by partition.
 pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;

@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::files;
+use ottla_cli::runtime::{self, Out, Stop, ToolException, java};
 use ottla_client::{Cluster, CoordinatorKind, OffsetSpec, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::offset_commit_request::{
@@ -13,9 +16,6 @@ use ottla_protocol::messages::{MetadataResponse, OffsetCommitRequest};
 
 use super::plan::{self, Offsets};
 use super::{Failure, error_line, layout, rethrown, server};
-use crate::args::jopt::{ParsedOptions, Parser};
-use crate::files;
-use crate::runtime::{self, Out, Stop, ToolException, java};
 
 struct Reset<'a> {
     cluster: &'a Cluster,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_cli::runtime::{ToolException, java};
 pub(crate) use ottla_client::consumer::assigned;
 use ottla_client::{Cluster, CoordinatorKind, Isolation, Node, OffsetSpec, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
@@ -15,7 +16,6 @@ use ottla_protocol::messages::{
 use uuid::Uuid;
 
 use super::{Failure, executed, rethrown};
-use crate::runtime::{ToolException, java};
 
 /// A group of the classic or the consumer (KIP-848) protocol.
 #[derive(Debug, Clone)]

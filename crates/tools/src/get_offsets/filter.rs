@@ -1,6 +1,7 @@
 //! Selects partitions, like Kafka's `TopicPartitionFilter`.
 
-use crate::runtime::ToolException;
+use ottla_cli::runtime::ToolException;
+
 use crate::topics::filter::TopicPattern;
 
 /// Matches a partition if any of its rules does.

@@ -8,11 +8,11 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition, exception};
 
-use crate::args::jopt::{ParsedOptions, Parser};
 use crate::console_producer::check_bootstrap;
-use crate::runtime::{self, Out, Stop, ToolException};
 
 use filter::PartitionFilter;
 

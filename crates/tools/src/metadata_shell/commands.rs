@@ -2,10 +2,10 @@
 
 use std::io::Write as _;
 
+use ottla_cli::runtime::{Out, Stop};
 use ottla_metadata::image::Image;
 
 use super::glob;
-use crate::runtime::{Out, Stop};
 
 /// A shell command with its usage and help text.
 struct Command {

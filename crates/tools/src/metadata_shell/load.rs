@@ -3,13 +3,12 @@
 use std::fs;
 use std::path::Path;
 
+use ottla_cli::runtime::{self, Stop};
 use ottla_metadata::Loader;
 use ottla_metadata::image::Image;
 use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_records::compress::Decompressor;
 use ottla_records::entry::Entry;
-
-use crate::runtime::{self, Stop};
 
 /// The maximum decompressed size of a metadata batch.
 const LIMIT: usize = i32::MAX as usize;

@@ -10,8 +10,9 @@ use std::ffi::OsString;
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 
-use crate::args::argparse::{Arg, Parser};
-use crate::runtime::{self, Out, Stop};
+use ottla_cli::args::argparse::{Arg, Parser};
+use ottla_cli::runtime::{self, Out, Stop};
+
 use commands::{Flow, Shell};
 
 /// Runs the tool.

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use ottla_cli::runtime::KAFKA_VERSION;
 use ottla_metadata::image::{ConfigResource, Image, QuotaEntity, Topic};
 use ottla_records::uuid_text;
 use uuid::Uuid;
 
 use super::text;
 use crate::record_json::java_double;
-use crate::runtime::KAFKA_VERSION;
 
 /// A directory or a file.
 #[derive(Debug, Clone)]

@@ -54,7 +54,7 @@ pub fn find(name: &str) -> Option<Tool> {
 /// Succeeds without doing anything, so that scripts and tutorials written before Kafka 4, which start
 /// ZooKeeper first, keep working.
 fn no_zookeeper(_: &[OsString]) -> ExitCode {
-    eprintln!("ZooKeeper is not needed; skip this step. Next: {}", crate::runtime::start_of_stock());
+    eprintln!("ZooKeeper is not needed; skip this step. Next: {}", ottla_cli::runtime::start_of_stock());
     ExitCode::SUCCESS
 }
 
@@ -118,7 +118,7 @@ pub(crate) fn parse<P: clap::Parser>(name: &str, args: &[OsString]) -> Result<P,
         if error.use_stderr() { ExitCode::from(2) } else { ExitCode::SUCCESS }
     })?;
     if let Some(file) = file {
-        let read = crate::runtime::properties(Some(&file)).map_err(|stop| {
+        let read = ottla_cli::runtime::properties(Some(&file)).map_err(|stop| {
             eprintln!("{}", stop.err);
             ExitCode::from(1)
         })?;
@@ -177,7 +177,7 @@ fn runtime() -> Result<tokio::runtime::Runtime, String> {
 /// Converts a command's result to an exit status, printing an error to standard error.
 pub(crate) fn end(done: Result<ExitCode, String>) -> ExitCode {
     done.unwrap_or_else(|message| {
-        eprintln!("{}", ottla_record_tools::stdio::without_controls(&message));
+        eprintln!("{}", ottla_cli::stdio::without_controls(&message));
         ExitCode::from(1)
     })
 }

@@ -2,9 +2,9 @@
 
 use std::process::ExitCode;
 
+use ottla_cli::stdio::without_controls;
 use ottla_client::exception;
 use ottla_protocol::ErrorCode;
-use ottla_record_tools::stdio::without_controls;
 use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
 

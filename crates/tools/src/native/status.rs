@@ -8,12 +8,12 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Parser;
+use ottla_cli::stdio::{self, Colour};
 use ottla_client::overview::{Health, Survey};
 use ottla_client::{Cluster, ClusterError};
 
 use super::{Output, OutputFormat, base_properties, block_on, notices, parse, unreachable};
 use crate::json_output::json;
-use crate::stdio::{self, Colour};
 use json_output::{HealthJson, StatusJson};
 
 /// Show the cluster's brokers, controller quorum and problems.

@@ -1,13 +1,12 @@
 //! Parses the tools' JSON input files and reports errors with line and column.
 
+use ottla_cli::files;
+use ottla_cli::runtime::ToolException;
 use serde_json::{Map, Value};
 
 use ottla_config::look_alike;
 
-use crate::files;
-use crate::runtime::ToolException;
-
-pub(crate) use crate::files::read_json as read;
+pub(crate) use ottla_cli::files::read_json as read;
 
 const WHOLE_OUTPUT: &str = "\n    next: this file is the whole output of --generate; keep only the line below 'Proposed partition reassignment configuration'";
 const MAPPING: &str = "com.fasterxml.jackson.databind.JsonMappingException";

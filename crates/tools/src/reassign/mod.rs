@@ -13,11 +13,11 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use ottla_cli::args::jopt::ParsedOptions;
+use ottla_cli::runtime::{self, Out, Stop, ToolException, java};
 use ottla_client::{Cluster, ClusterError, TopicPartition};
 
-use crate::args::jopt::ParsedOptions;
 use crate::consumer_groups::executed;
-use crate::runtime::{self, Out, Stop, ToolException, java};
 #[cfg(test)]
 pub(crate) use options::parser;
 use plan::{DirMove, ReassignmentSpec, Replica, command_failed, join};

@@ -1,7 +1,8 @@
 //! The options of `kafka-reassign-partitions` and their validation for each action.
 
-use crate::args::jopt::{ParsedOptions, Parser};
-use crate::runtime::{Out, Stop};
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::{Out, Stop};
+
 use crate::shared;
 
 const ABOUT: &str = "This tool helps to move topic partitions between replicas.";

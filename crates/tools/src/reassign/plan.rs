@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use ottla_cli::runtime::{ToolException, java_list};
 use ottla_client::TopicPartition;
 use ottla_protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 use serde::Serialize;
@@ -10,7 +11,6 @@ use serde_json::Value;
 
 use super::json;
 use crate::json_output;
-use crate::runtime::{ToolException, java_list};
 
 /// The `log_dirs` entry that lets the broker choose the directory.
 pub(crate) const ANY_LOG_DIR: &str = "any";

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_cli::runtime::{ToolException, java};
 use ottla_client::{Cluster, TopicPartition, exception};
 use ottla_metadata::balance::throttled_replicas::KEYS as THROTTLED_REPLICAS;
 use ottla_metadata::decide::{UsableBroker, place};
@@ -21,7 +22,6 @@ use ottla_protocol::messages::{
 use super::Failure;
 use super::plan::{Assignment, Ongoing, Replica, command_failed};
 use crate::consumer_groups::executed;
-use crate::runtime::{ToolException, java};
 
 const TIMEOUT_MS: i32 = 60_000;
 const TOPIC: i8 = 2;

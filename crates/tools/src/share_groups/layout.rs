@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::Write as _;
 
+use ottla_cli::runtime::{Out, Stop, ToolException, java};
 use ottla_client::{Node, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::list_groups_response::ListedGroup;
@@ -10,7 +11,6 @@ use ottla_protocol::messages::share_group_describe_response::{DescribedGroup, Me
 
 use crate::consumer_groups::layout::{assignment, length, pad};
 use crate::consumer_groups::{Failure, error_line};
-use crate::runtime::{Out, Stop, ToolException, java};
 
 /// A share group's start offset in a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -15,6 +15,8 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_cli::args::jopt::ParsedOptions;
+use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, CoordinatorKind, Node, TopicPartition};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::alter_share_group_offsets_request::{
@@ -28,10 +30,8 @@ use ottla_protocol::messages::{
     ShareGroupDescribeRequest,
 };
 
-use crate::args::jopt::ParsedOptions;
 use crate::consumer_groups::command::{self, Command};
 use crate::consumer_groups::{Failure, error_line, executed, java_order, server};
-use crate::runtime::{self, Out, Stop, ToolException};
 use layout::Offset;
 
 /// The group type, as ListGroups spells it.

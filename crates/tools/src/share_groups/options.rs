@@ -1,9 +1,10 @@
 //! The options of `kafka-share-groups`, as of Apache Kafka 4.4, and their validation.
 
-use crate::args;
-use crate::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::args;
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::{Out, Stop};
+
 use crate::consumer_groups::command;
-use crate::runtime::{Out, Stop};
 use crate::shared;
 
 const ABOUT: &str = "This tool helps to list, describe, delete and manage the offsets of share groups.";

@@ -2,15 +2,15 @@
 
 use std::io::Write;
 
+use ottla_cli::args::jopt::ParsedOptions;
+use ottla_cli::runtime::{Out, Stop};
 use ottla_client::{Cluster, OffsetSpec, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 
 use super::{alter, described, offsets, starts};
-use crate::args::jopt::ParsedOptions;
 use crate::consumer_groups::plan::{self, Offsets};
 use crate::consumer_groups::reset::{at_time, check, current, file, named, within};
 use crate::consumer_groups::{Failure, error_line, executed, layout, server};
-use crate::runtime::{Out, Stop};
 
 pub(super) async fn reset(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
     let name = opts.value("group").unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_cli::runtime::{Out, Reason, ToolException};
 use ottla_client::{Node, TopicPartition};
 use ottla_protocol::ApiKey;
 use ottla_protocol::messages::share_group_describe_response::{
@@ -11,7 +12,6 @@ use ottla_protocol::messages::share_group_describe_response::{
 use super::layout::{self, Offset};
 use super::share_groups;
 use crate::consumer_groups::command::usage_error;
-use crate::runtime::{Out, Reason, ToolException};
 
 #[test]
 fn usage_errors_match_kafka() {

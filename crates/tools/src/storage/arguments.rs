@@ -2,10 +2,9 @@
 
 use std::path::PathBuf;
 
+use ottla_cli::args::argparse::{Arg, Namespace, Parser};
+use ottla_cli::runtime::{Out, Stop};
 use ottla_metadata::MetadataVersion;
-
-use crate::args::argparse::{Arg, Namespace, Parser};
-use crate::runtime::{Out, Stop};
 
 /// The subcommand and its arguments.
 #[derive(Debug)]

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use ottla_cli::config_file;
 use ottla_config::{NodeConfig, unmeant_directory};
 use ottla_log::MetaProperties;
 use ottla_log::fs::{Disk, RealDisk};
@@ -22,7 +23,7 @@ use ottla_records::uuid_text;
 use uuid::Uuid;
 
 use super::{DirectoryLocks, arguments, features as feature_flags};
-use crate::{config_file, scram};
+use crate::scram;
 
 /// The quorum that a metadata directory is formatted for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -258,7 +259,7 @@ pub(super) fn run(options: &arguments::Format) -> Result<ExitCode, String> {
     }
     let dirs: Vec<String> = formatted.iter().map(|one| one.dir.display().to_string()).collect();
     eprintln!("{} (log.dirs in {})", dirs.join(", "), options.config.display());
-    eprintln!("Next: {}", crate::runtime::start_of(&options.config));
+    eprintln!("Next: {}", ottla_cli::runtime::start_of(&options.config));
     Ok(ExitCode::SUCCESS)
 }
 

@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::process::ExitCode;
 
+use ottla_cli::config_file;
 use ottla_log::MetaProperties;
 use ottla_log::fs::RealDisk;
 use ottla_records::uuid_text;
 
 use super::arguments;
-use crate::config_file;
 
 pub(super) fn run(options: &arguments::ConfigFlag) -> Result<ExitCode, String> {
     let loaded = config_file::load_config(&options.config, &[]).map_err(|error| error.to_string())?;

@@ -9,6 +9,7 @@ mod locks;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use ottla_cli::runtime;
 use ottla_records::uuid_text;
 
 pub(crate) use arguments::about_mapped_release;
@@ -17,7 +18,6 @@ pub use format::{
 };
 pub use locks::DirectoryLocks;
 
-use crate::runtime;
 use arguments::Command;
 
 /// Runs the tool.

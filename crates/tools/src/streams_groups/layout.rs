@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use ottla_cli::runtime::ToolException;
 use ottla_client::{Node, TopicPartition, streams};
 use ottla_protocol::messages::streams_group_describe_response::{Assignment, DescribedGroup, TaskIds};
 
 use super::subtopologies;
 use crate::consumer_groups::java_order;
 use crate::consumer_groups::layout::{length, pad};
-use crate::runtime::ToolException;
 
 /// A group's offsets and lag in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -16,6 +16,8 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, CoordinatorKind, Node, OffsetSpec, TopicPartition, exception, streams};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -24,10 +26,8 @@ use ottla_protocol::messages::streams_group_describe_response::{
 };
 use ottla_protocol::messages::{DeleteTopicsRequest, StreamsGroupDescribeRequest};
 
-use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::command::{self, Command};
 use crate::consumer_groups::{self, Failure, error_line, executed, rethrown, server};
-use crate::runtime::{self, Out, Stop, ToolException};
 use crate::share_groups::layout as shared;
 use crate::streams_reset::is_internal;
 use layout::PartitionLag;

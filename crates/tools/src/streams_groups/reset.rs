@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::{self, Out, Stop, ToolException, java};
 use ottla_client::{Cluster, OffsetSpec, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 
 use super::{GROUP_TYPE, committed, committed_inputs, delete_topics, described, internal_topics, options};
-use crate::args::jopt::{ParsedOptions, Parser};
 use crate::consumer_groups::command;
 use crate::consumer_groups::plan::{self, Offsets};
 use crate::consumer_groups::{self as groups, Failure, error_line, rethrown, server};
-use crate::runtime::{self, Out, Stop, ToolException, java};
 
 pub(super) async fn reset(
     cluster: &Cluster,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_cli::runtime::{Reason, ToolException};
 use ottla_client::{Node, TopicPartition};
 use ottla_protocol::ApiKey;
 use ottla_protocol::messages::streams_group_describe_response::{
@@ -12,7 +13,6 @@ use ottla_protocol::messages::streams_group_describe_response::{
 use super::layout::{self, PartitionLag};
 use super::{streams_groups, topology};
 use crate::consumer_groups::command::usage_error;
-use crate::runtime::{Reason, ToolException};
 
 #[test]
 fn usage_errors_match_kafka() {

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
+use ottla_cli::args::jopt::ParsedOptions;
+use ottla_cli::runtime::{Out, Stop};
 use ottla_client::Cluster;
 use ottla_protocol::messages::streams_group_describe_response::{
     DescribedGroup, TopologyDescription, TopologyDescriptionNode as Node,
 };
 
 use super::{GROUP_TYPE, described_with};
-use crate::args::jopt::ParsedOptions;
 use crate::consumer_groups::{Failure, command, error_line, executed};
-use crate::runtime::{Out, Stop};
 
 /// Values of `topology_description_status`.
 const NOT_STORED: i8 = 1;

@@ -2,6 +2,8 @@
 
 use std::io::Write;
 
+use ottla_cli::args::jopt::ParsedOptions;
+use ottla_cli::runtime::{Out, ToolException, java};
 use ottla_client::Cluster;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_partitions_request::{
@@ -14,8 +16,6 @@ use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
 use ottla_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 
 use super::{Failure, must_exist, named, written};
-use crate::args::jopt::ParsedOptions;
-use crate::runtime::{Out, ToolException, java};
 
 /// The timeout of controller requests.
 const TIMEOUT_MS: i32 = 30_000;
@@ -141,7 +141,7 @@ pub(super) fn assignment(opts: &ParsedOptions) -> Result<Vec<Vec<i32>>, ToolExce
             ));
         }
         if partitions.first().is_some_and(|first| first.len() != brokers.len()) {
-            let brokers = crate::runtime::java_list(&brokers);
+            let brokers = ottla_cli::runtime::java_list(&brokers);
             return Err(ToolException::new(
                 "org.apache.kafka.tools.AdminOperationException",
                 format!("Partition {i} has different replication factor: {brokers}"),

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
+use ottla_cli::args::jopt::ParsedOptions;
+use ottla_cli::runtime::{Out, ToolException, java};
 use ottla_client::{Cluster, ClusterError};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -19,8 +21,6 @@ use ottla_records::uuid_text;
 use uuid::Uuid;
 
 use super::{Failure, must_exist, named, written};
-use crate::args::jopt::ParsedOptions;
-use crate::runtime::{Out, ToolException, java};
 
 /// A topic resource in DescribeConfigs.
 const TOPIC: i8 = 2;

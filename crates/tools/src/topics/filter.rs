@@ -1,8 +1,7 @@
 //! Selects topics by pattern, like Kafka's `IncludeList`.
 
+use ottla_cli::runtime::ToolException;
 use ottla_pattern::JavaPattern;
-
-use crate::runtime::ToolException;
 
 /// Kafka's internal topics.
 const INTERNAL: [&str; 3] = ["__consumer_offsets", "__share_group_state", "__transaction_state"];

@@ -11,13 +11,13 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_cli::args::jopt::ParsedOptions;
+use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, exception};
 
 pub(crate) use options::CONFIGS;
 
-use crate::args::jopt::ParsedOptions;
 use crate::not_found;
-use crate::runtime::{self, Out, Stop, ToolException};
 
 #[cfg(test)]
 pub(crate) use options::parser;

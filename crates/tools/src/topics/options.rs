@@ -2,8 +2,9 @@
 
 use std::io::Write;
 
-use crate::args::jopt::{ParsedOptions, Parser};
-use crate::runtime::{Out, Stop};
+use ottla_cli::args::jopt::{ParsedOptions, Parser};
+use ottla_cli::runtime::{Out, Stop};
+
 use crate::shared;
 
 const ABOUT: &str = "This tool helps to create, delete, describe, or change a topic.";

@@ -1,7 +1,8 @@
 //! Tests of validation before connecting.
 
+use ottla_cli::args::jopt::Parser;
+
 use super::*;
-use crate::args::jopt::Parser;
 
 fn read(line: &str) -> (Parser, ParsedOptions) {
     let args: Vec<String> = line.split_whitespace().map(str::to_owned).collect();

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_cli::args::argparse::Namespace;
+use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_producers_response::ProducerState;
 
 use super::{failed, now_ms, server};
-use crate::args::argparse::Namespace;
-use crate::runtime::{self, Out, Stop, ToolException};
 
 /// The most partitions in one request.
 const BATCH: usize = 500;

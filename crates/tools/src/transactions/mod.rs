@@ -13,11 +13,11 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use ottla_cli::args::argparse::Namespace;
+use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, TopicPartition};
 use ottla_protocol::messages::describe_producers_response::ProducerState;
 
-use crate::args::argparse::Namespace;
-use crate::runtime::{self, Out, Stop, ToolException};
 use server::Marker;
 
 /// Runs the tool.

@@ -1,6 +1,6 @@
 //! The commands of `kafka-transactions` and their arguments.
 
-use crate::args::argparse::{Arg, Parser};
+use ottla_cli::args::argparse::{Arg, Parser};
 
 options! {
     CLIENT

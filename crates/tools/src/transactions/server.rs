@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use ottla_cli::runtime::ToolException;
 use ottla_client::{Cluster, ClusterError, CoordinatorKind, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_producers_request::TopicRequest;
@@ -15,7 +16,6 @@ use ottla_protocol::messages::{
 };
 
 use crate::consumer_groups::server::java_spelling;
-use crate::runtime::ToolException;
 
 pub(super) use ottla_protocol::messages::describe_transactions_response::TransactionState as Described;
 

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_cli::runtime::{Out, Stop};
 use ottla_client::TopicPartition;
 use ottla_protocol::messages::describe_producers_response::ProducerState;
 use ottla_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 
 use super::hanging::{Open, hanging, long_open};
 use super::{check, description, options, producer, server};
-use crate::runtime::{Out, Stop};
 
 fn parsed(args: &[&str]) -> Result<(), Stop> {
     let args: Vec<String> =

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
+use ottla_cli::stdio;
 use ottla_client::{ConsumedOffsets, Consumer, ConsumerRecord, Polled, Role, Start, TopicPartition};
 
 use super::super::{block_on, parse};
@@ -15,7 +16,7 @@ use super::json::{JsonRecord, Uncommitted};
 use super::position::Position;
 use super::transactions::{Outcomes, unstable_offsets};
 use super::{connect, no_partition};
-use crate::{json_output, not_found, stdio};
+use crate::{json_output, not_found};
 
 /// Consume records and print them. The options follow kcat.
 #[derive(Debug, Parser)]

@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
+use ottla_cli::files::Beginning;
 use ottla_client::{Cluster, Producer, Role, ToSend};
 use ottla_protocol::ErrorCode;
 use ottla_records::Header;
@@ -19,7 +20,6 @@ use tokio::time::timeout;
 use super::super::{block_on, end, parse};
 use super::format::delimiter;
 use super::{connect, no_partition};
-use crate::files::Beginning;
 use crate::not_found;
 
 /// Produce one record for each line of standard input. The options follow kcat.

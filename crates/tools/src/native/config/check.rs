@@ -2,12 +2,13 @@
 
 use std::process::ExitCode;
 
+use ottla_cli::config_file;
 use ottla_config::Problem;
 use serde::Serialize;
 
 use super::super::{OutputFormat, tier};
 use super::{Check, tls_check};
-use crate::{config_file, json_output};
+use crate::json_output;
 
 #[derive(Serialize)]
 struct Report<'a> {
@@ -37,15 +38,16 @@ pub(super) fn run(arguments: &Check) -> Result<ExitCode, String> {
                 .ok_or_else(|| format!("--override {pair}: expected KEY=VALUE"))
         })
         .collect::<Result<Vec<_>, _>>()?;
-    let (errors, warnings) = match config_file::read(&arguments.file, &overrides)? {
-        Ok(loaded) if loaded.unserved.is_empty() => {
-            let mut stores = tls_check::problems(&loaded.config);
-            stores.errors.extend(tier::store_problem(&loaded.config));
-            (stores.errors, [loaded.warnings, stores.warnings].concat())
-        }
-        Ok(loaded) => (loaded.unserved, loaded.warnings),
-        Err(problems) => (problems.errors, problems.warnings),
-    };
+    let (errors, warnings) =
+        match config_file::read(&arguments.file, &overrides).map_err(|error| error.to_string())? {
+            Ok(loaded) if loaded.unserved.is_empty() => {
+                let mut stores = tls_check::problems(&loaded.config);
+                stores.errors.extend(tier::store_problem(&loaded.config));
+                (stores.errors, [loaded.warnings, stores.warnings].concat())
+            }
+            Ok(loaded) => (loaded.unserved, loaded.warnings),
+            Err(problems) => (problems.errors, problems.warnings),
+        };
     match arguments.output.form() {
         OutputFormat::Text => {
             for error in &errors {

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
+use ottla_cli::args::nearest::nearest;
 use ottla_config::key::{Support, Update};
 use ottla_config::{Key, keys};
 use serde::Serialize;
 
 use super::super::OutputFormat;
 use super::Explain;
-use crate::args::nearest::nearest;
 use crate::json_output;
 
 /// The most keys to suggest for a partial name.

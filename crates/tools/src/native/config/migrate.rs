@@ -40,7 +40,7 @@ pub(super) fn run(arguments: &Migrate) -> Result<ExitCode, String> {
         "\nnext: bin/kafka-storage.sh format -t $(bin/kafka-storage.sh random-uuid) -c {}",
         path.display()
     );
-    println!("      {}", crate::runtime::start_of(&path));
+    println!("      {}", ottla_cli::runtime::start_of(&path));
     println!(
         "for a cluster of several brokers, generate matching files with: ottla config init --nodes HOST,HOST,HOST"
     );

@@ -6,10 +6,10 @@ use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
+use ottla_cli::config_file;
 use ottla_config::Properties;
 
 use super::{Part, secrets};
-use crate::config_file;
 
 /// The most bytes copied from the end of a file.
 const TAIL_BYTES: u64 = 16 << 20;
@@ -46,7 +46,7 @@ pub(super) struct Node {
 /// # Errors
 /// Fails if the file cannot be read or is not a properties file.
 pub(super) fn of_file(path: &Path) -> Result<Node, String> {
-    let (problems, mut data_dirs) = match config_file::read(path, &[])? {
+    let (problems, mut data_dirs) = match config_file::read(path, &[]).map_err(|error| error.to_string())? {
         Ok(loaded) => {
             let dirs = &loaded.config.dirs;
             let dirs: Vec<PathBuf> = dirs.data.iter().chain([&dirs.metadata]).map(PathBuf::from).collect();

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use ottla_cli::config_file;
 use ottla_config::{NodeConfig, Problem};
 use ottla_log::MetaProperties;
 use ottla_log::fs::RealDisk;
@@ -13,13 +14,12 @@ use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_quorum::{format, survey};
 
 use super::Findings;
-use crate::config_file;
 use crate::native::tier;
 
 pub(super) fn check(file: &Path) -> Result<Findings, String> {
     let shown = file.display().to_string();
     let mut findings = Findings::default();
-    match config_file::read(file, &[])? {
+    match config_file::read(file, &[]).map_err(|error| error.to_string())? {
         Ok(mut loaded) => {
             if loaded.unserved.is_empty() {
                 loaded.unserved.extend(tier::store_problem(&loaded.config));

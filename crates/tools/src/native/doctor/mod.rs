@@ -15,12 +15,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
+use ottla_cli::stdio::{self, Colour};
 use ottla_client::overview::Health;
 use serde::Serialize;
 
 use super::{Output, OutputFormat, block_on, end, parse};
 use crate::json_output;
-use crate::stdio::{self, Colour};
 
 /// Diagnose a cluster or a configuration; changes nothing. Exits with status 0 if there are no blocking
 /// problems.

@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use ottla_cli::config_file;
 use ottla_config::node::OpsListener;
 use ottla_config::settings::Settings;
 use ottla_config::{Listener, NodeConfig, SecurityProtocol};
@@ -14,7 +15,6 @@ use ottla_security::stores::{KeyStore, TrustStore};
 
 use super::super::config::tls_check;
 use super::Findings;
-use crate::config_file;
 use crate::native::tier;
 
 const DAY: i64 = 24 * 60 * 60;
@@ -40,7 +40,7 @@ const COMMON_PASSWORDS: [&str; 12] = [
 
 pub(super) fn check(file: &Path) -> Result<Findings, String> {
     let mut findings = Findings::default();
-    match config_file::read(file, &[])? {
+    match config_file::read(file, &[]).map_err(|error| error.to_string())? {
         Ok(loaded) => {
             loaded.unserved.iter().for_each(|problem| findings.block(problem));
             if loaded.unserved.is_empty() {
@@ -244,7 +244,7 @@ fn check_file_permissions(findings: &mut Findings, settings: &Settings) {
             files.push(setting.value.trim().to_owned());
         }
     }
-    files.extend(crate::runtime::elsewhere::jaas_file());
+    files.extend(ottla_cli::runtime::elsewhere::jaas_file());
     files.sort_unstable();
     files.dedup();
     for file in files {

@@ -13,6 +13,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
+use ottla_cli::runtime::ToolException;
+use ottla_cli::stdio;
 use ottla_client::in_flight::InFlight;
 use ottla_client::{Cluster, CoordinatorKind, OffsetSpec, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
@@ -23,8 +25,7 @@ use super::{Output, OutputFormat, block_on, end, join, parse};
 use crate::consumer_groups::describe;
 use crate::consumer_groups::server::{self, Group};
 use crate::not_found;
-use crate::runtime::ToolException;
-use crate::{share_groups, stdio, streams_groups};
+use crate::{share_groups, streams_groups};
 use show::{GroupDescription, Members};
 
 /// Manage groups. For Kafka's full set of options, use kafka-consumer-groups.

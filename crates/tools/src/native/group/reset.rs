@@ -42,7 +42,7 @@ pub(super) enum ResetTarget {
 
 impl ResetTarget {
     pub(super) fn read(text: &str, now_ms: i64) -> Result<ResetTarget, String> {
-        let time = |parsed: Result<i64, crate::runtime::ToolException>| {
+        let time = |parsed: Result<i64, ottla_cli::runtime::ToolException>| {
             parsed.map_err(|exception| format!("--to {text}: {}", exception.message))
         };
         Ok(match text {

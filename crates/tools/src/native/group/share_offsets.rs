@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use ottla_cli::runtime::ToolException;
 use ottla_client::{Cluster, CoordinatorKind, TopicPartition};
 use ottla_protocol::messages::DescribeShareGroupOffsetsRequest;
 use ottla_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 
 use super::Offsets;
-use crate::runtime::ToolException;
 
 /// Fetches the start offset and the lag of each partition in which the broker knows them.
 pub(super) async fn fetch(

@@ -1,6 +1,7 @@
 //! Tests of the argument parsing and output of `ottla group`.
 
 use clap::Parser as _;
+use ottla_cli::runtime::ToolException;
 use ottla_client::in_flight::{InFlight, InFlightEntry, Records};
 use ottla_client::{Node, TopicPartition};
 use ottla_protocol::messages::list_groups_response::ListedGroup;
@@ -11,7 +12,6 @@ use super::show::{self, GroupDescription, Members};
 use super::{Arguments, error_text};
 use crate::consumer_groups::layout::OffsetRow;
 use crate::consumer_groups::server::{Group, Member};
-use crate::runtime::ToolException;
 
 #[test]
 fn parses_every_reset_target() {

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use ottla_cli::args::jopt::{Kind, Parser};
+
 use super::page::{Page, read};
 use super::{OWN, names, roff, shells};
 use crate::KAFKA_TOOLS;
-use crate::args::jopt::{Kind, Parser};
 
 /// Help text in clap's format.
 const CLAP: &str = "Topics, in short words

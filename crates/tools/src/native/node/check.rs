@@ -5,8 +5,8 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use ottla_cli::stdio::without_controls;
 use ottla_client::fetch_http;
-use ottla_record_tools::stdio::without_controls;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);

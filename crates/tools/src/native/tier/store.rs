@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use ottla_cli::config_file;
 use ottla_client::Cluster;
 use ottla_remote_storage::{Error, RemoteStorage, StorageConfig};
 use uuid::Uuid;
 
 use super::TierError;
 use super::status::describe_broker;
-use crate::config_file;
 
 /// A store, as the cluster's brokers see it.
 pub(super) struct Store {

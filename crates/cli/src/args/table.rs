@@ -133,7 +133,7 @@ impl OptionSpec {
 /// `[VALUE]` as the help shows what it needs or may have, methods of [`OptionSpec`], its default, and what it is for:
 ///
 /// ```
-/// ottla_record_tools::options! {
+/// ottla_cli::options! {
 ///     OPTIONS
 ///
 ///     Text "--topic" <"topic">.required(), "The topic.";

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use ottla_client::{Cluster, ClusterError, ConnectError, Properties, Role};
+use ottla_client::{Cluster, ClusterError, ConnectError, ConsumerError, ProducerError, Properties, Role};
 
 use super::elsewhere::{self, ProcessEnvironment};
 use super::{Stop, ToolException, failure, log, warn};
@@ -14,6 +14,28 @@ impl From<ClusterError> for Stop {
     fn from(error: ClusterError) -> Stop {
         Stop::error(failure(&error))
     }
+}
+
+impl From<ProducerError> for Stop {
+    fn from(error: ProducerError) -> Stop {
+        match error {
+            ProducerError::Cluster(error) => Stop::from(error),
+            error => exception_exit(error.exception()),
+        }
+    }
+}
+
+impl From<ConsumerError> for Stop {
+    fn from(error: ConsumerError) -> Stop {
+        match error {
+            ConsumerError::Cluster(error) => Stop::from(error),
+            error => exception_exit(error.exception()),
+        }
+    }
+}
+
+fn exception_exit((class, message): (&'static str, String)) -> Stop {
+    Stop::error(format!("{class}: {message}"))
 }
 
 /// Loads the `--command-config` file, or returns an empty configuration for `None`.

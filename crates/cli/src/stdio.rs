@@ -1,5 +1,5 @@
 //! Standard output and error for all commands. A reader that exits early (`ottla topic list | head -n 1`)
-//! causes neither an error nor a panic. This crate and the server use the `print!`, `println!` and
+//! causes neither an error nor a panic. The tools and the server use the `print!`, `println!` and
 //! `eprintln!` defined here.
 
 use std::borrow::Cow;

@@ -32,7 +32,7 @@ impl Out {
     }
 
     /// Writes the exact bytes to a terminal too. For tools whose output is the content of records.
-    pub(crate) fn keep_controls(&mut self) {
+    pub fn keep_controls(&mut self) {
         self.replaces_controls = false;
     }
 

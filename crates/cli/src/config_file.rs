@@ -12,7 +12,6 @@ use ottla_config::settings::Settings;
 use ottla_config::value::split_list;
 use ottla_config::{Loaded, NodeConfig, OWN_ADDRESS, Problem, Problems, text};
 
-use crate::machine;
 use crate::runtime::elsewhere::{self, ProcessEnvironment};
 
 /// The keys that name directories.
@@ -58,8 +57,9 @@ impl std::error::Error for LoadError {}
 ///
 /// Fails if the file cannot be read or the configuration is invalid.
 pub fn load_config(path: &Path, overrides: &[(String, String)]) -> Result<Loaded, LoadError> {
-    try_read(path, overrides)?
-        .map_err(|problems| LoadError::Invalid(with_local_addresses(problems, &machine::addresses())))
+    read(path, overrides)?.map_err(|problems| {
+        LoadError::Invalid(with_local_addresses(problems, &ottla_platform::local_addresses()))
+    })
 }
 
 /// Like [`load_config`], with the error as text.
@@ -72,13 +72,12 @@ pub fn load(path: &Path, overrides: &[(String, String)]) -> Result<Loaded, Strin
     load_config(path, overrides).map_err(|error| error.to_string())
 }
 
-/// Like [`load_config`], for commands that report an invalid configuration themselves. The outer error is the
-/// message for a file that cannot be read.
-pub(crate) fn read(path: &Path, overrides: &[(String, String)]) -> Result<Result<Loaded, Problems>, String> {
-    try_read(path, overrides).map_err(|error| error.to_string())
-}
-
-fn try_read(path: &Path, overrides: &[(String, String)]) -> Result<Result<Loaded, Problems>, LoadError> {
+/// Like [`load_config`], for commands that report an invalid configuration themselves.
+///
+/// # Errors
+///
+/// The outer error is for a file that cannot be read.
+pub fn read(path: &Path, overrides: &[(String, String)]) -> Result<Result<Loaded, Problems>, LoadError> {
     elsewhere::use_jvm_trust_store();
     let shown = path.display().to_string();
     let bytes = std::fs::read(path).map_err(|error| LoadError::Read { path: path.to_owned(), error })?;
@@ -154,7 +153,7 @@ fn resolve_latin1_directories(mut loaded: Loaded) -> Loaded {
 }
 
 /// Returns `dir`, or Apache Kafka's ISO-8859-1 reading of it if only that directory is formatted.
-pub(crate) fn in_use(dir: &str) -> String {
+pub fn in_use(dir: &str) -> String {
     let is_formatted = |dir: &str| Path::new(dir).join("meta.properties").exists();
     if dir.is_ascii() || is_formatted(dir) {
         return dir.to_owned();
