@@ -4,10 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use ottla_status::{Family, MetricSink, gauge};
 use parking_lot::Mutex;
 use tracing::error;
-
-use crate::metrics::{Family, MetricSink, gauge};
 
 /// Further alarms are only logged.
 const MAX_ALARMS: usize = 100_000;

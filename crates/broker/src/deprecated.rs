@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_config::NodeConfig;
 use tokio_rustls::rustls::ServerConfig;
 
-use crate::{Node, SaslListener, StartError};
+use crate::{Node, Phase, SaslListener, StartError};
 
 /// The former name of [`MetricType`](crate::MetricType).
 #[deprecated(note = "renamed to `MetricType`")]
@@ -16,7 +16,55 @@ pub use crate::MetricType as FigureKind;
 #[deprecated(note = "renamed to `SaslListener`")]
 pub type Door = SaslListener;
 
+/// The predecessor of [`NodeStatus`](crate::NodeStatus).
+#[deprecated(note = "use `NodeStatus`")]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Observation {
+    /// `node.id`.
+    pub node_id: i32,
+    /// The cluster's id.
+    pub cluster_id: String,
+    /// Whether `process.roles` includes `broker`.
+    pub is_broker: bool,
+    /// Whether `process.roles` includes `controller`.
+    pub is_controller: bool,
+    /// The node's lifecycle state.
+    pub phase: Phase,
+    /// The reasons why the node is not ready; empty if it is ready.
+    pub obstacles: Vec<String>,
+    /// Warnings that do not affect readiness, such as an offline log directory.
+    pub notices: Vec<String>,
+    /// The leader of the quorum, as far as this node knows.
+    pub leader: Option<i32>,
+    /// The epoch of the quorum.
+    pub epoch: i32,
+    /// The ids of the voters.
+    pub voters: Vec<i32>,
+    /// The last metadata offset that this node has applied, or -1 if none.
+    pub metadata_offset: i64,
+}
+
 impl Node {
+    /// The predecessor of [`Node::status`].
+    #[deprecated(note = "use `status` and `metadata_offset`")]
+    #[allow(deprecated)]
+    pub fn observe(&self) -> Observation {
+        let (status, metadata_offset) = (self.status(), self.metadata_offset());
+        Observation {
+            node_id: status.node_id,
+            cluster_id: status.cluster_id,
+            is_broker: status.is_broker,
+            is_controller: status.is_controller,
+            phase: Phase::of(status.state as u8),
+            obstacles: status.obstacles,
+            notices: status.notices,
+            leader: status.leader,
+            epoch: status.epoch,
+            voters: status.voters,
+            metadata_offset,
+        }
+    }
+
     /// The former name of [`Node::local_endpoint`].
     #[deprecated(note = "renamed to `local_endpoint`")]
     pub fn way_in(&self) -> Option<(SocketAddr, bool)> {

@@ -1,6 +1,5 @@
 //! The [`Node`] type: assembles a node's components, starts them in order and stops them.
 
-mod monitoring;
 mod parts;
 
 use std::net::{SocketAddr, TcpListener};
@@ -9,23 +8,22 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use ottla_config::NodeConfig;
+use ottla_event_loop::{EventLoop, Watchdog};
+use ottla_status::{HistogramSample, MetricSink, NodeStatus, RestartCheck, SaslListener};
 use parking_lot::Mutex;
 use tokio_rustls::rustls::ServerConfig;
 use tracing::info;
 
 use crate::config::connections::OutboundSecurity;
 use crate::controller::{ControllerHost, QuorumStartup};
-use crate::event_loop::{EventLoop, Watchdog};
 use crate::lifecycle::clock::wall_ms;
 use crate::lifecycle::{Lifecycle, Phase};
 use crate::log_manager::housekeeping;
 #[cfg(test)]
 use crate::metadata_publisher::BrokerMetadataPublisher;
-use crate::metrics::MetricSink;
 use crate::network::acceptor::Acceptor;
 use crate::network::listen::{self, BoundListener};
 use crate::network::threads::NetworkThreads;
-use crate::observe::{Observation, SaslListener};
 use crate::services::Services;
 use crate::start_error::StartError;
 use crate::storage::dirs;
@@ -90,7 +88,7 @@ impl Node {
 
     /// Like [`Node::start`], but setting `interrupt` aborts the wait for other nodes.
     ///
-    /// `on_created` is called with the node before it is ready, so that the caller can serve [`Node::observe`] and
+    /// `on_created` is called with the node before it is ready, so that the caller can serve [`Node::status`] and
     /// [`Node::measure`] during startup. Do not stop or pause the node until this function has returned.
     ///
     /// # Errors
@@ -401,8 +399,34 @@ impl Node {
     }
 
     /// Returns the node's readiness and quorum state. Cheap, and contacts no other node.
-    pub fn observe(&self) -> Observation {
-        self.services.observe()
+    pub fn status(&self) -> NodeStatus {
+        self.services.status()
+    }
+
+    /// Returns the last metadata offset that this node has applied, or -1 if none.
+    pub fn metadata_offset(&self) -> i64 {
+        self.services.metadata.image().provenance.offset
+    }
+
+    /// Checks that the node is ready, and that each of its replicas has been in the ISR since it started. A replica that
+    /// falls behind later does not fail the check. Contacts no other node.
+    #[must_use]
+    pub fn in_sync(&self) -> RestartCheck {
+        self.services.in_sync()
+    }
+
+    /// Checks that stopping the node now takes no partition below `min.insync.replicas`, and leaves the metadata quorum
+    /// a majority. On a voter, this takes up to four seconds and needs a tokio runtime with timers.
+    ///
+    /// The result reserves nothing: two nodes that pass at the same time may not be able to stop together.
+    pub fn ok_to_stop(&self) -> impl Future<Output = RestartCheck> + Send + use<> {
+        let services = self.services.clone();
+        async move { services.ok_to_stop().await }
+    }
+
+    /// Calls `sink` with every latency histogram of this node. The histograms of a family are consecutive.
+    pub fn histograms(&self, sink: &mut dyn FnMut(HistogramSample<'_>)) {
+        self.services.histograms(sink);
     }
 
     /// Calls `sink` with every metric sample of this node. The samples of a family are consecutive.

@@ -2,6 +2,13 @@
 
 use std::sync::{Arc, OnceLock};
 
+use ottla_metrics::Windows;
+use ottla_metrics::history::NodeHistory;
+use ottla_metrics::line_budget::LineBudget;
+use ottla_metrics::network::NetworkMetrics;
+use ottla_metrics::telemetry::ClientTelemetry;
+use ottla_quota::ClientQuotas;
+use ottla_quota::connections::ConnectionQuotas;
 use parking_lot::Mutex;
 
 use crate::config::dynamic::DynamicConfig;
@@ -15,22 +22,15 @@ use crate::log_manager::cleaner::LogCleaner;
 use crate::log_manager::housekeeping;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::topic_names;
-use crate::metrics::Windows;
-use crate::metrics::history::NodeHistory;
-use crate::metrics::line_budget::LineBudget;
-use crate::metrics::network::NetworkMetrics;
 use crate::movers::LogDirMover;
 use crate::partition::ReplicaManager;
 use crate::partition::catching_up::CatchingUp;
 use crate::partition::{Partition, Relocation};
-use crate::quota::ClientQuotas;
-use crate::quota::connections::ConnectionQuotas;
 use crate::security::ListenerSecurity;
 use crate::security::authorizer::Authorization;
 use crate::security::tokens::DelegationTokens;
 use crate::share::{Persister, ShareCoordinator, SharePartitionManager};
 use crate::storage::dirs::{DiskEvents, DiskMonitor};
-use crate::telemetry::ClientTelemetry;
 use crate::tier::TieredStorage;
 
 /// The node's components. They may refer to each other, but never to this struct.

@@ -25,7 +25,7 @@ use crate::cluster_client::{
 };
 use crate::guard::is_local;
 use crate::login_throttle::LoginThrottle;
-use crate::observed::{MonitoredNode, SaslListener, State};
+use crate::observed::{LocalNode, SaslListener, State};
 use crate::offset_metrics::{LagSampler, OffsetCache};
 use crate::watch::Watches;
 
@@ -175,7 +175,7 @@ struct SessionEntry {
 
 /// The authenticator and session store.
 pub(crate) struct Sessions {
-    node: Arc<dyn MonitoredNode>,
+    node: Arc<dyn LocalNode>,
     readers: ReaderPermits,
     anonymous: Arc<ConsoleUser>,
     entries: Mutex<HashMap<Key, SessionEntry>>,
@@ -185,7 +185,7 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
-    pub(crate) fn new(node: Arc<dyn MonitoredNode>) -> Sessions {
+    pub(crate) fn new(node: Arc<dyn LocalNode>) -> Sessions {
         let readers = ReaderPermits::default();
         let anonymous = ConsoleUser::new(None, ClusterClient::new(node.clone(), readers.clone()));
         Sessions {
@@ -218,7 +218,7 @@ impl Sessions {
     }
 
     async fn authenticate(&self, head: &Parts, from: Peer) -> Result<Arc<ConsoleUser>, AuthError> {
-        if !self.node.asks() {
+        if !self.node.requires_authentication() {
             return Ok(self.anonymous.clone());
         }
         if let Some(authorization) = text(&head.headers, AUTHORIZATION.as_str()) {
@@ -237,8 +237,8 @@ impl Sessions {
             return Ok(caller);
         }
         // Do not prompt for credentials if no listener could verify them.
-        if self.node.doors_for_tokens().is_empty() {
-            self.doors("")?;
+        if self.node.token_listeners().is_empty() {
+            self.sasl_listeners("")?;
         }
         Err(AuthError::MissingCredentials)
     }
@@ -261,17 +261,17 @@ impl Sessions {
 
     /// Returns the `WWW-Authenticate` challenges for the supported schemes.
     pub(crate) fn challenges(&self) -> impl Iterator<Item = &'static str> + use<> {
-        let basic = self.node.doors("").first().map(|_| "Basic realm=\"Ottla\", charset=\"UTF-8\"");
-        basic.into_iter().chain(self.node.doors_for_tokens().first().map(|_| "Bearer realm=\"Ottla\""))
+        let basic = self.node.sasl_listeners("").first().map(|_| "Basic realm=\"Ottla\", charset=\"UTF-8\"");
+        basic.into_iter().chain(self.node.token_listeners().first().map(|_| "Bearer realm=\"Ottla\""))
     }
 
     /// Returns the listeners that can verify `user`'s password. The list is never empty.
-    fn doors(&self, user: &str) -> Result<Vec<SaslListener>, AuthError> {
-        let doors = self.node.doors(user);
-        if !doors.is_empty() {
-            return Ok(doors);
+    fn sasl_listeners(&self, user: &str) -> Result<Vec<SaslListener>, AuthError> {
+        let listeners = self.node.sasl_listeners(user);
+        if !listeners.is_empty() {
+            return Ok(listeners);
         }
-        Err(if self.node.standing().state == State::NotRunning {
+        Err(if self.node.status().state == State::NotRunning {
             AuthError::NotStarted
         } else {
             AuthError::NoSaslListener
@@ -300,7 +300,7 @@ impl Sessions {
     /// Returns the cookie name. Browsers send cookies to every port of a host, so the name includes the node
     /// ID.
     fn name(&self) -> String {
-        format!("ottla-{}", self.node.standing().node_id)
+        format!("ottla-{}", self.node.status().node_id)
     }
 
     /// Returns a `Set-Cookie` value. It has no `Path`, so the browser limits it to the directory of `login`, which
@@ -355,12 +355,12 @@ impl Sessions {
         from: Peer,
     ) -> Result<Arc<ConsoleUser>, AuthError> {
         let credentials = credentials(authorization).ok_or(AuthError::InvalidCredentials)?;
-        let (user, doors) = match &credentials {
-            Credentials::Password { user, .. } => (user.as_str(), self.doors(user)?),
-            Credentials::Token(_) => ("", self.node.doors_for_tokens()),
+        let (user, listeners) = match &credentials {
+            Credentials::Password { user, .. } => (user.as_str(), self.sasl_listeners(user)?),
+            Credentials::Token(_) => ("", self.node.token_listeners()),
         };
-        if doors.is_empty() {
-            return Err(self.doors("").err().unwrap_or(AuthError::InvalidCredentials));
+        if listeners.is_empty() {
+            return Err(self.sasl_listeners("").err().unwrap_or(AuthError::InvalidCredentials));
         }
         if !from.is_encrypted && !from.address.to_canonical().is_loopback() && self.node.tls().is_some() {
             return Err(AuthError::TlsRequired);
@@ -371,13 +371,13 @@ impl Sessions {
         }
         let fail_at = Instant::now() + FAILURE_DELAY;
         let mut cluster_error = None;
-        for listener in doors {
+        for listener in listeners {
             match connect_as(&listener, &credentials).await {
                 Ok(entered) => {
                     self.throttle.lock().await.succeeded(from.address, user);
                     let name = match &credentials {
                         Credentials::Password { user, .. } => user.clone(),
-                        Credentials::Token(token) => self.node.holder_of(token).unwrap_or_default(),
+                        Credentials::Token(token) => self.node.verify_token(token).unwrap_or_default(),
                     };
                     let client_handle = ClusterClient::of(self.node.clone(), self.readers.clone(), entered);
                     return Ok(ConsoleUser::new(Some(name), client_handle));

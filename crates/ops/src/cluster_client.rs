@@ -10,7 +10,7 @@ use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
 use crate::api::ApiError;
-use crate::observed::{MonitoredNode, SaslListener, State};
+use crate::observed::{LocalNode, SaslListener, State};
 
 /// The timeout of a Kafka request, in milliseconds. It is shorter than the HTTP request timeout.
 const REQUEST_TIMEOUT_MS: &str = "5000";
@@ -91,7 +91,7 @@ pub(crate) async fn connect(
 
 /// A lazily connected Kafka client.
 pub(crate) struct ClusterClient {
-    node: Arc<dyn MonitoredNode>,
+    node: Arc<dyn LocalNode>,
     /// The address, controller flag and settings of a logged-in user. `None` for the anonymous client.
     own: Option<(String, bool, Properties)>,
     cached: Arc<Mutex<Option<CachedClient>>>,
@@ -105,13 +105,13 @@ struct CachedClient {
 
 impl ClusterClient {
     /// Creates the anonymous client, which is shared when authentication is disabled.
-    pub(crate) fn new(node: Arc<dyn MonitoredNode>, readers: ReaderPermits) -> ClusterClient {
+    pub(crate) fn new(node: Arc<dyn LocalNode>, readers: ReaderPermits) -> ClusterClient {
         ClusterClient { node, own: None, cached: Arc::default(), readers }
     }
 
     /// Creates the client of a logged-in user.
     pub(crate) fn of(
-        node: Arc<dyn MonitoredNode>,
+        node: Arc<dyn LocalNode>,
         readers: ReaderPermits,
         entered: AuthenticatedClient,
     ) -> ClusterClient {
@@ -128,23 +128,25 @@ impl ClusterClient {
 
     /// Returns the client, connecting through this node's listener if necessary.
     pub(crate) async fn cluster(&self) -> Result<Cluster, ApiError> {
-        let standing = self.node.standing();
+        let status = self.node.status();
         let (address, is_controller, properties) = match &self.own {
-            Some(own) if standing.state == State::Running => own.clone(),
+            Some(own) if status.state == State::Running => own.clone(),
             _ => {
-                let way_in =
-                    self.node.way_in().filter(|_| standing.state == State::Running && self.own.is_none());
-                let Some(way_in) = way_in else {
-                    let why = match standing.state {
+                let endpoint = self
+                    .node
+                    .local_endpoint()
+                    .filter(|_| status.state == State::Running && self.own.is_none());
+                let Some(endpoint) = endpoint else {
+                    let why = match status.state {
                         State::Running => NO_PASSWORD_LISTENER,
-                        _ => standing
+                        _ => status
                             .obstacles
                             .first()
                             .map_or("this node is not serving requests", String::as_str),
                     };
                     return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why));
                 };
-                (way_in.address.to_string(), way_in.is_controller, properties())
+                (endpoint.address.to_string(), endpoint.is_controller, properties())
             }
         };
         let mut cached = self.cached.lock().await;

@@ -11,8 +11,8 @@ use crate::observed::NodeStatus;
 
 /// Builds the `/readyz` response: 200 or 503, with `ready` or `not ready` on the first line and then one
 /// reason per line.
-pub(crate) fn ready(standing: &NodeStatus) -> (StatusCode, String) {
-    check_response("ready", &standing.obstacles, &standing.notices)
+pub(crate) fn ready(status: &NodeStatus) -> (StatusCode, String) {
+    check_response("ready", &status.obstacles, &status.notices)
 }
 
 /// Builds the response of a check in the same form. `state` is the first line if there are no obstacles.
@@ -53,24 +53,24 @@ struct Quorum {
 }
 
 impl From<NodeStatus> for Node {
-    fn from(standing: NodeStatus) -> Node {
+    fn from(status: NodeStatus) -> Node {
         Node {
-            roles: roles(&standing),
-            node_id: standing.node_id,
-            cluster_id: standing.cluster_id,
-            state: standing.state.name(),
-            broker_state: standing.state as u8,
-            is_ready: standing.obstacles.is_empty(),
-            obstacles: standing.obstacles,
-            notices: standing.notices,
-            quorum: Quorum { leader: standing.leader, epoch: standing.epoch, voters: standing.voters },
+            roles: roles(&status),
+            node_id: status.node_id,
+            cluster_id: status.cluster_id,
+            state: status.state.name(),
+            broker_state: status.state as u8,
+            is_ready: status.obstacles.is_empty(),
+            obstacles: status.obstacles,
+            notices: status.notices,
+            quorum: Quorum { leader: status.leader, epoch: status.epoch, voters: status.voters },
             version: env!("CARGO_PKG_VERSION"),
         }
     }
 }
 
-fn roles(standing: &NodeStatus) -> Vec<&'static str> {
-    let all = [("broker", standing.is_broker), ("controller", standing.is_controller)];
+fn roles(status: &NodeStatus) -> Vec<&'static str> {
+    let all = [("broker", status.is_broker), ("controller", status.is_controller)];
     all.into_iter().filter(|(_, has)| *has).map(|(name, _)| name).collect()
 }
 
@@ -79,7 +79,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::observed::State;
 
-    pub(crate) fn standing() -> NodeStatus {
+    pub(crate) fn running() -> NodeStatus {
         NodeStatus {
             node_id: 1,
             cluster_id: "c".to_owned(),
@@ -96,7 +96,7 @@ pub(crate) mod tests {
 
     #[test]
     fn node_is_ready_unless_a_condition_blocks_it() {
-        let mut at = standing();
+        let mut at = running();
         assert_eq!(ready(&at), (StatusCode::OK, "ready\n".to_owned()));
         at.notices.push("2 controllers tolerate no failure; use 1 or 3".to_owned());
         let (status, text) = ready(&at);
@@ -111,7 +111,7 @@ pub(crate) mod tests {
 
     #[test]
     fn the_numbers_of_the_states_are_kafkas() {
-        let at = NodeStatus { state: State::PendingControlledShutdown, ..standing() };
+        let at = NodeStatus { state: State::PendingControlledShutdown, ..running() };
         let node = Node::from(at);
         assert_eq!((node.broker_state, node.state), (6, "PENDING_CONTROLLED_SHUTDOWN"));
         assert_eq!(node.roles, ["broker", "controller"]);

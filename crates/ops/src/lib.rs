@@ -20,7 +20,6 @@
 //! | `grpc` | the gRPC watch, health and reflection services; the generated code is in `messages/` |
 //! | `cluster_client` | a Kafka client per console user, closed when idle |
 //! | `api/` | the JSON API: the route table, and one module per resource |
-//! | `node_report` | reads other nodes' status, history and connections |
 //! | `schemas` | the schema registry's client, and the Avro, Protobuf and JSON Schema codecs |
 //! | `collector` | forwards client telemetry to an OpenTelemetry collector |
 //! | `page/` | the web console's built assets; their sources are in the repository's `console/` |
@@ -34,6 +33,7 @@
 mod api;
 mod collector;
 mod connections;
+mod deprecated;
 mod grpc;
 mod guard;
 mod health;
@@ -55,36 +55,10 @@ mod schemas;
 mod watch;
 
 pub use collector::Collector;
+#[allow(deprecated)]
+pub use deprecated::{Door, Figure, Kind, MonitoredNode, Observed, Open, Standing, WayIn};
 pub use observed::{
-    ConsoleSettings, HistogramSample, LocalEndpoint, MetricSample, MetricType, MonitoredNode, NodeStatus,
+    ConsoleSettings, HistogramSample, LocalEndpoint, LocalNode, MetricSample, MetricType, NodeStatus,
     PublicEndpoints, RestartCheck, SaslListener, State,
 };
 pub use port::{Bound, Ops};
-
-/// Deprecated alias of [`NodeStatus`].
-#[deprecated(note = "renamed to `NodeStatus`")]
-pub type Standing = NodeStatus;
-
-/// Deprecated alias of [`MetricSample`].
-#[deprecated(note = "renamed to `MetricSample`")]
-pub type Figure<'a> = MetricSample<'a>;
-
-/// Deprecated alias of [`MetricType`].
-#[deprecated(note = "renamed to `MetricType`")]
-pub use self::MetricType as Kind;
-
-/// Deprecated alias of [`LocalEndpoint`].
-#[deprecated(note = "renamed to `LocalEndpoint`")]
-pub type WayIn = LocalEndpoint;
-
-/// Deprecated alias of [`SaslListener`].
-#[deprecated(note = "renamed to `SaslListener`")]
-pub type Door = SaslListener;
-
-/// Deprecated alias of [`PublicEndpoints`].
-#[deprecated(note = "renamed to `PublicEndpoints`")]
-pub type Open = PublicEndpoints;
-
-/// Deprecated alias of [`MonitoredNode`].
-#[deprecated(note = "renamed to `MonitoredNode`")]
-pub use self::MonitoredNode as Observed;

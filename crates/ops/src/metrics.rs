@@ -14,7 +14,7 @@ use std::sync::{Mutex, PoisonError};
 use hyper::header::{ACCEPT, HeaderMap};
 use tokio::time::Instant;
 
-use crate::observed::{HistogramSample, MetricSample, MetricType, MonitoredNode};
+use crate::observed::{HistogramSample, LocalNode, MetricSample, MetricType};
 use crate::offset_metrics::OffsetSnapshot;
 use names::{Conversion, Derived, Spelling, snake_case};
 use page::{Page, PageBody, PageBuilder, PendingPages, PieceId};
@@ -112,13 +112,13 @@ pub(crate) struct Exporter(Mutex<(Derived, PendingPages)>);
 
 impl Exporter {
     /// Reads the node's metrics and returns the response body.
-    pub(crate) fn scrape(&self, node: &dyn MonitoredNode, scrape: Scrape<'_>) -> PageBody {
+    pub(crate) fn scrape(&self, node: &dyn LocalNode, scrape: Scrape<'_>) -> PageBody {
         let (derived, pending) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         pending.send(capture(node, scrape, derived))
     }
 }
 
-fn capture(node: &dyn MonitoredNode, scrape: Scrape<'_>, derived: &mut Derived) -> Page {
+fn capture(node: &dyn LocalNode, scrape: Scrape<'_>, derived: &mut Derived) -> Page {
     let mut writer = Writer {
         page: PageBuilder::default(),
         scrape,

@@ -11,21 +11,15 @@ use ottla_client::Cluster;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use ottla_tools::native::tier::{self, TierReport};
+use ottla_status::report::Report;
 use schemars::JsonSchema;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 const BROKER: i8 = 4;
 const MAX_REPORT_BYTES: usize = 4 << 20;
-
-/// One of a node's reports.
-pub(crate) trait Part: DeserializeOwned + Send + 'static {
-    const KEY: &'static str;
-}
 
 /// A node whose report is not available.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
@@ -45,109 +39,8 @@ pub(crate) enum MissingReason {
     Unsupported,
 }
 
-/// A node's version, health, disks and current traffic.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct NodeReport {
-    pub(crate) version: String,
-    pub(crate) uptime_ms: u64,
-    pub(crate) roles: Vec<String>,
-    /// The name of Kafka's `BrokerState`.
-    pub(crate) state: String,
-    /// The reasons why the node is not ready.
-    pub(crate) obstacles: Vec<String>,
-    /// The node's warnings.
-    pub(crate) notices: Vec<String>,
-    /// Those warnings that concern neither the disks nor the quorum.
-    pub(crate) other_notices: Vec<String>,
-    pub(crate) connections: u64,
-    /// Like the other rates, an average of the last minute.
-    pub(crate) bytes_in_per_second: f64,
-    pub(crate) bytes_out_per_second: f64,
-    pub(crate) records_in_per_second: f64,
-    pub(crate) disks: Vec<NodeDisk>,
-    pub(crate) offline_dirs: Vec<String>,
-    pub(crate) stalled_dirs: Vec<String>,
-}
-
-/// A file system with log directories.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct NodeDisk {
-    pub(crate) dirs: Vec<String>,
-    pub(crate) level: DiskLevel,
-    pub(crate) total_bytes: u64,
-    pub(crate) free_bytes: u64,
-    /// The estimated time until produce requests are rejected. Null if the disk is not filling.
-    pub(crate) full_in_seconds: Option<u64>,
-}
-
-/// The state of a disk by the node's `ottla.disk.*` thresholds. A full disk rejects produce requests.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum DiskLevel {
-    Ok,
-    Low,
-    Full,
-}
-
-/// A node's open connections.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct NodeConnections {
-    pub(crate) total: u64,
-    /// Up to 500 clients, those with the most connections first.
-    pub(crate) clients: Vec<ConnectedClient>,
-}
-
-/// The connections that have all these attributes in common.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct ConnectedClient {
-    pub(crate) client_id: String,
-    pub(crate) software_name: String,
-    pub(crate) software_version: String,
-    pub(crate) principal: String,
-    pub(crate) host: String,
-    pub(crate) listener: String,
-    pub(crate) connections: u64,
-}
-
-/// A broker's last hour.
-#[derive(Debug, Deserialize)]
-pub(crate) struct HistoryReport {
-    /// The broker's clock.
-    pub(crate) now_ms: i64,
-    /// Each slot's start and values: bytes in, bytes out and records in per second, the median and 99th percentile of
-    /// Produce and of Fetch in milliseconds, and the used share of the fullest disk.
-    pub(crate) slots: Vec<(i64, Vec<Option<f64>>)>,
-}
-
-/// Bytes in, bytes out and records in per second, of the active topics that the user may describe.
-#[derive(Debug, Deserialize)]
-pub(crate) struct TopicsReport {
-    pub(crate) topics: Vec<(String, [f64; 3])>,
-}
-
-impl Part for NodeReport {
-    const KEY: &'static str = "ottla.report.status";
-}
-
-impl Part for NodeConnections {
-    const KEY: &'static str = "ottla.report.connections";
-}
-
-impl Part for HistoryReport {
-    const KEY: &'static str = "ottla.report.history";
-}
-
-impl Part for TopicsReport {
-    const KEY: &'static str = "ottla.report.topics";
-}
-
-/// `None` if tiered storage is off.
-impl Part for Option<TierReport> {
-    const KEY: &'static str = tier::REPORT_KEY;
-}
-
 /// Fetches one node's report, without retries.
-pub(crate) async fn fetch<P: Part>(cluster: &Cluster, id: i32) -> Result<P, MissingNode> {
+pub(crate) async fn fetch<P: Report>(cluster: &Cluster, id: i32) -> Result<P, MissingNode> {
     let resource = DescribeConfigsResource {
         resource_type: BROKER,
         resource_name: id.to_string(),
@@ -169,7 +62,7 @@ pub(crate) async fn fetch<P: Part>(cluster: &Cluster, id: i32) -> Result<P, Miss
 }
 
 /// Fetches the reports of the given nodes concurrently.
-pub(crate) async fn fetch_each<P: Part>(
+pub(crate) async fn fetch_each<P: Report>(
     cluster: &Cluster,
     ids: Vec<i32>,
 ) -> BTreeMap<i32, Result<P, MissingNode>> {
@@ -182,12 +75,12 @@ pub(crate) async fn fetch_each<P: Part>(
 }
 
 /// Fetches the reports of all nodes that the client knows.
-pub(crate) async fn fetch_all<P: Part>(cluster: &Cluster) -> BTreeMap<i32, Result<P, MissingNode>> {
+pub(crate) async fn fetch_all<P: Report>(cluster: &Cluster) -> BTreeMap<i32, Result<P, MissingNode>> {
     fetch_each(cluster, cluster.nodes().iter().map(|node| node.id).collect()).await
 }
 
 /// Joins the entries into which the node has split its report, and decodes it.
-fn parse<P: Part>(id: i32, response: &DescribeConfigsResponse) -> Result<P, (MissingReason, String)> {
+fn parse<P: Report>(id: i32, response: &DescribeConfigsResponse) -> Result<P, (MissingReason, String)> {
     let unsupported = |why: &str| (MissingReason::Unsupported, format!("node {id} {why}"));
     let result = response.results.first().ok_or_else(|| unsupported("returned no result"))?;
     if result.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
@@ -212,6 +105,7 @@ mod tests {
     use ottla_protocol::messages::describe_configs_response::{
         DescribeConfigsResourceResult, DescribeConfigsResult,
     };
+    use ottla_status::report::TopicsReport;
 
     use super::*;
 

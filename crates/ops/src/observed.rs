@@ -4,146 +4,16 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
+pub use ottla_status::{
+    HistogramSample, MetricSample, MetricType, NodeStatus, RestartCheck, SaslListener, State,
+};
 use tokio_rustls::rustls::ServerConfig;
 
-/// A node's lifecycle state. The discriminants are those of Kafka's `BrokerState`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[repr(u8)]
-pub enum State {
-    /// The process exists, but the node has not started.
-    NotRunning = 0,
-    /// The node is opening its logs and waiting for a quorum.
-    Starting = 1,
-    /// The node is catching up with the metadata log and registering.
-    Recovery = 2,
-    /// The node is serving requests.
-    Running = 3,
-    /// The node is transferring partition leadership for a controlled shutdown.
-    PendingControlledShutdown = 6,
-    /// The node is closing its connections and logs.
-    ShuttingDown = 7,
-}
-
-impl State {
-    /// Returns Kafka's name for the state.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            State::NotRunning => "NOT_RUNNING",
-            State::Starting => "STARTING",
-            State::Recovery => "RECOVERY",
-            State::Running => "RUNNING",
-            State::PendingControlledShutdown => "PENDING_CONTROLLED_SHUTDOWN",
-            State::ShuttingDown => "SHUTTING_DOWN",
-        }
-    }
-}
-
-/// A snapshot of a node's status.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NodeStatus {
-    /// `node.id`.
-    pub node_id: i32,
-    /// The cluster ID, or empty until it is known.
-    pub cluster_id: String,
-    /// Whether the node has the broker role.
-    pub is_broker: bool,
-    /// Whether the node has the controller role.
-    pub is_controller: bool,
-    /// The lifecycle state.
-    pub state: State,
-    /// The reasons that the node is not ready, one sentence each. Empty if it is ready.
-    pub obstacles: Vec<String>,
-    /// Warnings that do not affect readiness, one sentence each.
-    pub notices: Vec<String>,
-    /// The leader of the metadata quorum, if this node knows one.
-    pub leader: Option<i32>,
-    /// The epoch of the metadata quorum.
-    pub epoch: i32,
-    /// The ids of the quorum's voters.
-    pub voters: Vec<i32>,
-}
-
-/// The type of a metric family.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MetricType {
-    /// A value that only increases. Its name ends with `_total`.
-    Counter,
-    /// A value that can increase and decrease.
-    Gauge,
-}
-
-/// One sample of a metric family.
-#[derive(Debug, Clone, Copy)]
-pub struct MetricSample<'a> {
-    /// The family name.
-    pub name: &'static str,
-    /// The family's one-line help text.
-    pub help: &'static str,
-    /// The family's type.
-    pub kind: MetricType,
-    /// The labels that distinguish this sample within its family.
-    pub labels: &'a [(&'a str, &'a str)],
-    /// The sample's value.
-    pub value: f64,
-}
-
-/// One Prometheus histogram.
-#[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
-pub struct HistogramSample<'a> {
-    /// The family name, without `_bucket`, `_sum` or `_count`.
-    pub name: &'static str,
-    /// The family's one-line help text.
-    pub help: &'static str,
-    /// The labels, without `le`.
-    pub labels: &'a [(&'a str, &'a str)],
-    /// The finite upper bounds in ascending order, each with the number of values up to it.
-    pub buckets: &'a [(f64, u64)],
-    /// The number of values.
-    pub count: u64,
-    /// The sum of the values.
-    pub sum: f64,
-}
-
-impl<'a> HistogramSample<'a> {
-    /// Creates a histogram from its fields.
-    #[must_use]
-    pub fn new(
-        name: &'static str,
-        help: &'static str,
-        labels: &'a [(&'a str, &'a str)],
-        buckets: &'a [(f64, u64)],
-        count: u64,
-        sum: f64,
-    ) -> HistogramSample<'a> {
-        HistogramSample { name, help, labels, buckets, count, sum }
-    }
-}
-
-/// The result of the in-sync or the ok-to-stop check.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct RestartCheck {
-    /// The reasons why the check fails, one sentence each. Empty if it passes.
-    pub obstacles: Vec<String>,
-    /// Warnings that do not fail the check.
-    pub notices: Vec<String>,
-}
-
-impl RestartCheck {
-    /// Creates a result from its fields.
-    #[must_use]
-    pub fn new(obstacles: Vec<String>, notices: Vec<String>) -> RestartCheck {
-        RestartCheck { obstacles, notices }
-    }
-
-    fn unsupported() -> RestartCheck {
-        RestartCheck::new(
-            vec!["the program that embeds this node does not provide the check".to_owned()],
-            Vec::new(),
-        )
-    }
+pub(crate) fn unsupported() -> RestartCheck {
+    RestartCheck::new(
+        vec!["the program that embeds this node does not provide the check".to_owned()],
+        Vec::new(),
+    )
 }
 
 /// A listener through which an in-process client can reach the cluster without credentials.
@@ -153,19 +23,6 @@ pub struct LocalEndpoint {
     pub address: SocketAddr,
     /// Whether it is a controller listener, which serves no offset or group APIs.
     pub is_controller: bool,
-}
-
-/// A SASL listener against which console users' passwords or tokens are verified.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SaslListener {
-    /// The advertised `host:port`.
-    pub address: String,
-    /// Whether it is a controller listener.
-    pub is_controller: bool,
-    /// The SASL mechanism: PLAIN, one of SCRAM, or OAUTHBEARER.
-    pub mechanism: &'static str,
-    /// Further client settings: `security.protocol`, and the `ssl.*` keys needed to trust the listener.
-    pub settings: Vec<(String, String)>,
 }
 
 /// The information that is available without a login when authentication is required (`ottla.ops.open`).
@@ -195,15 +52,13 @@ impl std::fmt::Debug for ConsoleSettings {
     }
 }
 
-/// A node, as seen by its operations port. All methods are called on the port's single thread and must not
+/// The node that an operations port belongs to. All methods are called on the port's single thread and must not
 /// block.
-pub trait MonitoredNode: Send + Sync + 'static {
+pub trait LocalNode: Send + Sync + 'static {
     /// Returns the node's current status.
-    #[doc(alias = "status")]
-    fn standing(&self) -> NodeStatus;
+    fn status(&self) -> NodeStatus;
 
     /// Passes every metric sample to `emit`. Samples of one family must be consecutive.
-    #[doc(alias = "collect_metrics")]
     fn measure(&self, emit: &mut dyn FnMut(MetricSample<'_>));
 
     /// Passes every histogram to `emit`. Histograms of one family must be consecutive.
@@ -216,20 +71,19 @@ pub trait MonitoredNode: Send + Sync + 'static {
 
     /// Checks that the node is ready and that its replicas have rejoined their ISRs since it started.
     fn in_sync(&self) -> RestartCheck {
-        RestartCheck::unsupported()
+        unsupported()
     }
 
     /// Checks that the partitions and the metadata quorum stay available if the node stops now.
     fn ok_to_stop(&self) -> Pin<Box<dyn Future<Output = RestartCheck> + Send>> {
-        Box::pin(std::future::ready(RestartCheck::unsupported()))
+        Box::pin(std::future::ready(unsupported()))
     }
 
     /// Returns a listener for an in-process client, or `None` if there is none or the node is not serving yet.
-    #[doc(alias = "local_endpoint")]
-    fn way_in(&self) -> Option<LocalEndpoint>;
+    fn local_endpoint(&self) -> Option<LocalEndpoint>;
+
     /// Returns whether console users must authenticate, because Kafka clients must.
-    #[doc(alias = "requires_authentication")]
-    fn asks(&self) -> bool {
+    fn requires_authentication(&self) -> bool {
         false
     }
 
@@ -245,21 +99,19 @@ pub trait MonitoredNode: Send + Sync + 'static {
     }
 
     /// Returns the information that is available without a login.
-    fn open(&self) -> PublicEndpoints {
+    fn public_endpoints(&self) -> PublicEndpoints {
         PublicEndpoints { health: true, metrics: true }
     }
 
     /// Returns the listeners that can verify `user`'s password: those that know the user, or else any one, so
     /// that the result does not reveal which users exist. Empty if no listener accepts passwords.
-    #[doc(alias = "sasl_listeners")]
-    fn doors(&self, _user: &str) -> Vec<SaslListener> {
+    fn sasl_listeners(&self, _user: &str) -> Vec<SaslListener> {
         Vec::new()
     }
 
     /// Returns the listeners that accept OAUTHBEARER tokens. If no listener accepts passwords or tokens, only
-    /// the [public information](MonitoredNode::open) is available.
-    #[doc(alias = "oauthbearer_listeners")]
-    fn doors_for_tokens(&self) -> Vec<SaslListener> {
+    /// the [public information](LocalNode::public_endpoints) is available.
+    fn token_listeners(&self) -> Vec<SaslListener> {
         Vec::new()
     }
 
@@ -274,7 +126,7 @@ pub trait MonitoredNode: Send + Sync + 'static {
     }
 
     /// Returns the user name in a token that one of those listeners has already accepted.
-    fn holder_of(&self, _token: &str) -> Option<String> {
+    fn verify_token(&self, _token: &str) -> Option<String> {
         None
     }
 

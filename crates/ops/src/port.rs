@@ -26,7 +26,7 @@ use crate::auth::Peer;
 use crate::connections::{Activity, Connections};
 use crate::grpc;
 use crate::guard::Names;
-use crate::observed::MonitoredNode;
+use crate::observed::LocalNode;
 use crate::response::JSON_LINES;
 use crate::route::{self, Shared};
 
@@ -53,7 +53,7 @@ const BLOCKING_THREADS: usize = 4;
 /// The backoff after a failed `accept`.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A listening socket that is not being served yet. Pass it to [`Ops::serve`].
+/// A listening socket that is not being served yet. Pass it to [`Ops::start`].
 #[derive(Debug)]
 pub struct Bound(TcpListener, SocketAddr);
 
@@ -97,10 +97,10 @@ impl Ops {
     ///
     /// # Errors
     /// Fails if the thread or its runtime cannot be created.
-    pub fn serve(
+    pub fn start(
         bound: Bound,
         names: impl IntoIterator<Item = String>,
-        node: Arc<dyn MonitoredNode>,
+        node: Arc<dyn LocalNode>,
     ) -> io::Result<Ops> {
         let address = bound.address()?;
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -297,12 +297,12 @@ mod tests {
 
     struct Node;
 
-    impl MonitoredNode for Node {
-        fn standing(&self) -> NodeStatus {
-            crate::health::tests::standing()
+    impl LocalNode for Node {
+        fn status(&self) -> NodeStatus {
+            crate::health::tests::running()
         }
         fn measure(&self, _: &mut dyn FnMut(MetricSample<'_>)) {}
-        fn way_in(&self) -> Option<LocalEndpoint> {
+        fn local_endpoint(&self) -> Option<LocalEndpoint> {
             None
         }
     }
@@ -310,7 +310,7 @@ mod tests {
     #[test]
     fn idle_connections_do_not_block_probes() {
         let bound = Bound::first_of([SocketAddr::from(([127, 0, 0, 1], 0))]).unwrap();
-        let ops = Ops::serve(bound, [], Arc::new(Node)).unwrap();
+        let ops = Ops::start(bound, [], Arc::new(Node)).unwrap();
         let send = |bytes: &[u8]| {
             let mut stream = std::net::TcpStream::connect(ops.address()).unwrap();
             stream.write_all(bytes).unwrap();

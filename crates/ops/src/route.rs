@@ -16,7 +16,7 @@ use tracing::info;
 use crate::api::{self, ApiError, Call};
 use crate::auth::{AuthError, ConsoleUser, Peer, Sessions};
 use crate::guard::{self, CONSOLE_HEADER, Names, RouteKind};
-use crate::observed::{ConsoleSettings, MonitoredNode};
+use crate::observed::{ConsoleSettings, LocalNode};
 use crate::query::Target;
 use crate::response::{ErrorBody, HttpResponse, TEXT, json, with, with_body};
 use crate::{health, metrics, schemas};
@@ -48,7 +48,7 @@ const PAGE: &[(&str, &str, &str)] = &[
 /// The state shared by all connections.
 pub(crate) struct Shared {
     pub(crate) names: Names,
-    pub(crate) node: Arc<dyn MonitoredNode>,
+    pub(crate) node: Arc<dyn LocalNode>,
     pub(crate) runs: api::nodes::Runs,
     pub(crate) sessions: Sessions,
     pub(crate) settings: ConsoleSettings,
@@ -61,7 +61,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(names: Names, node: Arc<dyn MonitoredNode>) -> Arc<Shared> {
+    pub(crate) fn new(names: Names, node: Arc<dyn LocalNode>) -> Arc<Shared> {
         let watch_permits = Arc::new(Semaphore::new(WATCHERS));
         let settings = node.console();
         Arc::new(Shared {
@@ -170,8 +170,8 @@ impl RequestContext<'_> {
     async fn health(&self, parts: &[&str]) -> Result<HttpResponse, AuthError> {
         let node = &self.shared.node;
         // If the node is stuck, this blocks and the probe times out, as intended.
-        let standing = node.standing();
-        let is_open = !node.asks() || node.open().health;
+        let node_status = node.status();
+        let is_open = !node.requires_authentication() || node.public_endpoints().health;
         let is_verbose = parts == ["healthz"] && self.target.has("verbose");
         if is_verbose && !is_open {
             self.caller().await?;
@@ -180,14 +180,14 @@ impl RequestContext<'_> {
             ["livez"] => with(
                 StatusCode::OK,
                 TEXT,
-                format!("ok: node {} {}\n", standing.node_id, standing.state.name()),
+                format!("ok: node {} {}\n", node_status.node_id, node_status.state.name()),
             ),
-            ["v1", ..] => with(StatusCode::OK, TEXT, format!("{}\n", standing.state as u8)),
+            ["v1", ..] => with(StatusCode::OK, TEXT, format!("{}\n", node_status.state as u8)),
             _ => {
-                let (status, text) = health::ready(&standing);
+                let (status, text) = health::ready(&node_status);
                 let first = text.lines().next().unwrap_or_default();
                 match (is_verbose, is_open) {
-                    (true, _) => json(status, &health::Node::from(standing)),
+                    (true, _) => json(status, &health::Node::from(node_status)),
                     (false, true) => with(status, TEXT, text),
                     (false, false) => with(status, TEXT, format!("{first}\n")),
                 }
@@ -198,7 +198,7 @@ impl RequestContext<'_> {
     /// Like readiness, the result needs no login, and the reasons may.
     fn restart_check(&self, state: &str, check: &crate::RestartCheck) -> HttpResponse {
         let (status, mut text) = health::check_response(state, &check.obstacles, &check.notices);
-        if self.shared.node.asks() && !self.shared.node.open().health {
+        if self.shared.node.requires_authentication() && !self.shared.node.public_endpoints().health {
             text.truncate(text.find('\n').map_or(0, |end| end + 1));
         }
         with(status, TEXT, text)
@@ -219,12 +219,14 @@ impl RequestContext<'_> {
         let caller = match self.caller().await {
             // The node's own metrics are public here.
             Err(AuthError::MissingCredentials | AuthError::NoSaslListener | AuthError::NotStarted)
-                if node.open().metrics =>
+                if node.public_endpoints().metrics =>
             {
                 self.shared.sessions.anonymous().clone()
             }
             // The node's own metrics are open there; those of the cluster would be read with the node's address.
-            Err(AuthError::RestrictedHost(_)) if !node.asks() || node.open().metrics => {
+            Err(AuthError::RestrictedHost(_))
+                if !node.requires_authentication() || node.public_endpoints().metrics =>
+            {
                 return Ok(respond(None, None));
             }
             Err(AuthError::LocalOnly) => self.shared.sessions.anonymous().clone(),

@@ -15,7 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::api::ApiError;
 use crate::auth::{AuthError, ConsoleUser};
 use crate::messages::{Group, Lag, Node, Partition, Topic, WatchResponse};
-use crate::observed::MonitoredNode;
+use crate::observed::LocalNode;
 
 /// The minimum poll interval.
 const PERIOD: Duration = Duration::from_millis(250);
@@ -128,7 +128,7 @@ pub(crate) struct Watches(Mutex<Weak<watch::Sender<Arc<ClusterSnapshot>>>>);
 impl Watches {
     /// Subscribes to the user's snapshots, and starts polling if necessary.
     pub(crate) async fn join(
-        node: &Arc<dyn MonitoredNode>,
+        node: &Arc<dyn LocalNode>,
         caller: &Arc<ConsoleUser>,
     ) -> Result<watch::Receiver<Arc<ClusterSnapshot>>, ApiError> {
         let mut held = caller.watches.0.lock().await;
@@ -144,19 +144,19 @@ impl Watches {
 }
 
 async fn fetch_snapshot(
-    node: &Arc<dyn MonitoredNode>,
+    node: &Arc<dyn LocalNode>,
     caller: &ConsoleUser,
 ) -> Result<ClusterSnapshot, ApiError> {
     let metadata = caller.client_handle.brokers().await?.metadata(None).await?;
     let survey = caller.offset_cache.begun(&caller.client_handle);
     let lags = survey.map(|survey| survey.lags()).unwrap_or_default();
-    Ok(ClusterSnapshot::of(metadata, node.standing().leader, lags))
+    Ok(ClusterSnapshot::of(metadata, node.status().leader, lags))
 }
 
 /// Polls until the last watcher leaves or the user's credentials are rejected. A failed poll leaves the
 /// snapshot unchanged.
 async fn poll_cluster(
-    node: Arc<dyn MonitoredNode>,
+    node: Arc<dyn LocalNode>,
     caller: Arc<ConsoleUser>,
     snapshot: Arc<watch::Sender<Arc<ClusterSnapshot>>>,
 ) {

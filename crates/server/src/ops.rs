@@ -4,12 +4,12 @@ use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock, Weak};
 
-use ottla_broker::{Node, Phase};
+use ottla_broker::Node;
 use ottla_config::NodeConfig;
 use ottla_config::node::OpsListener;
 use ottla_ops::{
-    Bound, ConsoleSettings, HistogramSample, LocalEndpoint, MetricSample, MetricType, MonitoredNode,
-    NodeStatus, Ops, PublicEndpoints, RestartCheck, SaslListener, State,
+    Bound, ConsoleSettings, HistogramSample, LocalEndpoint, LocalNode, MetricSample, NodeStatus, Ops,
+    PublicEndpoints, RestartCheck, SaslListener, State,
 };
 use tokio_rustls::rustls::ServerConfig;
 use tracing::{info, warn};
@@ -105,7 +105,7 @@ impl Port {
     /// Starts serving. Attach the node later with [`Port::node_attacher`]. If the thread cannot be started, logs a
     /// warning, and the node runs without the port.
     pub(crate) fn serve(&mut self) -> Option<Ops> {
-        let served = Ops::serve(self.bound.take()?, std::mem::take(&mut self.names), self.view.clone());
+        let served = Ops::start(self.bound.take()?, std::mem::take(&mut self.names), self.view.clone());
         match served {
             Ok(ops) => {
                 let (id, address) = (self.view.before.node_id, ops.address());
@@ -161,62 +161,26 @@ fn before(config: &NodeConfig) -> NodeStatus {
     }
 }
 
-fn sasl_listener(sasl_listener: ottla_broker::SaslListener) -> SaslListener {
-    let ottla_broker::SaslListener { address, is_controller, mechanism, settings } = sasl_listener;
-    SaslListener { address, is_controller, mechanism, settings }
-}
-
-fn restart_check(check: ottla_broker::RestartCheck) -> RestartCheck {
-    RestartCheck::new(check.obstacles, check.notices)
-}
-
 impl NodeAdapter {
     fn node(&self) -> Option<Arc<Node>> {
         self.node.get()?.upgrade()
     }
 }
 
-impl MonitoredNode for NodeAdapter {
-    fn standing(&self) -> NodeStatus {
-        let Some(node) = self.node() else { return self.before.clone() };
-        let seen = node.observe();
-        NodeStatus {
-            node_id: seen.node_id,
-            cluster_id: seen.cluster_id,
-            is_broker: seen.is_broker,
-            is_controller: seen.is_controller,
-            state: match seen.phase {
-                Phase::Starting => State::Starting,
-                Phase::Recovering => State::Recovery,
-                Phase::Running => State::Running,
-                Phase::Leaving => State::PendingControlledShutdown,
-                Phase::Stopping => State::ShuttingDown,
-            },
-            obstacles: seen.obstacles,
-            notices: seen.notices,
-            leader: seen.leader,
-            epoch: seen.epoch,
-            voters: seen.voters,
-        }
+impl LocalNode for NodeAdapter {
+    fn status(&self) -> NodeStatus {
+        self.node().map_or_else(|| self.before.clone(), |node| node.status())
     }
 
     fn measure(&self, sink: &mut dyn FnMut(MetricSample<'_>)) {
         process::measure(sink);
         let Some(node) = self.node() else { return };
-        node.measure(&mut |family, labels, value| {
-            let kind = match family.kind {
-                ottla_broker::MetricType::Counter => MetricType::Counter,
-                ottla_broker::MetricType::Gauge => MetricType::Gauge,
-            };
-            sink(MetricSample { name: family.name, help: family.help, kind, labels, value });
-        });
+        node.measure(&mut |family, labels, value| sink(family.sample(labels, value)));
     }
 
     fn histograms(&self, sink: &mut dyn FnMut(HistogramSample<'_>)) {
         let Some(node) = self.node() else { return };
-        node.histograms(&mut |it| {
-            sink(HistogramSample::new(it.name, it.help, it.labels, it.buckets, it.count, it.sum))
-        });
+        node.histograms(sink);
     }
 
     fn metric_names(&self) -> &str {
@@ -225,26 +189,23 @@ impl MonitoredNode for NodeAdapter {
 
     fn in_sync(&self) -> RestartCheck {
         let starting = || RestartCheck::new(self.before.obstacles.clone(), Vec::new());
-        self.node().map_or_else(starting, |node| restart_check(node.in_sync()))
+        self.node().map_or_else(starting, |node| node.in_sync())
     }
 
     fn ok_to_stop(&self) -> Pin<Box<dyn Future<Output = RestartCheck> + Send>> {
-        let check = self.node().map(|node| node.ok_to_stop());
-        Box::pin(async move {
-            match check {
-                Some(check) => restart_check(check.await),
-                // Nothing depends on a node that is still opening its logs.
-                None => RestartCheck::new(Vec::new(), Vec::new()),
-            }
-        })
+        match self.node() {
+            Some(node) => Box::pin(node.ok_to_stop()),
+            // Nothing depends on a node that is still opening its logs.
+            None => Box::pin(std::future::ready(RestartCheck::default())),
+        }
     }
 
-    fn way_in(&self) -> Option<LocalEndpoint> {
+    fn local_endpoint(&self) -> Option<LocalEndpoint> {
         let (address, is_controller) = self.node()?.local_endpoint()?;
         Some(LocalEndpoint { address, is_controller })
     }
 
-    fn asks(&self) -> bool {
+    fn requires_authentication(&self) -> bool {
         self.node().map_or(self.requires_authentication, |node| node.requires_authentication())
     }
 
@@ -256,16 +217,16 @@ impl MonitoredNode for NodeAdapter {
         self.console.clone()
     }
 
-    fn open(&self) -> PublicEndpoints {
+    fn public_endpoints(&self) -> PublicEndpoints {
         self.open
     }
 
-    fn doors(&self, user: &str) -> Vec<SaslListener> {
-        self.node().iter().flat_map(|node| node.sasl_listeners(user)).map(sasl_listener).collect()
+    fn sasl_listeners(&self, user: &str) -> Vec<SaslListener> {
+        self.node().map(|node| node.sasl_listeners(user)).unwrap_or_default()
     }
 
-    fn doors_for_tokens(&self) -> Vec<SaslListener> {
-        self.node().iter().flat_map(|node| node.token_listeners()).map(sasl_listener).collect()
+    fn token_listeners(&self) -> Vec<SaslListener> {
+        self.node().map(|node| node.token_listeners()).unwrap_or_default()
     }
 
     fn authorizer(&self) -> Option<Arc<ottla_security::authorizer::Authorizer>> {
@@ -276,7 +237,7 @@ impl MonitoredNode for NodeAdapter {
         self.node().map(|node| node.sasl_mechanisms()).unwrap_or_default()
     }
 
-    fn holder_of(&self, token: &str) -> Option<String> {
+    fn verify_token(&self, token: &str) -> Option<String> {
         self.node()?.verify_token(token)
     }
 

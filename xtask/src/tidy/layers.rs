@@ -26,6 +26,7 @@ const BASE: &str = "ottla-base";
 const PLATFORM: &str = "ottla-platform";
 const PLATFORM_USERS: &[&str] = &[
     "ottla-log",
+    "ottla-event-loop",
     "ottla-broker",
     "ottla-cli",
     "ottla-tools",
@@ -41,6 +42,8 @@ const RULES: &[CrateRule] = &[
     rule("ottla-pattern", 0, Some(&[])),
     rule("ottla-records", 0, Some(&[])),
     rule("ottla-protocol", 0, Some(&[])),
+    rule("ottla-status", 0, Some(&[])),
+    rule("ottla-event-loop", 1, Some(&[])),
     rule("ottla-log", 1, Some(&["ottla-records"])),
     rule("ottla-raft", 1, Some(&[])),
     rule("ottla-coordinator", 1, Some(&["ottla-protocol", "ottla-records"])),
@@ -57,6 +60,19 @@ const RULES: &[CrateRule] = &[
         2,
         Some(&["ottla-config", "ottla-records", "ottla-security", "ottla-tiering"]),
     ),
+    rule(
+        "ottla-metrics",
+        2,
+        Some(&[
+            "ottla-config",
+            "ottla-metadata",
+            "ottla-pattern",
+            "ottla-protocol",
+            "ottla-records",
+            "ottla-status",
+        ]),
+    ),
+    rule("ottla-quota", 2, Some(&["ottla-config", "ottla-metadata", "ottla-status"])),
     rule("ottla-quorum", 2, Some(&["ottla-raft", "ottla-log", "ottla-records"])),
     rule(
         "ottla-replica",
@@ -109,6 +125,7 @@ const RULES: &[CrateRule] = &[
             "ottla-protocol",
             "ottla-records",
             "ottla-security",
+            "ottla-status",
             "ottla-tools",
         ]),
     ),
@@ -134,6 +151,8 @@ const RESTRICTED: &[(&str, &[&str])] = &[
         "tokio",
         &[
             "ottla-client",
+            "ottla-event-loop",
+            "ottla-quota",
             "ottla-broker",
             "ottla-raft-grpc",
             "ottla-remote-storage",

@@ -14,71 +14,25 @@ const CRATES: &[(&str, &[Module])] = &[("crates/broker", BROKER), ("crates/syste
 /// node assembly. `docs/ARCHITECTURE.md` describes each.
 const BROKER: &[Module] = &[
     ("start_error", &[]),
-    ("event_loop", &[]),
-    ("lifecycle", &["event_loop"]),
-    ("metrics", &[]),
-    ("alarms", &["metrics"]),
-    ("security", &["lifecycle", "metrics", "start_error"]),
+    ("lifecycle", &[]),
+    ("alarms", &[]),
+    ("security", &["lifecycle", "start_error"]),
     ("config", &["security", "start_error"]),
     ("metadata", &[]),
-    ("quota", &["metrics"]),
-    ("storage", &["alarms", "config", "event_loop", "lifecycle", "metrics", "start_error"]),
-    (
-        "partition",
-        &[
-            "alarms",
-            "config",
-            "event_loop",
-            "lifecycle",
-            "metadata",
-            "metrics",
-            "quota",
-            "start_error",
-            "storage",
-        ],
-    ),
-    ("log_manager", &["lifecycle", "metrics", "partition", "storage"]),
-    (
-        "controller",
-        &[
-            "config",
-            "event_loop",
-            "lifecycle",
-            "metadata",
-            "metrics",
-            "partition",
-            "security",
-            "start_error",
-            "storage",
-        ],
-    ),
-    ("fetcher", &["config", "lifecycle", "metrics", "partition"]),
+    ("storage", &["alarms", "config", "lifecycle", "start_error"]),
+    ("partition", &["alarms", "config", "lifecycle", "metadata", "start_error", "storage"]),
+    ("log_manager", &["lifecycle", "partition", "storage"]),
+    ("controller", &["config", "lifecycle", "metadata", "partition", "security", "start_error", "storage"]),
+    ("fetcher", &["config", "lifecycle", "partition"]),
     ("movers", &["controller", "lifecycle", "log_manager", "partition"]),
-    ("coordinator", &["config", "event_loop", "lifecycle", "metadata", "metrics", "partition", "storage"]),
+    ("coordinator", &["config", "lifecycle", "metadata", "partition", "storage"]),
     ("balancer", &["controller", "coordinator", "partition"]),
-    ("tier", &["config", "controller", "lifecycle", "metrics", "partition", "quota", "start_error"]),
+    ("tier", &["config", "controller", "lifecycle", "partition", "start_error"]),
     ("reply", &["controller", "storage"]),
-    ("fetch", &["event_loop", "partition", "quota", "reply", "storage"]),
-    (
-        "share",
-        &[
-            "config",
-            "coordinator",
-            "event_loop",
-            "lifecycle",
-            "metadata",
-            "metrics",
-            "partition",
-            "reply",
-            "storage",
-        ],
-    ),
-    ("telemetry", &["metrics"]),
+    ("fetch", &["partition", "reply", "storage"]),
+    ("share", &["config", "coordinator", "lifecycle", "metadata", "partition", "reply", "storage"]),
     ("services", PARTS),
-    (
-        "observe",
-        &["controller", "lifecycle", "metrics", "partition", "security", "services", "share", "storage"],
-    ),
+    ("observe", &["controller", "lifecycle", "partition", "security", "services", "share", "storage"]),
     (
         "request",
         &[
@@ -87,14 +41,11 @@ const BROKER: &[Module] = &[
             "fetch",
             "lifecycle",
             "metadata",
-            "metrics",
             "partition",
-            "quota",
             "reply",
             "security",
             "services",
             "share",
-            "telemetry",
         ],
     ),
     (
@@ -103,21 +54,18 @@ const BROKER: &[Module] = &[
             "config",
             "controller",
             "coordinator",
-            "event_loop",
             "fetch",
             "metadata",
             "partition",
-            "quota",
             "reply",
             "request",
             "security",
             "services",
             "share",
             "storage",
-            "telemetry",
         ],
     ),
-    ("dispatch", &["controller", "handle", "quota", "reply", "request", "storage"]),
+    ("dispatch", &["controller", "handle", "reply", "request", "storage"]),
     ("status_doc", &["dispatch"]),
     (
         "network",
@@ -126,18 +74,14 @@ const BROKER: &[Module] = &[
             "controller",
             "coordinator",
             "dispatch",
-            "event_loop",
             "fetch",
             "lifecycle",
-            "metrics",
-            "quota",
             "reply",
             "request",
             "security",
             "services",
             "share",
             "start_error",
-            "telemetry",
         ],
     ),
     ("metadata_publisher", PARTS),
@@ -154,14 +98,11 @@ const PARTS: &[&str] = &[
     "lifecycle",
     "log_manager",
     "metadata",
-    "metrics",
     "movers",
     "partition",
-    "quota",
     "security",
     "share",
     "storage",
-    "telemetry",
     "tier",
 ];
 
@@ -170,26 +111,22 @@ const ALL_BUT_NODE: &[&str] = &[
     "config",
     "controller",
     "coordinator",
-    "event_loop",
     "fetch",
     "fetcher",
     "lifecycle",
     "log_manager",
     "metadata",
     "metadata_publisher",
-    "metrics",
     "movers",
     "network",
     "observe",
     "partition",
-    "quota",
     "request",
     "security",
     "services",
     "share",
     "start_error",
     "storage",
-    "telemetry",
     "tier",
 ];
 
@@ -301,6 +238,8 @@ fn file(table: &[Module], path: &str, text: &str) -> Vec<(usize, String)> {
     };
     let mut found = Vec::new();
     for (line, used) in uses(text, place.len()) {
+        // The root re-exports some types under their module's name: `crate::Node` is `crate::node::Node`.
+        let used = used.to_lowercase();
         let known = table.iter().any(|(name, _)| *name == used);
         if known && used != *own && !allowed.contains(&used.as_str()) {
             let all = if allowed.is_empty() { "no other module".to_owned() } else { allowed.join(", ") };
@@ -386,6 +325,7 @@ mod tests {
         let faults = |path: &str, text: &str| file(TABLE, path, text).len();
         assert_eq!(faults("low", "use crate::{\n    high::{a, b},\n    low,\n    middle,\n};\n"), 2);
         assert_eq!(faults("low", "fn f() { crate::high::run(); super::middle::run() }\n"), 2);
+        assert_eq!(faults("low", "use crate::High;\n"), 1);
         assert_eq!(faults("low/mod", "use super::high;\n"), 1);
         assert_eq!(faults("low/deep", "use super::high;\nuse super::super::high;\n"), 1);
         assert_eq!(faults("low", "// crate::high\nuse other_crate::high;\n"), 0);

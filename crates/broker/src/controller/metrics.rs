@@ -1,8 +1,7 @@
 //! The counters of the controller, metadata and Raft sender threads.
 
+use ottla_metrics::{Count, Histogram};
 use parking_lot::Mutex;
-
-use crate::metrics::{Count, Histogram};
 
 /// The counters that [`ControllerHost::metrics`](super::ControllerHost::metrics) returns.
 #[derive(Debug, Default)]

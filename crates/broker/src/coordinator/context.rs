@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_coordinator::{CoordinatorShard, Journal, Moment, ShardDriver, ShardOutput, Token};
+use ottla_event_loop as event_loop;
+use ottla_metrics::line_budget::{LineBudget, sanitize};
 use parking_lot::MutexGuard;
 use tokio::sync::{mpsc, oneshot};
 use tracing::info;
 
 use super::partition_writer::{CoordinatorLog, PartitionWriter};
-use crate::event_loop;
-use crate::metrics::line_budget::{LineBudget, sanitize};
 use crate::storage::disk_lock::DiskLock;
 
 /// The interval at which a request that waits for a shard checks whether its disk has stalled.

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use ottla_coordinator::{CoordinatorShard, Moment, ShardDriver, Token};
+use ottla_metrics::line_budget::LineBudget;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::clock::Clock;
 use super::context::{CoordinatorContext, Inner};
 use super::partition_writer::CoordinatorLog;
-use crate::metrics::line_budget::LineBudget;
 
 /// The rate limit on shards' log lines: the burst, and the milliseconds per further line.
 const LINES: (u32, i64) = (1_000, 200);

@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_coordinator::CoordinatorShard;
+use ottla_event_loop as event_loop;
 use tracing::debug;
 
 use super::CoordinatorRuntime;
 use super::context::CoordinatorContext;
-use crate::event_loop;
 use crate::partition::wait::Parked;
 
 /// The delay until the timers of a busy shard are checked again.

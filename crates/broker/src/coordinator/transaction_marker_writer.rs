@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use ottla_event_loop as event_loop;
 use ottla_protocol::ErrorCode;
 use ottla_transactions::{Markers, PartitionLeader, TopicPartition, marker_outcomes};
 
 use super::{GroupCoordinator, InterBrokerChannel, TransactionCoordinator, txn_markers};
-use crate::event_loop;
 use crate::partition::ReplicaManager;
 
 /// The sender of transaction markers (Kafka's `TransactionMarkerChannelManager`).

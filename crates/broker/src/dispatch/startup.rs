@@ -35,7 +35,7 @@ pub(crate) async fn wait(call: &Call<'_>) -> Result<Option<Reply>, CloseReason> 
     if call.api() != ApiKey::DescribeCluster {
         return Err(CloseReason::Starting);
     }
-    let obstacles = call.services().observe().obstacles;
+    let obstacles = call.services().status().obstacles;
     let reason = obstacles.into_iter().next().unwrap_or_else(|| CloseReason::Starting.to_string());
     call.reply_to().with(&unavailable(reason)).map(Some)
 }

@@ -8,9 +8,9 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use ottla_protocol::{ApiKey, Listener};
+use ottla_quota::channel::Quotas;
 
 use super::forwarding;
-use crate::quota::channel::Quotas;
 use crate::reply::{CloseReason, Outcome, Pending, Reply, ReplyTo};
 use crate::request::thread::NetThread;
 use crate::request::{Call, RequestContext};

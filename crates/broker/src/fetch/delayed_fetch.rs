@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::FetchResponse;
+use ottla_quota::channel::FetchQuotas;
 use tokio::time::{Instant, timeout_at};
 
 use super::params::{FetchParams, FetchPartition, TopicRef};
@@ -15,7 +16,6 @@ use super::session::{NOT_READ, PartitionRead, ReadResult, Reads};
 use super::session_cache::FetchContext;
 use super::watermark_delay::WatermarkDelay;
 use crate::partition::{Partition, ReplicaManager};
-use crate::quota::channel::FetchQuotas;
 use crate::reply::{CloseReason, Outcome, Reply};
 use crate::storage::nonblocking::{self, Retry};
 

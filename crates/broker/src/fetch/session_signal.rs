@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
+use ottla_event_loop as event_loop;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::event_loop;
 use crate::partition::wait::PartitionListener;
 use crate::storage::nonblocking::Retry;
 

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ottla_client::Connection;
+use ottla_metrics::{Count, Window};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
 use ottla_protocol::messages::fetch_response::PartitionData;
@@ -24,7 +25,6 @@ use uuid::Uuid;
 use super::fetch_session_handler::FetchSessionHandler;
 use super::partition_states::{FollowerPartition, Key, PartitionStates};
 use crate::config::connections;
-use crate::metrics::{Count, Window};
 use crate::partition::ReplicaManager;
 use crate::partition::{FollowerRequest, Partition};
 

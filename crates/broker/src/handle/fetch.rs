@@ -3,6 +3,7 @@
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::{FetchRequestView, FetchResponse};
+use ottla_quota::channel::FetchQuotas;
 use ottla_replication::follower;
 use uuid::Uuid;
 
@@ -11,7 +12,6 @@ use crate::fetch::{
     TopicRef, watch_omitted_partitions,
 };
 use crate::partition::Reader;
-use crate::quota::channel::FetchQuotas;
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 use crate::services::Services;
@@ -83,7 +83,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 fn quotas(call: &Call<'_>) -> Option<FetchQuotas> {
     let (all, user) = (&call.services().quotas, &call.context.principal.name);
     let client_quotas = call.context.channel.quotas(all, user, call.head.client_id.unwrap_or_default())?;
-    Some(FetchQuotas { all: all.clone(), client_quotas })
+    Some(FetchQuotas::new(all.clone(), client_quotas))
 }
 
 fn refuse(call: &Call<'_>, error: SessionError) -> Result<Outcome, CloseReason> {

@@ -10,6 +10,7 @@ mod request_checks;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_event_loop as event_loop;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::produce_request::TopicProduceDataView;
 use ottla_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
@@ -19,7 +20,6 @@ use ottla_transactions::{Producer, Support, TopicPartition};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::event_loop;
 use crate::handle::verification::{Verification, VerificationResults, needs_verification};
 use crate::metadata::topic_names;
 use crate::partition::delayed_produce::DelayedProduce;

@@ -115,7 +115,7 @@ fn heartbeat_response(
     };
     if !begin.partitions.is_empty() {
         let services = services.clone();
-        crate::event_loop::spawn(async move { drop(initialize(&services, &group, begin).await) });
+        ottla_event_loop::spawn(async move { drop(initialize(&services, &group, begin).await) });
     }
     to.with(&body)
 }

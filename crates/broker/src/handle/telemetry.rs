@@ -1,5 +1,6 @@
 //! GetTelemetrySubscriptions and PushTelemetry (keys 71 and 72): client metrics (KIP-714).
 
+use ottla_metrics::telemetry::{ClientMetadata, Push};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequestView,
@@ -10,7 +11,6 @@ use ottla_records::{Compression, uuid_text};
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 use crate::security::principal::java_address;
-use crate::telemetry::{ClientMetadata, Push};
 
 /// The accepted compression codecs, in order of preference.
 const ACCEPTED: [Compression; 4] =

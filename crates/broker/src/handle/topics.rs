@@ -9,11 +9,11 @@ use ottla_protocol::messages::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
     DeleteTopicsRequest, DeleteTopicsResponse,
 };
+use ottla_quota::MutationQuota;
 use uuid::Uuid;
 
 use super::own_controller::OwnController;
 use crate::controller::Unavailable;
-use crate::quota::MutationQuota;
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 

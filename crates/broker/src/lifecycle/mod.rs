@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use ottla_status::State;
 use tokio::sync::{Notify, watch};
 use tracing::error;
 use uuid::Uuid;
@@ -33,8 +34,20 @@ pub enum Phase {
     Stopping = 7,
 }
 
+impl From<Phase> for State {
+    fn from(phase: Phase) -> State {
+        match phase {
+            Phase::Starting => State::Starting,
+            Phase::Recovering => State::Recovery,
+            Phase::Running => State::Running,
+            Phase::Leaving => State::PendingControlledShutdown,
+            Phase::Stopping => State::ShuttingDown,
+        }
+    }
+}
+
 impl Phase {
-    fn of(number: u8) -> Phase {
+    pub(crate) fn of(number: u8) -> Phase {
         match number {
             1 => Phase::Starting,
             2 => Phase::Recovering,

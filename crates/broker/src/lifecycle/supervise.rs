@@ -45,7 +45,7 @@ pub(crate) fn spawn(
     work: impl Future<Output = ()> + Send + 'static,
 ) {
     let supervised = Supervised::new(lifecycle, name);
-    crate::event_loop::spawn(async move {
+    ottla_event_loop::spawn(async move {
         let _supervised = supervised;
         work.await;
     });

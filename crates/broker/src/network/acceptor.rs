@@ -9,7 +9,10 @@ use std::time::Duration;
 
 use ottla_client::Gate;
 use ottla_config::NodeConfig;
+use ottla_metrics::line_budget::LineBudget;
 use ottla_protocol::Listener;
+use ottla_quota::ClientQuotas;
+use ottla_quota::connections::ConnectionQuotas;
 use parking_lot::Mutex;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -23,9 +26,6 @@ use super::threads::NetworkThreads;
 use crate::config::stores;
 use crate::lifecycle::clock::wall_ms;
 use crate::lifecycle::descriptors::DescriptorLimit;
-use crate::metrics::line_budget::LineBudget;
-use crate::quota::ClientQuotas;
-use crate::quota::connections::ConnectionQuotas;
 use crate::security::ListenerSecurity;
 use crate::services::Services;
 

@@ -1,5 +1,5 @@
 //! Listeners, network threads and their connections (Kafka's `SocketServer`). A network thread is an
-//! [event loop](crate::event_loop), and owns its connections until they close.
+//! [event loop](ottla_event_loop), and owns its connections until they close.
 
 pub(crate) mod acceptor;
 pub(crate) mod connection;
@@ -21,17 +21,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
+use ottla_event_loop::EventLoop;
 use ottla_protocol::Listener;
+use ottla_quota::connections::Permit;
 use parking_lot::Mutex;
 use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tracing::{debug, warn};
 
-use crate::event_loop::EventLoop;
 use crate::fetch;
 use crate::network::connection::Connection;
-use crate::quota::connections::Permit;
 use crate::request::RequestContext;
 use crate::request::thread::NetThread;
 use crate::security::ListenerSecurity;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use ottla_metrics::line_budget::sanitize;
+use ottla_metrics::network::PhaseTimes;
 use serde_json::{Value, json};
 use tracing::{Level, debug, enabled, warn};
 
 use super::request_timer::TimedRequest;
 use super::schema_walk;
-use crate::metrics::line_budget::sanitize;
-use crate::metrics::network::PhaseTimes;
 use crate::reply::{Reply, ReplyTo};
 use crate::request::thread::NetThread;
 use crate::request::{Call, RequestContext};

@@ -11,13 +11,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ottla_event_loop as event_loop;
+use ottla_metrics::clients::ClientKey;
+use ottla_metrics::network::{PhaseTimes, RequestKind, Software};
 use ottla_protocol::{ApiKey, Listener};
 
 use super::request_log::{self, LoggedBodies};
 use super::schema_walk;
-use crate::event_loop;
-use crate::metrics::clients::ClientKey;
-use crate::metrics::network::{PhaseTimes, RequestKind, Software};
 use crate::reply::{Reply, ReplyTo};
 use crate::request::thread::NetThread;
 use crate::request::{Call, RequestContext};

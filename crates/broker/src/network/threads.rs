@@ -4,11 +4,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ottla_event_loop::{EventLoop, Watchdog};
 use ottla_protocol::Listener;
 use tracing::info;
 
 use super::{Accepted, Connections};
-use crate::event_loop::{EventLoop, Watchdog};
 use crate::lifecycle::resources;
 use crate::request::memory::SharedPools;
 use crate::request::thread::NetThread;

@@ -3,6 +3,10 @@
 use std::sync::{Arc, OnceLock};
 
 use ottla_config::NodeConfig;
+use ottla_metrics::line_budget::LineBudget;
+use ottla_metrics::telemetry::ClientTelemetry;
+use ottla_quota::ClientQuotas;
+use ottla_quota::connections::{self, ConnectionQuotas};
 
 use crate::config::connections::OutboundSecurity;
 use crate::config::dynamic::DynamicConfig;
@@ -18,18 +22,14 @@ use crate::lifecycle::supervise;
 use crate::log_manager::housekeeping;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata_publisher::{BrokerMetadataPublisher, Coordinators, DirQueues, LocalLogs};
-use crate::metrics::line_budget::LineBudget;
 use crate::network::listen::BoundListener;
 use crate::partition::ReplicaManager;
-use crate::quota::ClientQuotas;
-use crate::quota::connections::{self, ConnectionQuotas};
 use crate::security::authorizer::Authorization;
 use crate::security::tokens::DelegationTokens;
 use crate::services::Services;
 use crate::share::{self, Persister, ShareCoordinator, SharePartitionManager};
 use crate::start_error::StartError;
 use crate::storage::dirs::{Dirs, DiskMonitor};
-use crate::telemetry::ClientTelemetry;
 use crate::tier::TieredStorage;
 
 /// The rate limit on log lines that clients can trigger: the burst, and the milliseconds per further line.

@@ -5,9 +5,9 @@ use std::net::Ipv6Addr;
 
 use ottla_metadata::Image;
 use ottla_metadata::image::{Endpoint, Partition};
+use ottla_status::{Family, MetricSink, bool_gauge, gauge};
 
 use super::metrics::MAX_PARTITIONS;
-use crate::metrics::{Family, MetricSink, bool_gauge, gauge};
 use crate::services::Services;
 
 impl Services {

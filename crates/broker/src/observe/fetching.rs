@@ -3,9 +3,9 @@
 use std::time::Instant;
 
 use ottla_metadata::Image;
+use ottla_status::{Family, MetricSink, counter, gauge};
 
 use super::metrics::LocalPartitions;
-use crate::metrics::{Family, MetricSink, counter, gauge};
 use crate::services::Services;
 
 impl Services {

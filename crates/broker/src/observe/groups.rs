@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::metrics::{MetricSink, gauge};
+use ottla_status::{MetricSink, gauge};
+
 use crate::services::Services;
 
 const STATES: [(&str, &str); 5] = [

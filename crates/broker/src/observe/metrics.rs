@@ -10,8 +10,10 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
 
+use ottla_metrics::{Count, TopicTraffic};
+use ottla_status::{Family, HistogramSink, MetricSink, bool_gauge, counter, gauge};
+
 use crate::lifecycle::clock::wall_ms;
-use crate::metrics::{Count, Family, HistogramSink, MetricSink, TopicTraffic, bool_gauge, counter, gauge};
 use crate::partition::{LeaderMetrics, Partition, PartitionMetrics};
 use crate::services::Services;
 use crate::storage::dirs::Dir;

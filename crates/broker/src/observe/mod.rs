@@ -1,7 +1,7 @@
 //! Health checks and monitoring: readiness, metrics, and the listeners that the console authenticates
 //! against.
 //!
-//! Counters are updated where the events happen ([`crate::metrics`]). They are read and named at scrape time
+//! Counters are updated where the events happen ([`ottla_metrics`]). They are read and named at scrape time
 //! ([`metrics`]).
 //! Only the ok-to-stop check ([`restart`]) contacts another node.
 
@@ -19,59 +19,28 @@ mod shares;
 use std::path::Path;
 
 use ottla_config::node::fault_tolerance;
-
-pub use restart::RestartCheck;
-pub use sasl_listeners::SaslListener;
+use ottla_status::NodeStatus;
 
 use crate::controller::led_by;
 use crate::lifecycle::Phase;
 use crate::services::Services;
 
-/// A snapshot of a node's health, returned by [`Node::observe`](crate::Node::observe).
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Observation {
-    /// `node.id`.
-    pub node_id: i32,
-    /// The cluster's id.
-    pub cluster_id: String,
-    /// Whether `process.roles` includes `broker`.
-    pub is_broker: bool,
-    /// Whether `process.roles` includes `controller`.
-    pub is_controller: bool,
-    /// The node's lifecycle state.
-    pub phase: Phase,
-    /// The reasons why the node is not ready; empty if it is ready. Another broker being down is never a
-    /// reason, because nodes that wait for each other's readiness would never start.
-    pub obstacles: Vec<String>,
-    /// Warnings that do not affect readiness, such as an offline log directory.
-    pub notices: Vec<String>,
-    /// The leader of the quorum, as far as this node knows.
-    pub leader: Option<i32>,
-    /// The epoch of the quorum.
-    pub epoch: i32,
-    /// The ids of the voters.
-    pub voters: Vec<i32>,
-    /// The last metadata offset that this node has applied, or -1 if none.
-    pub metadata_offset: i64,
-}
-
 impl Services {
-    /// Returns the node's health. Cheap, and contacts no other node.
-    pub(crate) fn observe(&self) -> Observation {
+    /// Returns the node's status. Cheap, and contacts no other node.
+    pub(crate) fn status(&self) -> NodeStatus {
         let config = self.config.file();
-        let image = self.metadata.image();
-        let mut seen = Observation {
+        let (image, phase) = (self.metadata.image(), self.lifecycle.phase());
+        let mut seen = NodeStatus {
             node_id: self.config.node_id(),
             cluster_id: self.lifecycle.cluster_id().to_owned(),
             is_broker: config.roles.broker,
             is_controller: config.roles.controller,
-            phase: self.lifecycle.phase(),
+            state: phase.into(),
             obstacles: Vec::new(),
             notices: Vec::new(),
             leader: None,
             epoch: -1,
             voters: Vec::new(),
-            metadata_offset: image.provenance.offset,
         };
         let mut quorum = None;
         if let Some(host) = self.controller.get() {
@@ -79,7 +48,7 @@ impl Services {
             (seen.leader, seen.epoch) = (led_by(&status), status.epoch);
             seen.voters = status.voters.iter().map(|voter| voter.key.id).collect();
             seen.voters.sort_unstable();
-            quorum = host.quorum_obstacle(&status, seen.phase >= Phase::Running);
+            quorum = host.quorum_obstacle(&status, phase >= Phase::Running);
         }
         seen.notices.extend(fault_tolerance(seen.voters.len()));
         let offline = self.offline_dirs();
@@ -92,7 +61,7 @@ impl Services {
         seen.notices.extend(self.tier.iter().flat_map(|tier| tier.warnings()));
         let is_fenced = image.broker(seen.node_id).is_some_and(|broker| broker.fenced);
         seen.notices.extend(self.volumes.status().iter().filter_map(|disk| disk.notice()));
-        check_readiness(&mut seen, quorum, is_fenced);
+        check_readiness(&mut seen, phase, quorum, is_fenced);
         seen
     }
 
@@ -109,8 +78,8 @@ impl Services {
 
 /// Adds the reasons why the node is not ready. Without a quorum, a running broker still serves its
 /// partitions, so it stays ready with a warning. A controller-only node is not ready then.
-fn check_readiness(seen: &mut Observation, quorum: Option<String>, is_fenced: bool) {
-    match seen.phase {
+fn check_readiness(seen: &mut NodeStatus, phase: Phase, quorum: Option<String>, is_fenced: bool) {
+    match phase {
         Phase::Starting => {
             seen.obstacles.push(quorum.unwrap_or_else(|| "the log directories are being opened".to_owned()));
         }
@@ -141,19 +110,18 @@ fn check_readiness(seen: &mut Observation, quorum: Option<String>, is_fenced: bo
 mod tests {
     use super::*;
 
-    fn seen(phase: Phase, is_broker: bool) -> Observation {
-        Observation {
+    fn seen(phase: Phase, is_broker: bool) -> NodeStatus {
+        NodeStatus {
             node_id: 1,
             cluster_id: "c".to_owned(),
             is_broker,
             is_controller: true,
-            phase,
+            state: phase.into(),
             obstacles: Vec::new(),
             notices: Vec::new(),
             leader: None,
             epoch: 0,
             voters: vec![1, 2],
-            metadata_offset: -1,
         }
     }
 
@@ -161,7 +129,7 @@ mod tests {
 
     fn readiness(phase: Phase, is_broker: bool, quorum: bool, fenced: bool) -> (Vec<String>, Vec<String>) {
         let mut seen = seen(phase, is_broker);
-        check_readiness(&mut seen, quorum.then(|| MISSING.to_owned()), fenced);
+        check_readiness(&mut seen, phase, quorum.then(|| MISSING.to_owned()), fenced);
         (seen.obstacles, seen.notices)
     }
 

@@ -3,10 +3,10 @@
 use std::time::Instant;
 
 use ottla_metadata::Image;
+use ottla_status::{Family, MetricSink, bool_gauge, counter, gauge};
 
 use crate::controller::ControllerHost;
 use crate::lifecycle::clock::wall_ms;
-use crate::metrics::{Family, MetricSink, bool_gauge, counter, gauge};
 use crate::services::Services;
 
 impl Services {

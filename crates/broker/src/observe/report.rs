@@ -1,18 +1,17 @@
 //! The reports that a node gives to the consoles of other nodes, and the sampling of its history.
-//!
-//! The reports are JSON, and `ottla-ops` reads them (`node_report.rs`). Nodes of different versions exchange them, so
-//! fields may be added but not changed or removed.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
 use ottla_log::disk_space::Level;
+use ottla_metrics::history::{NodeHistory, Reading, STEP_MS, Traffic, traffic_of};
+use ottla_metrics::network::ThreadStats;
 use ottla_protocol::ApiKey;
-use serde_json::{Value, json};
+use ottla_status::report::{
+    ConnectedClient, DiskLevel, HistoryReport, NodeConnections, NodeDisk, NodeReport, TopicsReport,
+};
 
-use crate::lifecycle::Phase;
 use crate::lifecycle::clock::wall_ms;
-use crate::metrics::history::{NodeHistory, Reading, STEP_MS, Traffic, traffic_of};
 use crate::services::Services;
 use crate::storage::dirs::VolumeStatus;
 
@@ -55,112 +54,107 @@ impl Services {
             topics
         });
         let used = |disk: &VolumeStatus| 1.0 - disk.space.free as f32 / disk.space.total.max(1) as f32;
-        history.record(Reading {
-            time_ms,
-            traffic: traffic_of(&self.replicas.traffic().node),
-            requests,
-            latencies: [produce, fetch],
-            disk_used: self.volumes.status().iter().map(used).reduce(f32::max),
-        });
+        let mut reading = Reading::default();
+        (reading.time_ms, reading.requests, reading.latencies) = (time_ms, requests, [produce, fetch]);
+        reading.traffic = traffic_of(&self.replicas.traffic().node);
+        reading.disk_used = self.volumes.status().iter().map(used).reduce(f32::max);
+        history.record(reading);
         if let Some(topics) = topics {
             history.record_topics(topics);
         }
     }
 
     /// Returns the node's version, health, disks and current traffic.
-    pub(crate) fn status_report(&self) -> Value {
-        let (seen, [bytes_in, bytes_out, records_in]) =
-            (self.observe(), self.with_history(NodeHistory::rates));
-        let roles = [("broker", seen.is_broker), ("controller", seen.is_controller)];
-        let disk = |disk: &VolumeStatus| {
-            let level = match disk.level {
-                Level::Plenty => "ok",
-                Level::Low => "low",
-                Level::Refuse | Level::Hold => "full",
-            };
-            json!({
-                "dirs": names(disk.dirs.iter().map(|dir| dir.as_path())),
-                "level": level,
-                "total_bytes": disk.space.total,
-                "free_bytes": disk.space.free,
-                "full_in_seconds": disk.full_in_seconds,
-            })
-        };
-        let state = match seen.phase {
-            Phase::Starting => "STARTING",
-            Phase::Recovering => "RECOVERY",
-            Phase::Running => "RUNNING",
-            Phase::Leaving => "PENDING_CONTROLLED_SHUTDOWN",
-            Phase::Stopping => "SHUTTING_DOWN",
-        };
-        let first = |notices: Vec<String>| notices.into_iter().take(MAX_NOTICES).collect::<Vec<_>>();
-        let threads = self.network.threads();
-        let connections: usize = threads.values().map(|it| it.lock().software.values().sum::<usize>()).sum();
-        json!({
-            "version": env!("CARGO_PKG_VERSION"),
-            "uptime_ms": self.windows.started.elapsed().as_millis() as u64,
-            "roles": roles.iter().filter(|(_, has)| *has).map(|(role, _)| *role).collect::<Vec<_>>(),
-            "state": state,
-            "obstacles": seen.obstacles,
-            "notices": first(seen.notices),
-            "other_notices": first([self.replicas.brokers().alarms.notices(), self.cleaners.warnings()].concat()),
-            "connections": connections,
-            "bytes_in_per_second": rounded(bytes_in),
-            "bytes_out_per_second": rounded(bytes_out),
-            "records_in_per_second": rounded(records_in),
-            "disks": self.volumes.status().iter().map(disk).collect::<Vec<_>>(),
-            "offline_dirs": names(self.offline_dirs()),
-            "stalled_dirs": names(self.stalled_dirs()),
-        })
+    pub(crate) fn status_report(&self) -> NodeReport {
+        let (status, mut report) = (self.status(), NodeReport::default());
+        let roles = [("broker", status.is_broker), ("controller", status.is_controller)];
+        let first = |notices: Vec<String>| notices.into_iter().take(MAX_NOTICES).collect();
+        report.version = env!("CARGO_PKG_VERSION").to_owned();
+        report.uptime_ms = self.windows.started.elapsed().as_millis() as u64;
+        report.roles = roles.iter().filter(|(_, has)| *has).map(|(role, _)| (*role).to_owned()).collect();
+        report.state = status.state.name().to_owned();
+        report.obstacles = status.obstacles;
+        report.notices = first(status.notices);
+        report.other_notices =
+            first([self.replicas.brokers().alarms.notices(), self.cleaners.warnings()].concat());
+        report.connections = self.network.threads().values().map(|it| connections(&it.lock())).sum();
+        [report.bytes_in_per_second, report.bytes_out_per_second, report.records_in_per_second] =
+            self.with_history(NodeHistory::rates).map(rounded);
+        report.disks = self.volumes.status().iter().map(disk).collect();
+        report.offline_dirs = names(self.offline_dirs());
+        report.stalled_dirs = names(self.stalled_dirs());
+        report
     }
 
-    /// Returns the last hour. Each slot is its start time and a list of values: bytes in, bytes out and records in per
-    /// second, the median and 99th percentile of Produce and of Fetch in milliseconds, and the used share of the disk.
-    pub(crate) fn history_report(&self) -> Value {
+    /// Returns the last hour.
+    pub(crate) fn history_report(&self) -> HistoryReport {
         let slots: Vec<_> = self.with_history(|history| history.slots().cloned().collect());
         let rows = slots.iter().map(|slot| {
             let latencies = slot.latencies.iter().flat_map(|times| [0, 1].map(|at| times.map(|it| it[at])));
             let gauges = latencies.chain([slot.disk_used]).map(|value| value.map(f64::from));
             let values = slot.rates().map(Some).into_iter().chain(gauges).map(|value| value.map(rounded));
-            json!([slot.start_ms, values.collect::<Vec<_>>()])
+            (slot.start_ms, values.collect())
         });
-        json!({ "now_ms": wall_ms(), "step_ms": STEP_MS, "slots": rows.collect::<Vec<_>>() })
+        let mut report = HistoryReport::default();
+        (report.now_ms, report.step_ms, report.slots) = (wall_ms(), STEP_MS, rows.collect());
+        report
     }
 
     /// Returns the clients with the most open connections.
-    pub(crate) fn connections_report(&self) -> Value {
-        let (mut total, mut counts) = (0, BTreeMap::new());
+    pub(crate) fn connections_report(&self) -> NodeConnections {
+        let (mut report, mut counts) = (NodeConnections::default(), BTreeMap::new());
         for thread in self.network.threads().values() {
             let stats = thread.lock();
-            total += stats.software.values().sum::<usize>();
+            report.total += connections(&stats);
             let clients = stats.clients.clone();
             drop(stats);
             clients.0.into_iter().for_each(|(key, count)| *counts.entry(key).or_insert(0_u64) += count);
         }
         let mut counts: Vec<_> = counts.into_iter().collect();
-        counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-        let clients = counts.iter().take(MAX_CLIENTS).map(|(key, count)| {
-            json!({
-                "client_id": key.client_id,
-                "software_name": key.software_name,
-                "software_version": key.software_version,
-                "principal": key.principal,
-                "host": key.host.to_string(),
-                "listener": key.listener,
-                "connections": count,
-            })
-        });
-        json!({ "total": total, "clients": clients.collect::<Vec<_>>() })
+        counts.sort_unstable_by(|(a, of_a), (b, of_b)| (of_b, a).cmp(&(of_a, b)));
+        for (key, count) in counts.into_iter().take(MAX_CLIENTS) {
+            let mut client = ConnectedClient::default();
+            client.client_id = key.client_id.clone();
+            client.software_name = key.software_name.clone();
+            client.software_version = key.software_version.clone();
+            client.principal = key.principal.clone();
+            client.host = key.host.to_string();
+            client.listener = key.listener.clone();
+            client.connections = count;
+            report.clients.push(client);
+        }
+        report
     }
 
-    /// Returns bytes in, bytes out and records in per second of the busiest topics for which `is_visible` is true.
-    pub(crate) fn topics_report(&self, is_visible: impl Fn(&str) -> bool) -> Value {
-        let mut topics = self.with_history(NodeHistory::topic_rates);
+    /// Returns the rates of the busiest topics for which `is_visible` is true.
+    pub(crate) fn topics_report(&self, is_visible: impl Fn(&str) -> bool) -> TopicsReport {
+        let (mut topics, mut report) = (self.with_history(NodeHistory::topic_rates), TopicsReport::default());
         topics.retain(|(name, _)| is_visible(name));
-        topics.sort_by(|(_, a), (_, b)| (b[0] + b[1]).total_cmp(&(a[0] + a[1])));
-        let rows = topics.iter().take(MAX_TOPICS).map(|(name, rates)| json!([&**name, rates.map(rounded)]));
-        json!({ "topics": rows.collect::<Vec<_>>() })
+        topics.sort_unstable_by(|(_, a), (_, b)| (b[0] + b[1]).total_cmp(&(a[0] + a[1])));
+        report.topics = topics
+            .iter()
+            .take(MAX_TOPICS)
+            .map(|(name, rates)| (name.to_string(), rates.map(rounded)))
+            .collect();
+        report
     }
+}
+
+fn connections(thread: &ThreadStats) -> u64 {
+    thread.software.values().sum::<usize>() as u64
+}
+
+fn disk(volume: &VolumeStatus) -> NodeDisk {
+    let mut disk = NodeDisk::default();
+    disk.dirs = names(volume.dirs.iter().map(|dir| dir.as_path()));
+    disk.level = match volume.level {
+        Level::Plenty => DiskLevel::Ok,
+        Level::Low => DiskLevel::Low,
+        Level::Refuse | Level::Hold => DiskLevel::Full,
+    };
+    (disk.total_bytes, disk.free_bytes) = (volume.space.total, volume.space.free);
+    disk.full_in_seconds = volume.full_in_seconds;
+    disk
 }
 
 fn names<'a>(dirs: impl Iterator<Item = &'a Path>) -> Vec<String> {

@@ -2,11 +2,12 @@
 
 use std::time::Instant;
 
-use crate::metrics::network::RequestStats;
-use crate::metrics::{Family, HistogramSink, MetricSink, counter, gauge};
+use ottla_metrics::network::RequestStats;
+use ottla_status::{Family, HistogramSink, MetricSink, counter, gauge};
+
 use crate::services::Services;
 
-/// Each of [`PhaseTimes`](crate::metrics::network::PhaseTimes) as a label value and as Kafka's family.
+/// Each of [`PhaseTimes`](ottla_metrics::network::PhaseTimes) as a label value and as Kafka's family.
 const PHASES: [(&str, Family); 6] = [
     (
         "total",

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_metadata::image::Partition;
+use ottla_status::RestartCheck;
 use tokio::time::Instant;
 
 use crate::controller::{ControllerHost, VoterProgress, led_by};
@@ -19,20 +20,10 @@ const FETCH_MAX_WAIT_MS: i64 = 500;
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(4);
 const QUORUM_POLL: Duration = Duration::from_millis(200);
 
-/// The result of [`Node::in_sync`](crate::Node::in_sync) or [`Node::ok_to_stop`](crate::Node::ok_to_stop).
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct RestartCheck {
-    /// The reasons why the check fails, one sentence each. Empty if it passes.
-    pub obstacles: Vec<String>,
-    /// Risks that waiting cannot remove. They do not fail the check.
-    pub notices: Vec<String>,
-}
-
 impl Services {
     /// Checks that the node is ready and has caught up since it started. Contacts no other node.
     pub(crate) fn in_sync(&self) -> RestartCheck {
-        let mut obstacles = self.observe().obstacles;
+        let mut obstacles = self.status().obstacles;
         if let Some(host) = self.controller.get().filter(|_| obstacles.is_empty()) {
             let (image, own, status) = (self.metadata.image(), self.config.node_id(), host.quorum().status());
             if !host.is_initial_load_complete(&image) {
@@ -51,7 +42,7 @@ impl Services {
                 ));
             }
         }
-        RestartCheck { obstacles, notices: Vec::new() }
+        RestartCheck::new(obstacles, Vec::new())
     }
 
     /// Checks that every partition keeps `min.insync.replicas`, and the quorum its majority, if this node stops now.

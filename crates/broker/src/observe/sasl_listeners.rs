@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_security::Principal;
 use ottla_security::sasl::Mechanism;
+use ottla_status::SaslListener;
 use tokio_rustls::rustls::ServerConfig;
 
 use crate::lifecycle::clock::wall_ms;
@@ -15,19 +16,6 @@ use crate::services::Services;
 
 /// The most listeners that are tried for one authentication.
 const MAX_LISTENERS: usize = 4;
-
-/// A listener and SASL mechanism with which a console user's password or token can be checked.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SaslListener {
-    /// The advertised `host:port`.
-    pub address: String,
-    /// Whether it is a controller listener.
-    pub is_controller: bool,
-    /// The SASL mechanism.
-    pub mechanism: &'static str,
-    /// The other client configuration properties that are needed to connect.
-    pub settings: Vec<(String, String)>,
-}
 
 impl Services {
     /// Returns the client listeners that use TLS or SASL; on a controller-only node, such controller

@@ -3,9 +3,9 @@
 
 use ottla_client::in_flight::Records;
 use ottla_metadata::Image;
+use ottla_status::{Family, MetricSink, gauge};
 
 use super::metrics::MAX_PARTITIONS;
-use crate::metrics::{Family, MetricSink, gauge};
 use crate::services::Services;
 use crate::share::SharePartitionStats;
 

@@ -5,13 +5,13 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_event_loop as event_loop;
 use ottla_log::VerificationGuard;
 use ottla_protocol::ErrorCode;
 use ottla_records::BatchHeader;
 use parking_lot::MutexGuard;
 
 use super::{AppendRejection, CompressionBuffers, Partition, PendingFlush, State, TransactionCheck};
-use crate::event_loop;
 
 /// The interval at which a coordinator's append that waits for a slow disk checks whether it has stalled.
 const STALL_CHECK: Duration = Duration::from_millis(20);

@@ -10,6 +10,7 @@ use arc_swap::ArcSwap;
 use ottla_config::NodeConfig;
 use ottla_metadata::Image;
 use ottla_metadata::image::Topics;
+use ottla_quota::replication::Throttle;
 use ottla_replica::{ProducerBatch, ProducerOrder, TopicKey};
 use ottla_replication::leader::Proposal;
 use ottla_replication::{Broker, BrokerId, Brokers};
@@ -23,7 +24,6 @@ use crate::partition::Partition;
 use crate::partition::fetch_queue::FetchQueue;
 use crate::partition::log_start::LogStartQueues;
 use crate::partition::tier::RemoteTier;
-use crate::quota::replication::Throttle;
 
 /// A registered broker, as far as replication is concerned.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -53,7 +53,8 @@ pub(crate) use replica_manager::ReplicaManager;
 pub(crate) use summary::{LeaderMetrics, PartitionMetrics, PendingResignation};
 pub(crate) use table::PartitionTable;
 
-use crate::metrics::{TopicTotals, TopicTraffic};
+use ottla_metrics::{TopicTotals, TopicTraffic};
+
 use crate::partition::broker_registry::BrokerRegistry;
 use crate::partition::wait::Waiters;
 use crate::storage::dir_io::DirIo;

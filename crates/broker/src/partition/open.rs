@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU32, AtomicUsize};
 use arc_swap::ArcSwap;
 use ottla_config::TopicRules;
 use ottla_log::{Error, LogIdentity, PartitionDir, RemovalReason};
+use ottla_metrics::TopicTraffic;
 use ottla_replica::{Opened, Opening, Replica, log_config};
 use parking_lot::Mutex;
 use tracing::{info, warn};
@@ -14,7 +15,6 @@ use uuid::Uuid;
 
 use super::{Flushes, Partition, State, Summary};
 use crate::alarms::Alarm;
-use crate::metrics::TopicTraffic;
 use crate::partition::broker_registry::BrokerRegistry;
 use crate::partition::wait::Waiters;
 use crate::storage::dirs::Dir;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use ottla_log::Error;
+use ottla_quota::replication;
 use ottla_replica::{Host, ProducerBatch};
 use ottla_replication::{Broker, BrokerId, Brokers};
 
 use super::{Partition, State};
 use crate::lifecycle::clock::wall_ms;
-use crate::quota::replication;
 use crate::storage::dirs::Dir;
 
 /// The clock, broker states and checkpoints that [`Partition::call`] passes to a replica.

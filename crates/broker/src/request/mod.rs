@@ -9,10 +9,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use ottla_metrics::telemetry::TelemetryConnection;
 use ottla_protocol::frame::RequestHead;
 use ottla_protocol::messages::DefaultPrincipalData;
 use ottla_protocol::wire::{DecodeError, Message, View};
 use ottla_protocol::{ApiKey, Listener};
+use ottla_quota::channel::Channel;
 use ottla_security::Principal;
 use ottla_security::authorizer::Access;
 use ottla_security::guard::ProduceAuthorizationCache;
@@ -21,14 +23,12 @@ use parking_lot::Mutex;
 use crate::controller::{Client, Unavailable};
 use crate::coordinator::MemberConnection;
 use crate::fetch::{FetchSessionCache, LastSession};
-use crate::quota::channel::Channel;
 use crate::reply::{CloseReason, Outcome, Reply, ReplyTo};
 use crate::request::session::Session;
 use crate::request::thread::NetThread;
 use crate::security::principal::{anonymous, java_address, named};
 use crate::services::Services;
 use crate::share::ShareConnection;
-use crate::telemetry::TelemetryConnection;
 
 /// The memory that a response may use in addition to four times the size of its request.
 const RESPONSE_ALLOWANCE_BYTES: usize = 32 << 20;

@@ -3,6 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use ottla_metadata::Image;
+use ottla_metrics::line_budget::sanitize;
 use ottla_protocol::ApiKey;
 use ottla_security::sasl::authenticator::{Authenticator, SaslServerContext, SaslStep};
 use ottla_security::sasl::oauthbearer::TokenError;
@@ -12,7 +13,6 @@ use parking_lot::Mutex;
 use tracing::info;
 use uuid::Uuid;
 
-use crate::metrics::line_budget::sanitize;
 use crate::reply::{CloseReason, Outcome, Reply};
 use crate::request::{Call, RequestContext};
 use crate::security::tokens::DelegationTokens;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use ottla_config::NodeConfig;
+use ottla_metrics::network::ThreadMetrics;
 
 use super::memory::RequestMemory;
 use crate::fetch::FetchThread;
 use crate::lifecycle::clock::wall_ms;
-use crate::metrics::network::ThreadMetrics;
 use crate::services::Services;
 
 /// Socket settings.

@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::ArcSwap;
 use ottla_config::NodeConfig;
 use ottla_metadata::Image;
+use ottla_metrics::line_budget::{LineBudget, sanitize};
 use ottla_security::SuperUsers;
 use ottla_security::authorizer::{Acls, Audit, Authorizer, STANDARD_AUTHORIZER};
 use tracing::{debug, info, warn};
 use uuid::Uuid;
 
 use crate::lifecycle::clock::wall_ms;
-use crate::metrics::line_budget::{LineBudget, sanitize};
 use crate::start_error::StartError;
 
 /// The name of Kafka's authorization audit logger.

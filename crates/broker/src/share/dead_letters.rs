@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_metrics::line_budget::LineBudget;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{CreateTopicsRequest, ProduceRequest};
@@ -22,7 +23,6 @@ use super::share_partition::LedSharePartition;
 use super::share_partition_manager::SharePartitionManager;
 use crate::coordinator::InterBrokerChannel;
 use crate::lifecycle::clock::wall_ms;
-use crate::metrics::line_budget::LineBudget;
 use crate::partition::ReplicaManager;
 
 /// The maximum number of offset ranges processed together.
@@ -62,7 +62,7 @@ impl DeadLetterQueues {
                 // If this node no longer leads the partition, the new leader writes them.
                 let Some(share) = manager.led(&key).filter(|share| share.ended().is_none()) else { continue };
                 let (manager, queues) = (manager.clone(), queues.clone());
-                crate::event_loop::spawn(async move {
+                ottla_event_loop::spawn(async move {
                     let config = manager.config(&key.group_id);
                     let written = queues.write(share.clone(), config, letters.clone()).await;
                     if let Err(why) = written

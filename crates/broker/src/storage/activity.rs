@@ -4,10 +4,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crossbeam_utils::CachePadded;
+use ottla_event_loop as event_loop;
+use ottla_metrics::{Histogram, thread_number};
 use parking_lot::Mutex;
-
-use crate::event_loop;
-use crate::metrics::{Histogram, thread_number};
 
 /// The most calls that are tracked at once. When all slots are taken, the oldest calls are among them.
 const SLOTS: usize = 64;

@@ -117,7 +117,7 @@ impl Dir {
         if self.is_unresponsive() {
             return None;
         }
-        crate::event_loop::may_block();
+        ottla_event_loop::may_block();
         let stat = rustix::fs::statvfs(self.path()).ok()?;
         Some((stat.f_blocks * stat.f_frsize, stat.f_bavail * stat.f_frsize))
     }

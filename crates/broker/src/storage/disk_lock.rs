@@ -4,10 +4,10 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use ottla_event_loop as event_loop;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::nonblocking;
-use crate::event_loop;
 
 /// How long a network thread waits for the lock. An append to the page cache takes far less.
 const BRIEF: Duration = Duration::from_millis(1);

@@ -11,12 +11,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_event_loop as event_loop;
 use ottla_log::Slice;
 use ottla_log::fs::DiskFile;
 
 use super::activity::Call;
 use super::dir_io::DirIo;
-use crate::event_loop;
 
 /// After this many blocked attempts, one may wait its turn at a lock. Otherwise a queue of writers could starve it.
 const ATTEMPTS_BEFORE_LOCKING: u32 = 4;

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use ottla_status::MetricSink;
+use ottla_status::report::TierReport;
+
 use crate::controller::ControllerHost;
-use crate::metrics::MetricSink;
 use crate::partition::ReplicaManager;
 use crate::start_error::StartError;
 
@@ -31,7 +33,7 @@ impl TieredStorage {
         match *self {}
     }
 
-    pub(crate) fn status_report(&self, _: impl Fn(&str) -> bool) -> serde_json::Value {
+    pub(crate) fn status_report(&self, _: impl Fn(&str) -> bool) -> TierReport {
         match *self {}
     }
 

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ottla_config::TieredConfig;
+use ottla_metrics::line_budget::LineBudget;
 use ottla_protocol::ErrorCode;
+use ottla_quota::replication::Throttle;
 use ottla_remote_storage::{ErrorKind, RemoteStorage};
 use ottla_replica::{FetchRead, Replica};
 use ottla_replication::follower::Fetch;
@@ -26,10 +28,8 @@ use super::status::PartitionStatus;
 use crate::controller::ControllerHost;
 use crate::lifecycle::clock::wall_ms;
 use crate::lifecycle::supervise::Supervised;
-use crate::metrics::line_budget::LineBudget;
 use crate::partition::tier::{Lookup, RemoteFetch, RemoteTier, TimestampQuery};
 use crate::partition::{Partition, ReplicaManager};
-use crate::quota::replication::Throttle;
 
 /// The interval at which a working store is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);

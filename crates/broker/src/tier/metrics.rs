@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_status::{Family, MetricSink, bool_gauge, counter, gauge};
 use parking_lot::Mutex;
 
 use super::manager::RemoteLogManager;
 use super::status::Progress;
-use crate::metrics::{Family, MetricSink, bool_gauge, counter, gauge};
 
 /// An index into [`COUNTERS`].
 #[derive(Debug, Clone, Copy)]

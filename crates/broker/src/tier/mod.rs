@@ -23,12 +23,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_remote_storage::{ConfigError, RemoteStorage, StorageConfig};
+use ottla_status::MetricSink;
+use ottla_status::report::TierReport;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::controller::ControllerHost;
 use crate::lifecycle::resources;
-use crate::metrics::MetricSink;
 use crate::partition::ReplicaManager;
 use crate::start_error::StartError;
 use manager::RemoteLogManager;
@@ -98,7 +99,7 @@ impl TieredStorage {
     }
 
     /// Returns the state of the store and of the led partitions whose topics are `visible`.
-    pub(crate) fn status_report(&self, visible: impl Fn(&str) -> bool) -> serde_json::Value {
+    pub(crate) fn status_report(&self, visible: impl Fn(&str) -> bool) -> TierReport {
         self.manager.status_report(visible)
     }
 

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ottla_status::report::{PartitionTier, TierReport};
 use ottla_tiering::SegmentState;
-use serde_json::{Value, json};
 
 use super::alarms::Subject;
 use super::manager::{RemoteLogManager, StoreState, key};
@@ -138,33 +138,26 @@ impl RemoteLogManager {
         Some(progress)
     }
 
-    pub(super) fn status_report(&self, visible: impl Fn(&str) -> bool) -> Value {
-        let partitions = self.progress().into_iter().filter(|(partition, _)| visible(partition.topic())).map(
-            |(partition, it)| {
-                json!({
-                    "topic": partition.topic(),
-                    "partition": partition.index(),
-                    "log_start_offset": it.log_start,
-                    "local_start_offset": it.local_start,
-                    "uploaded_end_offset": it.uploaded_end,
-                    "log_end_offset": it.log_end,
-                    "local_bytes": it.local_bytes,
-                    "remote_bytes": it.remote.bytes,
-                    "remote_segments": it.remote.segments,
-                    "lag_segments": it.copy_lag.segments,
-                    "lag_bytes": it.copy_lag.bytes,
-                    "lag_ms": it.lag_time.as_millis() as u64,
-                    "error": it.error,
-                })
-            },
-        );
-        json!({
-            "store": self.location,
-            "store_error": self.store_error(),
-            "metadata_loaded": self.metadata.is_loaded(),
-            "alarms": self.alarms.messages(&visible),
-            "partitions": partitions.collect::<Vec<_>>(),
-        })
+    pub(super) fn status_report(&self, visible: impl Fn(&str) -> bool) -> TierReport {
+        let mut report = TierReport::default();
+        for (partition, it) in self.progress().into_iter().filter(|(partition, _)| visible(partition.topic()))
+        {
+            let mut tier = PartitionTier::default();
+            (tier.topic, tier.partition) = (partition.topic().to_owned(), partition.index());
+            (tier.log_start_offset, tier.log_end_offset) = (it.log_start, it.log_end);
+            (tier.local_start_offset, tier.local_bytes) = (it.local_start, it.local_bytes);
+            tier.uploaded_end_offset = it.uploaded_end;
+            (tier.remote_segments, tier.remote_bytes) = (it.remote.segments, it.remote.bytes);
+            (tier.lag_segments, tier.lag_bytes) = (it.copy_lag.segments, it.copy_lag.bytes);
+            tier.lag_ms = it.lag_time.as_millis() as i64;
+            tier.error = it.error;
+            report.partitions.push(tier);
+        }
+        report.store = self.location.clone();
+        report.store_error = self.store_error();
+        report.metadata_loaded = self.metadata.is_loaded();
+        report.alarms = self.alarms.messages(&visible);
+        report
     }
 
     fn store_error(&self) -> Option<String> {

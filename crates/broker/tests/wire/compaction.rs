@@ -92,7 +92,7 @@ fn a_log_that_cannot_be_compacted_is_named_and_the_others_go_on() {
         set(&server, Some(topic), "max.compaction.lag.ms", "50");
     }
     wait_until("the other one is compacted", || values(&server, "good", 2) == ["a2"]);
-    let notices = || server.node.observe().notices.join("");
+    let notices = || server.node.status().notices.join("");
     wait_until("the damaged one is named", || notices().contains("bad-0 is not compacted"));
     assert!(notices().contains("is corrupt at position"), "{}", notices());
     let failed = format!(
@@ -118,7 +118,7 @@ fn a_log_whose_age_cannot_be_read_is_named() {
     bytes[MAGIC_AT] = 9;
     std::fs::write(&file, bytes).unwrap();
     let server = server.restart();
-    let notices = || server.node.observe().notices.join("");
+    let notices = || server.node.status().notices.join("");
     wait_until("it is named", || notices().contains("bad-0 is not compacted"));
     assert!(notices().contains("00000000000000000000.log is corrupt at position 0"), "{}", notices());
     let failed = format!(

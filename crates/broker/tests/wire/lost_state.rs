@@ -54,7 +54,7 @@ fn record_at(server: &Server, offset: i64) -> Result<String, i16> {
 }
 
 fn has_notice(server: &Server, text: &str) -> bool {
-    server.node.observe().notices.iter().any(|notice| notice.contains(text))
+    server.node.status().notices.iter().any(|notice| notice.contains(text))
 }
 
 fn delete_topic(server: &Server) {

@@ -151,6 +151,7 @@ fn replica_metrics_are_reported_per_partition_and_in_total() {
 }
 
 #[test]
+#[allow(deprecated)]
 fn a_log_directory_that_failed_is_offline_from_the_start() {
     let elsewhere = tempfile::tempdir().unwrap();
     let path = elsewhere.path().join("failed");

@@ -52,7 +52,7 @@ impl Call {
     /// `ottla node drain`.
     pub(crate) async fn command(&self, program: &'static str) -> Result<Command, ApiError> {
         let cluster = self.cluster().await?;
-        let (nodes, own) = (cluster.nodes(), self.shared.node.standing().node_id);
+        let (nodes, own) = (cluster.nodes(), self.shared.node.status().node_id);
         let node = nodes.iter().find(|node| node.id == own).or(nodes.first());
         let address = node.map_or_else(
             || "HOST:PORT".to_owned(),

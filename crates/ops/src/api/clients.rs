@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{ApiError, Call, Route};
-use crate::observed::{MetricSample, MonitoredNode};
+use crate::observed::{LocalNode, MetricSample};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -86,7 +86,7 @@ struct ClientMetric {
     value: f64,
 }
 
-fn list(node: &dyn MonitoredNode, visible_topics: Option<&HashSet<String>>, query: &ClientQuery) -> Clients {
+fn list(node: &dyn LocalNode, visible_topics: Option<&HashSet<String>>, query: &ClientQuery) -> Clients {
     let search = query.search.as_deref().unwrap_or_default().to_lowercase();
     let rows = read(node, visible_topics, None).into_values().map(|page| page.client);
     let mut rows: Vec<TelemetryClient> =
@@ -98,7 +98,7 @@ fn list(node: &dyn MonitoredNode, visible_topics: Option<&HashSet<String>>, quer
 }
 
 fn one(
-    node: &dyn MonitoredNode,
+    node: &dyn LocalNode,
     visible_topics: Option<&HashSet<String>>,
     id: &str,
 ) -> Result<ClientPage, ApiError> {
@@ -109,7 +109,7 @@ fn one(
 /// Collects all clients, with metric details only for the client `detail_id`. If `visible_topics` is set,
 /// metrics of other topics are omitted.
 fn read(
-    node: &dyn MonitoredNode,
+    node: &dyn LocalNode,
     visible_topics: Option<&HashSet<String>>,
     detail_id: Option<&str>,
 ) -> BTreeMap<String, ClientPage> {
@@ -163,9 +163,9 @@ mod tests {
 
     struct StubNode;
 
-    impl MonitoredNode for StubNode {
-        fn standing(&self) -> NodeStatus {
-            crate::health::tests::standing()
+    impl LocalNode for StubNode {
+        fn status(&self) -> NodeStatus {
+            crate::health::tests::running()
         }
 
         fn measure(&self, emit: &mut dyn FnMut(MetricSample<'_>)) {
@@ -184,7 +184,7 @@ mod tests {
             }
         }
 
-        fn way_in(&self) -> Option<LocalEndpoint> {
+        fn local_endpoint(&self) -> Option<LocalEndpoint> {
             None
         }
     }

@@ -7,11 +7,12 @@ mod merge;
 use std::collections::{BTreeMap, HashMap};
 
 use ottla_client::Cluster;
+use ottla_status::report::{HistoryReport, TopicsReport};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{ApiError, Call, Route};
-use crate::node_report::{self, HistoryReport, MissingNode, MissingReason, TopicsReport};
+use crate::node_report::{self, MissingNode, MissingReason};
 use crate::offset_metrics::{LagPoint, wall_ms};
 pub(super) use merge::NodeHistories;
 use merge::{STEP_MS, TrafficHistory};
@@ -194,14 +195,16 @@ mod tests {
     #[test]
     fn a_topic_with_an_apache_kafka_leader_has_unknown_rates() {
         let apache = MissingNode { node: 2, reason: MissingReason::Unsupported, detail: String::new() };
-        let rates = TopicRates::from_reports([Ok(TopicsReport { topics: Vec::new() }), Err(apache)]);
+        let rates = TopicRates::from_reports([Ok(TopicsReport::default()), Err(apache)]);
         assert_eq!(rates.of("t", 1..=2), TopicRate::default());
         assert_eq!(rates.of("t", 1..=1).bytes_in, Some(0.0));
     }
 
     #[test]
     fn topic_rates_are_summed_over_brokers_and_unknown_without_a_report() {
-        let report = || Ok(TopicsReport { topics: vec![("t".to_owned(), [10.0, 20.0, 1.0])] });
+        let mut one = TopicsReport::default();
+        one.topics = vec![("t".to_owned(), [10.0, 20.0, 1.0])];
+        let report = || Ok(one.clone());
         let denied = || Err(MissingNode { node: 3, reason: MissingReason::Denied, detail: String::new() });
         let rates = TopicRates::from_reports([report(), report(), denied()]);
         assert_eq!(

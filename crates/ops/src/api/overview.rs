@@ -146,7 +146,7 @@ pub(super) async fn get(shared: &Shared, caller: &ConsoleUser) -> Overview {
         Ok((view, controller)) => (Some(ClusterView::of(&view, controller)), None),
         Err(api_error) => (None, Some(api_error.why)),
     };
-    Overview { user: caller.user.clone(), node: shared.node.standing().into(), traffic, cluster, error }
+    Overview { user: caller.user.clone(), node: shared.node.status().into(), traffic, cluster, error }
 }
 
 /// Returns whether other samples of the family count the same events: the broker's total repeats its topics,
@@ -159,7 +159,7 @@ fn is_counted_elsewhere(sample: &crate::MetricSample<'_>) -> bool {
 /// Queries the cluster. A request to a quorum that has just been lost blocks later requests on its
 /// connection, so the client is discarded after an incomplete result.
 async fn query_cluster(shared: &Shared, client_handle: &ClusterClient) -> Result<(Survey, bool), ApiError> {
-    let is_led = shared.node.standing().leader.is_some();
+    let is_led = shared.node.status().leader.is_some();
     let cluster = client_handle.cluster().await?;
     let view = timeout(QUERY_TIMEOUT, Survey::fetch_with(&cluster, is_led)).await;
     // A user who may not describe the quorum gets neither a quorum nor an error.

@@ -76,7 +76,7 @@ struct Session {
 async fn session(call: Call, _: Empty) -> Result<Session, ApiError> {
     Ok(Session {
         user: call.caller.user.clone(),
-        node: call.shared.node.standing().into(),
+        node: call.shared.node.status().into(),
         version: env!("CARGO_PKG_VERSION"),
         can_change: call.change_denied.is_none(),
         reason: call.change_denied,
@@ -86,7 +86,7 @@ async fn session(call: Call, _: Empty) -> Result<Session, ApiError> {
 }
 
 async fn node(call: Call, _: Empty) -> Result<Node, ApiError> {
-    Ok(call.shared.node.standing().into())
+    Ok(call.shared.node.status().into())
 }
 
 async fn watch(call: Call, _: Empty) -> Result<HttpResponse, ApiError> {

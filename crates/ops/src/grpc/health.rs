@@ -88,7 +88,7 @@ impl health_server::Health for Health {
     ) -> Result<Response<HealthCheckResponse>, Status> {
         let service = &request.get_ref().service;
         let unknown = || Status::not_found(format!("unknown service '{service}'"));
-        status(&self.0.node.standing(), service)
+        status(&self.0.node.status(), service)
             .map(|status| Response::new(to_response(status)))
             .ok_or_else(unknown)
     }
@@ -107,7 +107,7 @@ impl health_server::Health for Health {
         tokio::spawn(async move {
             let mut before = None;
             while !sender.is_closed() {
-                let now = status(&node.standing(), &service).unwrap_or(ServingStatus::ServiceUnknown);
+                let now = status(&node.status(), &service).unwrap_or(ServingStatus::ServiceUnknown);
                 if before.replace(now) != Some(now) && sender.send(Ok(to_response(now))).await.is_err() {
                     break;
                 }
@@ -122,11 +122,11 @@ impl health_server::Health for Health {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::tests::standing;
+    use crate::health::tests::running;
 
     #[test]
     fn each_part_of_a_node_has_its_own_health() {
-        let mut at = standing();
+        let mut at = running();
         let all = ["", "liveness", "readiness", "broker", "controller", "ottla.ops.v1.Cluster", "other"];
         let of = |at: &NodeStatus| all.map(|service| status(at, service));
         let (yes, no) = (Some(ServingStatus::Serving), Some(ServingStatus::NotServing));

@@ -10,38 +10,38 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 use crate::collector::tests::connection;
-use crate::health::tests::standing;
+use crate::health::tests::running;
 use crate::messages::WatchRequest;
 use crate::messages::cluster_client::ClusterClient;
-use crate::observed::{LocalEndpoint, MetricSample, MonitoredNode, NodeStatus, SaslListener};
+use crate::observed::{LocalEndpoint, LocalNode, MetricSample, NodeStatus, SaslListener};
 use crate::port::{Bound, Ops};
 
 /// A node with no cluster behind it, which may require authentication.
 struct Node {
     at: std::sync::Mutex<NodeStatus>,
-    asks: bool,
+    requires_authentication: bool,
 }
 
-impl MonitoredNode for Node {
-    fn standing(&self) -> NodeStatus {
+impl LocalNode for Node {
+    fn status(&self) -> NodeStatus {
         self.at.lock().expect("no panic before").clone()
     }
 
     fn measure(&self, _: &mut dyn FnMut(MetricSample<'_>)) {}
 
-    fn way_in(&self) -> Option<LocalEndpoint> {
+    fn local_endpoint(&self) -> Option<LocalEndpoint> {
         None
     }
 
-    fn asks(&self) -> bool {
-        self.asks
+    fn requires_authentication(&self) -> bool {
+        self.requires_authentication
     }
 
     fn allows_remote_anonymous(&self) -> bool {
         false
     }
 
-    fn doors(&self, _: &str) -> Vec<SaslListener> {
+    fn sasl_listeners(&self, _: &str) -> Vec<SaslListener> {
         vec![SaslListener {
             address: String::new(),
             is_controller: false,
@@ -51,10 +51,10 @@ impl MonitoredNode for Node {
     }
 }
 
-fn served(asks: bool) -> (Ops, std::sync::Arc<Node>) {
-    let node = std::sync::Arc::new(Node { at: standing().into(), asks });
+fn served(requires_authentication: bool) -> (Ops, std::sync::Arc<Node>) {
+    let node = std::sync::Arc::new(Node { at: running().into(), requires_authentication });
     let bound = Bound::first_of([SocketAddr::from(([127, 0, 0, 1], 0))]).expect("a port");
-    (Ops::serve(bound, [], node.clone()).expect("a thread"), node)
+    (Ops::start(bound, [], node.clone()).expect("a thread"), node)
 }
 
 #[tokio::test]
@@ -76,8 +76,8 @@ async fn health_is_public_and_streams_changes() {
 
 #[tokio::test]
 async fn cluster_watch_requires_authentication() {
-    for (asks, code) in [(true, Code::Unauthenticated), (false, Code::Unavailable)] {
-        let (ops, _) = served(asks);
+    for (requires_authentication, code) in [(true, Code::Unauthenticated), (false, Code::Unavailable)] {
+        let (ops, _) = served(requires_authentication);
         let (connection, origin) = connection(ops.address()).await;
         let mut client = ClusterClient::with_origin(connection, origin);
         let refused = client.watch(WatchRequest {}).await.expect_err("no cluster is there");

@@ -15,9 +15,9 @@ fn stub(samples: fn(&mut Emit<'_>)) -> Stub {
     Stub { names: "strimzi", samples, has_histograms: false }
 }
 
-impl MonitoredNode for Stub {
-    fn standing(&self) -> NodeStatus {
-        crate::health::tests::standing()
+impl LocalNode for Stub {
+    fn status(&self) -> NodeStatus {
+        crate::health::tests::running()
     }
 
     fn measure(&self, emit: &mut dyn FnMut(MetricSample<'_>)) {
@@ -44,7 +44,7 @@ impl MonitoredNode for Stub {
         self.names
     }
 
-    fn way_in(&self) -> Option<LocalEndpoint> {
+    fn local_endpoint(&self) -> Option<LocalEndpoint> {
         None
     }
 }

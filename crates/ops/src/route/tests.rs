@@ -6,7 +6,7 @@ use hyper::{Request, Response};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::health::tests::standing;
+use crate::health::tests::running;
 use crate::observed::{
     LocalEndpoint, MetricSample, MetricType, NodeStatus, PublicEndpoints, SaslListener, State,
 };
@@ -25,8 +25,8 @@ struct SecuredNode(PublicEndpoints, Option<SaslListener>);
 
 const OPEN: PublicEndpoints = PublicEndpoints { health: true, metrics: true };
 
-impl MonitoredNode for SecuredNode {
-    fn standing(&self) -> NodeStatus {
+impl LocalNode for SecuredNode {
+    fn status(&self) -> NodeStatus {
         starting()
     }
 
@@ -34,27 +34,27 @@ impl MonitoredNode for SecuredNode {
         UnsecuredNode(starting()).measure(emit);
     }
 
-    fn way_in(&self) -> Option<LocalEndpoint> {
+    fn local_endpoint(&self) -> Option<LocalEndpoint> {
         None
     }
 
-    fn asks(&self) -> bool {
+    fn requires_authentication(&self) -> bool {
         true
     }
 
-    fn open(&self) -> PublicEndpoints {
+    fn public_endpoints(&self) -> PublicEndpoints {
         self.0
     }
 
-    fn doors(&self, _: &str) -> Vec<SaslListener> {
+    fn sasl_listeners(&self, _: &str) -> Vec<SaslListener> {
         self.1.iter().cloned().collect()
     }
 }
 
 const HERE: Peer = Peer { address: std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), is_encrypted: false };
 
-impl MonitoredNode for UnsecuredNode {
-    fn standing(&self) -> NodeStatus {
+impl LocalNode for UnsecuredNode {
+    fn status(&self) -> NodeStatus {
         self.0.clone()
     }
 
@@ -73,7 +73,7 @@ impl MonitoredNode for UnsecuredNode {
     }
 
     /// Nothing listens on this address.
-    fn way_in(&self) -> Option<LocalEndpoint> {
+    fn local_endpoint(&self) -> Option<LocalEndpoint> {
         Some(LocalEndpoint { address: ([127, 0, 0, 1], 1).into(), is_controller: false })
     }
 }
@@ -85,7 +85,7 @@ async fn handle(shared: &Arc<Shared>, head: &Parts, from: Peer) -> HttpResponse 
 
 fn starting() -> NodeStatus {
     let obstacles = vec!["Waiting for controller quorum: 1 of 2 reachable, need 2.".to_owned()];
-    NodeStatus { state: State::Starting, obstacles, leader: None, ..standing() }
+    NodeStatus { state: State::Starting, obstacles, leader: None, ..running() }
 }
 
 async fn send_with(at: NodeStatus, request: hyper::http::request::Builder) -> (HttpResponse, String) {
@@ -93,7 +93,7 @@ async fn send_with(at: NodeStatus, request: hyper::http::request::Builder) -> (H
 }
 
 async fn get_from(
-    node: Arc<dyn MonitoredNode>,
+    node: Arc<dyn LocalNode>,
     request: hyper::http::request::Builder,
 ) -> (HttpResponse, String) {
     let shared = Shared::new(Names::new([]), node);
@@ -136,8 +136,8 @@ async fn waiting_node_is_live_but_not_ready() {
     let verbose: Value = serde_json::from_str(&verbose).expect("JSON");
     assert_eq!((status, &verbose["is_ready"], &verbose["state"]), (503, &json!(false), &json!("STARTING")));
     assert_eq!(fetch(starting(), "/v1/broker-state").await, (200, "1\n".to_owned()));
-    assert_eq!(fetch(standing(), "/readyz").await, (200, "ready\n".to_owned()));
-    assert_eq!(fetch(standing(), "/healthz").await.0, 200);
+    assert_eq!(fetch(running(), "/readyz").await, (200, "ready\n".to_owned()));
+    assert_eq!(fetch(running(), "/healthz").await.0, 200);
     let (status, node) = fetch(starting(), "/api/node").await;
     assert_eq!((status, serde_json::from_str::<Value>(&node).expect("JSON")), (200, verbose));
 }
@@ -166,7 +166,7 @@ async fn every_response_has_security_headers() {
     for (path, status) in
         [("/", 200), ("/metrics", 200), ("/api", 200), ("/nothing", 404), ("/%ff", 400), ("/api/x", 404)]
     {
-        let (response, _) = send_with(standing(), Request::get(path).header("host", "localhost")).await;
+        let (response, _) = send_with(running(), Request::get(path).header("host", "localhost")).await;
         assert_eq!(response.status().as_u16(), status, "{path}");
         let has = |name: &str| response.headers()[name].to_str().expect("text").to_owned();
         assert!(has("content-security-policy").contains("frame-ancestors 'none'"), "{path}");
@@ -182,10 +182,10 @@ async fn every_response_has_security_headers() {
 #[tokio::test]
 async fn rejected_requests_get_no_data() {
     let foreign = Request::get("/api/node").header("host", "evil.example");
-    let (response, text) = send_with(standing(), foreign).await;
+    let (response, text) = send_with(running(), foreign).await;
     assert_eq!(response.status(), StatusCode::MISDIRECTED_REQUEST);
     assert!(!text.contains("is_ready"), "{text}");
-    let (response, _) = send_with(standing(), Request::post("/livez")).await;
+    let (response, _) = send_with(running(), Request::post("/livez")).await;
     assert_eq!(response.status(), StatusCode::METHOD_NOT_ALLOWED);
     assert_eq!(response.headers()[ALLOW], "GET, HEAD");
 }
@@ -197,7 +197,7 @@ async fn metrics_format_follows_the_accept_header() {
         ("application/openmetrics-text", "application/openmetrics-text; version=1.0.0", "# EOF\n"),
     ] {
         let request = Request::get("/metrics").header("accept", accept);
-        let (response, text) = send_with(standing(), request).await;
+        let (response, text) = send_with(running(), request).await;
         let reported = response.headers()[CONTENT_TYPE].to_str().expect("text");
         assert!(reported.starts_with(kind) && text.ends_with(end), "{reported}: {text}");
     }
@@ -219,13 +219,13 @@ async fn node_and_cluster_metrics_can_be_scraped_separately() {
 
 #[tokio::test]
 async fn the_console_is_in_the_binary() {
-    let (status, page) = fetch(standing(), "/").await;
+    let (status, page) = fetch(running(), "/").await;
     assert_eq!(status, 200);
     for file in ["/console.css", "/console.js"] {
         assert!(page.contains(file.trim_start_matches('/')), "the page loads {file}");
     }
     for (path, kind, body) in PAGE {
-        let (response, text) = send_with(standing(), Request::get(*path).header("host", "localhost")).await;
+        let (response, text) = send_with(running(), Request::get(*path).header("host", "localhost")).await;
         assert_eq!(
             (&response.headers()[CONTENT_TYPE], text.as_str()),
             (&HeaderValue::from_static(kind), *body),
@@ -264,7 +264,7 @@ async fn unauthenticated_clients_get_only_public_information() {
 
 #[tokio::test]
 async fn without_authentication_only_local_clients_can_make_changes() {
-    let shared = Shared::new(Names::new([]), Arc::new(UnsecuredNode(standing())));
+    let shared = Shared::new(Names::new([]), Arc::new(UnsecuredNode(running())));
     let moved = async |from: Peer, forwarded: &str| {
         let request = Request::post("/api/groups/g/offsets?to=earliest").header("host", "localhost");
         let request =
@@ -364,22 +364,22 @@ async fn revoked_password_cannot_make_changes() {
 /// A running node that requires a password.
 struct Serving(SaslListener);
 
-impl MonitoredNode for Serving {
-    fn standing(&self) -> NodeStatus {
-        standing()
+impl LocalNode for Serving {
+    fn status(&self) -> NodeStatus {
+        running()
     }
 
     fn measure(&self, _: &mut dyn FnMut(MetricSample<'_>)) {}
 
-    fn way_in(&self) -> Option<LocalEndpoint> {
+    fn local_endpoint(&self) -> Option<LocalEndpoint> {
         None
     }
 
-    fn asks(&self) -> bool {
+    fn requires_authentication(&self) -> bool {
         true
     }
 
-    fn doors(&self, _: &str) -> Vec<SaslListener> {
+    fn sasl_listeners(&self, _: &str) -> Vec<SaslListener> {
         vec![self.0.clone()]
     }
 }

@@ -30,8 +30,8 @@ const LOGGERS: &[(&str, &[&str])] = &[
         "kafka.cluster.Partition",
         &["ottla_replica", "ottla_broker::partition", "ottla_broker::controller::alter_partition"],
     ),
-    ("kafka.network.SocketServer", &["ottla_broker::network", "ottla_broker::event_loop"]),
-    ("kafka.server.BrokerServer", &["ottla_broker"]),
+    ("kafka.network.SocketServer", &["ottla_broker::network", "ottla_event_loop"]),
+    ("kafka.server.BrokerServer", &["ottla_broker", "ottla_quota"]),
     (
         "kafka.server.DefaultAutoTopicCreationManager",
         &["ottla_broker::controller::auto_create", "ottla_broker::controller::internal_topics"],
@@ -84,7 +84,7 @@ const LOGGERS: &[(&str, &[&str])] = &[
             "ottla_controller::broker_lifecycle",
         ],
     ),
-    ("org.apache.kafka.server.ClientMetricsManager", &["ottla_broker::telemetry", "ottla_ops::collector"]),
+    ("org.apache.kafka.server.ClientMetricsManager", &["ottla_metrics::telemetry", "ottla_ops::collector"]),
     (
         "org.apache.kafka.server.NodeToControllerChannelManagerImpl",
         &["ottla_broker::controller::channel", "ottla_broker::controller::forward"],
@@ -149,7 +149,7 @@ mod tests {
     fn the_longest_module_path_selects_the_logger() {
         assert_eq!(logger_of("ottla_broker::fetcher::replica_fetcher"), "kafka.server.ReplicaFetcherThread");
         assert_eq!(logger_of("ottla_broker::fetch::session"), "kafka.server.ReplicaManager");
-        assert_eq!(logger_of("ottla_broker::quota"), "kafka.server.BrokerServer");
+        assert_eq!(logger_of("ottla_quota::addresses"), "kafka.server.BrokerServer");
         assert_eq!(logger_of("ottla::start"), "kafka.server.KafkaRaftServer");
         assert_eq!(logger_of("ottla_tools"), OTHER);
         assert_eq!(logger_of("h2::codec"), LIBRARIES);

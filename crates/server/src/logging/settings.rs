@@ -124,10 +124,10 @@ fn add_filter(targets: &Targets, named: &mut NamedLevels) -> NamedLevels {
         let is_logger = target.contains('.') || matches!(target, "kafka" | ROOT);
         if is_logger { &mut *named } else { &mut modules }.insert(target.to_owned(), level(filter));
     }
-    // A level for `ottla_broker` also applies to the replica and controller crates, unless the filter names
-    // those itself.
+    // A level for `ottla_broker` also applies to the crates that run inside it, unless the filter names those itself.
     if let Some(of_broker) = modules.get("ottla_broker").copied() {
-        for name in ["ottla_replica", "ottla_controller"] {
+        for name in ["ottla_replica", "ottla_controller", "ottla_event_loop", "ottla_metrics", "ottla_quota"]
+        {
             modules.entry(name.to_owned()).or_insert(of_broker);
         }
     }
@@ -155,6 +155,7 @@ mod tests {
         assert!(of(parts, "ottla_broker::node", Level::DEBUG) && !of(parts, "ottla_log", Level::DEBUG));
         assert!(of(parts, "ottla_log", Level::INFO));
         assert!(of(parts, "ottla_replica", Level::DEBUG) && of(parts, "ottla_controller", Level::DEBUG));
+        assert!(of(parts, "ottla_metrics::telemetry", Level::DEBUG));
         let quiet = "ottla_broker=debug,ottla_replica=warn";
         assert!(of(quiet, "ottla_controller", Level::DEBUG) && !of(quiet, "ottla_replica", Level::INFO));
         assert!(!of(quiet, "ottla_log", Level::ERROR));

@@ -1,4 +1,4 @@
-//! An Ottla extension to DescribeConfigs: the node's [reports](crate::observe::report), returned only if their keys are
+//! An Ottla extension to DescribeConfigs: the node's [reports](ottla_status::report), returned only if their keys are
 //! requested by name for the node's own broker resource. That requires DESCRIBE_CONFIGS on the cluster.
 
 use ottla_config::Resource as ConfigResource;
@@ -6,6 +6,7 @@ use ottla_config::describe::Source;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use ottla_security::authorizer::{Operation, Resource};
+use ottla_status::report::{HistoryReport, NodeConnections, NodeReport, Report, TierReport, TopicsReport};
 
 use crate::request::Call;
 
@@ -26,11 +27,11 @@ impl Part {
 
     fn key(self) -> &'static str {
         match self {
-            Part::Status => "ottla.report.status",
-            Part::History => "ottla.report.history",
-            Part::Connections => "ottla.report.connections",
-            Part::Topics => "ottla.report.topics",
-            Part::Tier => "ottla.report.tier",
+            Part::Status => NodeReport::KEY,
+            Part::History => HistoryReport::KEY,
+            Part::Connections => NodeConnections::KEY,
+            Part::Topics => TopicsReport::KEY,
+            Part::Tier => <Option<TierReport>>::KEY,
         }
     }
 }
@@ -56,11 +57,11 @@ pub(super) fn config_entries(call: &Call<'_>, part: Part) -> Vec<DescribeConfigs
         access.as_ref().is_none_or(|it| it.authorize_silently(Operation::Describe, Resource::Topic(topic)))
     };
     let report = match part {
-        Part::Status => services.status_report(),
-        Part::History => services.history_report(),
-        Part::Connections => services.connections_report(),
-        Part::Topics => services.topics_report(is_visible),
-        Part::Tier => services.tier.as_ref().map(|tier| tier.status_report(is_visible)).into(),
+        Part::Status => json(&services.status_report()),
+        Part::History => json(&services.history_report()),
+        Part::Connections => json(&services.connections_report()),
+        Part::Topics => json(&services.topics_report(is_visible)),
+        Part::Tier => json(&services.tier.as_ref().map(|tier| tier.status_report(is_visible))),
     };
     let entry = |value: &str| DescribeConfigsResourceResult {
         name: part.key().to_owned(),
@@ -70,7 +71,11 @@ pub(super) fn config_entries(call: &Call<'_>, part: Part) -> Vec<DescribeConfigs
         documentation: None,
         ..Default::default()
     };
-    chunks(&report.to_string()).map(entry).collect()
+    chunks(&report).map(entry).collect()
+}
+
+fn json(report: &impl Report) -> String {
+    serde_json::to_string(report).expect("a report has no maps, so it is always valid JSON")
 }
 
 fn chunks(mut text: &str) -> impl Iterator<Item = &str> {

@@ -1,8 +1,9 @@
 //! Log cleaner metrics, named as in Apache Kafka's `LogCleaner` and `LogCleanerManager`.
 
+use ottla_status::{Family, MetricSink, gauge};
+
 use super::LogCleaner;
 use crate::lifecycle::clock::wall_ms;
-use crate::metrics::{Family, MetricSink, gauge};
 use crate::partition::ReplicaManager;
 
 impl LogCleaner {

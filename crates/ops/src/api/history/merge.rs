@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use ottla_status::report::HistoryReport;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::node_report::{HistoryReport, MissingNode, MissingReason};
+use crate::node_report::{MissingNode, MissingReason};
 
 pub(super) const STEP_MS: i64 = 10_000;
 const SPAN_MS: i64 = 3_600_000;
@@ -128,7 +129,13 @@ mod tests {
     fn report(skew: i64, seconds: &[i64], value: f64) -> Result<HistoryReport, MissingNode> {
         let slots =
             seconds.iter().map(|second| (NOW + (second + skew) * 1_000, vec![Some(value); 8])).collect();
-        Ok(HistoryReport { now_ms: NOW + skew * 1_000, slots })
+        Ok(history(NOW + skew * 1_000, slots))
+    }
+
+    fn history(now_ms: i64, slots: Vec<(i64, Vec<Option<f64>>)>) -> HistoryReport {
+        let mut report = HistoryReport::default();
+        (report.now_ms, report.slots) = (now_ms, slots);
+        report
     }
 
     fn missing(reason: MissingReason) -> Result<HistoryReport, MissingNode> {
@@ -162,8 +169,7 @@ mod tests {
     #[test]
     fn no_report_extends_the_history_beyond_an_hour() {
         let (mut histories, seconds) = (NodeHistories::default(), (-9_000..9_000).collect::<Vec<_>>());
-        let absurd =
-            HistoryReport { now_ms: i64::MIN, slots: vec![(i64::MAX, Vec::new()), (i64::MIN, Vec::new())] };
+        let absurd = history(i64::MIN, vec![(i64::MAX, Vec::new()), (i64::MIN, Vec::new())]);
         histories.update(&[1, 2], [(1, report(0, &seconds, 1.0)), (2, Ok(absurd))].into(), NOW);
         assert_eq!(histories.merge(None, NOW).times_ms.len(), 361);
         histories.update(&[1], BTreeMap::new(), NOW + 2 * SPAN_MS);

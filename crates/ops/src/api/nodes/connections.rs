@@ -1,11 +1,12 @@
 //! `GET /api/nodes/{id}/connections`: the clients that are connected to a node.
 
+use ottla_status::report::NodeConnections;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{NodePath, check_reachable};
 use crate::api::{ApiError, Call};
-use crate::node_report::{self, MissingNode, NodeConnections};
+use crate::node_report::{self, MissingNode};
 
 /// A node's connections, or the reason why it does not report them.
 #[derive(Serialize, JsonSchema)]

@@ -12,6 +12,7 @@ use ottla_protocol::messages::{
     ApiVersionsRequest, DescribeConfigsResponse, DescribeQuorumRequest, DescribeQuorumResponse,
     MetadataResponse,
 };
+use ottla_status::report::NodeReport;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -20,7 +21,7 @@ use tokio::time::timeout;
 use super::check_code;
 use super::log_dirs::{self, LogDir};
 use crate::api::{ApiError, Call, Empty};
-use crate::node_report::{self, MissingNode, NodeReport};
+use crate::node_report::{self, MissingNode};
 
 /// The time limit for the quorum and for each node. One that is down must not delay the others.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -121,7 +122,7 @@ struct FeatureLevel {
 }
 
 pub(super) async fn get(call: Call, _: Empty) -> Result<NodeList, ApiError> {
-    let (cluster, status) = (call.cluster().await?, call.shared.node.standing());
+    let (cluster, status) = (call.cluster().await?, call.shared.node.status());
     let is_controller_view = cluster.of_controllers();
     let metadata =
         if is_controller_view { MetadataResponse::default() } else { cluster.metadata(None).await? };

@@ -82,7 +82,7 @@ pub(super) async fn get(call: Call, _: Empty) -> Result<ReassignmentStatus, ApiE
     let listed = timeout(STEP_TIMEOUT, async {
         let partitions = ongoing(&cluster).await?;
         let is_idle = partitions.is_empty() && active.is_none();
-        let is_left = is_idle && is_throttled(&cluster, call.shared.node.standing().node_id).await?;
+        let is_left = is_idle && is_throttled(&cluster, call.shared.node.status().node_id).await?;
         Ok::<_, ApiError>((partitions, is_left))
     });
     let (mut partitions, has_leftover_throttles, error) = match listed.await {

@@ -20,7 +20,7 @@ pub(super) struct Connector {
 impl Connector {
     /// Copies the credentials of `cluster`, which is the caller's client.
     pub(super) fn of(call: &Call, cluster: &Cluster) -> Connector {
-        let (mut nodes, own) = (cluster.nodes(), call.shared.node.standing().node_id);
+        let (mut nodes, own) = (cluster.nodes(), call.shared.node.status().node_id);
         // This node's metadata is what the rest of the console shows.
         if nodes.iter().any(|node| node.id == own) {
             nodes.retain(|node| node.id == own);

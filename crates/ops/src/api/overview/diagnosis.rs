@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use hyper::StatusCode;
+use ottla_status::report::NodeReport;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::task::spawn_blocking;
@@ -14,7 +15,7 @@ use super::problems::{self, ClusterProblem, MAX_NAMED, ProblemDetails};
 use super::tolerance::FaultTolerance;
 use crate::api::topics::is_internal;
 use crate::api::{ApiError, Call, Empty};
-use crate::node_report::{MissingNode, NodeReport};
+use crate::node_report::MissingNode;
 use crate::offset_metrics::{GroupLag, LagPoint, OffsetSnapshot};
 
 /// Shorter than the route's timeout.
@@ -76,7 +77,7 @@ struct LaggingGroup {
 }
 
 pub(super) async fn get(call: Call, _: Empty) -> Result<Diagnosis, ApiError> {
-    let (own, sampler) = (call.shared.node.standing(), &call.caller.lag_sampler);
+    let (own, sampler) = (call.shared.node.status(), &call.caller.lag_sampler);
     let facts = async {
         let facts = async { Facts::fetch(&call, &call.cluster().await?, &own).await };
         match timeout(QUERY_TIMEOUT, facts).await {

@@ -12,11 +12,11 @@ use ottla_protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, DescribeQuorumRequest, DescribeQuorumResponse,
     ListPartitionReassignmentsRequest, MetadataResponse, describe_quorum_request,
 };
-use ottla_tools::native::tier::TierReport;
+use ottla_status::report::{NodeReport, TierReport};
 use tokio::time::{Instant, timeout};
 
 use crate::api::{ApiError, Call};
-use crate::node_report::{self, MissingNode, MissingReason, NodeReport};
+use crate::node_report::{self, MissingNode, MissingReason};
 use crate::observed::NodeStatus;
 
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);

@@ -4,11 +4,12 @@
 
 use std::collections::BTreeSet;
 
+use ottla_status::report::{DiskLevel, NodeDisk, NodeReport};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::facts::{Facts, PartitionFacts};
-use crate::node_report::{DiskLevel, MissingReason, NodeDisk, NodeReport};
+use crate::node_report::MissingReason;
 use crate::offset_metrics::{GroupLag, LagGrowth};
 
 /// The most topics, groups or notices of one node that are named.

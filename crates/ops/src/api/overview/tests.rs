@@ -2,14 +2,14 @@
 
 use ottla_client::overview::{self, Survey};
 use ottla_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use ottla_tools::native::tier::{PartitionTier, TierReport};
+use ottla_status::report::{DiskLevel, NodeDisk, NodeReport, PartitionTier, TierReport};
 use serde_json::{Value, json};
 
 use super::ClusterView;
 use super::facts::{BrokerFacts, Facts, QuorumFacts};
 use super::problems::find;
 use super::tolerance::{FailureEffect, FaultTolerance};
-use crate::node_report::{DiskLevel, MissingNode, MissingReason, NodeDisk, NodeReport};
+use crate::node_report::{MissingNode, MissingReason};
 use crate::offset_metrics::{GroupLag, LagGrowth};
 
 /// Three running combined nodes, of which 1 and 2 share a rack.
@@ -153,12 +153,11 @@ fn a_quorum_without_a_majority_comes_first() {
 
 #[test]
 fn node_reports_become_problems() {
-    let disk = |level, full_in_seconds| NodeDisk {
-        dirs: Vec::new(),
-        level,
-        total_bytes: 9,
-        free_bytes: 1,
-        full_in_seconds,
+    let disk = |level, full_in_seconds| {
+        let mut disk = NodeDisk::default();
+        (disk.level, disk.total_bytes, disk.free_bytes, disk.full_in_seconds) =
+            (level, 9, 1, full_in_seconds);
+        disk
     };
     let disks = [
         (DiskLevel::Ok, Some(86_400)),
@@ -166,14 +165,11 @@ fn node_reports_become_problems() {
         (DiskLevel::Low, None),
         (DiskLevel::Full, None),
     ];
-    let report = NodeReport {
-        disks: disks.map(|(level, seconds)| disk(level, seconds)).to_vec(),
-        offline_dirs: vec!["/a".to_owned()],
-        stalled_dirs: vec!["/b".to_owned()],
-        other_notices: vec!["t-0 is not compacted".to_owned()],
-        ..NodeReport::default()
-    };
-    let newer = NodeReport { version: "2".to_owned(), ..NodeReport::default() };
+    let (mut report, mut newer) = (NodeReport::default(), NodeReport::default());
+    report.disks = disks.map(|(level, seconds)| disk(level, seconds)).to_vec();
+    (report.offline_dirs, report.stalled_dirs) = (vec!["/a".to_owned()], vec!["/b".to_owned()]);
+    report.other_notices = vec!["t-0 is not compacted".to_owned()];
+    newer.version = "2".to_owned();
     let missing = |node, reason| (node, Err(MissingNode { node, reason, detail: String::new() }));
     let mut facts = three_nodes();
     facts.reports = [missing(1, MissingReason::Denied), missing(2, MissingReason::Unsupported)].into();

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use ottla_tools::native::tier::{PartitionTier, TierReport};
+use ottla_status::report::{PartitionTier, TierReport};
 
 use super::facts::Facts;
 use super::problems::{AffectedPartitions, ProblemDetails, first_topics};

@@ -217,7 +217,7 @@ async fn plan(
 /// Returns the addresses that decide the caller's access: the caller's own, and this node's, from which the
 /// console's requests reach the brokers. The latter is known only if the node advertises an IP address.
 fn own_addresses(call: &Call, cluster: &Cluster) -> Vec<IpAddr> {
-    let node_id = call.shared.node.standing().node_id;
+    let node_id = call.shared.node.status().node_id;
     let node = cluster.nodes().into_iter().find(|node| node.id == node_id);
     node.and_then(|node| node.host.parse::<IpAddr>().ok()).into_iter().chain([call.peer]).collect()
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use ottla_client::Cluster;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use ottla_tools::native::tier::TierReport;
+use ottla_status::report::TierReport;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -150,7 +150,7 @@ fn leaders<'a>(topics: &[&'a MetadataResponseTopic]) -> HashMap<(&'a str, i32), 
 
 #[cfg(test)]
 mod tests {
-    use ottla_tools::native::tier::PartitionTier;
+    use ottla_status::report::PartitionTier;
 
     use super::super::details::tests::topic;
     use super::*;

@@ -4,14 +4,14 @@ use super::*;
 
 struct ReadOnlyNode;
 
-impl MonitoredNode for ReadOnlyNode {
-    fn standing(&self) -> NodeStatus {
+impl LocalNode for ReadOnlyNode {
+    fn status(&self) -> NodeStatus {
         starting()
     }
 
     fn measure(&self, _: &mut dyn FnMut(MetricSample<'_>)) {}
 
-    fn way_in(&self) -> Option<LocalEndpoint> {
+    fn local_endpoint(&self) -> Option<LocalEndpoint> {
         None
     }
 

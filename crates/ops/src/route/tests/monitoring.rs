@@ -16,8 +16,8 @@ fn check(passes: bool, obstacle: &str) -> RestartCheck {
     RestartCheck::new((!passes).then(|| obstacle.to_owned()).into_iter().collect(), vec!["one voter".into()])
 }
 
-impl MonitoredNode for LocalOnlyNode {
-    fn standing(&self) -> NodeStatus {
+impl LocalNode for LocalOnlyNode {
+    fn status(&self) -> NodeStatus {
         starting()
     }
 
@@ -40,7 +40,7 @@ impl MonitoredNode for LocalOnlyNode {
         }
     }
 
-    fn way_in(&self) -> Option<LocalEndpoint> {
+    fn local_endpoint(&self) -> Option<LocalEndpoint> {
         None
     }
 
@@ -52,11 +52,11 @@ impl MonitoredNode for LocalOnlyNode {
         Box::pin(std::future::ready(check(!self.is_in_sync, "orders-1 needs this node")))
     }
 
-    fn asks(&self) -> bool {
+    fn requires_authentication(&self) -> bool {
         self.open.is_some()
     }
 
-    fn open(&self) -> PublicEndpoints {
+    fn public_endpoints(&self) -> PublicEndpoints {
         self.open.unwrap_or(OPEN)
     }
 
@@ -98,7 +98,7 @@ async fn restart_checks_return_their_result_and_reasons() {
 #[tokio::test]
 async fn restart_checks_fail_if_the_node_does_not_provide_them() {
     for path in ["/insync", "/ok-to-stop"] {
-        assert_eq!(fetch(standing(), path).await.0, 503, "{path}");
+        assert_eq!(fetch(running(), path).await.0, 503, "{path}");
     }
 }
 

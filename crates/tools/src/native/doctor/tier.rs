@@ -117,8 +117,8 @@ mod tests {
     #[test]
     fn errors_block_and_lag_warns() {
         let severities = |change: fn(&mut TierReport)| {
-            let partitions = vec![PartitionTier::default()];
-            let healthy = TierReport { metadata_loaded: true, partitions, ..TierReport::default() };
+            let mut healthy = TierReport::default();
+            (healthy.metadata_loaded, healthy.partitions) = (true, vec![PartitionTier::default()]);
             let mut reports = [(1, healthy.clone()), (2, healthy)];
             change(&mut reports[1].1);
             let mut findings = Findings::default();

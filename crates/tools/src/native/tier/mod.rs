@@ -8,7 +8,6 @@ mod metadata;
 mod prune;
 #[cfg(feature = "tiered-storage")]
 mod recover;
-mod report;
 mod show;
 mod status;
 #[cfg(feature = "tiered-storage")]
@@ -28,11 +27,15 @@ use clap::{Args, Parser, Subcommand};
 use ottla_client::Cluster;
 use ottla_config::{NodeConfig, Problem};
 use ottla_records::uuid_text;
+use ottla_status::report::Report as _;
 use uuid::Uuid;
 
-pub use report::{PartitionTier, REPORT_KEY, TierReport};
+pub use ottla_status::report::{PartitionTier, TierReport};
 pub(super) use status::fetch_reports;
 pub use status::{BrokerStatus, PartitionStatus, TierError, TierStatus};
+
+/// The DescribeConfigs key of a broker's [`TierReport`], as JSON. The value is `null` if tiered storage is off.
+pub const REPORT_KEY: &str = <Option<TierReport>>::KEY;
 
 use super::{Output, OutputFormat, block_on, end, join, parse};
 use crate::json_output;

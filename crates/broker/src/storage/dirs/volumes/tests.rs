@@ -44,7 +44,7 @@ fn filling_disk_reports_the_time_until_full() {
         volumes.measure_all_with(&config, || begun_ms + second as i64 * 1_000, |_| Some(measured));
     };
     (0..=600).for_each(fill);
-    let (seconds, notices) = (figure(), node.observe().notices);
+    let (seconds, notices) = (figure(), node.status().notices);
     node.stop();
     assert!(seconds.is_some_and(|seconds| (19_700.0..21_600.0).contains(&seconds)), "{seconds:?}");
     let message =

@@ -1,0 +1,14 @@
+#![doc = include_str!("../README.md")]
+
+pub mod clients;
+mod count;
+mod histogram;
+pub mod history;
+pub mod line_budget;
+pub mod network;
+pub mod telemetry;
+mod windows;
+
+pub use count::{Count, TopicTotals, TopicTraffic, TopicTrafficRegistry, thread_number};
+pub use histogram::{Histogram, Window};
+pub use windows::Windows;

@@ -1,0 +1,10 @@
+#![doc = include_str!("../README.md")]
+
+mod metrics;
+mod node;
+pub mod report;
+
+pub use metrics::{
+    Family, HistogramSample, HistogramSink, MetricSample, MetricSink, MetricType, bool_gauge, counter, gauge,
+};
+pub use node::{NodeStatus, RestartCheck, SaslListener, State};
