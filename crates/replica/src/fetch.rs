@@ -51,6 +51,44 @@ impl FetchRead {
     }
 }
 
+/// The failure of a read from the log.
+#[derive(Debug)]
+// Exhaustive: a caller must decide for every case whether to respond or to try again.
+pub enum ReadError {
+    /// The error for the response.
+    Failed(ErrorCode),
+    /// The disk [declined to wait](ottla_log::Error::would_block), with this error.
+    WouldBlock(std::io::Error),
+}
+
+impl ReadError {
+    /// Converts an error of the log, and passes it to `report` unless the disk only declined to wait.
+    pub fn of_log(error: ottla_log::Error, report: impl FnOnce(&ottla_log::Error)) -> ReadError {
+        let would_block = error.would_block();
+        match error {
+            ottla_log::Error::Io { source, .. } if would_block => ReadError::WouldBlock(source),
+            error => {
+                report(&error);
+                ReadError::Failed(ErrorCode::KafkaStorageError)
+            }
+        }
+    }
+
+    pub(crate) fn code(self) -> ErrorCode {
+        match self {
+            ReadError::Failed(code) => code,
+            ReadError::WouldBlock(_) => ErrorCode::KafkaStorageError,
+        }
+    }
+}
+
+impl From<ErrorCode> for ReadError {
+    #[inline]
+    fn from(code: ErrorCode) -> ReadError {
+        ReadError::Failed(code)
+    }
+}
+
 /// The sender of a fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reader {
@@ -88,15 +126,27 @@ impl Replica {
         reader: Reader,
         host: &impl Host,
     ) -> Result<FetchRead, ErrorCode> {
+        self.try_fetch(fetch, max_bytes, at_least_one, reader, host).map_err(ReadError::code)
+    }
+
+    /// Like [`Replica::fetch`], for a disk that may decline to wait.
+    pub fn try_fetch(
+        &mut self,
+        fetch: &Fetch,
+        max_bytes: usize,
+        at_least_one: bool,
+        reader: Reader,
+        host: &impl Host,
+    ) -> Result<FetchRead, ReadError> {
         match self.check_leader(fetch.leader_epoch) {
             Err(ErrorCode::NotLeaderOrFollower)
                 if matches!(reader, Reader::Client { from_followers: true, .. })
                     && matches!(self.role, Role::Follows(_)) => {}
             led => led?,
         }
-        let Some(log) = &self.log else { return Err(ErrorCode::UnknownTopicOrPartition) };
+        let Some(log) = &self.log else { return Err(ErrorCode::UnknownTopicOrPartition.into()) };
         if self.tier_hold() != TierHold::None && matches!(reader, Reader::Replica { .. }) {
-            return Err(ErrorCode::NotLeaderOrFollower);
+            return Err(ErrorCode::NotLeaderOrFollower.into());
         }
         let (start, end) = (log.log_start(), log.log_end());
         let end_of_epoch = |epoch| match log.end_of_epoch(epoch)? {
@@ -109,13 +159,13 @@ impl Replica {
             found => Some(found),
         };
         let diverging = match compare_ends(fetch.offset, fetch.last_epoch, start, end, end_of_epoch) {
-            Ends::OutOfRange => return Err(ErrorCode::OffsetOutOfRange),
+            Ends::OutOfRange => return Err(ErrorCode::OffsetOutOfRange.into()),
             Ends::Diverging(at) => Some(at),
             Ends::Match => None,
         };
         let is_remote = diverging.is_none() && log.is_remote(fetch.offset);
         if is_remote && matches!(reader, Reader::Replica { .. }) {
-            return Err(ErrorCode::OffsetMovedToTieredStorage);
+            return Err(ErrorCode::OffsetMovedToTieredStorage.into());
         }
         let (mut owes_watermark, mut joining) = (false, false);
         if let Reader::Replica { id, broker_epoch, counts } = reader
@@ -124,7 +174,7 @@ impl Replica {
             (owes_watermark, joining) =
                 self.update_follower_state(fetch, (id, broker_epoch), counts, host)?;
         }
-        let Some(log) = &self.log else { return Err(ErrorCode::UnknownTopicOrPartition) };
+        let Some(log) = &self.log else { return Err(ErrorCode::UnknownTopicOrPartition.into()) };
         let mut read = FetchRead {
             high_watermark: log.high_watermark(),
             last_stable_offset: log.last_stable_offset(),
@@ -155,10 +205,7 @@ impl Replica {
             return Ok(read);
         }
         let fetched = log.read(fetch.offset, max_bytes, at_least_one, until).map_err(|error| {
-            if !error.would_block() {
-                error!("failed to read from partition {self:?}: {error}");
-            }
-            ErrorCode::KafkaStorageError
+            ReadError::of_log(error, |error| error!("failed to read from partition {self:?}: {error}"))
         })?;
         read.fill(fetched, fetch.offset < log.active_base());
         Ok(read)

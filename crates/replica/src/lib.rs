@@ -30,7 +30,7 @@ pub use append::{AppendRejection, Appended, TransactionCheck};
 pub use checkpoints::{CheckpointFiles, Checkpoints, Unopened};
 pub use compact::{Backlog, Cleaning, CleaningStep, Compacted, ReplicaOwner};
 pub use effects::Effects;
-pub use fetch::{FetchRead, Reader};
+pub use fetch::{FetchRead, ReadError, Reader};
 pub use follow::{Fetched, FollowerRequest};
 pub use host::Host;
 pub use lease::LEASE_WAIT_MS;

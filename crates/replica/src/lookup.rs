@@ -6,6 +6,7 @@ use ottla_protocol::ErrorCode;
 use ottla_records::{Decompressor, mutant};
 use tracing::error;
 
+use crate::fetch::ReadError;
 use crate::role::Role;
 use crate::{Host, Replica};
 
@@ -90,13 +91,23 @@ impl Replica {
         requester: Requester,
         current_leader_epoch: i32,
     ) -> Result<Option<FoundOffset>, ErrorCode> {
+        self.try_offset_of(spec, requester, current_leader_epoch).map_err(ReadError::code)
+    }
+
+    /// Like [`Replica::offset_of`], for a disk that may decline to wait.
+    pub fn try_offset_of(
+        &mut self,
+        spec: OffsetSpec,
+        requester: Requester,
+        current_leader_epoch: i32,
+    ) -> Result<Option<FoundOffset>, ReadError> {
         match self.check_leader(current_leader_epoch) {
             Err(ErrorCode::NotLeaderOrFollower) if requester == Requester::Debugger => {}
             checked => checked?,
         }
         let leader_epoch = self.leader_epoch;
         let epoch_start = self.leader().map_or(0, |leader| leader.epoch_start());
-        let Some(log) = &mut self.log else { return Err(ErrorCode::UnknownTopicOrPartition) };
+        let Some(log) = &mut self.log else { return Err(ErrorCode::UnknownTopicOrPartition.into()) };
         // Right after an election, the high watermark may lag behind the one that the previous leader
         // reported, and offsets must not go backwards (KIP-207). The check ignores the last stable offset,
         // which an open transaction can hold back for much longer.
@@ -122,10 +133,9 @@ impl Replica {
             OffsetSpec::At(timestamp_ms) => log.offset_for_timestamp(timestamp_ms, &mut decompressor),
         };
         let found = found.map_err(|error| {
-            if !error.would_block() {
-                error!("failed to look up an offset by timestamp in partition {self:?}: {error}");
-            }
-            ErrorCode::KafkaStorageError
+            ReadError::of_log(error, |error| {
+                error!("failed to look up an offset by timestamp in partition {self:?}: {error}")
+            })
         })?;
         let found = found.filter(|f| f.offset < end);
         if found.is_none() {

@@ -2,15 +2,18 @@
 
 use std::time::Instant;
 
-use super::{Call, HandlerFn};
+use super::Call;
 use crate::reply::{CloseReason, Outcome};
 use crate::storage::nonblocking::{MAX_WAIT, Retry};
 
 /// Runs an idempotent handler in [nonblocking attempts](Retry) until one succeeds. After [`MAX_WAIT`], a partition
 /// behind a stuck disk gets KAFKA_STORAGE_ERROR, so that the client learns the results of the others.
-pub(super) fn until_unblocked(call: &Call<'_>, handler: HandlerFn) -> Result<Outcome, CloseReason> {
+pub(super) fn until_unblocked(
+    call: &Call<'_>,
+    handler: fn(&Call<'_>, &mut Retry) -> Result<Outcome, CloseReason>,
+) -> Result<Outcome, CloseReason> {
     let mut retry = Retry::default();
-    let outcome = retry.attempt(|| handler(call));
+    let outcome = retry.attempt(|retry| handler(call, retry));
     if !retry.is_blocked() {
         return outcome;
     }
@@ -18,7 +21,7 @@ pub(super) fn until_unblocked(call: &Call<'_>, handler: HandlerFn) -> Result<Out
     Ok(Outcome::Delayed(Box::pin(async move {
         let outcome = loop {
             retry.wait().await;
-            let outcome = retry.attempt(|| handler(&owned.call()));
+            let outcome = retry.attempt(|retry| handler(&owned.call(), retry));
             if !retry.is_blocked() || (!retry.is_cold() && started.elapsed() >= MAX_WAIT) {
                 break outcome?;
             }

@@ -1,13 +1,13 @@
 //! A consumer or follower fetch from the first log read to the response (Kafka's `DelayedFetch` in the fetch
 //! purgatory).
 
-use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::FetchResponse;
 use ottla_quota::channel::FetchQuotas;
+use ottla_replica::FetchRead;
 use tokio::time::{Instant, timeout_at};
 
 use super::params::{FetchParams, FetchPartition, TopicRef};
@@ -17,7 +17,7 @@ use super::session_cache::FetchContext;
 use super::watermark_delay::WatermarkDelay;
 use crate::partition::{Partition, ReplicaManager};
 use crate::reply::{CloseReason, Outcome, Reply};
-use crate::storage::nonblocking::{self, Retry};
+use crate::storage::nonblocking::{self, Obstacle, RequestError, Retry};
 
 /// A loaded remote block wakes its fetch. The end of an outage, of a quota's delay or of loading the metadata does not.
 const TIER_RECHECK: Duration = Duration::from_millis(100);
@@ -89,13 +89,17 @@ impl DelayedFetch {
         let replicas = &self.thread.replicas;
         // Response bytes reserved for partitions that missed the page cache. Pages that would not fit into the response
         // are not loaded.
-        let cold_bytes = Cell::new(0);
+        let mut cold_bytes = 0;
         let find = |requested: &FetchPartition| match &requested.topic {
             TopicRef::Name(name) => replicas.by_name(name, requested.partition),
             TopicRef::Id(id) => replicas.by_id(*id, requested.partition),
         };
-        let read = |requested: &FetchPartition, partition, remaining_bytes: usize, is_empty: bool| {
-            let at_least_one = is_empty && cold_bytes.get() == 0;
+        let mut read = |retry: &mut Retry,
+                        requested: &FetchPartition,
+                        partition: Arc<Partition>,
+                        remaining_bytes: usize,
+                        is_empty: bool| {
+            let at_least_one = is_empty && cold_bytes == 0;
             let requested_bytes = usize::try_from(requested.max_bytes).unwrap_or(0);
             // Each partition in an unsent response keeps a file open. When files are short, a consumer gets one at a time.
             let max_bytes = match !at_least_one
@@ -103,16 +107,27 @@ impl DelayedFetch {
                 && replicas.open_files().is_over_budget()
             {
                 true => 0,
-                false => remaining_bytes.saturating_sub(cold_bytes.get()).min(requested_bytes),
+                false => remaining_bytes.saturating_sub(cold_bytes).min(requested_bytes),
             };
-            let misses = nonblocking::cache_misses();
-            let result = self.read_partition(requested, partition, max_bytes, at_least_one, pass);
-            if nonblocking::cache_misses() > misses {
-                cold_bytes.set(cold_bytes.get() + max_bytes.max(1));
-            }
-            result
+            let read = match self.read_log(requested, &partition, max_bytes, at_least_one, pass) {
+                Ok(read) => Ok(read),
+                Err(RequestError::Failed(error)) => Err(error),
+                Err(RequestError::Blocked(obstacle)) => {
+                    if matches!(obstacle, Obstacle::CacheMiss(_)) {
+                        cold_bytes += max_bytes.max(1);
+                    }
+                    retry.record(obstacle);
+                    // A follower must not get a high watermark before its log has been checked for divergence.
+                    if self.params.replica().is_some() { Err(NOT_READ) } else { Ok(partition.empty_read()) }
+                }
+            };
+            self.read_result(requested, partition, read, pass)
         };
-        let reads = retry.attempt(|| session.read(self.params.max_bytes, find, read));
+        let reads = retry.attempt(|retry| {
+            session.read(self.params.max_bytes, find, |requested, partition, remaining_bytes, is_empty| {
+                read(retry, requested, partition, remaining_bytes, is_empty)
+            })
+        });
         // A follower fetches all its partitions together, and `acks=all` producers wait for those that are in sync. So a partition
         // that is catching up from the disk joins a later response.
         if retry.is_cold() && self.params.replica().is_some() && !self.context.is_full {
@@ -127,29 +142,31 @@ impl DelayedFetch {
         retry.is_cold() || (retry.is_briefly_locked() && (self.context.is_full || reads.bytes == 0))
     }
 
-    fn read_partition(
+    fn read_log(
         &self,
         requested: &FetchPartition,
-        partition: Arc<Partition>,
+        partition: &Arc<Partition>,
         max_bytes: usize,
         at_least_one: bool,
         pass: Pass,
-    ) -> ReadResult {
+    ) -> Result<FetchRead, RequestError> {
         let reader = self.params.reader_at(pass.updates_follower);
-        let fetch = || {
-            let read = partition.fetch(&requested.fetch, max_bytes, at_least_one, reader)?;
-            // A send that waits for the disk would hold up the follower's other partitions. It reports any other error.
-            if let Some(slice) = read.slice.as_ref().filter(|_| read.joining) {
-                let _ = nonblocking::probe(slice, slice.len());
-            }
-            Ok(read)
-        };
-        let read = match nonblocking::unless_blocked(fetch) {
-            Some(read) => read,
-            // A follower must not get a high watermark before its log has been checked for divergence.
-            None if self.params.replica().is_some() => Err(NOT_READ),
-            None => Ok(partition.empty_read()),
-        };
+        let read = partition.fetch(&requested.fetch, max_bytes, at_least_one, reader)?;
+        // A send that waits for the disk would hold up the follower's other partitions. It reports any other error.
+        if let Some(slice) = read.slice.as_ref().filter(|_| read.joining) {
+            let _ = nonblocking::probe(slice, slice.len())?;
+        }
+        Ok(read)
+    }
+
+    /// Counts a partition's read in the metrics, and redirects a consumer to its preferred read replica.
+    fn read_result(
+        &self,
+        requested: &FetchPartition,
+        partition: Arc<Partition>,
+        read: Result<FetchRead, ErrorCode>,
+        pass: Pass,
+    ) -> ReadResult {
         if self.params.replica().is_none() {
             let traffic = partition.traffic();
             if pass.is_first {

@@ -256,7 +256,7 @@ impl FetchSession {
         &mut self,
         max_bytes: usize,
         find: impl Fn(&FetchPartition) -> Result<Arc<Partition>, ErrorCode>,
-        read: impl Fn(&FetchPartition, Arc<Partition>, usize, bool) -> ReadResult,
+        mut read: impl FnMut(&FetchPartition, Arc<Partition>, usize, bool) -> ReadResult,
     ) -> Reads {
         self.mark_changed_due();
         let mut reads = Reads { results: Vec::with_capacity(self.due.len()), ..Reads::default() };

@@ -16,7 +16,7 @@ use crate::partition::Partition;
 use crate::partition::wait::Parked;
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
-use crate::storage::nonblocking::Retry;
+use crate::storage::nonblocking::{RequestError, Retry};
 
 /// A deletion that waits until it is durable on every replica that could be elected.
 struct DelayedDeleteRecords {
@@ -28,7 +28,7 @@ struct DelayedDeleteRecords {
     at: usize,
 }
 
-pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+pub(crate) fn handle(call: &Call<'_>, retry: &mut Retry) -> Result<Outcome, CloseReason> {
     let request: DeleteRecordsRequest = call.owned()?;
     let mut waiting = Vec::new();
     let mut topics = Vec::new();
@@ -36,11 +36,11 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         let mut partitions = Vec::with_capacity(offsets.len());
         for (partition_index, offset) in offsets {
             let mut result = DeleteRecordsPartitionResult { partition_index, ..Default::default() };
-            match delete(call, name, partition_index, offset) {
+            match delete(call, name, partition_index, offset).map_err(|it| retry.record(it)) {
                 Ok((partition, offset)) => {
                     let (topic, at) = (topics.len(), partitions.len());
                     let waits = DelayedDeleteRecords { partition, offset, topic, at };
-                    if !waits.is_done(&mut result) {
+                    if !waits.is_done(&mut result, retry) {
                         waiting.push(waits);
                     }
                 }
@@ -61,9 +61,10 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         loop {
             let parked = Parked::new();
             waiting.iter().for_each(|waits| waits.partition.waiters().park(&parked));
-            retry.attempt(|| {
-                waiting
-                    .retain(|waits| !waits.is_done(&mut response.topics[waits.topic].partitions[waits.at]));
+            retry.attempt(|retry| {
+                waiting.retain(|waits| {
+                    !waits.is_done(&mut response.topics[waits.topic].partitions[waits.at], retry)
+                });
             });
             let now = Instant::now();
             if waiting.is_empty() || now >= deadline {
@@ -92,14 +93,17 @@ fn last_offsets(request: &DeleteRecordsRequest) -> BTreeMap<&str, BTreeMap<i32, 
 
 impl DelayedDeleteRecords {
     /// Updates `result` with the low watermark and returns whether the wait is over.
-    fn is_done(&self, result: &mut DeleteRecordsPartitionResult) -> bool {
+    fn is_done(&self, result: &mut DeleteRecordsPartitionResult, retry: &mut Retry) -> bool {
         match self.partition.deletion_progress(self.offset) {
-            None => false,
-            Some(Ok(low)) => {
+            Ok(low) => {
                 result.low_watermark = low;
                 low >= self.offset
             }
-            Some(Err(error)) => {
+            Err(RequestError::Blocked(obstacle)) => {
+                retry.record(obstacle);
+                false
+            }
+            Err(RequestError::Failed(error)) => {
                 (result.low_watermark, result.error_code) = (-1, error.code());
                 true
             }
@@ -107,15 +111,20 @@ impl DelayedDeleteRecords {
     }
 }
 
-fn delete(call: &Call<'_>, topic: &str, index: i32, offset: i64) -> Result<(Arc<Partition>, i64), ErrorCode> {
+fn delete(
+    call: &Call<'_>,
+    topic: &str,
+    index: i32,
+    offset: i64,
+) -> Result<(Arc<Partition>, i64), RequestError> {
     let partition = call.services().replicas.by_name(topic, index)?;
     // Clients may not delete records from internal topics.
     if topic_names::is_internal(topic) {
-        return Err(ErrorCode::InvalidTopicException);
+        return Err(ErrorCode::InvalidTopicException.into());
     }
     // Remote segments cannot be found without its records. Its leader removes those that are obsolete.
     if topic == ottla_tiering::METADATA_TOPIC {
-        return Err(ErrorCode::PolicyViolation);
+        return Err(ErrorCode::PolicyViolation.into());
     }
     let log_start = partition.delete_records(offset)?;
     Ok((partition, log_start))

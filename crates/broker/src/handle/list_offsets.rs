@@ -12,9 +12,10 @@ use ottla_protocol::messages::list_offsets_response::{
 use ottla_protocol::messages::{ListOffsetsRequestView, ListOffsetsResponse};
 
 use crate::partition::tier::{Lookup, MAX_TIMESTAMP, TierOffset, TimestampQuery};
-use crate::partition::{OffsetSpec, Partition, Requester};
+use crate::partition::{FoundOffset, OffsetSpec, Partition, Requester};
 use crate::reply::{ByTopic, CloseReason, Outcome};
 use crate::request::Call;
+use crate::storage::nonblocking::{RequestError, Retry};
 
 /// The first version that returns the record's leader epoch (KIP-320).
 const LEADER_EPOCH_FROM: i16 = 4;
@@ -29,7 +30,7 @@ const DEBUGGER: i32 = -2;
 /// The memory per partition for duplicate detection.
 const SEEN_BYTES: usize = 2 * size_of::<(&str, i32)>();
 
-pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+pub(crate) fn handle(call: &Call<'_>, retry: &mut Retry) -> Result<Outcome, CloseReason> {
     let request: ListOffsetsRequestView<'_> = call.view()?;
     let read_committed = call.version() >= 2 && request.isolation_level == 1;
     let count = request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
@@ -62,7 +63,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             let found = found.and_then(|partition| {
                 let is_by_time = p.timestamp >= 0 || p.timestamp == MAX_TIMESTAMP;
                 if !is_by_time || !partition.is_tiered() || call.services().tier.is_none() {
-                    return look_up(&partition, &p, requester);
+                    return look_up(&partition, &p, requester).map_err(|it| retry.record(it));
                 }
                 let query = TimestampQuery {
                     timestamp_ms: p.timestamp,
@@ -156,7 +157,11 @@ fn partition(
     call.services().replicas.by_name(topic, requested.partition_index)
 }
 
-fn look_up(partition: &Partition, requested: &ListOffsetsPartition, requester: Requester) -> Lookup {
+fn look_up(
+    partition: &Partition,
+    requested: &ListOffsetsPartition,
+    requester: Requester,
+) -> Result<Option<FoundOffset>, RequestError> {
     let tier_offset = |which| partition.tier_offset(which, requester, requested.current_leader_epoch);
     let spec = match requested.timestamp {
         -1 => OffsetSpec::Latest,

@@ -8,8 +8,9 @@ use ottla_protocol::messages::{OffsetForLeaderEpochRequestView, OffsetForLeaderE
 
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
+use crate::storage::nonblocking::Retry;
 
-pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+pub(crate) fn handle(call: &Call<'_>, retry: &mut Retry) -> Result<Outcome, CloseReason> {
     let request: OffsetForLeaderEpochRequestView<'_> = call.view()?;
     let count = request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
     call.check_response_size(count, size_of::<EpochEndOffset>() + size_of::<OffsetForLeaderTopicResult>())?;
@@ -25,6 +26,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
                     let found =
                         call.services().replicas.by_name(topic.topic, requested.partition).and_then(|p| {
                             p.epoch_end(requested.leader_epoch, requested.current_leader_epoch)
+                                .map_err(|it| retry.record(it))
                         });
                     let partition = requested.partition;
                     match found {

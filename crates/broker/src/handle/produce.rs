@@ -71,7 +71,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     }
     if request.transactional_id.is_some() {
         let mut retry = Retry::default();
-        let verification = retry.attempt(|| begin_verification(call, &request));
+        let verification = retry.attempt(|retry| begin_verification(call, &request, retry));
         if retry.is_blocked() {
             return Ok(append_after_verification(call, None));
         } else if verification.is_some() {
@@ -97,7 +97,11 @@ fn reject(
 
 /// Starts transaction verification (KIP-890). Returns the partitions to check with the coordinator before the
 /// append, if any.
-fn begin_verification(call: &Call<'_>, request: &ProduceRequestView<'_>) -> Option<Verification> {
+fn begin_verification(
+    call: &Call<'_>,
+    request: &ProduceRequestView<'_>,
+    retry: &mut Retry,
+) -> Option<Verification> {
     let transactional_id = request.transactional_id?;
     let support = Support::of_produce(call.version());
     if !needs_verification(support, call.services()) {
@@ -114,7 +118,7 @@ fn begin_verification(call: &Call<'_>, request: &ProduceRequestView<'_>) -> Opti
             let Ok(partition) = partition(call, &topic, data.index) else { continue };
             let producer = (header.producer_id, header.producer_epoch);
             let begun = partition.begin_verification(producer, header.base_sequence, support.joins());
-            let Ok(Some(guard)) = begun else { continue };
+            let Ok(Some(guard)) = begun.map_err(|it| retry.record(it)) else { continue };
             let verification = verification.get_or_insert_with(|| Verification {
                 producer: Producer {
                     transactional_id: transactional_id.to_owned(),
@@ -142,7 +146,7 @@ fn append_after_verification(call: &Call<'_>, begun: Option<Verification>) -> Ou
         let request = call.view()?;
         let verification = match begun {
             Some(begun) => Some(begun),
-            None => match Retry::for_a_while(|| begin_verification(&call, &request)).await {
+            None => match Retry::for_a_while(|retry| begin_verification(&call, &request, retry)).await {
                 Some(verification) => verification,
                 None => {
                     for topic in request.topic_data {

@@ -10,8 +10,9 @@ use ottla_protocol::messages::{DescribeProducersRequest, DescribeProducersRespon
 use crate::metadata::topic_names;
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
+use crate::storage::nonblocking::Retry;
 
-pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+pub(crate) fn describe(call: &Call<'_>, retry: &mut Retry) -> Result<Outcome, CloseReason> {
     let request: DescribeProducersRequest = call.owned()?;
     let count = request.topics.iter().map(|topic| topic.partition_indexes.len()).sum();
     call.check_response_size(count, size_of::<PartitionResponse>())?;
@@ -38,7 +39,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
                         call.services()
                             .replicas
                             .by_name(&topic.name, partition_index)
-                            .and_then(|p| p.producers())
+                            .and_then(|p| p.producers().map_err(|it| retry.record(it)))
                     };
                     match producers {
                         Ok(producers) => {

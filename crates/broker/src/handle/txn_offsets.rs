@@ -65,10 +65,13 @@ pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         if needs_verification(support, &services)
             && let Ok(partition) = services.replicas.by_name(topic_names::OFFSETS, index)
             && let producer = (request.producer_id, request.producer_epoch)
-            && let Ok(Some(begun)) =
-                Retry::for_a_while(|| partition.begin_verification(producer, NO_SEQUENCE, support.joins()))
-                    .await
-                    .ok_or(DISK_IS_STUCK)?
+            && let Ok(Some(begun)) = Retry::for_a_while(|retry| {
+                partition
+                    .begin_verification(producer, NO_SEQUENCE, support.joins())
+                    .map_err(|it| retry.record(it))
+            })
+            .await
+            .ok_or(DISK_IS_STUCK)?
         {
             let verification = Verification {
                 producer: Producer {

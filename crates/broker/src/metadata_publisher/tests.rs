@@ -66,7 +66,7 @@ fn a_partition_led_by_an_earlier_incarnation_is_opened_but_not_led() {
         let topic = Uuid::new_v4();
         publisher.publish(led_by(incarnation, topic, 7));
         let partition = services.replicas.partitions().by_id(topic, 0).expect("it is open");
-        assert_eq!(matches!(partition.deletion_progress(0), Some(Ok(_))), leads, "{incarnation}");
+        assert_eq!(partition.deletion_progress(0).is_ok(), leads, "{incarnation}");
     }
     node.kill();
 }

@@ -12,6 +12,7 @@ use ottla_records::BatchHeader;
 use parking_lot::MutexGuard;
 
 use super::{AppendRejection, CompressionBuffers, Partition, PendingFlush, State, TransactionCheck};
+use crate::storage::nonblocking::RequestError;
 
 /// The interval at which a coordinator's append that waits for a slow disk checks whether it has stalled.
 const STALL_CHECK: Duration = Duration::from_millis(20);
@@ -135,11 +136,11 @@ impl Partition {
         producer: (i64, i16),
         sequence: i32,
         supports_epoch_bump: bool,
-    ) -> Result<Option<VerificationGuard>, ErrorCode> {
+    ) -> Result<Option<VerificationGuard>, RequestError> {
         let mut state = self.lock_for_request()?;
-        self.call(&mut state, |replica, host| {
+        Ok(self.call(&mut state, |replica, host| {
             replica.begin_verification(producer, sequence, supports_epoch_bump, host)
-        })
+        })?)
     }
 
     /// Appends a batch that the broker built itself: coordinator records or a transaction marker. With

@@ -82,15 +82,17 @@ impl DelayedProduce {
         let deadline = self.unreplicated_since.map_or(deadline, |since| since + lease_wait);
         let acked = || match acks_all {
             true => partition.acked(leader_epoch, required),
-            false if partition.acknowledges_by_lease(leader_epoch, required) => Some(Ok(())),
+            false if partition.acknowledges_by_lease(leader_epoch, required) => Ok(true),
             false => partition.acked_unreplicated(leader_epoch, required),
         };
         let mut retry = Retry::default();
         loop {
             let parked = Parked::new();
             partition.waiters().park(&parked);
-            if let Some(done) = retry.attempt(acked) {
-                return done;
+            match retry.attempt(|retry| acked().map_err(|error| retry.record(error))) {
+                Ok(true) => return Ok(()),
+                Err(error) if !retry.is_blocked() => return Err(error),
+                Ok(false) | Err(_) => {}
             }
             let now = Instant::now();
             if now >= deadline {

@@ -60,6 +60,7 @@ use crate::partition::wait::Waiters;
 use crate::storage::dir_io::DirIo;
 use crate::storage::dirs::Dir;
 use crate::storage::disk_lock::DiskLock;
+use crate::storage::nonblocking::RequestError;
 use flush::Flushes;
 use replica_host::ReplicaHost;
 use summary::Summary;
@@ -152,12 +153,12 @@ impl Partition {
     /// Takes the lock for a request.
     ///
     /// # Errors
-    /// NOT_LEADER_OR_FOLLOWER if the leadership has moved. In a nonblocking attempt, KAFKA_STORAGE_ERROR if the lock is busy.
-    fn lock_for_request(&self) -> Result<MutexGuard<'_, State>, ErrorCode> {
+    /// NOT_LEADER_OR_FOLLOWER if the leadership has moved. In a nonblocking attempt, an obstacle if the lock is busy.
+    fn lock_for_request(&self) -> Result<MutexGuard<'_, State>, RequestError> {
         if self.is_deposed() {
-            return Err(ErrorCode::NotLeaderOrFollower);
+            return Err(ErrorCode::NotLeaderOrFollower.into());
         }
-        self.state.lock_or_report().ok_or(ErrorCode::KafkaStorageError)
+        Ok(self.state.lock_for_request()?)
     }
 
     /// Waits until the lock has been seen free, without blocking the thread.

@@ -11,6 +11,7 @@ use super::replica_host::ReplicaHost;
 use super::summary::Role;
 use super::tier::RemoteFetch;
 use super::{FoundOffset, OffsetSpec, Partition, Reader, Requester, State};
+use crate::storage::nonblocking::RequestError;
 
 const CLOSED: &str = "the partition is closed";
 
@@ -23,18 +24,18 @@ impl Partition {
         max_bytes: usize,
         at_least_one: bool,
         reader: Reader,
-    ) -> Result<FetchRead, ErrorCode> {
+    ) -> Result<FetchRead, RequestError> {
         let mut state = self.lock_for_request()?;
         let is_throttled = matches!(reader, Reader::Replica { .. }) && self.is_leader_throttled(&state);
         let State { replica, dir, .. } = &mut *state;
         let host = ReplicaHost { partition: self, dir, is_throttled };
-        let mut read = replica.fetch(fetch, max_bytes, at_least_one, reader, &host);
+        let mut read = replica.try_fetch(fetch, max_bytes, at_least_one, reader, &host);
         if replica.is_remote(fetch.offset)
             && let (Ok(found), Reader::Client { committed, .. }) = (&mut read, reader)
         {
             let fetch =
                 RemoteFetch { offset: fetch.offset, max_bytes, at_least_one, read_committed: committed };
-            let tier = self.brokers.tier().ok_or(ErrorCode::KafkaStorageError);
+            let tier = self.brokers.tier().ok_or(ErrorCode::KafkaStorageError.into());
             read = tier.and_then(|tier| tier.fetch(self, replica, fetch, found)).and(read);
         }
         self.dispatch_effects(state);
@@ -78,13 +79,13 @@ impl Partition {
         spec: OffsetSpec,
         requester: Requester,
         current_leader_epoch: i32,
-    ) -> Result<Option<FoundOffset>, ErrorCode> {
+    ) -> Result<Option<FoundOffset>, RequestError> {
         if self.is_locked()
             && let Some(found) = self.offset_in_summary(spec, requester, current_leader_epoch)
         {
             return Ok(Some(found));
         }
-        self.lock_for_request()?.replica.offset_of(spec, requester, current_leader_epoch)
+        Ok(self.lock_for_request()?.replica.try_offset_of(spec, requester, current_leader_epoch)?)
     }
 
     /// Looks up a consumer's earliest or latest offset without the lock. Returns `None` for all other cases.
@@ -113,31 +114,31 @@ impl Partition {
     }
 
     /// Returns the largest leader epoch up to `epoch` and its end offset, or (-1, -1) if there is none.
-    pub(crate) fn epoch_end(&self, epoch: i32, current_leader_epoch: i32) -> Result<(i32, i64), ErrorCode> {
-        self.lock_for_request()?.replica.epoch_end(epoch, current_leader_epoch)
+    pub(crate) fn epoch_end(
+        &self,
+        epoch: i32,
+        current_leader_epoch: i32,
+    ) -> Result<(i32, i64), RequestError> {
+        Ok(self.lock_for_request()?.replica.epoch_end(epoch, current_leader_epoch)?)
     }
 
-    /// Returns the low watermark for a DeleteRecords request that waits for `offset`, or `None` if the lock is busy.
-    pub(crate) fn deletion_progress(&self, offset: i64) -> Option<Result<i64, ErrorCode>> {
-        match self.lock_for_request() {
-            Ok(state) => Some(state.replica.deletion_progress(offset)),
-            Err(ErrorCode::KafkaStorageError) => None,
-            Err(error) => Some(Err(error)),
-        }
+    /// Returns the low watermark for a DeleteRecords request that waits for `offset`.
+    pub(crate) fn deletion_progress(&self, offset: i64) -> Result<i64, RequestError> {
+        Ok(self.lock_for_request()?.replica.deletion_progress(offset)?)
     }
 
     /// Raises the log start offset and returns the new one; -1 means the high watermark. The checkpoint and
     /// the followers catch up later (see [`Partition::deletion_progress`]).
-    pub(crate) fn delete_records(self: &Arc<Self>, offset: i64) -> Result<i64, ErrorCode> {
+    pub(crate) fn delete_records(self: &Arc<Self>, offset: i64) -> Result<i64, RequestError> {
         let mut state = self.lock_for_request()?;
         let log_start = self.call(&mut state, |replica, host| replica.delete_records(offset, host));
         self.dispatch_effects(state);
         self.notify_tier();
-        log_start
+        Ok(log_start?)
     }
 
     /// Returns the partition's producer state, for DescribeProducers. Followers have it too.
-    pub(crate) fn producers(&self) -> Result<Vec<Producer>, ErrorCode> {
-        self.lock_for_request()?.replica.producers()
+    pub(crate) fn producers(&self) -> Result<Vec<Producer>, RequestError> {
+        Ok(self.lock_for_request()?.replica.producers()?)
     }
 }

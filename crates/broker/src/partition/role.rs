@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use ottla_config::TopicRules;
-use ottla_protocol::ErrorCode;
 use ottla_replication::BrokerId;
 use ottla_replication::leader::{AlterPartitionResult, Assignment, Proposal, Remote};
 
 use super::Partition;
+use crate::storage::nonblocking::RequestError;
 
 impl Partition {
     /// Becomes leader, or updates the replicas and ISR if already leader (Kafka's `makeLeader`).
@@ -72,36 +72,20 @@ impl Partition {
         });
     }
 
-    /// Returns the outcome of an `acks=all` append in `leader_epoch`, or `None` while it must wait.
+    /// Returns whether an `acks=all` append in `leader_epoch` is acknowledged, or false while it must wait.
     /// `required` is the offset after its last record.
-    pub(crate) fn acked(&self, leader_epoch: i32, required: i64) -> Option<Result<(), ErrorCode>> {
-        match self.lock_for_request() {
-            Ok(state) => state.replica.acked(leader_epoch, required),
-            Err(ErrorCode::KafkaStorageError) => None,
-            Err(error) => Some(Err(error)),
-        }
+    pub(crate) fn acked(&self, leader_epoch: i32, required: i64) -> Result<bool, RequestError> {
+        Ok(self.lock_for_request()?.replica.acked(leader_epoch, required).transpose()?.is_some())
     }
 
     /// Like [`Partition::acked`], for `acks=1`.
-    pub(super) fn acked_unreplicated(
-        &self,
-        leader_epoch: i32,
-        required: i64,
-    ) -> Option<Result<(), ErrorCode>> {
-        match self.lock_for_request() {
-            Ok(mut state) => {
-                let done = self.call(&mut state, |replica, host| {
-                    replica.acked_unreplicated(leader_epoch, required, host)
-                });
-                // A lease that was renewed just now counts only once the acknowledgement is noted.
-                done.filter(|done| {
-                    done.is_err()
-                        || state.replica.acked(leader_epoch, required).is_some()
-                        || self.acknowledges_by_lease(leader_epoch, required)
-                })
-            }
-            Err(ErrorCode::KafkaStorageError) => None,
-            Err(error) => Some(Err(error)),
-        }
+    pub(super) fn acked_unreplicated(&self, leader_epoch: i32, required: i64) -> Result<bool, RequestError> {
+        let mut state = self.lock_for_request()?;
+        let done =
+            self.call(&mut state, |replica, host| replica.acked_unreplicated(leader_epoch, required, host));
+        // A lease that was renewed just now counts only once the acknowledgement is noted.
+        Ok(done.transpose()?.is_some()
+            && (state.replica.acked(leader_epoch, required).is_some()
+                || self.acknowledges_by_lease(leader_epoch, required)))
     }
 }

@@ -158,7 +158,7 @@ impl Replica {
             panic!("{} does not fetch", self.id)
         };
         let reader = Reader::Replica { id: self.id, broker_epoch: epoch_of(self.id), counts: true };
-        let read = leader.partition.fetch(&request, 1 << 20, true, reader)?;
+        let read = leader.partition.fetch(&request, 1 << 20, true, reader).map_err(|it| it.code())?;
         let records = read.slice.as_ref().map_or_else(Vec::new, |slice| slice.to_vec().expect("readable"));
         let fetched = Fetched {
             diverging: read.diverging,
@@ -189,24 +189,28 @@ fn an_append_is_acked_once_every_replica_in_sync_has_it() {
     two.follow(&one, 1);
     three.follow(&one, 1);
     let end = one.append(1, "a");
-    let acked = || one.partition.acked(1, end);
-    assert_eq!(acked(), None);
+    let acked = || one.partition.acked(1, end).unwrap();
+    assert!(!acked());
     two.fetch(&one).unwrap();
     two.fetch(&one).unwrap();
     three.fetch(&one).unwrap();
     assert_eq!(
         (acked(), one.partition.high_watermark()),
-        (None, 0),
+        (false, 0),
         "3 has the record but has not reported it yet"
     );
     three.fetch(&one).unwrap();
-    assert_eq!((acked(), one.partition.high_watermark()), (Some(Ok(())), end));
+    assert_eq!((acked(), one.partition.high_watermark()), (true, end));
     assert_eq!(three.partition.high_watermark(), end, "the same response carried the high watermark");
     assert_eq!(two.partition.high_watermark(), 0);
     two.fetch(&one).unwrap();
     assert_eq!(two.partition.high_watermark(), end);
     assert!(one.bytes() == two.bytes() && two.bytes() == three.bytes());
-    assert_eq!(one.partition.acked(0, end), Some(Err(ErrorCode::NotLeaderOrFollower)), "of another epoch");
+    assert_eq!(
+        one.partition.acked(0, end).unwrap_err().code(),
+        ErrorCode::NotLeaderOrFollower,
+        "of another epoch"
+    );
 }
 
 #[test]

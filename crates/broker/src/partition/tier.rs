@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ottla_config::TopicRules;
 use ottla_protocol::ErrorCode;
-use ottla_replica::{FetchRead, Replica, TierHold};
+use ottla_replica::{FetchRead, ReadError, Replica, TierHold};
 use ottla_replication::follower::Fetch;
 use ottla_tiering::{DoomedSegments, LeaderView, RemoteLog, TopicIdPartition};
 use tokio::sync::oneshot;
@@ -18,6 +18,7 @@ use super::replica_host::ReplicaHost;
 use super::summary::Role;
 use super::{FoundOffset, OffsetSpec, Partition, Requester, State, TransactionCheck};
 use crate::lifecycle::clock::wall_ms;
+use crate::storage::nonblocking::RequestError;
 
 /// The result of an offset lookup.
 pub(crate) type Lookup = Result<Option<FoundOffset>, ErrorCode>;
@@ -74,7 +75,7 @@ pub(crate) trait RemoteTier: Send + Sync {
         replica: &Replica,
         fetch: RemoteFetch,
         read: &mut FetchRead,
-    ) -> Result<(), ErrorCode>;
+    ) -> Result<(), ReadError>;
 
     /// Returns `remote.fetch.max.wait.ms`.
     fn fetch_max_wait(&self) -> Duration;
@@ -235,7 +236,7 @@ impl Partition {
         which: TierOffset,
         requester: Requester,
         current_leader_epoch: i32,
-    ) -> Lookup {
+    ) -> Result<Option<FoundOffset>, RequestError> {
         let replica = &mut self.lock_for_request()?.replica;
         replica.offset_of(OffsetSpec::Tiered, requester, current_leader_epoch)?;
         let remote = || match self.brokers.tier().filter(|_| replica.config().remote.enabled) {

@@ -165,10 +165,9 @@ impl Outbox {
             _ => GATHERED.with_borrow_mut(|buffer| {
                 let small = self.parts.iter().take_while(|part| !part.is_direct());
                 let buffer = &mut buffer[..window.min(GATHER_BYTES)];
-                match self.retry.attempt(|| copy(small, buffer)) {
-                    (0, Err(_)) if self.retry.is_blocked() => Ok(None),
-                    (0, Err(error)) => Err(SendError::File(error)),
-                    (filled, _) => send(&buffer[..filled], self.exceeds(filled)),
+                match self.retry.attempt(|retry| copy(small, buffer, retry)).map_err(SendError::File)? {
+                    0 if self.retry.is_blocked() => Ok(None),
+                    filled => send(&buffer[..filled], self.exceeds(filled)),
                 }
             }),
         }
@@ -184,13 +183,9 @@ impl Outbox {
     ///
     /// Returns 0 if the front of the queue is not in the page cache; then call [`Outbox::wait_for_disk`].
     pub(crate) fn gather(&mut self, chunk: &mut [u8]) -> io::Result<usize> {
-        match self.retry.attempt(|| copy(self.parts.iter(), chunk)) {
-            (0, Err(error)) if !self.retry.is_blocked() => Err(error),
-            (filled, _) => {
-                self.advance(filled);
-                Ok(filled)
-            }
-        }
+        let filled = self.retry.attempt(|retry| copy(self.parts.iter(), chunk, retry))?;
+        self.advance(filled);
+        Ok(filled)
     }
 
     fn advance(&mut self, mut sent: usize) {
@@ -209,8 +204,13 @@ impl Outbox {
     }
 }
 
-/// Copies parts into `buffer` until it is full or a read fails. Returns the number of bytes copied.
-fn copy<'a>(parts: impl Iterator<Item = &'a Part>, buffer: &mut [u8]) -> (usize, io::Result<()>) {
+/// Copies parts into `buffer` until it is full or a read does not succeed. Returns the number of bytes copied. An error
+/// is returned only if there are none, so that those are sent first.
+fn copy<'a>(
+    parts: impl Iterator<Item = &'a Part>,
+    buffer: &mut [u8],
+    retry: &mut Retry,
+) -> io::Result<usize> {
     let mut filled = 0;
     for part in parts {
         let len = part.len().min(buffer.len() - filled);
@@ -218,14 +218,20 @@ fn copy<'a>(parts: impl Iterator<Item = &'a Part>, buffer: &mut [u8]) -> (usize,
             _ if len == 0 => break,
             Part::Bytes(bytes) => buffer[filled..][..len].copy_from_slice(&bytes[..len]),
             Part::File(slice) => {
-                if let Err(error) = slice.read_at(0, &mut buffer[filled..][..len]) {
-                    return (filled, Err(error));
+                match nonblocking::unless_blocked(slice.read_at(0, &mut buffer[filled..][..len])) {
+                    Ok(Ok(())) => {}
+                    Ok(Err(error)) if filled == 0 => return Err(error),
+                    Ok(Err(_)) => break,
+                    Err(obstacle) => {
+                        retry.record(obstacle);
+                        break;
+                    }
                 }
             }
         }
         filled += len;
     }
-    (filled, Ok(()))
+    Ok(filled)
 }
 
 /// Sends the start of a slice with `sendfile`, if it is in the page cache.
@@ -236,10 +242,8 @@ fn send_slice(
     retry: &mut Retry,
 ) -> Result<Option<(usize, usize)>, SendError> {
     let (position, len) = (slice.position(), slice.len().min(window));
-    let probed = retry.attempt(|| nonblocking::probe(slice, len));
-    if retry.is_blocked() {
-        return Ok(None);
-    }
+    let probed = retry.attempt(|retry| nonblocking::probe(slice, len).map_err(|it| retry.record(it)));
+    let Ok(probed) = probed else { return Ok(None) };
     probed.map_err(SendError::File)?;
     let file = slice.file().expect("OUTBOX-1 only slices of real files are sent directly");
     match stream.try_io(Interest::WRITABLE, || ottla_platform::send_file(stream.as_fd(), file, position, len))

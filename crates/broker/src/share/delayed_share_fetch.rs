@@ -16,7 +16,7 @@ use super::response::{PartitionResult, response};
 use super::share_partition_manager::{PartitionAcks, wait_for_acks};
 use crate::partition::wait::Parked;
 use crate::reply::{CloseReason, Reply, ReplyTo};
-use crate::storage::nonblocking::{self, Retry};
+use crate::storage::nonblocking::{RequestError, Retry};
 
 /// The parameters that apply to a whole ShareFetch request.
 #[derive(Debug)]
@@ -98,7 +98,7 @@ impl DelayedShareFetch {
         let deadline = Instant::now() + Duration::from_millis(self.params.max_wait_ms);
         let (mut retry, mut parked, mut is_expired) = (Retry::default(), None, self.params.max_wait_ms == 0);
         loop {
-            let found = retry.attempt(|| self.try_acquire(config, parked.as_ref(), is_expired));
+            let found = retry.attempt(|retry| self.try_acquire(config, parked.as_ref(), is_expired, retry));
             if found.has_result {
                 if retry.is_cold() {
                     // Load the pages meanwhile, or partitions with cached records would starve the others.
@@ -130,6 +130,7 @@ impl DelayedShareFetch {
         config: &ShareGroupConfig,
         parked: Option<&Arc<Parked>>,
         ignore_min_bytes: bool,
+        retry: &mut Retry,
     ) -> Acquisition {
         let ShareFetchParams { owner, min_bytes, max_bytes, .. } = &self.params;
         let mut wanted = self.params.wanted;
@@ -150,7 +151,7 @@ impl DelayedShareFetch {
         }
         if *min_bytes > 1 && !ignore_min_bytes && !found.has_result {
             let waiting: usize =
-                shares.iter().map(|(_, share)| share.waiting_bytes(*max_bytes, config)).sum();
+                shares.iter().map(|(_, share)| share.waiting_bytes(*max_bytes, config, retry)).sum();
             if waiting < *min_bytes {
                 return found;
             }
@@ -163,9 +164,7 @@ impl DelayedShareFetch {
             if wanted.max_records <= 0 {
                 break;
             }
-            let take = || share.take(self.manager.now_ms(), &owner.member_id, part, wanted, config);
-            // A read that is blocked fails before anything is acquired.
-            match nonblocking::unless_blocked(take).unwrap_or(Ok(None)) {
+            match share.take(self.manager.now_ms(), &owner.member_id, part, wanted, config) {
                 Ok(None) => {}
                 Ok(Some(taken)) => {
                     let records = taken.acquired.iter().map(|range| range.last - range.first + 1);
@@ -176,7 +175,8 @@ impl DelayedShareFetch {
                     found.has_result = true;
                     found.result.entry(at).or_default().taken = Some(taken);
                 }
-                Err(error) => found.fail(at, error),
+                Err(RequestError::Blocked(obstacle)) => _ = retry.record(obstacle),
+                Err(RequestError::Failed(error)) => found.fail(at, error),
             }
         }
         found

@@ -37,7 +37,7 @@ impl LedSharePartition {
     ) -> Originals {
         let none = Originals { records: BTreeMap::new(), through: last };
         let read = loop {
-            match self.read(first, READ_BYTES, config) {
+            match self.read(first, READ_BYTES, config).map_err(|it| it.code()) {
                 Ok(read) if read.slice.is_none() && self.partition.is_remote(first) => {
                     tokio::time::sleep(REMOTE_RECHECK).await
                 }

@@ -40,14 +40,17 @@ pub(super) async fn offset(partition: &Arc<Partition>, reset: Reset) -> Result<i
                 Err(error) => return Err(error),
             }
         }
-        let found = Retry::until_unblocked(|| match reset {
-            Reset::Earliest => look_up(OffsetSpec::Earliest),
-            Reset::Latest => look_up(OffsetSpec::Latest),
-            Reset::ByDuration(ms) => match look_up(OffsetSpec::At(wall_ms().saturating_sub(ms))) {
-                // No record is that recent.
-                Ok(None) => look_up(OffsetSpec::Latest),
-                found => found,
-            },
+        let found = Retry::until_unblocked(|retry| {
+            let found = match reset {
+                Reset::Earliest => look_up(OffsetSpec::Earliest),
+                Reset::Latest => look_up(OffsetSpec::Latest),
+                Reset::ByDuration(ms) => match look_up(OffsetSpec::At(wall_ms().saturating_sub(ms))) {
+                    // No record is that recent.
+                    Ok(None) => look_up(OffsetSpec::Latest),
+                    found => found,
+                },
+            };
+            found.map_err(|it| retry.record(it))
         })
         .await;
         match found {

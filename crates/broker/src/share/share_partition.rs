@@ -20,7 +20,7 @@ use tracing::error;
 use super::group_config::ShareGroupConfig;
 use crate::partition::wait::Waiters;
 use crate::partition::{Partition, Reader};
-use crate::storage::nonblocking;
+use crate::storage::nonblocking::{self, RequestError, Retry};
 
 /// How long metrics and descriptions wait for a share partition before they omit it.
 const STATS_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
@@ -175,10 +175,18 @@ impl LedSharePartition {
         max_bytes: usize,
         wanted: AcquireLimits,
         config: &ShareGroupConfig,
-    ) -> Result<Option<AcquiredSlice>, ErrorCode> {
-        let read_batches = |offset| self.read_batches(offset, max_bytes, wanted.max_records, config);
+    ) -> Result<Option<AcquiredSlice>, RequestError> {
+        let mut failure = None;
+        let read_batches = |offset| {
+            self.read_batches(offset, max_bytes, wanted.max_records, config)
+                .map_err(|it| failure.insert(it).code())
+        };
         // Acquisitions are not persisted until the records are acknowledged.
         let (taken, _) = self.act(|led| led.take(now_ms, member, wanted, &config.settings, read_batches));
+        // A read that is blocked fails before anything is acquired.
+        if let Some(blocked @ RequestError::Blocked(_)) = failure {
+            return Err(blocked);
+        }
         Ok(taken?.map(|taken| AcquiredSlice {
             slice: taken.records.truncated(taken.size),
             acquired: taken.acquired,
@@ -192,9 +200,9 @@ impl LedSharePartition {
         max_bytes: usize,
         max_records: i64,
         config: &ShareGroupConfig,
-    ) -> Result<LogRead<Slice>, ErrorCode> {
+    ) -> Result<LogRead<Slice>, RequestError> {
         let read = match self.read(offset, max_bytes, config) {
-            Err(ErrorCode::OffsetOutOfRange) => {
+            Err(RequestError::Failed(ErrorCode::OffsetOutOfRange)) => {
                 return Ok(LogRead::OutOfRange { log_start: self.partition.log_start() });
             }
             read => read?,
@@ -202,8 +210,7 @@ impl LedSharePartition {
         let records = read.slice.unwrap_or_else(Slice::empty);
         let mut head = [0; HEADER_SIZE];
         let head = |at| {
-            let read = nonblocking::unless_blocked(|| records.read_at(at, &mut head))
-                .ok_or(ErrorCode::KafkaStorageError)?;
+            let read = nonblocking::unless_blocked(records.read_at(at, &mut head))?;
             let parsed = read.map_err(|error| error.to_string());
             let parsed = parsed.and_then(|()| BatchHeader::parse(&head).map_err(|error| error.to_string()));
             parsed.map_err(|why| {
@@ -211,7 +218,7 @@ impl LedSharePartition {
                 error!(
                     "{key}: failed to read the batch header at byte {at} of the read from offset {offset}: {why}"
                 );
-                ErrorCode::UnknownServerError
+                RequestError::Failed(ErrorCode::UnknownServerError)
             })
         };
         let batches = LogBatches::find(records.len(), head, &read.aborted, offset, max_records)?;
@@ -223,17 +230,23 @@ impl LedSharePartition {
         offset: i64,
         max_bytes: usize,
         config: &ShareGroupConfig,
-    ) -> Result<ottla_replica::FetchRead, ErrorCode> {
+    ) -> Result<ottla_replica::FetchRead, RequestError> {
         let fetch = Fetch { leader_epoch: -1, offset, last_epoch: None, log_start: -1, high_watermark: -1 };
         let reader = Reader::Client { committed: config.reads_committed, from_followers: false };
         self.partition.fetch(&fetch, max_bytes, true, reader)
     }
 
     /// Returns the number of bytes available to a member.
-    pub(super) fn waiting_bytes(&self, max_bytes: usize, config: &ShareGroupConfig) -> usize {
+    pub(super) fn waiting_bytes(
+        &self,
+        max_bytes: usize,
+        config: &ShareGroupConfig,
+        retry: &mut Retry,
+    ) -> usize {
         let led = self.led.lock();
         let offset = led.share_partition().and_then(|machine| machine.next_fetch_offset(&config.settings));
-        let read = offset.and_then(|offset| self.read(offset, max_bytes, config).ok());
+        let read = offset
+            .and_then(|offset| self.read(offset, max_bytes, config).map_err(|it| retry.record(it)).ok());
         read.and_then(|read| read.slice).map_or(0, |slice| slice.len())
     }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use ottla_event_loop as event_loop;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::nonblocking;
+use super::nonblocking::{self, Obstacle};
 
 /// How long a network thread waits for the lock. An append to the page cache takes far less.
 const BRIEF: Duration = Duration::from_millis(1);
@@ -67,21 +67,17 @@ impl<T> DiskLock<T> {
         })
     }
 
-    /// Like [`DiskLock::lock`], except during a [nonblocking attempt](nonblocking): then a busy lock is recorded as an
-    /// obstacle, and the result is `None`.
-    pub(crate) fn lock_or_report(&self) -> Option<MutexGuard<'_, T>> {
+    /// Like [`DiskLock::lock`], except during a [nonblocking attempt](nonblocking): then a busy lock is an obstacle.
+    pub(crate) fn lock_for_request(&self) -> Result<MutexGuard<'_, T>, Obstacle> {
         if let Some(guard) = self.try_lock() {
-            return Some(guard);
+            return Ok(guard);
         }
         if !nonblocking::is_active() {
-            return Some(self.lock());
+            return Ok(self.lock());
         }
         let may_wait = !self.is_stuck() && nonblocking::may_wait_for_lock();
         let guard = may_wait.then(|| self.try_lock_for(STUCK)).flatten();
-        if guard.is_none() {
-            nonblocking::report_busy(self.is_stuck());
-        }
-        guard
+        guard.ok_or_else(|| if self.is_stuck() { Obstacle::Stuck } else { Obstacle::BriefLock })
     }
 
     /// Returns whether one holder has had the lock for longer than any work on a healthy disk takes.
@@ -108,13 +104,15 @@ mod tests {
     #[test]
     fn an_attempt_reports_a_held_lock_and_forgets_it_with_its_holder() {
         let (lock, mut retry) = (DiskLock::new(()), Retry::default());
+        let attempt =
+            |retry: &mut Retry| retry.attempt(|retry| lock.lock_for_request().map_err(|it| retry.record(it)));
         let held = lock.lock();
-        assert!(retry.attempt(|| lock.lock_or_report().is_none()) && retry.is_blocked());
+        assert!(attempt(&mut retry).is_err() && retry.is_blocked());
         std::thread::sleep(STUCK + BRIEF);
-        assert!(retry.attempt(|| lock.lock_or_report().is_none()));
+        assert!(attempt(&mut retry).is_err());
         assert!(lock.is_stuck() && retry.is_blocked() && !retry.is_briefly_locked());
         drop(held);
-        let held = retry.attempt(|| lock.lock_or_report());
-        assert!(held.is_some() && !retry.is_blocked() && !lock.is_stuck());
+        let held = attempt(&mut retry);
+        assert!(held.is_ok() && !retry.is_blocked() && !lock.is_stuck());
     }
 }

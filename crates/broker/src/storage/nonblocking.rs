@@ -1,11 +1,13 @@
 //! Runs a handler so that it never waits for a disk, and waits asynchronously for whatever stopped it.
 //!
-//! During [`Retry::attempt`], a read that misses the page cache fails, and so does taking a lock that is held across
-//! disk I/O. Each is recorded as an obstacle. [`Retry::wait`] has the log directory's threads load the missing pages,
-//! without any lock, and the caller then makes another attempt. The attempt is recorded per thread, because the
-//! failing calls are several crates below the handler.
+//! During [`Retry::attempt`], a read that misses the page cache returns an [`Obstacle`], and so does taking a lock that is
+//! held across disk I/O. The handler records it in the [`Retry`]. [`Retry::wait`] has the log directory's threads load the
+//! missing pages, without any lock, and the caller then makes another attempt.
+//!
+//! A file returns its obstacle inside an [`io::Error`]. It learns that it must not wait from a flag of the thread, because
+//! the log passes it nothing but a position and a buffer.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,6 +16,8 @@ use std::time::Duration;
 use ottla_event_loop as event_loop;
 use ottla_log::Slice;
 use ottla_log::fs::DiskFile;
+use ottla_protocol::ErrorCode;
+use ottla_replica::ReadError;
 
 use super::activity::Call;
 use super::dir_io::DirIo;
@@ -36,49 +40,110 @@ const MAX_BACKOFF: Duration = Duration::from_millis(250);
 const STALL_CHECK: Duration = Duration::from_millis(500);
 
 thread_local! {
-    static ATTEMPT: RefCell<Option<Retry>> = const { RefCell::new(None) };
+    /// Set during an attempt, to the number of blocked attempts before it.
+    static ATTEMPT: Cell<Option<u32>> = const { Cell::new(None) };
 }
 
 /// A byte range that is not in the page cache.
-#[derive(Clone)]
-pub(super) struct ColdRange {
+#[derive(Debug, Clone)]
+pub(crate) struct ColdRange {
     pub(super) io: Arc<DirIo>,
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) bytes: Range<u64>,
+}
+
+/// The reason why a call would have had to wait.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Obstacle {
+    #[error("the bytes are not in the page cache")]
+    CacheMiss(ColdRange),
+    #[error("the lock is held, and will probably be free soon")]
+    BriefLock,
+    #[error("the lock or the read is stuck behind a disk")]
+    Stuck,
+}
+
+impl From<Obstacle> for io::Error {
+    fn from(obstacle: Obstacle) -> io::Error {
+        io::Error::new(io::ErrorKind::WouldBlock, obstacle)
+    }
+}
+
+/// Separates an obstacle from the other errors of a file.
+pub(crate) fn unless_blocked<T>(read: io::Result<T>) -> Result<io::Result<T>, Obstacle> {
+    match read.map_err(io::Error::downcast) {
+        Ok(value) => Ok(Ok(value)),
+        Err(Ok(obstacle)) => Err(obstacle),
+        Err(Err(error)) => Ok(Err(error)),
+    }
+}
+
+/// The failure of a request's call to a partition.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RequestError {
+    #[error("{0}")]
+    Failed(ErrorCode),
+    /// Only during an attempt. Pass it to [`Retry::record`].
+    #[error(transparent)]
+    Blocked(#[from] Obstacle),
+}
+
+impl RequestError {
+    /// Returns the error for a response that is sent without another attempt.
+    pub(crate) fn code(&self) -> ErrorCode {
+        match self {
+            RequestError::Failed(code) => *code,
+            RequestError::Blocked(_) => ErrorCode::KafkaStorageError,
+        }
+    }
+}
+
+impl From<ErrorCode> for RequestError {
+    fn from(code: ErrorCode) -> RequestError {
+        RequestError::Failed(code)
+    }
+}
+
+impl From<ReadError> for RequestError {
+    fn from(error: ReadError) -> RequestError {
+        match error {
+            ReadError::Failed(code) => code.into(),
+            ReadError::WouldBlock(error) => {
+                error.downcast().map_or(ErrorCode::KafkaStorageError.into(), RequestError::Blocked)
+            }
+        }
+    }
 }
 
 /// The obstacles of the last attempt, and the number of attempts in a row that met any.
 #[derive(Default)]
 pub(crate) struct Retry {
     cold: Vec<ColdRange>,
-    /// Locks that will probably be free soon.
-    brief: usize,
-    /// Locks and reads that are stuck behind a disk.
-    stuck: usize,
+    is_briefly_locked: bool,
+    is_stuck: bool,
     blocked_attempts: u32,
 }
 
 impl Retry {
-    /// Runs `work`, in which calls fail instead of waiting for a disk. If [`Retry::is_blocked`] is true afterwards, the
-    /// result has errors that another attempt may not have.
-    pub(crate) fn attempt<T>(&mut self, work: impl FnOnce() -> T) -> T {
+    /// Runs `work`, in which calls return obstacles instead of waiting for a disk. It must [record](Retry::record) them. If
+    /// [`Retry::is_blocked`] is true afterwards, the result has errors that another attempt may not have.
+    pub(crate) fn attempt<T>(&mut self, work: impl FnOnce(&mut Retry) -> T) -> T {
         /// Ends the attempt, also when `work` panics.
-        struct Scope<'a>(&'a mut Retry, Option<Retry>);
-        impl Drop for Scope<'_> {
+        struct Scope(Option<u32>);
+        impl Drop for Scope {
             fn drop(&mut self) {
-                *self.0 = ATTEMPT.replace(self.1.take()).unwrap_or_default();
-                self.0.blocked_attempts =
-                    if self.0.is_blocked() { self.0.blocked_attempts.saturating_add(1) } else { 0 };
+                ATTEMPT.set(self.0);
             }
         }
-        let outer =
-            ATTEMPT.replace(Some(Retry { blocked_attempts: self.blocked_attempts, ..Retry::default() }));
-        let _scope = Scope(self, outer);
-        work()
+        *self = Retry { blocked_attempts: self.blocked_attempts, ..Retry::default() };
+        let _scope = Scope(ATTEMPT.replace(Some(self.blocked_attempts)));
+        let result = work(self);
+        self.blocked_attempts = if self.is_blocked() { self.blocked_attempts.saturating_add(1) } else { 0 };
+        result
     }
 
     /// Repeats `work` until an attempt meets no obstacle.
-    pub(crate) async fn until_unblocked<T>(mut work: impl FnMut() -> T) -> T {
+    pub(crate) async fn until_unblocked<T>(mut work: impl FnMut(&mut Retry) -> T) -> T {
         let mut retry = Retry::default();
         loop {
             let result = retry.attempt(&mut work);
@@ -91,17 +156,26 @@ impl Retry {
     }
 
     /// Like [`Retry::until_unblocked`], but returns `None` after [`MAX_WAIT`].
-    pub(crate) async fn for_a_while<T>(work: impl FnMut() -> T) -> Option<T> {
+    pub(crate) async fn for_a_while<T>(work: impl FnMut(&mut Retry) -> T) -> Option<T> {
         tokio::time::timeout(MAX_WAIT, Retry::until_unblocked(work)).await.ok()
     }
 
-    fn obstacles(&self) -> usize {
-        self.cold.len() + self.brief + self.stuck
+    /// Records the obstacle of a call in this attempt, if it met one, and returns [`RequestError::code`].
+    pub(crate) fn record(&mut self, error: impl Into<RequestError>) -> ErrorCode {
+        let error = error.into();
+        let code = error.code();
+        match error {
+            RequestError::Failed(_) => {}
+            RequestError::Blocked(Obstacle::CacheMiss(range)) => self.cold.push(range),
+            RequestError::Blocked(Obstacle::BriefLock) => self.is_briefly_locked = true,
+            RequestError::Blocked(Obstacle::Stuck) => self.is_stuck = true,
+        }
+        code
     }
 
     /// Returns whether the last attempt met an obstacle.
     pub(crate) fn is_blocked(&self) -> bool {
-        self.obstacles() > 0
+        self.is_cold() || self.is_briefly_locked || self.is_stuck
     }
 
     /// Returns whether the last attempt missed the page cache.
@@ -111,12 +185,12 @@ impl Retry {
 
     /// Returns whether the last attempt met a lock that will probably be free soon.
     pub(crate) fn is_briefly_locked(&self) -> bool {
-        self.brief > 0
+        self.is_briefly_locked
     }
 
     /// Takes the cache misses of the last attempt, for [waiting](Retry::wait) in another task. They count as stuck here.
     pub(crate) fn take_cold(&mut self) -> Retry {
-        self.stuck += self.cold.len();
+        self.is_stuck |= self.is_cold();
         Retry { cold: std::mem::take(&mut self.cold), ..Retry::default() }
     }
 
@@ -172,36 +246,22 @@ fn load(range: &ColdRange) {
     }
 }
 
-fn with_attempt<T>(read: impl FnOnce(&mut Retry) -> T) -> Option<T> {
-    ATTEMPT.with_borrow_mut(|attempt| attempt.as_mut().map(read))
-}
-
-/// Runs `work` as a part of the current attempt, and returns `None` if it met an obstacle.
-pub(crate) fn unless_blocked<T>(work: impl FnOnce() -> T) -> Option<T> {
-    let before = with_attempt(|attempt| attempt.obstacles());
-    let result = work();
-    (with_attempt(|attempt| attempt.obstacles()) == before).then_some(result)
-}
-
-/// Checks that the first and the last of a slice's first `len` bytes are in the page cache, as a part of the current attempt.
-/// If one is not, all of them are loaded. A gap between the two is rare, and is left to the watchdog.
-pub(crate) fn probe(slice: &Slice, len: usize) -> io::Result<()> {
-    let misses = cache_misses();
+/// Checks that the first and the last of a slice's first `len` bytes are in the page cache. If one is not, the cache miss
+/// covers all of them. A gap between the two is rare, and is left to the watchdog.
+pub(crate) fn probe(slice: &Slice, len: usize) -> Result<io::Result<()>, Obstacle> {
     let probed =
         [0, len.saturating_sub(1)].into_iter().try_for_each(|at| slice.read_at(at, &mut [0][..len.min(1)]));
-    let whole = slice.position()..slice.position() + len as u64;
-    with_attempt(|attempt| attempt.cold.get_mut(misses).map(|range| range.bytes = whole));
-    probed
-}
-
-/// Returns the number of page cache misses of the current attempt so far.
-pub(crate) fn cache_misses() -> usize {
-    with_attempt(|attempt| attempt.cold.len()).unwrap_or(0)
+    unless_blocked(probed).map_err(|mut obstacle| {
+        if let Obstacle::CacheMiss(range) = &mut obstacle {
+            range.bytes = slice.position()..slice.position() + len as u64;
+        }
+        obstacle
+    })
 }
 
 /// Returns whether the calling thread is in an attempt.
 pub(super) fn is_active() -> bool {
-    with_attempt(|_| ()).is_some()
+    ATTEMPT.get().is_some()
 }
 
 /// Returns whether the current attempt may wait briefly for a lock. If so, the event loop has been handed over.
@@ -215,13 +275,41 @@ pub(super) fn may_wait_for_disk() -> bool {
 }
 
 fn has_waited(attempts: u32) -> bool {
-    with_attempt(|attempt| attempt.blocked_attempts >= attempts) == Some(true) && event_loop::hand_over()
+    ATTEMPT.get().is_some_and(|blocked| blocked >= attempts) && event_loop::hand_over()
 }
 
-pub(super) fn report_cold(range: ColdRange) {
-    with_attempt(|attempt| attempt.cold.push(range));
-}
+#[cfg(test)]
+mod tests {
+    use ottla_log::fs::{Disk, OpenMode, RealDisk};
 
-pub(super) fn report_busy(is_stuck: bool) {
-    with_attempt(|attempt| *if is_stuck { &mut attempt.stuck } else { &mut attempt.brief } += 1);
+    use super::*;
+
+    /// Returns an error of a file as the log and the replica pass it on.
+    fn through_replica(source: io::Error) -> RequestError {
+        ReadError::of_log(ottla_log::Error::Io { action: "read", path: "f".into(), source }, |_| ()).into()
+    }
+
+    #[tokio::test]
+    async fn a_returned_cache_miss_is_loaded_by_the_wait() {
+        let (dir, io, mut retry) = (tempfile::tempdir().unwrap(), Arc::<DirIo>::default(), Retry::default());
+        let file = RealDisk.open(&dir.path().join("f"), OpenMode::Create).unwrap();
+        let miss = Obstacle::CacheMiss(ColdRange { io: io.clone(), file, bytes: 3..7 });
+        retry.attempt(|retry| retry.record(through_replica(miss.into())));
+        assert!(retry.is_cold() && retry.cold[0].bytes == (3..7));
+        retry.wait().await;
+        assert_eq!(io.activity.latencies().map(|(_, times)| times.count()).sum::<u64>(), 1);
+        retry.attempt(|_| assert_eq!(ATTEMPT.get(), Some(1)));
+        assert!(!retry.is_blocked() && !is_active());
+    }
+
+    #[test]
+    fn other_errors_of_a_file_are_not_retried() {
+        for kind in [io::ErrorKind::WouldBlock, io::ErrorKind::UnexpectedEof] {
+            assert!(matches!(
+                through_replica(kind.into()),
+                RequestError::Failed(ErrorCode::KafkaStorageError)
+            ));
+            assert_eq!(unless_blocked::<()>(Err(kind.into())).unwrap().unwrap_err().kind(), kind);
+        }
+    }
 }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use super::activity::Call;
 use super::dir_io::DirIo;
-use super::nonblocking::{self, ColdRange};
+use super::nonblocking::{self, ColdRange, Obstacle};
 
 /// Writeback of a file starts each time it has grown by this much. The fsync after a roll then has little left to do.
 const WRITEBACK_BYTES: u64 = 16 << 20;
@@ -68,8 +68,7 @@ impl Shared {
     /// Fails during a nonblocking attempt if other reads are stuck, because this one would take another thread with it.
     fn check_reads(&self) -> io::Result<()> {
         if nonblocking::is_active() && self.io.activity.are_reads_hanging() {
-            nonblocking::report_busy(true);
-            return Err(io::ErrorKind::WouldBlock.into());
+            return Err(Obstacle::Stuck.into());
         }
         Ok(())
     }
@@ -177,18 +176,13 @@ impl WatchedFile {
                 Ok(read) if read > 0 => done += read,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     if io.activity.are_reads_stalled() {
-                        nonblocking::report_busy(true);
+                        return Err(Obstacle::Stuck.into());
                     } else if nonblocking::may_wait_for_disk() {
                         break;
-                    } else {
-                        let bytes = position + done as u64..position + buf.len() as u64;
-                        nonblocking::report_cold(ColdRange {
-                            io: io.clone(),
-                            file: self.file.clone(),
-                            bytes,
-                        });
                     }
-                    return Err(error);
+                    let bytes = position + done as u64..position + buf.len() as u64;
+                    let range = ColdRange { io: io.clone(), file: self.file.clone(), bytes };
+                    return Err(Obstacle::CacheMiss(range).into());
                 }
                 Err(error) if error.kind() == io::ErrorKind::Unsupported => {
                     reads_cached.store(false, Ordering::Relaxed);

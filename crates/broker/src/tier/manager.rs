@@ -10,7 +10,7 @@ use ottla_metrics::line_budget::LineBudget;
 use ottla_protocol::ErrorCode;
 use ottla_quota::replication::Throttle;
 use ottla_remote_storage::{ErrorKind, RemoteStorage};
-use ottla_replica::{FetchRead, Replica};
+use ottla_replica::{FetchRead, ReadError, Replica};
 use ottla_replication::follower::Fetch;
 use ottla_tiering::{RemoteLog, StoreAccess};
 use parking_lot::Mutex;
@@ -336,7 +336,7 @@ impl RemoteTier for RemoteLogManager {
         replica: &Replica,
         fetch: RemoteFetch,
         read: &mut FetchRead,
-    ) -> Result<(), ErrorCode> {
+    ) -> Result<(), ReadError> {
         self.read_cached(partition, replica, fetch, read)
     }
 

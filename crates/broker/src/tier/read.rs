@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ottla_log::{AbortedTxn, Log, Slice};
 use ottla_protocol::ErrorCode;
 use ottla_remote_storage::{Error, ErrorKind, ReadRequest, RemoteStorage, TimestampOffset};
-use ottla_replica::{FetchRead, RemoteRange, RemoteReadError, RemoteSource, Replica};
+use ottla_replica::{FetchRead, ReadError, RemoteRange, RemoteReadError, RemoteSource, Replica};
 use ottla_tiering::{Extent, METADATA_TOPIC, RemoteSegment};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -71,7 +71,7 @@ impl RemoteLogManager {
         replica: &Replica,
         fetch: RemoteFetch,
         read: &mut FetchRead,
-    ) -> Result<(), ErrorCode> {
+    ) -> Result<(), ReadError> {
         let now_ms = self.replicas.brokers().now_ms();
         let is_wanted = (fetch.max_bytes > 0 || fetch.at_least_one) && !self.fetch_quota.is_exceeded(now_ms);
         let Some(remote) = self.remote_log(partition).filter(|_| is_wanted) else { return Ok(()) };
@@ -94,14 +94,13 @@ impl RemoteLogManager {
                 }
                 Ok(())
             }
-            Err(RemoteReadError::Store(error)) => self.store_read_failed(partition, fetch.offset, &error),
-            Err(RemoteReadError::NoSegment(offset)) => self.segment_missing(partition, offset),
-            Err(RemoteReadError::Local(error)) => {
-                if !error.would_block() {
-                    self.read_failed(partition, fetch.offset, &error.to_string());
-                }
-                Err(ErrorCode::KafkaStorageError)
+            Err(RemoteReadError::Store(error)) => {
+                Ok(self.store_read_failed(partition, fetch.offset, &error)?)
             }
+            Err(RemoteReadError::NoSegment(offset)) => Ok(self.segment_missing(partition, offset)?),
+            Err(RemoteReadError::Local(error)) => Err(ReadError::of_log(error, |error| {
+                self.read_failed(partition, fetch.offset, &error.to_string())
+            })),
         }
     }
 

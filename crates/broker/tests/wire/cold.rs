@@ -4,8 +4,9 @@ use ottla_protocol::messages::ListOffsetsRequest;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use rustix::fs::{Advice, fadvise};
 
+use crate::dead_letters::{Member, NODE, set};
 use crate::fetch::{fetch, part, read};
-use crate::support::{Server, batch_at, now_ms};
+use crate::support::{Server, batch, batch_at, now_ms};
 
 const PARTITIONS: i32 = 6;
 const BATCHES: i64 = 200;
@@ -54,4 +55,22 @@ fn cold_fetches_and_offset_lookups_return_everything_at_the_first_request() {
         client.call(6, &ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() });
     let found: Vec<_> = response.topics[0].partitions.iter().map(|it| (it.error_code, it.offset)).collect();
     assert_eq!(found, [(0, 77); PARTITIONS as usize]);
+}
+
+#[test]
+fn a_cold_share_fetch_returns_the_records_without_waiting_for_more() {
+    let server = Server::newest(NODE);
+    set(&server, &[("share.auto.offset.reset", "earliest")]);
+    let (topic_id, mut client) = (server.topic("t", PARTITIONS, &[]), server.client());
+    client.append("t", 0, batch(&["first"]));
+    let mut member = Member::join(&server, "t", topic_id);
+    assert_eq!(member.get(), [(0, 0, 1)]);
+    for _ in 0..BATCHES {
+        client.append("t", 0, batch(&[&"v".repeat(5_000)]));
+    }
+    // With a minimum, the waiting bytes are read first. A cache miss that is not loaded would leave the fetch waiting.
+    for (min_bytes, acquired) in [(1, (1, 100, 1)), (2, (101, 200, 1))] {
+        evict(&server);
+        assert_eq!(member.fetch(min_bytes, i32::MAX, i32::MAX), [acquired]);
+    }
 }

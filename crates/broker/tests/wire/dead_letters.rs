@@ -64,14 +64,18 @@ impl Member {
 
     /// Returns the ranges that one fetch of `max_bytes` acquires.
     pub(crate) fn fetch_up_to(&mut self, max_bytes: i32) -> Vec<(i64, i64, i16)> {
+        self.fetch(1, max_bytes, 200)
+    }
+
+    pub(crate) fn fetch(&mut self, min_bytes: i32, max_bytes: i32, max_wait_ms: i32) -> Vec<(i64, i64, i16)> {
         let partition = fetching::FetchPartition { partition_index: 0, ..Default::default() };
         let topic = fetching::FetchTopic { topic_id: self.topic_id, partitions: vec![partition] };
         let request = ShareFetchRequest {
             group_id: Some("g".into()),
             member_id: Some(self.id.clone()),
             share_session_epoch: self.epoch,
-            max_wait_ms: 200,
-            min_bytes: 1,
+            max_wait_ms,
+            min_bytes,
             max_bytes,
             max_records: 100,
             batch_size: 100,

@@ -247,8 +247,9 @@ impl Consumer {
             },
             |fetch_partition, partition, remaining_bytes, at_least_one| {
                 let remaining_bytes = remaining_bytes.min(fetch_partition.max_bytes as usize);
-                let read =
-                    partition.fetch(&fetch_partition.fetch, remaining_bytes, at_least_one, UNCOMMITTED)?;
+                let read = partition
+                    .fetch(&fetch_partition.fetch, remaining_bytes, at_least_one, UNCOMMITTED)
+                    .map_err(|it| it.code())?;
                 Ok(PartitionRead { read, preferred_read_replica: None, partition })
             },
         );

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::partition::delayed_produce::DelayedProduce;
-use crate::storage::nonblocking::Retry;
+use crate::storage::nonblocking::{Obstacle, RequestError, Retry};
 
 const CONSUMER: Requester = Requester::Consumer { read_committed: false };
 
@@ -23,7 +23,7 @@ fn try_append(partition: &Arc<Partition>) -> Result<Option<i64>, AppendRejection
     Ok(appended.map(|appended| appended.base_offset))
 }
 
-fn read(partition: &Arc<Partition>) -> Result<i64, ErrorCode> {
+fn read(partition: &Arc<Partition>) -> Result<i64, RequestError> {
     let fetch = Fetch { leader_epoch: -1, offset: 0, last_epoch: None, log_start: -1, high_watermark: -1 };
     let reader = Reader::Client { committed: false, from_followers: false };
     partition.fetch(&fetch, 1_000, true, reader).map(|read| read.high_watermark)
@@ -55,11 +55,14 @@ fn nothing_on_a_request_path_waits_for_a_held_lock() {
     let (partition, mut retry) = (&partitions[0], Retry::default());
     let _stalled = stall(partition);
     assert!(matches!(try_append(partition), Ok(None)));
-    assert!(retry.attempt(|| read(partition)).is_err() && retry.is_blocked());
-    assert!(retry.attempt(|| partition.acked(1, 1)).is_none() && retry.is_blocked());
-    let latest = retry.attempt(|| partition.offset_of(OffsetSpec::Latest, CONSUMER, 1));
-    assert_eq!((latest.unwrap().unwrap().offset, retry.is_blocked()), (1, false));
-    assert!(retry.attempt(|| partition.offset_of(OffsetSpec::Latest, CONSUMER, 0)).is_err(), "a stale epoch");
+    assert!(matches!(retry.attempt(|_| read(partition)), Err(RequestError::Blocked(Obstacle::Stuck))));
+    assert!(matches!(retry.attempt(|_| partition.acked(1, 1)), Err(RequestError::Blocked(Obstacle::Stuck))));
+    let latest = retry.attempt(|_| partition.offset_of(OffsetSpec::Latest, CONSUMER, 1));
+    assert_eq!(latest.unwrap().unwrap().offset, 1);
+    assert!(
+        retry.attempt(|_| partition.offset_of(OffsetSpec::Latest, CONSUMER, 0)).is_err(),
+        "a stale epoch"
+    );
     assert_eq!((partition.metrics().unwrap().log_end, partition.empty_read().high_watermark), (1, 1));
     assert_eq!((partition.high_watermark_of(1), partition.high_watermark_of(2)), (Some(1), None));
     assert_eq!((partition.poll_replicas(), partition.recorded_dir()), (None, 0));
@@ -104,8 +107,8 @@ async fn a_deposed_leader_turns_requests_away_before_it_can_resign() {
     let waiting = tokio::spawn(partition.queue_append(&records(), 1, None).unwrap().run(far_off()));
     let _resignation = partition.begin_resignation();
     assert!(matches!(waiting.await.unwrap(), Err(AppendRejection::Code(ErrorCode::NotLeaderOrFollower))));
-    assert_eq!(read(partition), Err(ErrorCode::NotLeaderOrFollower));
-    assert_eq!(partition.acked(1, 1), Some(Err(ErrorCode::NotLeaderOrFollower)));
+    assert_eq!(read(partition).unwrap_err().code(), ErrorCode::NotLeaderOrFollower);
+    assert_eq!(partition.acked(1, 1).unwrap_err().code(), ErrorCode::NotLeaderOrFollower);
     drop(stalled);
     partition.until_unlocked().await;
     assert!(matches!(try_append(partition), Err(AppendRejection::Code(ErrorCode::NotLeaderOrFollower))));
