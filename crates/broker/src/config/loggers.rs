@@ -58,7 +58,7 @@ impl fmt::Display for LogLevel {
 
 /// The loggers that `kafka-configs --entity-type broker-loggers` describes and alters (KIP-412).
 ///
-/// A program that embeds a [`Node`](crate::Node) keeps its own `tracing` subscriber. Unless it calls
+/// A program that embeds a node keeps its own `tracing` subscriber. Unless it calls
 /// [`set_logging_controller`], its nodes list no loggers and reject every change with INVALID_CONFIG. Both
 /// methods run on a network thread and must not block.
 pub trait LoggingController: Send + Sync {

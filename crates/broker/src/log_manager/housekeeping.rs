@@ -41,7 +41,7 @@ struct PeriodicJob {
 #[derive(Clone, Copy)]
 enum Job {
     EachDir(DirJob),
-    Node(fn(&ReplicaManager)),
+    AllDirs(fn(&ReplicaManager)),
 }
 
 /// Clears a job's running flag on drop.
@@ -82,7 +82,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>) {
         (REMOVAL_MS, Job::EachDir(retry_log_starts)),
         (RELEASE_MS, Job::EachDir(release)),
         (ALARMS_MS, Job::EachDir(clear_alarms)),
-        (BUDGET_MS.min(millis(log.retention_check_interval_ms)), Job::Node(budget::keep)),
+        (BUDGET_MS.min(millis(log.retention_check_interval_ms)), Job::AllDirs(budget::keep)),
     ]
     .into_iter()
     .map(|(every_ms, job)| {
@@ -98,7 +98,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>) {
         for round in rounds.iter_mut().filter(|r| r.next <= now) {
             round.next = now + Duration::from_millis(round.every_ms);
             match round.job {
-                Job::Node(job) => {
+                Job::AllDirs(job) => {
                     let own = replicas.clone();
                     run_once(replicas.background(), &round.is_running[0], move || job(&own));
                 }

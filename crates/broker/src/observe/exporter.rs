@@ -8,33 +8,37 @@ use ottla_metadata::image::{Endpoint, Partition};
 use ottla_status::{Family, MetricSink, bool_gauge, gauge};
 
 use super::metrics::MAX_PARTITIONS;
-use crate::services::Services;
+use crate::config::dynamic::DynamicConfig;
+use crate::lifecycle::Lifecycle;
 
-impl Services {
-    /// Reports the cluster's brokers, topics and partitions. Above [`MAX_PARTITIONS`], reports only the
-    /// partitions that this node leads.
-    pub(super) fn report_cluster(&self, image: &Image, sink: &mut MetricSink<'_>) {
-        const BROKERS: Family = gauge("kafka_brokers", "Number of Brokers in the Kafka Cluster.");
-        const INFO: Family = gauge("kafka_broker_info", "Information about the Kafka Broker.");
-        const PARTITIONS: Family = gauge("kafka_topic_partitions", "Number of partitions for this Topic");
-        let listeners = &self.config.file().listeners;
-        let for_clients = self.lifecycle.bound().iter().find(|(name, _)| !listeners.is_controller(name));
-        let serving = || image.brokers.values().filter(|broker| !broker.fenced);
-        sink(&BROKERS, &[], serving().count() as f64);
-        for broker in serving() {
-            let named = for_clients.and_then(|(name, _)| broker.endpoint(name));
-            let address = named.or(broker.endpoints.first()).map(address).unwrap_or_default();
-            sink(&INFO, &[("id", &broker.id.to_string()), ("address", &address)], 1.0);
-        }
-        if image.topics.len() <= MAX_PARTITIONS {
-            for topic in image.topics.iter_by_name() {
-                sink(&PARTITIONS, &[("topic", &topic.name)], topic.partitions.len() as f64);
-            }
-        }
-        let is_small = image.topics.partition_count() <= MAX_PARTITIONS;
-        let own = self.config.node_id();
-        report_partitions(image, |partition| is_small || partition.leader == own, sink);
+/// Reports the cluster's brokers, topics and partitions. Above [`MAX_PARTITIONS`], reports only the
+/// partitions that this node leads.
+pub(super) fn report_cluster(
+    config: &DynamicConfig,
+    lifecycle: &Lifecycle,
+    image: &Image,
+    sink: &mut MetricSink<'_>,
+) {
+    const BROKERS: Family = gauge("kafka_brokers", "Number of Brokers in the Kafka Cluster.");
+    const INFO: Family = gauge("kafka_broker_info", "Information about the Kafka Broker.");
+    const PARTITIONS: Family = gauge("kafka_topic_partitions", "Number of partitions for this Topic");
+    let listeners = &config.file().listeners;
+    let for_clients = lifecycle.bound().iter().find(|(name, _)| !listeners.is_controller(name));
+    let serving = || image.brokers.values().filter(|broker| !broker.fenced);
+    sink(&BROKERS, &[], serving().count() as f64);
+    for broker in serving() {
+        let named = for_clients.and_then(|(name, _)| broker.endpoint(name));
+        let address = named.or(broker.endpoints.first()).map(address).unwrap_or_default();
+        sink(&INFO, &[("id", &broker.id.to_string()), ("address", &address)], 1.0);
     }
+    if image.topics.len() <= MAX_PARTITIONS {
+        for topic in image.topics.iter_by_name() {
+            sink(&PARTITIONS, &[("topic", &topic.name)], topic.partitions.len() as f64);
+        }
+    }
+    let is_small = image.topics.partition_count() <= MAX_PARTITIONS;
+    let own = config.node_id();
+    report_partitions(image, |partition| is_small || partition.leader == own, sink);
 }
 
 fn report_partitions(image: &Image, is_reported: impl Fn(&Partition) -> bool, sink: &mut MetricSink<'_>) {

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use ottla_metrics::Windows;
 use ottla_status::{MetricSink, gauge};
 
-use crate::services::Services;
+use crate::coordinator::GroupCoordinator;
 
 const STATES: [(&str, &str); 5] = [
     ("Stable", "kafka_coordinator_group_groupmetadatamanager_numgroupsstable"),
@@ -14,31 +15,27 @@ const STATES: [(&str, &str); 5] = [
     ("CompletingRebalance", "kafka_coordinator_group_groupmetadatamanager_numgroupscompletingrebalance"),
 ];
 
-impl Services {
-    /// Reports the groups that this node coordinates. A shard that is busy counts as it did in the previous scrape.
-    pub(super) fn report_groups(&self, sink: &mut MetricSink<'_>) {
-        let mut shards = self.windows.group_counts.lock();
-        let earlier = std::mem::take(&mut *shards);
-        for partition in self.groups.led() {
-            let counted = self.groups.try_read_shard(partition, |shard| {
-                let mut counts = BTreeMap::new();
-                shard.classic_group_states().for_each(|state| *counts.entry(state).or_default() += 1);
-                counts
-            });
-            shards.extend(
-                counted.or_else(|| earlier.get(&partition).cloned()).map(|counts| (partition, counts)),
-            );
-        }
-        let counts =
-            STATES.map(|(state, _)| shards.values().filter_map(|counts| counts.get(state)).sum::<usize>());
-        drop(shards);
-        let all = gauge(
-            "kafka_coordinator_group_groupmetadatamanager_numgroups",
-            "Classic groups that this node coordinates.",
-        );
-        sink(&all, &[], counts.iter().sum::<usize>() as f64);
-        for ((_, name), count) in STATES.into_iter().zip(counts) {
-            sink(&gauge(name, "Classic groups in this state."), &[], count as f64);
-        }
+/// Reports the groups that this node coordinates. A shard that is busy counts as it did in the previous scrape.
+pub(super) fn report_groups(groups: &GroupCoordinator, windows: &Windows, sink: &mut MetricSink<'_>) {
+    let mut shards = windows.group_counts.lock();
+    let earlier = std::mem::take(&mut *shards);
+    for partition in groups.led() {
+        let counted = groups.try_read_shard(partition, |shard| {
+            let mut counts = BTreeMap::new();
+            shard.classic_group_states().for_each(|state| *counts.entry(state).or_default() += 1);
+            counts
+        });
+        shards.extend(counted.or_else(|| earlier.get(&partition).cloned()).map(|counts| (partition, counts)));
+    }
+    let counts =
+        STATES.map(|(state, _)| shards.values().filter_map(|counts| counts.get(state)).sum::<usize>());
+    drop(shards);
+    let all = gauge(
+        "kafka_coordinator_group_groupmetadatamanager_numgroups",
+        "Classic groups that this node coordinates.",
+    );
+    sink(&all, &[], counts.iter().sum::<usize>() as f64);
+    for ((_, name), count) in STATES.into_iter().zip(counts) {
+        sink(&gauge(name, "Classic groups in this state."), &[], count as f64);
     }
 }

@@ -13,6 +13,7 @@ use std::time::Instant;
 use ottla_metrics::{Count, TopicTraffic};
 use ottla_status::{Family, HistogramSink, MetricSink, bool_gauge, counter, gauge};
 
+use super::{exporter, groups, quorum, requests, shares};
 use crate::lifecycle::clock::wall_ms;
 use crate::partition::{LeaderMetrics, Partition, PartitionMetrics};
 use crate::services::Services;
@@ -26,23 +27,24 @@ impl Services {
     /// Reports every metric of this node. The samples of a family are consecutive.
     pub(crate) fn measure(&self, sink: &mut MetricSink<'_>) {
         let (image, now) = (self.metadata.image(), Instant::now());
+        let host = self.controller.get().map(|host| &**host);
         self.report_node(sink);
-        self.report_requests(now, sink);
-        self.report_network_threads(now, sink);
+        requests::report_requests(&self.network, &self.windows, now, sink);
+        requests::report_network_threads(&self.network, now, sink);
         self.report_disk_queues(sink);
         self.quotas.report(sink);
         if self.config.file().roles.broker {
             self.telemetry.report(wall_ms(), sink);
             self.report_broker(now, sink);
             self.report_assigned_replicas(&image, sink);
-            self.report_groups(sink);
-            self.report_shares(&image, sink);
+            groups::report_groups(&self.groups, &self.windows, sink);
+            shares::report_shares(&self.share, &image, sink);
         }
         if self.config.file().roles.controller {
-            self.report_controller(&image, now, sink);
+            quorum::report_controller(host, &self.windows, &image, now, sink);
         }
-        self.report_quorum(&image, now, sink);
-        self.report_cluster(&image, sink);
+        quorum::report_quorum(host, &self.windows, &image, now, sink);
+        exporter::report_cluster(&self.config, &self.lifecycle, &image, sink);
     }
 
     /// Reports every histogram of this node. The histograms of a family are consecutive.
@@ -51,7 +53,7 @@ impl Services {
             "ottla_log_directory_operation_duration_seconds",
             "Time of file system calls in a log directory. Reads from the page cache are mostly not counted.",
         );
-        self.request_histograms(sink);
+        requests::request_histograms(&self.network, sink);
         for dir in self.replicas.dirs() {
             let path = dir.path().display().to_string();
             for (operation, histogram) in dir.io().activity.latencies() {
@@ -159,7 +161,7 @@ impl Services {
             .into_iter()
             .filter_map(|partition| partition.metrics().map(|metrics| (partition, metrics)))
             .collect();
-        held.sort_by(|(a, _), (b, _)| (a.topic(), a.index()).cmp(&(b.topic(), b.index())));
+        held.sort_unstable_by(|(a, _), (b, _)| (a.topic(), a.index()).cmp(&(b.topic(), b.index())));
         report_traffic(&held, &self.replicas.traffic().node, sink);
         self.report_fetching(&held, now, sink);
         report_replicas(&held, sink);

@@ -6,8 +6,7 @@ use ottla_metadata::Image;
 use ottla_status::{Family, MetricSink, gauge};
 
 use super::metrics::MAX_PARTITIONS;
-use crate::services::Services;
-use crate::share::SharePartitionStats;
+use crate::share::{SharePartitionManager, SharePartitionStats};
 
 type Read = fn(&SharePartitionStats) -> f64;
 
@@ -46,21 +45,19 @@ fn of_members(metrics: &SharePartitionStats) -> Records {
     metrics.held.iter().filter(|(member, _)| member.is_some()).map(|(_, records)| *records).sum()
 }
 
-impl Services {
-    /// Reports the metrics of each share partition, or nothing if there are more than [`MAX_PARTITIONS`].
-    pub(super) fn report_shares(&self, image: &Image, sink: &mut MetricSink<'_>) {
-        let mut all = self.share.stats(None);
-        if all.len() > MAX_PARTITIONS {
-            return;
-        }
-        all.sort_by(|(a, _), (b, _)| a.cmp(b));
-        for (family, read) in &FAMILIES {
-            for (key, metrics) in &all {
-                let Some(topic) = image.topics.by_id(key.topic_id) else { continue };
-                let partition = key.partition.to_string();
-                let labels = [("group", &*key.group_id), ("topic", &*topic.name), ("partition", &*partition)];
-                sink(family, &labels, read(metrics));
-            }
+/// Reports the metrics of each share partition, or nothing if there are more than [`MAX_PARTITIONS`].
+pub(super) fn report_shares(share: &SharePartitionManager, image: &Image, sink: &mut MetricSink<'_>) {
+    let mut all = share.stats(None);
+    if all.len() > MAX_PARTITIONS {
+        return;
+    }
+    all.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+    for (family, read) in &FAMILIES {
+        for (key, metrics) in &all {
+            let Some(topic) = image.topics.by_id(key.topic_id) else { continue };
+            let partition = key.partition.to_string();
+            let labels = [("group", &*key.group_id), ("topic", &*topic.name), ("partition", &*partition)];
+            sink(family, &labels, read(metrics));
         }
     }
 }
