@@ -5,6 +5,7 @@
 //! quorum has no leader. A leader change triggers an immediate retry. The connections run on a dedicated thread, so
 //! callers need no runtime.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -166,7 +167,8 @@ impl Channel {
 
     /// Spawns `work` on the channel's thread.
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        self.0.runtime.spawn(work);
+        // Boxed, so that tokio's task code is compiled once instead of for every caller.
+        self.0.runtime.spawn(Box::pin(work) as Pin<Box<dyn Future<Output = ()> + Send>>);
     }
 
     /// Runs `work` on the channel's thread and returns its result.

@@ -199,6 +199,11 @@ impl ControllerHost {
         decide: impl FnOnce(&mut ControllerContext<'_>) -> Decision<R> + Send + 'static,
     ) -> Result<R, Unavailable> {
         let (reply, offset) = self.committed(timeout_ms, decide).await?;
+        self.until_published(offset).await;
+        Ok(reply)
+    }
+
+    async fn until_published(&self, offset: i64) {
         let mut changes = self.replicas.image_changes();
         let shown = changes.wait_for(|at| *at >= offset);
         if tokio::time::timeout(Duration::from_millis(PUBLISH_TIMEOUT_MS), shown).await.is_err() {
@@ -206,7 +211,6 @@ impl ControllerHost {
                 "metadata offset {offset} is committed, but not applied on this node after {PUBLISH_TIMEOUT_MS} ms"
             );
         }
-        Ok(reply)
     }
 
     /// As [`ControllerHost::execute`], without waiting for the image.

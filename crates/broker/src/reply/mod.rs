@@ -96,6 +96,11 @@ impl ReplyTo {
             body,
         )
         .map_err(|error| CloseReason::Encode { api: self.api, version: self.version, error })?;
+        Ok(ReplyTo::reply(frame, errors, slices))
+    }
+
+    /// Not generic, so that it is compiled once instead of for every API.
+    fn reply(frame: ResponseFrame, errors: ErrorCounts, slices: Vec<Slice>) -> Reply {
         let mut slices: Vec<Option<Slice>> = slices.into_iter().map(Some).collect();
         let inserts = frame
             .gathered
@@ -110,7 +115,7 @@ impl ReplyTo {
                 },
             })
             .collect();
-        Ok(Reply { bytes: frame.bytes, inserts, last: false, errors: Some(errors) })
+        Reply { bytes: frame.bytes, inserts, last: false, errors: Some(errors) }
     }
 }
 

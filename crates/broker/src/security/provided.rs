@@ -12,12 +12,12 @@ use ottla_config::NodeConfig;
 pub(crate) fn hide_provided(config: &NodeConfig, message: impl Display) -> String {
     let settings = config.settings();
     let provided = settings.iter().filter(|(key, _)| settings.is_provided(key));
-    hide(message.to_string(), provided.map(|(_, setting)| setting.value.as_str()))
+    hide(message.to_string(), &provided.map(|(_, setting)| setting.value.as_str()).collect::<Vec<_>>())
 }
 
 /// Hides the values and their list items, in upper or lower case, unless they are only a part of a word.
-fn hide<'a>(mut text: String, values: impl Iterator<Item = &'a str>) -> String {
-    let parts = values.flat_map(|value| value.split(',').chain([value])).map(str::trim);
+fn hide(mut text: String, values: &[&str]) -> String {
+    let parts = values.iter().flat_map(|&value| value.split(',').chain([value])).map(str::trim);
     let mut parts: Vec<&str> = parts.filter(|part| !part.is_empty()).collect();
     parts.sort_by_key(|part| Reverse(part.len()));
     for part in parts.into_iter().flat_map(|part| [part.to_owned(), part.to_uppercase()]) {
@@ -40,8 +40,7 @@ mod tests {
 
     #[test]
     fn values_and_list_items_are_hidden_in_any_case() {
-        let hidden =
-            hide("read pä/ss: PÄ/SS, b2 or 1 of 10".into(), ["pä/ss\n", "a1, b2", "1", ""].into_iter());
+        let hidden = hide("read pä/ss: PÄ/SS, b2 or 1 of 10".into(), &["pä/ss\n", "a1, b2", "1", ""]);
         assert_eq!(hidden, "read [hidden]: [hidden], [hidden] or [hidden] of 10");
     }
 }

@@ -71,11 +71,15 @@ impl DiskPool {
 
     /// Runs `job` as soon as a thread is free; after [`DiskPool::stop`] it is dropped.
     pub(crate) fn run(&self, job: impl FnOnce() + Send + 'static) {
+        self.run_boxed(Box::new(job));
+    }
+
+    fn run_boxed(&self, job: Box<dyn FnOnce() + Send>) {
         let mut state = self.shared.state.lock();
         if state.is_stopped {
             return drop((state, job));
         }
-        state.jobs.push_back(Box::new(job));
+        state.jobs.push_back(job);
         if state.jobs.len() + state.busy <= state.threads || state.threads >= state.max_threads {
             drop(state);
             self.shared.has_work.notify_one();

@@ -1,13 +1,13 @@
 //! The state that the tasks of tiered storage share, and the loops that watch the store and the configuration.
 
 use std::collections::{HashMap, HashSet, VecDeque};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ottla_config::TieredConfig;
 use ottla_metrics::line_budget::LineBudget;
-use ottla_protocol::ErrorCode;
 use ottla_quota::replication::Throttle;
 use ottla_remote_storage::{ErrorKind, RemoteStorage};
 use ottla_replica::{FetchRead, ReadError, Replica};
@@ -170,6 +170,10 @@ impl RemoteLogManager {
 
     /// Spawns a task on the `tier` threads. Its panic fails the node.
     pub(super) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(Box::pin(work));
+    }
+
+    fn spawn_boxed(&self, work: Pin<Box<dyn Future<Output = ()> + Send>>) {
         let supervised = Supervised::new(self.replicas.lifecycle(), "tiered storage task");
         self.runtime.spawn(async move {
             let _supervised = supervised;
