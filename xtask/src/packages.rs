@@ -19,7 +19,7 @@ const EXAMPLES: [&str; 2] = ["embedded-log", "replicated-state"];
 pub const UNPUBLISHED: [&str; 4] = ["ottla-harness", "ottla-sim", "ottla-system-tests", "xtask"];
 /// Crates whose README programs are built but not run: they need a configuration, a cluster, the binary or
 /// input, or never exit.
-const ONLY_BUILT: [&str; 5] = ["broker", "client", "local-cluster", "ops", "record-tools"];
+const ONLY_BUILT: [&str; 6] = ["admin", "broker", "client", "local-cluster", "ops", "record-tools"];
 /// Crates that are also tested as git dependencies. The files are the same, so a sample is enough.
 const FROM_GIT: [&str; 5] = ["log", "quorum", "raft", "raft-grpc", "records"];
 /// Crates that need no C compiler.

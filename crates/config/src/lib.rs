@@ -38,7 +38,7 @@ pub use node::{Loaded, NodeConfig, TieredConfig};
 pub use problem::{OWN_ADDRESS, Problem, Problems};
 pub use properties::Properties;
 pub use spelling::{look_alike, odd_spelling, unmeant_directory};
-pub use suggest::{edits, nearest};
+pub use suggest::{edits, nearest, nearest_name};
 pub use topic::{Overrides, RemoteRules, TopicConfig, TopicRules};
 
 /// Deprecated name of [`ConfigError`].

@@ -20,6 +20,21 @@ pub fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Opt
     best.filter(|(distance, candidate)| *distance * 2 < candidate.len()).map(|(_, candidate)| candidate)
 }
 
+/// Returns the only name that starts with `typed`, or else the nearest name within one edit per three
+/// letters, ignoring case.
+pub fn nearest_name<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let known: Vec<&str> = known.into_iter().collect();
+    if typed.len() >= 2 {
+        let mut longer = known.iter().filter(|name| name.starts_with(typed));
+        if let (Some(only), None) = (longer.next(), longer.next()) {
+            return Some(only);
+        }
+    }
+    let lower = typed.to_lowercase();
+    let (distance, name) = known.iter().map(|name| (edits(&lower, &name.to_lowercase()), *name)).min()?;
+    (distance <= typed.chars().count().div_ceil(3)).then_some(name)
+}
+
 /// Lower case, with the dots that environment variables and YAML files turn into `_` or `-`.
 fn normal(word: &str) -> String {
     word.trim().chars().map(|c| if matches!(c, '_' | '-') { '.' } else { c.to_ascii_lowercase() }).collect()

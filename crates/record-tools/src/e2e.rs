@@ -5,11 +5,10 @@ use std::io::Write as _;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use ottla_admin::{Admin, NewTopic, all_ok};
 use ottla_cli::args::jopt::{ParsedOptions, Parser};
 use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{Consumer, Polled, Producer, Properties, Role, Start, ToSend, TopicPartition};
-use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_records::Header;
 
 use crate::clients::{self, Signals};
@@ -215,26 +214,13 @@ async fn round_trips(options: &Options, out: &mut Out) -> Result<(), Stop> {
 }
 
 async fn create(cluster: &ottla_client::Cluster, topic: &str, out: &mut Out) -> Result<(), Stop> {
-    let request = CreateTopicsRequest {
-        topics: vec![CreatableTopic {
-            name: topic.to_owned(),
-            num_partitions: 1,
-            replication_factor: 1,
-            ..CreatableTopic::default()
-        }],
-        timeout_ms: 30_000,
-        ..CreateTopicsRequest::default()
-    };
-    let response = cluster.controller(&request).await?;
-    for result in response.topics {
-        if result.error_code != 0 {
-            let code = ErrorCode::from_i16(result.error_code).unwrap_or(ErrorCode::UnknownServerError);
-            writeln!(out, "Creation of topic {topic} failed")?;
-            let why = ottla_client::exception::text(code, result.error_message.as_deref());
-            return Err(Stop::error(format!("java.util.concurrent.ExecutionException: {why}")));
-        }
-    }
-    Ok(())
+    let results =
+        Admin::new(cluster).create_topics(vec![NewTopic::new(topic, Some(1), Some(1))], false).await;
+    let Err(error) = results.and_then(all_ok) else { return Ok(()) };
+    let Some((code, message)) = error.rejection() else { return Err(crate::stop(&error)) };
+    writeln!(out, "Creation of topic {topic} failed")?;
+    let why = ottla_client::exception::text(code, message);
+    Err(Stop::error(format!("java.util.concurrent.ExecutionException: {why}")))
 }
 
 /// Generates payloads that repeat one pseudo-random letter.

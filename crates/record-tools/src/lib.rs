@@ -16,3 +16,8 @@ pub mod record_json;
 pub mod verifiable;
 
 pub use ottla_cli::{args, eprintln, files, options, print, println, runtime, stdio};
+
+/// Converts the error of an admin operation.
+fn stop(error: &ottla_admin::Error) -> runtime::Stop {
+    error.cluster_error().map_or_else(|| runtime::Stop::error(error), |cause| cause.clone().into())
+}

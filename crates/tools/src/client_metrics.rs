@@ -4,23 +4,17 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_admin::ConfigResourceType::ClientMetrics;
+use ottla_admin::{Admin, ConfigChange};
 use ottla_cli::args::jopt::{ParsedOptions, Parser};
 use ottla_cli::runtime::{self, Out, Stop, ToolException, java};
 use ottla_client::Cluster;
-use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use ottla_protocol::messages::{
-    DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
-};
 use ottla_records::uuid_text;
 
 use crate::shared;
+use crate::to_exception;
 
 const ABOUT: &str = "This tool helps to manipulate and describe client metrics configurations.";
-/// The `CLIENT_METRICS` resource type of configuration requests.
-const CLIENT_METRICS: i8 = 16;
-const SET: i8 = 0;
-const DELETE: i8 = 1;
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {
@@ -120,26 +114,17 @@ fn report_error(exception: &ToolException) -> Stop {
 }
 
 async fn names(cluster: &Cluster) -> Result<Vec<String>, ToolException> {
-    let request = ListConfigResourcesRequest { resource_types: vec![CLIENT_METRICS] };
-    let response = cluster.any(&request).await?;
-    ToolException::of_item(response.error_code, None)?;
-    Ok(response.config_resources.into_iter().map(|resource| resource.resource_name).collect())
+    Admin::new(cluster).list_config_resources(ClientMetrics).await.map_err(to_exception)
 }
 
 /// Fetches the configuration of a subscription as name and value pairs.
 async fn configs(cluster: &Cluster, name: &str) -> Result<Vec<(String, Option<String>)>, ToolException> {
-    let resource = DescribeConfigsResource {
-        resource_type: CLIENT_METRICS,
-        resource_name: name.to_owned(),
-        configuration_keys: None,
-    };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
-    let mut configs = Vec::new();
-    for result in cluster.any(&request).await?.results {
-        ToolException::of_item(result.error_code, result.error_message.as_deref())?;
-        configs.extend(result.configs.into_iter().map(|config| (config.name, config.value)));
-    }
-    Ok(java::hash_order(configs, |(name, _)| name))
+    let configs =
+        Admin::new(cluster).describe_configs(ClientMetrics, name, None).await.map_err(to_exception)?;
+    Ok(java::hash_order(
+        configs.into_iter().map(|config| (config.name, config.value)).collect(),
+        |(name, _)| name,
+    ))
 }
 
 async fn describe(cluster: &Cluster, name: Option<&str>) -> Result<String, ToolException> {
@@ -162,15 +147,13 @@ async fn describe(cluster: &Cluster, name: Option<&str>) -> Result<String, ToolE
     Ok(lines.join("\n"))
 }
 
-async fn set(cluster: &Cluster, name: &str, configs: Vec<AlterableConfig>) -> Result<(), ToolException> {
-    let resource =
-        AlterConfigsResource { resource_type: CLIENT_METRICS, resource_name: name.to_owned(), configs };
-    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let response = cluster.controller(&request).await?;
-    response
-        .responses
-        .iter()
-        .try_for_each(|of| ToolException::of_item(of.error_code, of.error_message.as_deref()))
+async fn set(
+    cluster: &Cluster,
+    name: &str,
+    configs: Vec<(String, Option<String>)>,
+) -> Result<(), ToolException> {
+    let change = ConfigChange::new(ClientMetrics, name, configs);
+    Admin::new(cluster).alter_configs(vec![change], false).await.map_err(to_exception)
 }
 
 async fn alter(cluster: &Cluster, opts: &ParsedOptions) -> Result<String, ToolException> {
@@ -181,21 +164,20 @@ async fn alter(cluster: &Cluster, opts: &ParsedOptions) -> Result<String, ToolEx
 }
 
 /// Returns the configuration changes. An empty value resets a key to its default.
-fn requested_changes(opts: &ParsedOptions) -> Vec<AlterableConfig> {
+fn requested_changes(opts: &ParsedOptions) -> Vec<(String, Option<String>)> {
     let lists = [("interval.ms", "interval"), ("metrics", "metrics"), ("match", "match")];
     let given = lists.into_iter().filter(|(_, option)| opts.has(option));
     given
         .map(|(name, option)| {
             let value = opts.values(option).join(",");
-            let config_operation = if value.is_empty() { DELETE } else { SET };
-            AlterableConfig { name: name.to_owned(), config_operation, value: Some(value) }
+            (name.to_owned(), Some(value).filter(|value| !value.is_empty()))
         })
         .collect()
 }
 
 async fn delete(cluster: &Cluster, name: &str) -> Result<String, ToolException> {
     let old = configs(cluster, name).await?.into_iter();
-    let configs = old.map(|(name, value)| AlterableConfig { name, config_operation: DELETE, value });
+    let configs = old.map(|(name, _)| (name, None));
     set(cluster, name, configs.collect()).await?;
     Ok(format!("Deleted client metrics config for {name}."))
 }
@@ -212,16 +194,12 @@ mod tests {
     #[test]
     fn lists_are_joined_and_an_empty_value_deletes() {
         let opts = parse_args(&["--alter", "--interval", "", "--metrics", "a.,b.", "--match", "client_id=x"]);
-        let requested_changes: Vec<_> = requested_changes(&opts)
-            .into_iter()
-            .map(|config| (config.name, config.config_operation, config.value.unwrap_or_default()))
-            .collect();
         assert_eq!(
-            requested_changes,
+            requested_changes(&opts),
             [
-                ("interval.ms".to_owned(), DELETE, String::new()),
-                ("metrics".to_owned(), SET, "a.,b.".to_owned()),
-                ("match".to_owned(), SET, "client_id=x".to_owned()),
+                ("interval.ms".to_owned(), None),
+                ("metrics".to_owned(), Some("a.,b.".to_owned())),
+                ("match".to_owned(), Some("client_id=x".to_owned())),
             ]
         );
     }

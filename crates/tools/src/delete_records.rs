@@ -5,16 +5,15 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_admin::Admin;
 use ottla_cli::args::jopt::Parser;
 use ottla_cli::files;
 use ottla_cli::runtime::{self, Out, Stop};
-use ottla_client::{Cluster, TopicPartition, exception};
-use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::DeleteRecordsRequest;
-use ottla_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use ottla_client::{Cluster, TopicPartition};
 use serde_json::Value;
 
 use crate::shared;
+use crate::to_exception;
 
 options! {
     OPTIONS
@@ -100,44 +99,8 @@ fn offsets(text: &str) -> Result<BTreeMap<TopicPartition, i64>, Stop> {
 type Outcomes = BTreeMap<TopicPartition, Result<i64, String>>;
 
 async fn delete(cluster: &Cluster, requested: &BTreeMap<TopicPartition, i64>) -> Result<Outcomes, Stop> {
-    let partitions: Vec<TopicPartition> = requested.keys().cloned().collect();
-    let leaders = cluster.leaders(&partitions).await?;
-    let mut outcomes = Outcomes::new();
-    let mut by_leader: BTreeMap<i32, BTreeMap<&str, Vec<DeleteRecordsPartition>>> = BTreeMap::new();
-    for (partition, &offset) in requested {
-        match leaders.get(partition) {
-            Some(&leader) => {
-                let topics = by_leader.entry(leader).or_default();
-                let entry = DeleteRecordsPartition { partition_index: partition.partition, offset };
-                topics.entry(&partition.topic).or_default().push(entry);
-            }
-            None => {
-                let error = exception::text(ErrorCode::UnknownTopicOrPartition, None);
-                outcomes.insert(partition.clone(), Err(error));
-            }
-        }
-    }
-    for (leader, topics) in by_leader {
-        let topics = topics
-            .into_iter()
-            .map(|(name, partitions)| DeleteRecordsTopic { name: name.to_owned(), partitions })
-            .collect();
-        let response = cluster.node(leader, &DeleteRecordsRequest { topics, timeout_ms: 30_000 }).await?;
-        for topic in response.topics {
-            for partition in topic.partitions {
-                let outcome = match partition.error_code {
-                    0 => Ok(partition.low_watermark),
-                    code => {
-                        let code = ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError);
-                        Err(exception::text(code, None))
-                    }
-                };
-                let key = TopicPartition::new(topic.name.as_str(), partition.partition_index);
-                outcomes.insert(key, outcome);
-            }
-        }
-    }
-    Ok(outcomes)
+    let results = Admin::new(cluster).delete_records(requested).await.map_err(to_exception)?.into_iter();
+    Ok(results.map(|(at, result)| (at, result.map_err(|error| to_exception(error).text()))).collect())
 }
 
 #[cfg(test)]

@@ -1,23 +1,21 @@
 //! `kafka-leader-election`: runs preferred or unclean leader elections.
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_admin::{Admin, ElectionType};
 use ottla_cli::args::jopt::{ParsedOptions, Parser};
 use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::ElectLeadersRequest;
-use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
 use serde_json::Value;
 
 use crate::consumer_groups::{java_order, rethrown};
 use crate::reassign::json;
+use crate::to_exception;
 
 const ABOUT: &str = "This tool attempts to elect a new leader for a set of topic partitions. The type of elections supported are preferred replicas and unclean replicas.";
-const TIMEOUT_MS: i32 = 30_000;
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {
@@ -59,22 +57,6 @@ pub(crate) fn parser() -> Parser {
     Parser::of(&[OPTIONS])
 }
 
-/// Kafka's `ElectionType`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Election {
-    Preferred = 0,
-    Unclean = 1,
-}
-
-impl Election {
-    fn name(self) -> &'static str {
-        match self {
-            Election::Preferred => "PREFERRED",
-            Election::Unclean => "UNCLEAN",
-        }
-    }
-}
-
 fn leader_election(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
     let opts = p
@@ -84,8 +66,8 @@ fn leader_election(args: &[String], out: &mut Out) -> Result<(), Stop> {
     validate(&p, &opts)?;
     let text = opts.value("election-type").unwrap_or_default();
     let election = match text.to_ascii_lowercase().as_str() {
-        "preferred" => Election::Preferred,
-        "unclean" => Election::Unclean,
+        "preferred" => ElectionType::Preferred,
+        "unclean" => ElectionType::Unclean,
         _ => {
             let message = format!("Cannot parse argument '{text}' of option election-type");
             return Err(Stop::error(message)
@@ -202,36 +184,13 @@ fn from_json(text: &str, path: &str) -> Result<Vec<TopicPartition>, ToolExceptio
 
 async fn elect(
     cluster: &Cluster,
-    election: Election,
+    election: ElectionType,
     partitions: Option<Vec<TopicPartition>>,
     out: &mut Out,
 ) -> Result<(), Stop> {
-    let by_topic = partitions.map(|partitions| {
-        let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-        for at in partitions {
-            topics.entry(at.topic.to_string()).or_default().push(at.partition);
-        }
-        topics.into_iter().map(|(topic, partitions)| TopicPartitions { topic, partitions }).collect()
-    });
-    let request = ElectLeadersRequest {
-        election_type: election as i8,
-        topic_partitions: by_topic,
-        timeout_ms: TIMEOUT_MS,
-    };
-    let response = match cluster.controller(&request).await {
-        Ok(response) => response,
-        Err(error) => return Err(request_failed(error.into(), out)),
-    };
-    if let Err(exception) = ToolException::of_item(response.error_code, None) {
-        return Err(request_failed(exception, out));
-    }
-    let mut results = Vec::new();
-    for topic in response.replica_election_results {
-        for result in topic.partition_result {
-            let at = TopicPartition::new(topic.topic.as_str(), result.partition_id);
-            results.push((at, (result.error_code, result.error_message)));
-        }
-    }
+    let results = Admin::new(cluster).elect_leaders(election, partitions.as_deref()).await;
+    let results = results.map_err(|error| request_failed(to_exception(error), out))?.into_iter();
+    let results = results.map(|(at, result)| (at, result.map_err(to_exception))).collect();
     let (text, failures) = report(election, results);
     write!(out, "{text}")?;
     match failures {
@@ -241,13 +200,18 @@ async fn elect(
 }
 
 /// Formats the election results and returns them with the number of failures.
-fn report(election: Election, results: Vec<(TopicPartition, (i16, Option<String>))>) -> (String, usize) {
+fn report(
+    election: ElectionType,
+    results: Vec<(TopicPartition, Result<(), ToolException>)>,
+) -> (String, usize) {
     let (mut elected, mut unneeded, mut failed) = (Vec::new(), Vec::new(), Vec::new());
-    for (at, (code, message)) in results {
-        match ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError) {
-            ErrorCode::None => elected.push((at, ())),
-            ErrorCode::ElectionNotNeeded => unneeded.push((at, ())),
-            code => failed.push((at, exception::text(code, message.as_deref()))),
+    for (at, result) in results {
+        match result {
+            Ok(()) => elected.push((at, ())),
+            Err(error) if error.class == exception::class(ErrorCode::ElectionNotNeeded) => {
+                unneeded.push((at, ()))
+            }
+            Err(error) => failed.push((at, error.text())),
         }
     }
     let list = |partitions: Vec<(TopicPartition, ())>| {
@@ -255,7 +219,7 @@ fn report(election: Election, results: Vec<(TopicPartition, (i16, Option<String>
         names.join(", ")
     };
     let mut text = String::new();
-    let name = election.name();
+    let name = if election == ElectionType::Preferred { "PREFERRED" } else { "UNCLEAN" };
     if !elected.is_empty() {
         let list = list(elected);
         text.push_str(&format!("Successfully completed leader election ({name}) for partitions {list}\n"));
@@ -278,11 +242,11 @@ mod tests {
     fn reports_elected_unneeded_and_failed_partitions() {
         let at = |partition| TopicPartition::new("t", partition);
         let results = vec![
-            (at(0), (0, None)),
-            (at(1), (ErrorCode::ElectionNotNeeded as i16, None)),
-            (at(2), (ErrorCode::PreferredLeaderNotAvailable as i16, Some("not there".into()))),
+            (at(0), Ok(())),
+            (at(1), ToolException::of_item(ErrorCode::ElectionNotNeeded as i16, None)),
+            (at(2), ToolException::of_item(ErrorCode::PreferredLeaderNotAvailable as i16, Some("not there"))),
         ];
-        let (text, failures) = report(Election::Preferred, results);
+        let (text, failures) = report(ElectionType::Preferred, results);
         assert_eq!(
             text,
             "Successfully completed leader election (PREFERRED) for partitions t-0\n\

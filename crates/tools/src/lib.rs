@@ -23,7 +23,7 @@ pub mod machine;
 pub mod metadata_quorum;
 pub mod metadata_shell;
 pub mod native;
-mod not_found;
+
 pub mod reassign;
 pub mod replica_verification;
 mod scram;
@@ -39,6 +39,7 @@ pub mod transactions;
 #[cfg(test)]
 mod help_tests;
 
+use ottla_admin::not_found;
 pub use ottla_cli::{args, config_file, eprintln, print, println, runtime, stdio};
 pub use ottla_record_tools::{
     console_consumer, console_producer, console_share, dump_log, e2e, perf, record_json, verifiable,
@@ -46,6 +47,15 @@ pub use ottla_record_tools::{
 
 use std::ffi::OsString;
 use std::process::ExitCode;
+
+/// Converts an error to the exception that Kafka's admin client throws.
+fn to_exception(error: ottla_admin::Error) -> runtime::ToolException {
+    match (error.cluster_error(), error.code()) {
+        (Some(cause), _) => cause.clone().into(),
+        (None, Some(code)) => runtime::ToolException::new(ottla_client::exception::class(code), error),
+        (None, None) => runtime::ToolException::new("java.lang.IllegalStateException", error),
+    }
+}
 
 /// A tool's entry point: takes the command-line arguments and returns the exit status.
 pub type Tool = fn(&[OsString]) -> ExitCode;

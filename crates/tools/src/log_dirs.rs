@@ -5,16 +5,17 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_admin::Admin;
 use ottla_cli::args::jopt::Parser;
-use ottla_cli::runtime::{self, Out, Stop, ToolException, java};
+use ottla_cli::runtime::{self, Out, Stop, java};
 use ottla_client::{Cluster, exception};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::DescribeLogDirsRequest;
 use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use serde::Serialize;
 
 use crate::json_output::json;
 use crate::shared;
+use crate::to_exception;
 
 /// The tool's JSON output, with keys in Kafka's order.
 #[derive(Serialize)]
@@ -116,9 +117,8 @@ async fn described(
 ) -> Result<LogDirsReport, Stop> {
     let mut described = Vec::new();
     for &broker in brokers {
-        let response = cluster.node(broker, &DescribeLogDirsRequest { topics: None }).await?;
-        ToolException::of_item(response.error_code, None)?;
-        let log_dirs = response.results.iter().map(|dir| log_dir(dir, topics)).collect();
+        let log_dirs = Admin::new(cluster).describe_log_dirs(broker, None).await.map_err(to_exception)?;
+        let log_dirs = log_dirs.iter().map(|dir| log_dir(dir, topics)).collect();
         described.push(Broker { broker, log_dirs });
     }
     Ok(LogDirsReport { brokers: described, version: 1 })

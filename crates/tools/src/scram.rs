@@ -3,10 +3,9 @@
 use std::num::NonZeroU32;
 
 use bytes::Bytes;
-use ottla_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
+use ottla_admin::scram::{Credential, credential, new_salt};
 use ottla_protocol::metadata_records::UserScramCredentialRecord;
-use ottla_security::sasl::scram::{DEFAULT_ITERATIONS, Hash, salt};
-use uuid::Uuid;
+use ottla_security::sasl::scram::{DEFAULT_ITERATIONS, Hash};
 
 const MAX_ITERATIONS: i32 = 16_384;
 
@@ -15,18 +14,20 @@ pub(crate) fn hash(name: &str) -> Option<Hash> {
     [Hash::Sha256, Hash::Sha512].into_iter().find(|hash| hash.mechanism() == name)
 }
 
-fn new_salt() -> Vec<u8> {
-    salt(&[Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat())
+fn rounds(iterations: i32) -> NonZeroU32 {
+    u32::try_from(iterations)
+        .ok()
+        .and_then(NonZeroU32::new)
+        .expect("TOOLS-1 the number of iterations is checked")
 }
 
 fn salted(hash: Hash, password: &str, salt: &[u8], iterations: i32) -> Vec<u8> {
-    let rounds = u32::try_from(iterations).ok().and_then(NonZeroU32::new);
-    hash.salted_password(password, salt, rounds.expect("TOOLS-1 the number of iterations is checked"))
+    hash.salted_password(password, salt, rounds(iterations))
 }
 
 /// Parses the credential of `kafka-configs --add-config 'SCRAM-SHA-256=[iterations=8192,password=secret]'`.
 /// Error messages never contain the password.
-pub(crate) fn upsertion(user: &str, hash: Hash, value: &str) -> Result<ScramCredentialUpsertion, String> {
+pub(crate) fn upsertion(user: &str, hash: Hash, value: &str) -> Result<Credential, String> {
     let mechanism = hash.mechanism();
     let wrong = || format!("Invalid credential property {mechanism}=[hidden]");
     let (iterations, password) = match value.strip_prefix("password=") {
@@ -48,15 +49,7 @@ pub(crate) fn upsertion(user: &str, hash: Hash, value: &str) -> Result<ScramCred
             "Iterations {iterations} is more than the maximum {MAX_ITERATIONS} for {mechanism}"
         ));
     }
-    let salt = new_salt();
-    let salted_password = salted(hash, password, &salt, iterations).into();
-    Ok(ScramCredentialUpsertion {
-        name: user.to_owned(),
-        mechanism: hash.code(),
-        iterations,
-        salt: salt.into(),
-        salted_password,
-    })
+    Ok(credential(user, hash, password, rounds(iterations)))
 }
 
 /// Parses an argument of `kafka-storage format --add-scram` into a bootstrap record. The errors match Kafka's

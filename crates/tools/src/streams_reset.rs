@@ -1,23 +1,22 @@
 //! `kafka-streams-application-reset`: resets a Kafka Streams application's offsets and deletes its internal
 //! topics, so that it reprocesses its input (Kafka's `StreamsResetter`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_admin::{Admin, Offsets, ResetTarget};
 use ottla_cli::args::jopt::{ParsedOptions, Parser};
 use ottla_cli::files;
 use ottla_cli::runtime::{self, Out, Stop, ToolException, java};
-use ottla_client::{Cluster, CoordinatorKind, OffsetSpec, TopicPartition, exception};
+use ottla_client::{Cluster, OffsetSpec, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
-use ottla_protocol::messages::leave_group_request::MemberIdentity;
-use ottla_protocol::messages::{DeleteTopicsRequest, LeaveGroupRequest};
 
-use crate::consumer_groups::server::{self, Group};
+use crate::consumer_groups::server;
 use crate::consumer_groups::{plan, reset};
 use crate::shared;
+use crate::to_exception;
 
 const ABOUT: &str = "This tool helps to quickly reset an application in order to reprocess its data from scratch.
 * This tool resets offsets of input topics to the earliest available offset (by default), or to a specific defined position* This tool deletes the internal topics that were created by Kafka Streams (topics starting with \"<application.id>-\").
@@ -35,7 +34,6 @@ You need to call KafkaStreams#cleanUp() in your application or manually delete t
 /// The mutually exclusive reset scenarios.
 const SCENARIOS: [&str; 7] =
     ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "from-file", "shift-by"];
-const TIMEOUT_MS: i32 = 30_000;
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {
@@ -199,30 +197,10 @@ impl Application<'_> {
             .into());
         }
         writeln!(out, "Force deleting all active members in the group: {id}")?;
-        self.remove(&group).await
-    }
-
-    async fn remove(&self, group: &Group) -> Result<(), Failure> {
-        let identity = |member: &server::Member| MemberIdentity {
-            member_id: if member.instance.is_some() { String::new() } else { member.id.clone() },
-            group_instance_id: member.instance.clone(),
-            reason: Some("member was removed by an admin".into()),
-        };
-        let request = LeaveGroupRequest {
-            group_id: group.id.clone(),
-            members: group.members.iter().map(identity).collect(),
-            ..LeaveGroupRequest::default()
-        };
-        let response = self.cluster.coordinator(CoordinatorKind::Group, &group.id, &request).await;
-        let response = response.map_err(|error| crate::consumer_groups::executed(error.into()))?;
-        ToolException::of_item(response.error_code, None)?;
-        for member in response.members {
-            // A member that has left in the meantime counts as removed.
-            if ErrorCode::from_i16(member.error_code) != Some(ErrorCode::UnknownMemberId) {
-                ToolException::of_item(member.error_code, None)?;
-            }
-        }
-        Ok(())
+        Admin::new(self.cluster).remove_group_members(&group).await.map_err(|error| match error.rejection() {
+            Some(_) => to_exception(error).into(),
+            None => crate::consumer_groups::got(error).into(),
+        })
     }
 
     async fn move_offsets(&self, out: &mut Out) -> Result<bool, Failure> {
@@ -315,55 +293,45 @@ impl Application<'_> {
 
     /// Computes the new offsets of the input topics.
     async fn targets(&self, partitions: &[TopicPartition], out: &mut Out) -> Result<Offsets, Failure> {
-        let opts = self.opts;
-        let at = async |spec| server::offsets(self.cluster, partitions, spec).await;
-        if opts.has("to-latest") {
-            return Ok(at(OffsetSpec::Latest).await?);
-        }
-        let requested: Offsets = if let Some(offset) = opts.long("to-offset") {
-            partitions.iter().map(|at| (at.clone(), offset)).collect()
+        let (opts, mut current) = (self.opts, Offsets::new());
+        let all = |target| partitions.iter().map(|at| (at.clone(), target)).collect();
+        let targets: reset::Targets = if opts.has("to-latest") {
+            all(ResetTarget::Latest)
+        } else if let Some(offset) = opts.long("to-offset") {
+            all(ResetTarget::Offset(offset))
         } else if let Some(by) = opts.long("shift-by") {
             // Shift from the committed offset, or without one from the end, like a consumer's default
             // auto.offset.reset.
-            let committed = server::committed(self.cluster, self.id()).await?;
-            let ends = at(OffsetSpec::Latest).await?;
-            let position = |at: &TopicPartition| {
-                committed.get(at).map(|(offset, _)| *offset).or_else(|| ends.get(at).copied())
-            };
-            partitions.iter().filter_map(|at| Some((at.clone(), position(at)?.saturating_add(by)))).collect()
+            let committed = server::committed(self.cluster, self.id()).await?.offsets;
+            current = server::offsets(self.cluster, partitions, OffsetSpec::Latest).await?;
+            current.extend(committed);
+            all(ResetTarget::Shift(by))
         } else if let Some(file) = opts.value("from-file") {
-            from_csv(&files::read(file)?)?
+            let mut requested = from_csv(&files::read(file)?)?;
+            requested.retain(|at, _| partitions.contains(at));
+            reset::exactly(requested)
         } else if let Some(text) = opts.value("to-datetime") {
-            return self.at_time(partitions, plan::date_time(text).map_err(unwrapped)?, out).await;
+            all(ResetTarget::Time(plan::date_time(text).map_err(unwrapped)?))
         } else if let Some(text) = opts.value("by-duration") {
-            let then = reset::now_ms().saturating_sub(plan::duration_ms(text)?);
-            return self.at_time(partitions, then, out).await;
+            all(ResetTarget::Time(reset::now_ms().saturating_sub(plan::duration_ms(text)?)))
         } else {
-            return Ok(at(OffsetSpec::Earliest).await?);
+            all(ResetTarget::Earliest)
         };
-        let (starts, ends) = (at(OffsetSpec::Earliest).await?, at(OffsetSpec::Latest).await?);
-        let (offsets, notices) = within(&requested, &starts, &ends);
-        notices.iter().try_for_each(|notice| writeln!(out, "{notice}"))?;
-        Ok(offsets)
-    }
-
-    async fn at_time(
-        &self,
-        partitions: &[TopicPartition],
-        timestamp: i64,
-        out: &mut Out,
-    ) -> Result<Offsets, Failure> {
-        let mut listed = server::offsets(self.cluster, partitions, OffsetSpec::Timestamp(timestamp)).await?;
-        let ends = server::offsets(self.cluster, partitions, OffsetSpec::Latest).await?;
-        for (at, offset) in listed.iter_mut().filter(|(_, offset)| **offset < 0) {
-            *offset = ends.get(at).copied().unwrap_or_default();
-            writeln!(
-                out,
-                "Partition {} from topic {} is empty, without a committed record. Falling back to latest known offset.",
-                at.partition, at.topic
-            )?;
+        let resets = reset::planned(self.cluster, &targets, &current).await?;
+        for (at, reset) in &resets {
+            if reset.is_after_last_record {
+                writeln!(
+                    out,
+                    "Partition {} from topic {} is empty, without a committed record. Falling back to latest known offset.",
+                    at.partition, at.topic
+                )?;
+            } else if matches!(targets[at], ResetTarget::Offset(_) | ResetTarget::Shift(_))
+                && let Some(notice) = reset.log.and_then(|log| notice(reset.requested, log))
+            {
+                writeln!(out, "{notice}")?;
+            }
         }
-        Ok(listed)
+        Ok(resets.into_iter().map(|(at, reset)| (at, reset.to)).collect())
     }
 
     async fn delete_topics(&self, out: &mut Out) -> Result<(), Failure> {
@@ -394,18 +362,11 @@ impl Application<'_> {
     }
 
     async fn delete(&self, topics: &[&str]) -> Result<(), Failure> {
-        let state = |name: &&str| DeleteTopicState { name: Some((*name).to_owned()), ..Default::default() };
-        let request = DeleteTopicsRequest {
-            topics: topics.iter().map(state).collect(),
-            topic_names: topics.iter().map(|name| (*name).to_owned()).collect(),
-            timeout_ms: TIMEOUT_MS,
-        };
-        let response = self.cluster.controller(&request).await.map_err(ToolException::from)?;
+        let topics = topics.iter().map(|name| (*name).to_owned()).collect();
         let mut has_failed = false;
-        for result in response.responses {
-            if let Err(exception) = ToolException::of_item(result.error_code, result.error_message.as_deref())
-            {
-                eprintln!("ERROR: deleting topic {}\n{}", result.name.unwrap_or_default(), exception.text());
+        for (name, result) in Admin::new(self.cluster).delete_topics(topics).await.map_err(to_exception)? {
+            if let Err(error) = result {
+                eprintln!("ERROR: deleting topic {name}\n{}", to_exception(error).text());
                 has_failed = true;
             }
         }
@@ -416,8 +377,6 @@ impl Application<'_> {
         Ok(())
     }
 }
-
-type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// Unwraps a timestamp parse error: the group tools wrap it in another exception, but this tool does not.
 fn unwrapped(exception: ToolException) -> ToolException {
@@ -455,27 +414,12 @@ fn from_csv(text: &str) -> Result<Offsets, ToolException> {
     Ok(offsets)
 }
 
-/// Clamps offsets to each log's start and end offset, omitting partitions that do not exist.
-fn within(requested: &Offsets, starts: &Offsets, ends: &Offsets) -> (Offsets, Vec<String>) {
-    let (mut offsets, mut notices) = (Offsets::new(), Vec::new());
-    for (at, &offset) in requested {
-        let (Some(&start), Some(&end)) = (starts.get(at), ends.get(at)) else { continue };
-        let offset = if offset >= end {
-            notices.push(format!(
-                "New offset ({offset}) is higher than latest offset. Value will be set to {end}"
-            ));
-            end
-        } else if offset > start {
-            offset
-        } else {
-            notices.push(format!(
-                "New offset ({offset}) is lower than earliest offset. Value will be set to {start}"
-            ));
-            start
-        };
-        offsets.insert(at.clone(), offset);
-    }
-    (offsets, notices)
+/// Returns Kafka's notice for an offset that is at or beyond an end of the log.
+fn notice(offset: i64, (start, end): (i64, i64)) -> Option<String> {
+    let (bound, to) =
+        if offset >= end { ("higher than latest", end) } else { ("lower than earliest", start) };
+    (offset >= end || offset <= start)
+        .then(|| format!("New offset ({offset}) is {bound} offset. Value will be set to {to}"))
 }
 
 /// Returns whether `topic` is named like an internal topic of the Kafka Streams application.
@@ -514,15 +458,11 @@ mod tests {
     }
 
     #[test]
-    fn offsets_stay_in_the_log() {
-        let all = |offset| Offsets::from([(at(0), offset)]);
-        let (offsets, notices) = within(&all(50), &all(2), &all(9));
-        assert_eq!((offsets, notices.len()), (all(9), 1));
-        assert_eq!(notices[0], "New offset (50) is higher than latest offset. Value will be set to 9");
-        let (offsets, notices) = within(&all(-1), &all(2), &all(9));
-        assert_eq!(offsets, all(2));
-        assert_eq!(notices[0], "New offset (-1) is lower than earliest offset. Value will be set to 2");
-        assert_eq!(within(&all(5), &all(2), &all(9)), (all(5), vec![]));
+    fn offsets_at_an_end_of_the_log_get_a_notice() {
+        let of = |offset| notice(offset, (2, 9)).unwrap_or_default();
+        assert_eq!(of(50), "New offset (50) is higher than latest offset. Value will be set to 9");
+        assert_eq!(of(-1), "New offset (-1) is lower than earliest offset. Value will be set to 2");
+        assert!(of(9).contains("higher") && of(2).contains("lower") && of(5).is_empty());
     }
 
     #[test]

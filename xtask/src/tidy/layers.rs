@@ -101,11 +101,17 @@ const RULES: &[CrateRule] = &[
     ),
     rule("ottla-raft-grpc", 3, Some(&["ottla-quorum", "ottla-raft", "ottla-log"])),
     rule("ottla-cli", 3, Some(&["ottla-client", "ottla-config", "ottla-protocol", "ottla-security"])),
+    rule(
+        "ottla-admin",
+        3,
+        Some(&["ottla-client", "ottla-config", "ottla-metadata", "ottla-protocol", "ottla-security"]),
+    ),
     rule("ottla-broker", 4, None),
     rule(
         "ottla-record-tools",
         4,
         Some(&[
+            "ottla-admin",
             "ottla-cli",
             "ottla-client",
             "ottla-pattern",
@@ -115,18 +121,17 @@ const RULES: &[CrateRule] = &[
         ]),
     ),
     rule("ottla-tools", 5, None),
-    // The console rebalances and drains with the code of the commands.
     rule(
         "ottla-ops",
         5,
         Some(&[
+            "ottla-admin",
             "ottla-client",
             "ottla-metadata",
             "ottla-protocol",
             "ottla-records",
             "ottla-security",
             "ottla-status",
-            "ottla-tools",
         ]),
     ),
     rule("ottla-server", 6, None),
@@ -150,6 +155,7 @@ const RESTRICTED: &[(&str, &[&str])] = &[
     (
         "tokio",
         &[
+            "ottla-admin",
             "ottla-client",
             "ottla-event-loop",
             "ottla-quota",
@@ -241,10 +247,6 @@ fn check_internal(from: &str, to: &str, kind: &str, example: bool) -> Option<Str
     let Some(source) = RULES.iter().find(|r| r.name == from) else {
         return (!example).then(|| format!("{dependency}: this package has no layer"));
     };
-    // The console still rebalances and drains with the code of the commands.
-    if (from, to) == ("ottla-ops", "ottla-tools") {
-        return None;
-    }
     if to == BASE && from != BASE {
         return None;
     }
@@ -341,6 +343,15 @@ mod tests {
         assert!(faults("ottla-server", json!([{"name": "ottla-local-cluster", "kind": null}])).is_empty());
         assert_eq!(faults("ottla-broker", json!([{"name": "ottla-local-cluster", "kind": null}])).len(), 1);
         assert_eq!(faults("ottla-newcomer", json!([])).len(), 1);
+    }
+
+    #[test]
+    fn the_console_uses_the_admin_crate_and_never_the_tools() {
+        use serde_json::json;
+        assert!(faults("ottla-ops", json!([{"name": "ottla-admin", "kind": null}])).is_empty());
+        for kind in [Value::Null, json!("dev")] {
+            assert_eq!(faults("ottla-ops", json!([{"name": "ottla-tools", "kind": kind}])).len(), 1);
+        }
     }
 
     #[test]

@@ -1,21 +1,6 @@
 //! "Did you mean" suggestions for mistyped flags, commands, topics, groups and keys.
 
-use ottla_config::edits;
-
-/// Returns the only name that starts with `typed`, or else the nearest name within one edit per three
-/// letters, ignoring case.
-pub fn nearest<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let known: Vec<&str> = known.into_iter().collect();
-    if typed.len() >= 2 {
-        let mut longer = known.iter().filter(|name| name.starts_with(typed));
-        if let (Some(only), None) = (longer.next(), longer.next()) {
-            return Some(only);
-        }
-    }
-    let lower = typed.to_lowercase();
-    let (distance, name) = known.iter().map(|name| (edits(&lower, &name.to_lowercase()), *name)).min()?;
-    (distance <= typed.chars().count().div_ceil(3)).then_some(name)
-}
+pub use ottla_config::nearest_name as nearest;
 
 #[cfg(test)]
 mod tests {

@@ -4,6 +4,7 @@ mod attempts;
 mod bootstrap;
 mod error;
 mod error_codes;
+mod log_dirs;
 mod offsets;
 mod route;
 mod topics;

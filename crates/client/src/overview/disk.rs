@@ -1,6 +1,5 @@
 //! Disk usage of the brokers' log directories.
 
-use ottla_protocol::messages::DescribeLogDirsRequest;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -54,8 +53,8 @@ pub(super) async fn fetch(cluster: &Cluster, brokers: &[Broker]) -> Vec<Disk> {
         let (cluster, id) = (cluster.clone(), broker.id);
         asked.spawn(async move {
             // An empty topic list returns only the directories.
-            let request = DescribeLogDirsRequest { topics: Some(Vec::new()) };
-            let response = timeout(PROBE_TIMEOUT, cluster.node(id, &request)).await.ok()?.ok()?;
+            let response = cluster.log_dirs(id, Some(Vec::new()), true);
+            let response = timeout(PROBE_TIMEOUT, response).await.ok()?.ok()?;
             Some(response.results.into_iter().map(move |dir| Disk {
                 broker: id,
                 dir: dir.log_dir,

@@ -2,9 +2,8 @@
 
 mod alter;
 
+use ottla_admin::{Admin, ConfigResourceType};
 use ottla_client::Cluster;
-use ottla_protocol::messages::DescribeConfigsRequest;
-use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -12,10 +11,6 @@ use serde::{Deserialize, Serialize};
 use super::topics::{Operation, ROUTE_TIMEOUT, TopicNamePath, found};
 use super::{ApiError, Call, Route};
 pub(super) use alter::check_entry;
-
-/// Kafka's resource types.
-pub(super) const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
 
 pub(super) fn routes() -> Vec<Route> {
     let routes = [
@@ -104,38 +99,24 @@ enum Resource<'a> {
 }
 
 impl Resource<'_> {
-    fn wire(self) -> (i8, String) {
+    fn id(self) -> (ConfigResourceType, String) {
         match self {
-            Resource::Topic(name) => (TOPIC, name.to_owned()),
-            Resource::Node(id) => (BROKER, id.to_string()),
+            Resource::Topic(name) => (ConfigResourceType::Topic, name.to_owned()),
+            Resource::Node(id) => (ConfigResourceType::Broker, id.to_string()),
         }
     }
 
     async fn describe(self, cluster: &Cluster) -> Result<Vec<ConfigEntry>, ApiError> {
-        let (resource_type, resource_name) = self.wire();
+        let (resource_type, resource_name) = self.id();
         let (kind, permission) = match self {
             Resource::Topic(_) => ("topic", "the DescribeConfigs permission on the topic"),
             Resource::Node(_) => ("node", "the DescribeConfigs permission on the cluster"),
         };
         let action = format!("read the configuration of {kind} {resource_name}");
         let operation = Operation { action, permission, changes: false };
-        let request = DescribeConfigsRequest {
-            resources: vec![DescribeConfigsResource {
-                resource_type,
-                resource_name,
-                configuration_keys: None,
-            }],
-            include_synonyms: true,
-            include_documentation: true,
-        };
-        let response = match self {
-            Resource::Topic(_) => cluster.any(&request).await,
-            // Only the node itself knows its properties file.
-            Resource::Node(id) => cluster.node(id, &request).await,
-        };
-        let result = operation.only(response.map_err(|error| operation.unanswered(&error))?.results)?;
-        operation.check(result.error_code, result.error_message.as_deref())?;
-        Ok(result.configs.into_iter().map(ConfigEntry::from).collect())
+        let admin = Admin::new(cluster).include_synonyms(true).include_documentation(true);
+        let configs = admin.describe_configs(resource_type, &resource_name, None).await;
+        Ok(configs.map_err(|error| operation.failed(&error))?.into_iter().map(ConfigEntry::from).collect())
     }
 }
 

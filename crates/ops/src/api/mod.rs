@@ -5,7 +5,7 @@ mod call;
 mod clients;
 mod command;
 mod configs;
-pub(crate) mod groups;
+mod groups;
 mod history;
 mod messages;
 pub(crate) mod nodes;
@@ -22,7 +22,6 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
-use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition};
 use tokio::time::timeout;
 
 use crate::guard::RouteKind;
@@ -70,6 +69,15 @@ impl ApiError {
 
     pub(crate) fn not_found(why: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::NOT_FOUND, why)
+    }
+}
+
+impl From<ottla_admin::Error> for ApiError {
+    fn from(error: ottla_admin::Error) -> ApiError {
+        match error.cluster_error() {
+            Some(cause) => cause.clone().into(),
+            None => ApiError::new(StatusCode::BAD_GATEWAY, error),
+        }
     }
 }
 
@@ -127,26 +135,6 @@ fn page<T>(target: &Target, max: i64, default: i64, rows: Vec<T>) -> Result<(usi
     let all = rows.len();
     let skip = usize::try_from(offset).unwrap_or(usize::MAX);
     Ok((all, rows.into_iter().skip(skip).take(usize::try_from(limit).unwrap_or(1)).collect()))
-}
-
-/// Fetches the earliest and latest offset of each partition. Partitions that return an error are omitted.
-pub(crate) async fn offset_ranges(
-    cluster: &Cluster,
-    partitions: &[TopicPartition],
-) -> Result<BTreeMap<TopicPartition, (i64, i64)>, ApiError> {
-    let queries_for =
-        |spec: OffsetSpec| partitions.iter().map(move |at| (at.clone(), spec)).collect::<Vec<_>>();
-    let (first, next) = (queries_for(OffsetSpec::Earliest), queries_for(OffsetSpec::Latest));
-    let isolation = Isolation::ReadUncommitted;
-    let (first, next) =
-        tokio::join!(cluster.list_offsets(&first, isolation), cluster.list_offsets(&next, isolation));
-    let (first, next) = (first?, next?);
-    let extent = |(at, found): (TopicPartition, Result<ottla_client::OffsetAndTimestamp, _>)| {
-        let next = found.ok()?.offset;
-        let first = first.get(&at)?.as_ref().ok()?.offset;
-        Some((at, (first, next)))
-    };
-    Ok(next.into_iter().filter_map(extent).collect())
 }
 
 #[cfg(test)]

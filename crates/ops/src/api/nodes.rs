@@ -99,17 +99,27 @@ async fn check_reachable(cluster: &Cluster, id: i32) -> Result<(), ApiError> {
     }
 }
 
+/// Converts the error of a request of this API.
+fn failure(api: &str, error: ottla_admin::Error) -> ApiError {
+    error.rejection().map(|(code, message)| rejection(api, code, message)).unwrap_or_else(|| error.into())
+}
+
 /// Converts the error code of a response.
 fn check_code(api: &str, code: i16, message: Option<&str>) -> Result<(), ApiError> {
-    let code = ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError);
+    match ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError) {
+        ErrorCode::None => Ok(()),
+        code => Err(rejection(api, code, message)),
+    }
+}
+
+fn rejection(api: &str, code: ErrorCode, message: Option<&str>) -> ApiError {
     let status = match code {
-        ErrorCode::None => return Ok(()),
         ErrorCode::ClusterAuthorizationFailed => StatusCode::FORBIDDEN,
         ErrorCode::InvalidConfig | ErrorCode::InvalidRequest => StatusCode::BAD_REQUEST,
         _ => StatusCode::BAD_GATEWAY,
     };
     let why = message.filter(|message| !message.is_empty()).unwrap_or(exception::message(code));
-    Err(ApiError::new(status, format!("{api} failed: {why}")))
+    ApiError::new(status, format!("{api} failed: {why}"))
 }
 
 /// An ACL operation: its name and its code.

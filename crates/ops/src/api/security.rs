@@ -103,13 +103,18 @@ fn denied(action: &str, operation: &str) -> ApiError {
     ApiError::new(StatusCode::FORBIDDEN, why)
 }
 
-/// Converts an error code of a response. `operation` is the one on the cluster that `action` needs.
-fn outcome(code: i16, message: Option<&str>, action: &str, operation: &str) -> Result<(), ApiError> {
-    let code = ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError);
+/// Converts an error. `operation` is the one on the cluster that `action` needs.
+fn failure(error: ottla_admin::Error, action: &str, operation: &str) -> ApiError {
+    match error.rejection() {
+        Some((code, message)) => rejection(code, message, action, operation),
+        None => error.into(),
+    }
+}
+
+fn rejection(code: ErrorCode, message: Option<&str>, action: &str, operation: &str) -> ApiError {
     let status = match code {
-        ErrorCode::None => return Ok(()),
-        ErrorCode::ClusterAuthorizationFailed => return Err(denied(action, operation)),
-        ErrorCode::SecurityDisabled => return Err(ApiError::new(StatusCode::CONFLICT, NO_AUTHORIZER)),
+        ErrorCode::ClusterAuthorizationFailed => return denied(action, operation),
+        ErrorCode::SecurityDisabled => return ApiError::new(StatusCode::CONFLICT, NO_AUTHORIZER),
         ErrorCode::ResourceNotFound => StatusCode::NOT_FOUND,
         ErrorCode::InvalidRequest | ErrorCode::UnacceptableCredential | ErrorCode::UnsupportedVersion => {
             StatusCode::BAD_REQUEST
@@ -117,7 +122,7 @@ fn outcome(code: i16, message: Option<&str>, action: &str, operation: &str) -> R
         _ => StatusCode::BAD_GATEWAY,
     };
     let message = message.filter(|message| !message.is_empty()).unwrap_or(exception::message(code));
-    Err(ApiError::new(status, format!("failed to {action}: {message}")))
+    ApiError::new(status, format!("failed to {action}: {message}"))
 }
 
 /// Validates a name that is about to be stored. Kafka would accept surrounding spaces, but they are nearly always
@@ -173,11 +178,9 @@ mod tests {
 
     #[test]
     fn a_denial_names_the_missing_operation() {
-        let error = outcome(ErrorCode::ClusterAuthorizationFailed.code(), None, "list ACLs", "DESCRIBE");
-        let error = error.expect_err("denied");
+        let error = rejection(ErrorCode::ClusterAuthorizationFailed, None, "list ACLs", "DESCRIBE");
         assert!(error.status == 403 && error.why.contains("DESCRIBE operation on the cluster"), "{error:?}");
-        assert_eq!(outcome(0, Some(""), "list ACLs", "DESCRIBE"), Ok(()));
-        assert_eq!(outcome(i16::MAX, None, "list ACLs", "DESCRIBE").expect_err("unknown").status, 502);
+        assert_eq!(rejection(ErrorCode::UnknownServerError, None, "list ACLs", "DESCRIBE").status, 502);
     }
 
     #[test]

@@ -12,11 +12,10 @@ mod tier;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use ottla_client::cluster::ErrorCodes;
+use ottla_admin::{Error, Results};
 use ottla_client::{Cluster, ClusterError, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use ottla_protocol::wire::Request;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::time::{sleep, timeout};
@@ -108,37 +107,39 @@ impl Operation {
         Operation { action, permission, changes: !call.dry_run }
     }
 
-    /// Sends a request that counts towards `controller_mutation_rate`, without waiting for that quota.
-    pub(super) async fn send<R: Request>(
+    /// Returns the result for the only topic of a change that counts towards `controller_mutation_rate`.
+    pub(super) async fn only<T>(
         &self,
         call: &Call,
-        cluster: &Cluster,
-        request: &R,
-    ) -> Result<R::Response, ApiError>
-    where
-        R::Response: ErrorCodes,
-    {
-        let response = cluster
-            .controller_without_quota_retries(request)
+        results: Result<Results<String, T>, Error>,
+    ) -> Result<T, ApiError> {
+        let result = results.map_err(|error| self.failed(&error))?.into_iter().next();
+        self.finish(call, result.ok_or_else(|| self.interrupted("the broker's response has no result"))?.1)
             .await
-            .map_err(|error| self.unanswered(&error))?;
-        let mut is_throttled = false;
-        response.codes(&mut |code| is_throttled |= code == ErrorCode::ThrottlingQuotaExceeded.code());
-        if is_throttled {
+    }
+
+    /// Converts the result of such a change.
+    pub(super) async fn finish<T>(&self, call: &Call, result: Result<T, Error>) -> Result<T, ApiError> {
+        if result.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::ThrottlingQuotaExceeded)) {
             // The broker mutes the connection, which the user's other pages share.
             call.caller.client_handle.forget().await;
         }
-        Ok(response)
+        result.map_err(|error| self.failed(&error))
+    }
+
+    pub(super) fn failed(&self, error: &Error) -> ApiError {
+        match error.rejection() {
+            Some((code, message)) => self.rejected(code, message),
+            None => self.interrupted(&admin_cause_of(error)),
+        }
     }
 
     /// Converts an error code of a response.
-    pub(super) fn check(&self, code: i16, message: Option<&str>) -> Result<(), ApiError> {
-        let code = ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError);
+    pub(super) fn rejected(&self, code: ErrorCode, message: Option<&str>) -> ApiError {
         let cause = message.filter(|text| !text.is_empty()).unwrap_or(exception::message(code));
         let status = match code {
-            ErrorCode::None => return Ok(()),
             ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
-                return Err(self.denied());
+                return self.denied();
             }
             ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => StatusCode::NOT_FOUND,
             ErrorCode::TopicAlreadyExists => StatusCode::CONFLICT,
@@ -147,29 +148,19 @@ impl Operation {
                     "failed to {}: the quota controller_mutation_rate is exceeded. Try again later, or raise it.",
                     self.action
                 );
-                return Err(ApiError::new(StatusCode::TOO_MANY_REQUESTS, why));
+                return ApiError::new(StatusCode::TOO_MANY_REQUESTS, why);
             }
             code if code == ErrorCode::UnknownServerError || exception::retriable(code) => {
-                return Err(self.interrupted(cause));
+                return self.interrupted(cause);
             }
             _ => StatusCode::BAD_REQUEST,
         };
-        Err(ApiError::new(status, format!("failed to {}: {cause}", self.action)))
-    }
-
-    /// Returns the result for the only resource of a request.
-    pub(super) fn only<T>(&self, results: Vec<T>) -> Result<T, ApiError> {
-        results.into_iter().next().ok_or_else(|| self.interrupted("the broker's response has no result"))
+        ApiError::new(status, format!("failed to {}: {cause}", self.action))
     }
 
     pub(super) fn denied(&self) -> ApiError {
         let why = format!("not authorized to {}: this requires {}", self.action, self.permission);
         ApiError::new(StatusCode::FORBIDDEN, why)
-    }
-
-    /// Converts the failure of a request that got no response.
-    pub(super) fn unanswered(&self, error: &ClusterError) -> ApiError {
-        self.interrupted(&cause_of(error))
     }
 
     fn interrupted(&self, cause: &str) -> ApiError {
@@ -190,6 +181,10 @@ fn cause_of(error: &ClusterError) -> String {
         ClusterError::UnknownNode(id) => format!("node {id} is down"),
         other => other.to_string(),
     }
+}
+
+fn admin_cause_of(error: &Error) -> String {
+    error.cluster_error().map_or_else(|| error.to_string(), cause_of)
 }
 
 /// Waits briefly until a broker has applied a change that the controller committed, so that the caller's next
@@ -217,9 +212,9 @@ mod tests {
     fn errors_give_the_cause_and_the_next_step() {
         let error = |changes, code: ErrorCode, message| {
             let operation = Operation { action: "delete topic t".into(), permission: "Delete", changes };
-            operation.check(code.code(), message).err().map(|error| (error.status.as_u16(), error.why))
+            Some(operation.rejected(code, message)).map(|error| (error.status.as_u16(), error.why))
         };
-        assert_eq!(error(true, ErrorCode::None, None), None);
+
         assert_eq!(
             error(true, ErrorCode::TopicAuthorizationFailed, None),
             Some((403, "not authorized to delete topic t: this requires Delete".into()))

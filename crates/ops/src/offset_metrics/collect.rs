@@ -4,20 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_admin::{Admin, GroupDescription, GroupType, TopicIndex};
 use ottla_client::{Cluster, TopicPartition};
-use ottla_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla_protocol::messages::{
-    DescribeShareGroupOffsetsRequest, ListGroupsRequest, ListOffsetsRequest, MetadataResponse,
-    OffsetFetchRequest,
-};
+use ottla_protocol::messages::MetadataResponse;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::snapshot::{GroupReport, Listing, OffsetSnapshot, Position};
 use crate::api::ApiError;
-use crate::api::groups::described::{Description, GROUP_TYPES, describe};
-use crate::api::groups::{SHARE, TopicIndex, all_offsets_request, committed};
 use crate::cluster_client::ClusterClient;
 
 /// The timeout of one request to a broker.
@@ -52,7 +46,7 @@ pub(super) async fn collect(
     purpose: Purpose,
 ) -> Result<OffsetSnapshot, ApiError> {
     let cluster = client.brokers().await?;
-    let metadata = cluster.metadata(None).await?;
+    let (admin, metadata) = (Admin::new(&cluster), cluster.metadata(None).await?);
     let (known, leaderless) = (Arc::new(TopicIndex::of(&metadata)), leaderless(&metadata));
     drop(metadata);
     let mut listing = list_groups(&cluster, &known, purpose).await;
@@ -61,16 +55,16 @@ pub(super) async fn collect(
     snapshot.update_groups(listing, Instant::now());
 
     // The end offsets are read after the groups' offsets, so that no group appears to be ahead.
-    let is_small = known.led.len() + leaderless.len() <= MAX_PARTITIONS;
+    let is_small = known.leaders.len() + leaderless.len() <= MAX_PARTITIONS;
     let wanted: BTreeSet<TopicPartition> = match is_small {
-        true => known.led.keys().cloned().chain(leaderless).collect(),
+        true => known.leaders.keys().cloned().chain(leaderless).collect(),
         false => (snapshot.consumed().into_iter())
-            .filter(|at| known.led.contains_key(at) || leaderless.contains(at))
+            .filter(|at| known.leaders.contains_key(at) || leaderless.contains(at))
             .collect(),
     };
     let offsets = async |timestamp| -> BTreeMap<TopicPartition, i64> {
         let queries = wanted.iter().map(|at| (at.clone(), timestamp)).collect();
-        let found = list_offsets(&cluster, &known, &queries).await;
+        let found = admin.poll_offsets(&known, &queries, BROKER_TIMEOUT).await;
         found.into_iter().filter_map(|(at, found)| Some((at, found?.0))).collect()
     };
     let found = tokio::join!(offsets(EARLIEST), offsets(LATEST));
@@ -82,7 +76,7 @@ pub(super) async fn collect(
         if lookups.is_empty() || snapshot.at.elapsed() > LOOKUP_TIME {
             break;
         }
-        for (at, found) in list_offsets(&cluster, &known, &lookups).await {
+        for (at, found) in admin.poll_offsets(&known, &lookups, BROKER_TIMEOUT).await {
             if let Some(time_ms) = lookups.get(&at) {
                 snapshot.looked_up(&at, *time_ms, found);
             }
@@ -103,45 +97,6 @@ async fn response<T, E>(request: impl Future<Output = Result<T, E>>) -> Option<T
     timeout(BROKER_TIMEOUT, request).await.ok()?.ok()
 }
 
-/// Sends one ListOffsets request to each leader, without retries. Returns the offset and timestamp that was
-/// found in each partition, if any. Partitions that fail are omitted.
-async fn list_offsets(
-    cluster: &Cluster,
-    known: &TopicIndex,
-    timestamps: &BTreeMap<TopicPartition, i64>,
-) -> Vec<(TopicPartition, Option<(i64, i64)>)> {
-    let mut by_leader: BTreeMap<i32, Vec<ListOffsetsTopic>> = BTreeMap::new();
-    for (at, timestamp) in timestamps {
-        let Some(leader) = known.led.get(at) else { continue };
-        let partition = ListOffsetsPartition {
-            partition_index: at.partition,
-            current_leader_epoch: -1,
-            timestamp: *timestamp,
-        };
-        let topics = by_leader.entry(*leader).or_default();
-        match topics.last_mut() {
-            Some(topic) if *topic.name == *at.topic => topic.partitions.push(partition),
-            _ => topics.push(ListOffsetsTopic { name: at.topic.to_string(), partitions: vec![partition] }),
-        }
-    }
-    let mut requests = JoinSet::new();
-    for (leader, topics) in by_leader {
-        let (cluster, request) =
-            (cluster.clone(), ListOffsetsRequest { replica_id: -1, topics, ..Default::default() });
-        requests
-            .spawn(async move { response(response(cluster.connection(leader)).await?.call(&request)).await });
-    }
-    let mut found = Vec::new();
-    for topic in requests.join_all().await.into_iter().flatten().flat_map(|response| response.topics) {
-        let name: Arc<str> = topic.name.into();
-        found.extend(topic.partitions.iter().filter(|it| it.error_code == 0).map(|it| {
-            let at = TopicPartition::new(name.clone(), it.partition_index);
-            (at, (it.offset >= 0).then_some((it.offset, it.timestamp)))
-        }));
-    }
-    found
-}
-
 /// Fetches the groups of all coordinators concurrently.
 async fn list_groups(cluster: &Cluster, known: &Arc<TopicIndex>, purpose: Purpose) -> Listing {
     let mut tasks = JoinSet::new();
@@ -160,10 +115,11 @@ async fn list_groups(cluster: &Cluster, known: &Arc<TopicIndex>, purpose: Purpos
 
 /// Fetches the groups that one broker coordinates.
 async fn coordinated(cluster: &Cluster, node: i32, known: &TopicIndex, purpose: Purpose) -> Listing {
-    let Some(listed) = response(cluster.node(node, &ListGroupsRequest::default())).await else {
+    let admin = &Admin::new(cluster);
+    let Ok(listed) = timeout(BROKER_TIMEOUT, admin.list_groups_on(node)).await else {
         return Listing::default();
     };
-    let (count, is_complete, mut listed) = (listed.groups.len(), listed.error_code == 0, listed.groups);
+    let (count, is_complete, mut listed) = (listed.groups.len(), listed.error.is_none(), listed.groups);
     listed.retain(|group| group.group_id.len() <= MAX_GROUP_ID_BYTES);
     // Sorted, so that the same groups are omitted each time.
     listed.sort_by(|a, b| a.group_id.cmp(&b.group_id));
@@ -176,15 +132,18 @@ async fn coordinated(cluster: &Cluster, node: i32, known: &TopicIndex, purpose: 
         })
         .collect();
     let (positions, members) =
-        tokio::join!(positions(cluster, node, &groups, known), members(cluster, node, &groups));
+        tokio::join!(positions(admin, node, &groups, known), members(admin, node, &groups));
     for (id, positions) in positions {
         groups.entry(id).and_modify(|group| group.positions = Some(positions));
     }
     for described in members {
-        if let Some(group) = groups.get_mut(&described.name) {
+        if let Some(group) = groups.get_mut(&described.id) {
             group.members = Some(described.members.len());
-            group.assigned =
-                described.committing_partitions().filter(|at| known.led.contains_key(*at)).cloned().collect();
+            group.assigned = described
+                .committing_partitions()
+                .filter(|at| known.leaders.contains_key(*at))
+                .cloned()
+                .collect();
         }
     }
     Listing { left_out: count - groups.len(), groups, is_complete }
@@ -200,49 +159,43 @@ fn ids(groups: &Groups, is_wanted: impl Fn(&GroupReport) -> bool) -> Option<Vec<
 
 /// Fetches the groups' positions. Groups that fail are omitted.
 async fn positions(
-    cluster: &Cluster,
+    admin: &Admin,
     node: i32,
     groups: &Groups,
     known: &TopicIndex,
 ) -> Vec<(String, BTreeMap<TopicPartition, Option<Position>>)> {
     let mut found = Vec::new();
-    if let Some(ids) = ids(groups, |group| group.group_type != SHARE) {
-        let groups = ids.iter().map(|id| all_offsets_request(id)).collect();
-        let request = OffsetFetchRequest { groups, ..OffsetFetchRequest::default() };
-        let groups = response(cluster.node(node, &request)).await.into_iter().flat_map(|it| it.groups);
-        found.extend(groups.filter(|group| group.error_code == 0).map(|group| {
-            let (id, offsets) = (group.group_id.clone(), committed(group, known).into_iter());
-            (id, offsets.map(|(at, offset)| (at, Some(Position::Committed(offset)))).collect())
-        }));
-    }
-    if let Some(ids) = ids(groups, |group| group.group_type == SHARE) {
-        let groups =
-            ids.into_iter().map(|group_id| DescribeShareGroupOffsetsRequestGroup { group_id, topics: None });
-        let request = DescribeShareGroupOffsetsRequest { groups: groups.collect() };
-        let groups = response(cluster.node(node, &request)).await.into_iter().flat_map(|it| it.groups);
-        for group in groups.filter(|group| group.error_code == 0) {
-            let mut positions = BTreeMap::new();
-            for topic in group.topics {
-                let name: Arc<str> = topic.topic_name.into();
-                positions.extend(topic.partitions.iter().map(|it| {
-                    let is_known = it.error_code == 0 && it.start_offset >= 0 && it.lag >= 0;
-                    let position = Position::Share { start: it.start_offset, lag: it.lag };
-                    (TopicPartition::new(name.clone(), it.partition_index), is_known.then_some(position))
-                }));
-            }
-            found.push((group.group_id, positions));
+    for group_type in [GroupType::Classic, GroupType::Share] {
+        let is_share = group_type == GroupType::Share;
+        let is_wanted =
+            |group: &GroupReport| (GroupType::of(&group.group_type) == GroupType::Share) == is_share;
+        let Some(ids) = ids(groups, is_wanted) else { continue };
+        for (id, group) in
+            response(admin.group_offsets_on(node, group_type, ids, known)).await.unwrap_or_default()
+        {
+            let Ok(group) = group else { continue };
+            let position = |at: &TopicPartition, start| match &group.share_lags {
+                Some(lags) => lags.get(at).map(|&lag| Position::Share { start, lag }),
+                None => Some(Position::Committed(start)),
+            };
+            let failed = group.errors.iter().map(|(at, _)| at).filter(|_| is_share);
+            let unknown = group.unread.iter().chain(failed).map(|at| (at.clone(), None));
+            let positions = group.offsets.iter().map(|(at, offset)| (at.clone(), position(at, *offset)));
+            found.push((id, positions.chain(unknown).collect()));
         }
     }
     found
 }
 
 /// Fetches the groups' members. Groups that fail are omitted.
-async fn members(cluster: &Cluster, node: i32, groups: &Groups) -> Vec<Description> {
+async fn members(admin: &Admin, node: i32, groups: &Groups) -> Vec<GroupDescription> {
     let mut found = Vec::new();
-    for group_type in GROUP_TYPES {
-        if let Some(ids) = ids(groups, |group| group.group_type == group_type && group.members.is_none()) {
-            let groups = response(describe(cluster, Some(node), group_type, ids)).await.unwrap_or_default();
-            found.extend(groups.into_iter().filter(|(code, _)| *code == 0).map(|(_, group)| group));
+    for &group_type in GroupType::ALL {
+        if let Some(ids) =
+            ids(groups, |group| group.group_type == group_type.name() && group.members.is_none())
+        {
+            let groups = response(admin.describe_groups_on(node, group_type, ids)).await.unwrap_or_default();
+            found.extend(groups.into_iter().filter_map(|(_, group)| group.ok()));
         }
     }
     found

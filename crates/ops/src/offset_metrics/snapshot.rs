@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_admin::lag;
 use ottla_client::TopicPartition;
 use tokio::time::Instant;
 
 use super::history::History;
-use crate::api::groups::lag;
 use crate::observed::{MetricSample, MetricType};
 
 /// A value older than this is not reported.

@@ -5,18 +5,14 @@ use std::io::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use ottla_admin::{Admin, ConfigChange, ConfigResourceType};
 use ottla_cli::args::argparse::Parser;
 use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{AcknowledgeOutcome, AcknowledgeType, Cluster, ShareConsumer, SharedRecords};
-use ottla_protocol::messages::IncrementalAlterConfigsRequest;
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 
 use super::event;
 use crate::clients::{self, Signals};
 use crate::record_json::Json;
-
-/// `ConfigResource.Type.GROUP`.
-const GROUP: i8 = 32;
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {
@@ -97,20 +93,12 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
 
 /// Sets the group's `share.auto.offset.reset`.
 async fn set_offset_reset(cluster: &Cluster, group: &str, reset: &str) -> Result<(), Stop> {
-    let config = AlterableConfig {
-        name: "share.auto.offset.reset".to_owned(),
-        config_operation: 0,
-        value: Some(reset.to_owned()),
-    };
-    let resource =
-        AlterConfigsResource { resource_type: GROUP, resource_name: group.to_owned(), configs: vec![config] };
-    let answer = cluster
-        .any(&IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false })
-        .await?;
-    match answer.responses.into_iter().find(|response| response.error_code != 0) {
-        Some(refused) => Err(Stop::error(refused.error_message.unwrap_or_default())),
-        None => Ok(()),
-    }
+    let change = ConfigChange::new(
+        ConfigResourceType::Group,
+        group,
+        [("share.auto.offset.reset", Some(reset.to_owned()))],
+    );
+    Admin::new(cluster).alter_configs(vec![change], false).await.map_err(|error| crate::stop(&error))
 }
 
 async fn read(

@@ -14,56 +14,27 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
+use ottla_admin::Admin;
 use ottla_cli::args::jopt::{ParsedOptions, Parser};
 use ottla_cli::runtime::{self, Out, Stop, ToolException};
-use ottla_client::{Cluster, ErrorCodes};
-use ottla_protocol::messages::create_acls_request::AclCreation;
-use ottla_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use ottla_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
-use ottla_protocol::wire::Request;
+use ottla_client::Cluster;
 
-use crate::consumer_groups::executed;
+use crate::consumer_groups::{Failure, executed, got};
 use rules::Rules;
-use types::{Entry, Operation, Pattern, Permission, Resource, ResourcePattern};
+use types::{Entry, ResourcePattern};
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {
     runtime::tool("kafka-acls", args, acls)
 }
 
-/// A failure of the tool. A usage error prints the usage; an exception prints Kafka's one-line message.
-#[derive(Debug)]
-enum Failure {
-    Stop(Stop),
-    Exception(ToolException),
-}
-
-impl From<Stop> for Failure {
-    fn from(stop: Stop) -> Failure {
-        Failure::Stop(stop)
-    }
-}
-
-impl From<io::Error> for Failure {
-    fn from(error: io::Error) -> Failure {
-        Failure::Stop(error.into())
-    }
-}
-
-impl From<ToolException> for Failure {
-    fn from(exception: ToolException) -> Failure {
-        Failure::Exception(exception)
-    }
-}
-
-impl From<Failure> for Stop {
-    fn from(failure: Failure) -> Stop {
-        match failure {
-            Failure::Stop(stop) => stop,
-            Failure::Exception(exception) => {
-                Stop::on_stdout(format!("Error while executing ACL command: {}", exception.message))
-                    .and_err(exception.causes)
-            }
+/// A usage error prints the usage; an exception prints Kafka's one-line message.
+fn stop(failure: Failure) -> Stop {
+    match failure {
+        Failure::Stop(stop) => stop,
+        Failure::Exception(exception) => {
+            Stop::on_stdout(format!("Error while executing ACL command: {}", exception.message))
+                .and_err(exception.causes)
         }
     }
 }
@@ -76,17 +47,17 @@ fn acls(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let properties = runtime::properties(opts.value("command-config"))?;
     let (server, controller) = (opts.value("bootstrap-server"), opts.value("bootstrap-controller"));
     // Validate the options before connecting.
-    let plan = Plan::of(&p, &opts)?;
+    let plan = Plan::of(&p, &opts).map_err(stop)?;
     runtime::block_on(async {
         let cluster = runtime::open_either(server, controller, &properties).await;
-        let cluster = cluster
-            .map_err(|exception| Failure::Exception(executed(exception.calling(plan.first_call()))))?;
+        let cluster =
+            cluster.map_err(|exception| stop(executed(exception.calling(plan.first_call())).into()))?;
         match &plan {
             Plan::Add(rules) => add(&cluster, rules, out).await,
             Plan::Remove(rules) => remove(&cluster, rules, opts.has("force"), out).await,
             Plan::List(resources, principals) => list(&cluster, resources, principals, out).await,
         }
-        .map_err(Stop::from)
+        .map_err(stop)
     })
 }
 
@@ -112,45 +83,10 @@ impl Plan {
     }
 }
 
-/// Sends a request to any broker, or to the active controller with `--bootstrap-controller`, as Kafka's admin
-/// client does.
-async fn send<R: Request>(cluster: &Cluster, request: &R) -> Result<R::Response, ToolException>
-where
-    R::Response: ErrorCodes,
-{
-    let response = match cluster.of_controllers() {
-        true => cluster.controller(request).await,
-        false => cluster.any(request).await,
-    };
-    response.map_err(|error| executed(error.into()))
-}
-
 /// Fetches the ACLs that match a resource filter, or all ACLs without one.
 async fn existing(cluster: &Cluster, filter: Option<&ResourcePattern>) -> Result<Rules, ToolException> {
-    let request = DescribeAclsRequest {
-        resource_type_filter: filter.map_or(Resource::Any, |filter| filter.resource).code(),
-        resource_name_filter: filter.map(|filter| filter.name.clone()),
-        pattern_type_filter: filter.map_or(Pattern::Any, |filter| filter.pattern).code(),
-        principal_filter: None,
-        host_filter: None,
-        operation: Operation::Any.code(),
-        permission_type: Permission::Any.code(),
-    };
-    let response = send(cluster, &request).await?;
-    ToolException::of_item(response.error_code, response.error_message.as_deref()).map_err(executed)?;
     let mut rules = Rules::new();
-    for resource in response.resources {
-        let pattern = ResourcePattern {
-            resource: Resource::of(resource.resource_type),
-            name: resource.resource_name,
-            pattern: Pattern::of(resource.pattern_type),
-        };
-        let entries = resource.acls.into_iter().map(|acl| Entry {
-            principal: acl.principal,
-            host: acl.host,
-            operation: Operation::of(acl.operation),
-            permission: Permission::of(acl.permission_type),
-        });
+    for (pattern, entries) in Admin::new(cluster).describe_acls(filter).await.map_err(got)? {
         rules.entry(pattern).or_default().extend(entries);
     }
     Ok(rules)
@@ -176,19 +112,9 @@ async fn add(cluster: &Cluster, rules: &Rules, out: &mut Out) -> Result<(), Fail
             continue;
         }
         writeln!(out, "Adding ACLs for resource `{resource}`: \n {}\n", lines(&new))?;
-        let creations = new.into_iter().map(|entry| AclCreation {
-            resource_type: resource.resource.code(),
-            resource_name: resource.name.clone(),
-            resource_pattern_type: resource.pattern.code(),
-            principal: entry.principal,
-            host: entry.host,
-            operation: entry.operation.code(),
-            permission_type: entry.permission.code(),
-        });
-        let request = CreateAclsRequest { creations: creations.collect() };
-        for result in send(cluster, &request).await?.results {
-            ToolException::of_item(result.error_code, result.error_message.as_deref()).map_err(executed)?;
-        }
+        let acls = new.into_iter().map(|entry| (resource.clone(), entry)).collect();
+        let results = Admin::new(cluster).create_acls(acls).await.map_err(got)?;
+        results.into_iter().try_for_each(|result| result.map_err(got))?;
     }
     Ok(())
 }
@@ -206,33 +132,12 @@ async fn remove(cluster: &Cluster, rules: &Rules, force: bool, out: &mut Out) ->
         if !force && !confirmed(&prompt, out)? {
             continue;
         }
-        let filter = DeleteAclsFilter {
-            resource_type_filter: resource.resource.code(),
-            resource_name_filter: Some(resource.name.clone()),
-            pattern_type_filter: resource.pattern.code(),
-            principal_filter: None,
-            host_filter: None,
-            operation: Operation::Any.code(),
-            permission_type: Permission::Any.code(),
+        let filters = match entries.is_empty() {
+            true => vec![(resource.clone(), None)],
+            false => entries.iter().map(|entry| (resource.clone(), Some(entry.clone()))).collect(),
         };
-        let filters = if entries.is_empty() {
-            vec![filter]
-        } else {
-            let of_entry = |entry: &Entry| DeleteAclsFilter {
-                principal_filter: Some(entry.principal.clone()),
-                host_filter: Some(entry.host.clone()),
-                operation: entry.operation.code(),
-                permission_type: entry.permission.code(),
-                ..filter.clone()
-            };
-            entries.iter().map(of_entry).collect()
-        };
-        for result in send(cluster, &DeleteAclsRequest { filters }).await?.filter_results {
-            ToolException::of_item(result.error_code, result.error_message.as_deref()).map_err(executed)?;
-            for acl in result.matching_acls {
-                ToolException::of_item(acl.error_code, acl.error_message.as_deref()).map_err(executed)?;
-            }
-        }
+        let results = Admin::new(cluster).delete_acls(filters).await.map_err(got)?;
+        results.into_iter().try_for_each(|result| result.map_err(got))?;
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ fn plan(line: &str) -> Result<Plan, Stop> {
     let mut p = options::parser();
     let found = p.parse(&args)?;
     options::check(&p, &found, &mut Out::new_for_test())?;
-    Ok(Plan::of(&p, &found)?)
+    Plan::of(&p, &found).map_err(super::stop)
 }
 
 /// Returns the ACLs of `--add` or `--remove`, one per line.

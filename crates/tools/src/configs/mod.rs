@@ -61,6 +61,12 @@ impl From<ClusterError> for Failure {
     }
 }
 
+impl From<ottla_admin::Error> for Failure {
+    fn from(error: ottla_admin::Error) -> Failure {
+        Failure::Exception(crate::to_exception(error))
+    }
+}
+
 /// Fails with the message alone, as Kafka's tool does for an `IllegalArgumentException`.
 fn reject<T>(message: impl std::fmt::Display) -> Result<T, Failure> {
     Err(Failure::Stop(Stop::error(message)))

@@ -2,34 +2,28 @@
 
 use std::io::Write;
 
-use ottla_cli::runtime::{Out, ToolException, java, java_list};
+use ottla_admin::Admin;
+use ottla_admin::quota::{ClientQuota, Entity, EntityType};
+use ottla_cli::runtime::{Out, java, java_list};
 use ottla_client::Cluster;
-use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use ottla_protocol::messages::alter_user_scram_credentials_request::ScramCredentialDeletion;
-use ottla_protocol::messages::describe_client_quotas_request::ComponentData;
-use ottla_protocol::messages::describe_client_quotas_response;
-use ottla_protocol::messages::describe_user_scram_credentials_request::UserName;
-use ottla_protocol::messages::{
-    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, DescribeClientQuotasRequest,
-    DescribeUserScramCredentialsRequest,
-};
 use ottla_security::sasl::scram::Hash;
 
 use super::options::{CLIENTS, Entities, IPS, USERS};
 use super::{Failure, names, reject};
 use crate::scram;
 
-const EXACT: i8 = 0;
-const DEFAULT: i8 = 1;
-const ANY: i8 = 2;
-
-/// Returns the quota API's name for an entity type.
-fn wire(kind: &str) -> &'static str {
-    match kind {
-        USERS => "user",
-        CLIENTS => "client-id",
-        _ => "ip",
-    }
+/// Returns the named parts of the entities, and the types without a name. The empty name is the default.
+fn parts(entities: &Entities) -> (Entity, Vec<EntityType>) {
+    let mut types = entities.types.iter().map(|kind| match kind.as_str() {
+        USERS => EntityType::User,
+        CLIENTS => EntityType::ClientId,
+        _ => EntityType::Ip,
+    });
+    let named = entities.names.iter().zip(&mut types);
+    (
+        named.map(|(name, kind)| (kind, Some(name.clone()).filter(|name| !name.is_empty()))).collect(),
+        types.collect(),
+    )
 }
 
 fn mechanism(key: &str) -> Option<i8> {
@@ -93,15 +87,8 @@ pub(super) async fn alter(
         let made = scram::hash(key).map(|hash| scram::upsertion(user, hash, value));
         upsertions.extend(made.transpose().or_else(reject)?);
     }
-    let deletions = delete_keys
-        .iter()
-        .filter_map(|key| mechanism(key))
-        .map(|mechanism| ScramCredentialDeletion { name: user.clone(), mechanism });
-    let request = AlterUserScramCredentialsRequest { deletions: deletions.collect(), upsertions };
-    for result in cluster.controller(&request).await?.results {
-        ToolException::of_item(result.error_code, result.error_message.as_deref())?;
-    }
-    Ok(())
+    let deletions = delete_keys.iter().filter_map(|key| Some((user.clone(), scram::hash(key)?)));
+    Ok(Admin::new(cluster).alter_scram_credentials(upsertions, deletions.collect()).await?)
 }
 
 async fn alter_quotas(
@@ -113,7 +100,7 @@ async fn alter_quotas(
     let old = entries(cluster, entities).await?;
     let old = old.first().map(|entry| entry.values.as_slice()).unwrap_or_default();
     let unset: Vec<&str> =
-        delete.iter().map(String::as_str).filter(|key| !old.iter().any(|value| value.key == *key)).collect();
+        delete.iter().map(String::as_str).filter(|key| !old.iter().any(|(known, _)| known == key)).collect();
     if !unset.is_empty() {
         return reject(format!("Invalid config(s): {}", unset.join(",")));
     }
@@ -122,59 +109,30 @@ async fn alter_quotas(
         let Ok(value) = text.trim().parse() else {
             return reject(format!("Cannot parse quota configuration value for {key}: {text}"));
         };
-        ops.push(OpData { key: key.clone(), value, remove: false });
+        ops.push((key.clone(), Some(value)));
     }
-    ops.extend(delete.iter().map(|key| OpData { key: key.clone(), value: 0.0, remove: true }));
-    let named = entities.types.iter().zip(&entities.names);
-    let entity = named.map(|(kind, name)| EntityData {
-        entity_type: wire(kind).to_owned(),
-        entity_name: Some(name.clone()).filter(|name| !name.is_empty()),
-    });
-    let request = AlterClientQuotasRequest {
-        entries: vec![EntryData { entity: entity.collect(), ops }],
-        validate_only: false,
-    };
-    for entry in cluster.controller(&request).await?.entries {
-        ToolException::of_item(entry.error_code, entry.error_message.as_deref())?;
-    }
-    Ok(())
+    ops.extend(delete.iter().map(|key| (key.clone(), None)));
+    Ok(Admin::new(cluster).alter_client_quotas(parts(entities).0, ops, false).await?)
 }
 
-async fn entries(
-    cluster: &Cluster,
-    entities: &Entities,
-) -> Result<Vec<describe_client_quotas_response::EntryData>, Failure> {
+async fn entries(cluster: &Cluster, entities: &Entities) -> Result<Vec<ClientQuota>, Failure> {
     if entities.names.len() > entities.types.len() {
         return reject("More entity names specified than entity types");
     }
-    let components = entities.types.iter().enumerate().map(|(i, kind)| {
-        let (match_type, name) = match entities.names.get(i).map(String::as_str) {
-            None => (ANY, None),
-            Some("") => (DEFAULT, None),
-            Some(name) => (EXACT, Some(name.to_owned())),
-        };
-        ComponentData { entity_type: wire(kind).to_owned(), match_type, r#match: name }
-    });
-    let request = DescribeClientQuotasRequest { components: components.collect(), strict: true };
-    let response = cluster.any(&request).await?;
-    ToolException::of_item(response.error_code, response.error_message.as_deref())?;
-    Ok(response.entries.unwrap_or_default())
+    let (exact, any) = parts(entities);
+    Ok(Admin::new(cluster).describe_client_quotas(exact, &any).await?)
 }
 
 pub(super) async fn describe(cluster: &Cluster, entities: &Entities, out: &mut Out) -> Result<(), Failure> {
     for entry in entries(cluster, entities).await? {
-        let mut entity = Vec::new();
-        for (wire, shown) in [("user", "user-principal"), ("client-id", "client-id"), ("ip", "ip")] {
-            if let Some(part) = entry.entity.iter().find(|part| part.entity_type == wire) {
-                entity.push(match &part.entity_name {
-                    Some(name) => format!("{shown} '{name}'"),
-                    None => format!("the default {shown}"),
-                });
-            }
-        }
-        let values: Vec<String> = java::sized_hash_order(entry.values, |value| &value.key)
+        let entity = entry.entity.iter().map(|(kind, name)| {
+            let shown = if *kind == EntityType::User { "user-principal" } else { kind.name() };
+            name.as_ref().map_or_else(|| format!("the default {shown}"), |name| format!("{shown} '{name}'"))
+        });
+        let entity: Vec<String> = entity.collect();
+        let values: Vec<String> = java::sized_hash_order(entry.values, |(key, _)| key)
             .iter()
-            .map(|value| format!("{}={}", value.key, java::double(value.value)))
+            .map(|(key, value)| format!("{key}={}", java::double(*value)))
             .collect();
         writeln!(out, "Quota configs for {} are {}", entity.join(", "), values.join(", "))?;
     }
@@ -190,18 +148,9 @@ pub(super) async fn describe_users_and_clients(
     if entities.has_type(CLIENTS) || entities.names.iter().any(String::is_empty) {
         return Ok(());
     }
-    let users = entities.names.iter().map(|name| UserName { name: name.clone() }).collect::<Vec<_>>();
-    let request =
-        DescribeUserScramCredentialsRequest { users: Some(users).filter(|users| !users.is_empty()) };
-    let response = cluster.any(&request).await?;
-    ToolException::of_item(response.error_code, response.error_message.as_deref())?;
-    for result in response.results {
-        let user = &result.user;
-        // RESOURCE_NOT_FOUND: silently skip a user who has no credentials.
-        if result.error_code == 91 {
-            continue;
-        }
-        if let Err(exception) = ToolException::of_item(result.error_code, result.error_message.as_deref()) {
+    for (user, result) in Admin::new(cluster).describe_scram_users(&entities.names).await? {
+        if let Err(error) = &result {
+            let exception = crate::to_exception(error.clone());
             let class = exception.class.rsplit('.').next().unwrap_or_default();
             writeln!(
                 out,
@@ -211,8 +160,8 @@ pub(super) async fn describe_users_and_clients(
             continue;
         }
         let infos: Vec<String> = result
-            .credential_infos
             .iter()
+            .flatten()
             .map(|info| {
                 let name = Hash::of_code(info.mechanism).map_or("UNKNOWN", Hash::mechanism);
                 format!("{name}=iterations={}", info.iterations)

@@ -3,31 +3,24 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
-use ottla_cli::runtime::{Out, ToolException};
+use ottla_admin::{Admin, ConfigChange, ConfigEntry, ConfigResourceType};
+use ottla_cli::runtime::Out;
 use ottla_client::Cluster;
-use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use ottla_protocol::messages::{
-    DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest, ListGroupsRequest,
-};
 
 use super::options::{BROKERS, CLIENT_METRICS, GROUPS, LOGGERS, TOPICS};
 use super::{Failure, reject, singular};
+use crate::consumer_groups::server;
 use crate::topics::filter;
 
-const SET: i8 = 0;
-const DELETE: i8 = 1;
-
 /// Returns an entity's resource type and the config source of its own dynamic configuration.
-fn wire(kind: &str, name: &str) -> (i8, Option<i8>) {
+fn wire(kind: &str, name: &str) -> (ConfigResourceType, Option<i8>) {
     match kind {
-        TOPICS => (2, Some(1)),
-        BROKERS if name.is_empty() => (4, Some(3)),
-        BROKERS => (4, Some(2)),
-        LOGGERS => (8, None),
-        CLIENT_METRICS => (16, Some(7)),
-        _ => (32, Some(8)),
+        TOPICS => (ConfigResourceType::Topic, Some(1)),
+        BROKERS if name.is_empty() => (ConfigResourceType::Broker, Some(3)),
+        BROKERS => (ConfigResourceType::Broker, Some(2)),
+        LOGGERS => (ConfigResourceType::BrokerLogger, None),
+        CLIENT_METRICS => (ConfigResourceType::ClientMetrics, Some(7)),
+        _ => (ConfigResourceType::Group, Some(8)),
     }
 }
 
@@ -46,17 +39,14 @@ fn source(source: i8) -> &'static str {
     }
 }
 
-/// Returns the broker that must handle the request, or `None` if any can.
-fn required_broker(kind: &str, name: &str) -> Result<Option<i32>, Failure> {
-    if !(kind == LOGGERS || kind == BROKERS && !name.is_empty()) {
-        return Ok(None);
+/// Rejects a broker's name that is not an id.
+fn check_broker(kind: &str, name: &str) -> Result<(), Failure> {
+    if (kind == LOGGERS || kind == BROKERS && !name.is_empty()) && name.parse::<i32>().is_err() {
+        return reject(format!(
+            "The entity name for {kind} must be a valid integer broker id, found: {name}"
+        ));
     }
-    match name.parse() {
-        Ok(id) => Ok(Some(id)),
-        Err(_) => {
-            reject(format!("The entity name for {kind} must be a valid integer broker id, found: {name}"))
-        }
-    }
+    Ok(())
 }
 
 pub(super) async fn alter(
@@ -75,32 +65,10 @@ pub(super) async fn alter(
             return reject(format!("Invalid broker logger(s): {}", unknown.join(",")));
         }
     }
-    let removed = delete.iter().map(|key| AlterableConfig {
-        name: key.clone(),
-        config_operation: DELETE,
-        value: Some(String::new()),
-    });
-    let set = add.iter().map(|(key, value)| AlterableConfig {
-        name: key.clone(),
-        config_operation: SET,
-        value: Some(value.clone()),
-    });
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![AlterConfigsResource {
-            resource_type: wire(kind, name).0,
-            resource_name: name.to_owned(),
-            configs: removed.chain(set).collect(),
-        }],
-        validate_only: false,
-    };
-    let response = match required_broker(kind, name)? {
-        Some(broker) => cluster.node(broker, &request).await?,
-        None => cluster.controller(&request).await?,
-    };
-    for resource in &response.responses {
-        ToolException::of_item(resource.error_code, resource.error_message.as_deref())?;
-    }
-    Ok(())
+    check_broker(kind, name)?;
+    let set = add.iter().map(|(key, value)| (key, Some(value.clone())));
+    let change = ConfigChange::new(wire(kind, name).0, name, delete.iter().map(|key| (key, None)).chain(set));
+    Ok(Admin::new(cluster).alter_configs(vec![change], false).await?)
 }
 
 pub(super) async fn describe(
@@ -168,28 +136,23 @@ async fn entities(cluster: &Cluster, kind: &str) -> Result<BTreeSet<String>, Fai
         TOPICS => cluster.metadata(None).await?.topics.into_iter().filter_map(|topic| topic.name).collect(),
         BROKERS | LOGGERS => cluster.nodes().iter().map(|node| node.id.to_string()).collect(),
         GROUPS => {
-            let mut groups = BTreeSet::new();
-            for (_, response) in cluster.each(&ListGroupsRequest::default()).await {
-                let response = response?;
-                ToolException::of_item(response.error_code, None)?;
-                groups.extend(response.groups.into_iter().map(|group| group.group_id));
-            }
+            let mut groups = BTreeSet::from_iter(
+                server::list(cluster, &[], &[], None).await?.into_iter().map(|it| it.group_id),
+            );
             // Older brokers cannot list groups that exist only as a configuration.
-            match with_configs(cluster, wire(kind, "").0).await {
+            match Admin::new(cluster)
+                .list_config_resources(ConfigResourceType::Group)
+                .await
+                .map_err(Failure::from)
+            {
                 Ok(named) => groups.extend(named),
                 Err(Failure::Exception(exception)) if exception.class == super::UNSUPPORTED => {}
                 Err(other) => return Err(other),
             }
             groups
         }
-        _ => with_configs(cluster, wire(kind, "").0).await?,
+        _ => Admin::new(cluster).list_config_resources(wire(kind, "").0).await?.into_iter().collect(),
     })
-}
-
-async fn with_configs(cluster: &Cluster, resource_type: i8) -> Result<BTreeSet<String>, Failure> {
-    let response = cluster.any(&ListConfigResourcesRequest { resource_types: vec![resource_type] }).await?;
-    ToolException::of_item(response.error_code, None)?;
-    Ok(response.config_resources.into_iter().map(|resource| resource.resource_name).collect())
 }
 
 /// Fetches an entity's configuration, sorted by name: every key with `all`, otherwise only its dynamic
@@ -200,32 +163,15 @@ async fn configs(
     name: &str,
     synonyms: bool,
     all: bool,
-) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
+) -> Result<Vec<ConfigEntry>, Failure> {
     if kind == TOPICS && !name.is_empty() {
         filter::validate(name)?;
     }
     let (resource_type, own_source) = wire(kind, name);
-    let request = DescribeConfigsRequest {
-        resources: vec![DescribeConfigsResource {
-            resource_type,
-            resource_name: name.to_owned(),
-            configuration_keys: None,
-        }],
-        include_synonyms: synonyms,
-        include_documentation: false,
-    };
-    let response = match required_broker(kind, name)? {
-        Some(broker) => cluster.node(broker, &request).await?,
-        None => cluster.any(&request).await?,
-    };
-    let mut configs = Vec::new();
-    for result in response.results {
-        ToolException::of_item(result.error_code, result.error_message.as_deref())?;
-        let own = |config: &DescribeConfigsResourceResult| {
-            all || own_source.is_none_or(|own| config.config_source == own)
-        };
-        configs.extend(result.configs.into_iter().filter(own));
-    }
+    check_broker(kind, name)?;
+    let mut configs =
+        Admin::new(cluster).include_synonyms(synonyms).describe_configs(resource_type, name, None).await?;
+    configs.retain(|config| all || own_source.is_none_or(|own| config.config_source == own));
     configs.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(configs)
 }

@@ -3,14 +3,15 @@
 
 use std::io::Write;
 
+use ottla_admin::Admin;
 use ottla_cli::args::jopt::{ParsedOptions, Parser};
 use ottla_cli::runtime::{self, Out, Reason, Stop, ToolException};
-use ottla_client::{Cluster, CoordinatorKind, exception};
-use ottla_protocol::messages::DeleteGroupsRequest;
+use ottla_client::{Cluster, exception};
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 
 use super::options::available;
 use super::{Failure, error_line, executed, rethrown, server};
+use crate::to_exception;
 
 /// The description of one group tool.
 pub(crate) struct Command {
@@ -157,9 +158,7 @@ pub(crate) async fn names(cluster: &Cluster, of: &str, opts: &ParsedOptions) -> 
 
 /// Deletes one group.
 pub(crate) async fn delete(cluster: &Cluster, group: &str) -> Result<(), ToolException> {
-    let request = DeleteGroupsRequest { groups_names: vec![group.to_owned()] };
-    let response = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
-    response.results.iter().try_for_each(|result| ToolException::of_item(result.error_code, None))
+    Admin::new(cluster).delete_group(group).await.map_err(to_exception)
 }
 
 /// The mutually exclusive views of `--describe`, for all group types.

@@ -3,16 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
+use ottla_admin::Admin;
 use ottla_cli::args::jopt::ParsedOptions;
 use ottla_cli::runtime::{Out, Stop, java};
-use ottla_client::{Cluster, CoordinatorKind, TopicPartition, exception};
+use ottla_client::{Cluster, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::OffsetDeleteRequest;
-use ottla_protocol::messages::offset_delete_request::{
-    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
-};
 
-use super::{Failure, command, error_line, layout, plan, server};
+use super::{Failure, command, error_line, got, layout, plan, server};
 
 pub(super) async fn groups(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
     let names: BTreeSet<String> = if opts.has("all-groups") {
@@ -131,30 +128,18 @@ async fn delete_offsets(
     partitions: &BTreeSet<TopicPartition>,
     results: &mut Results,
 ) -> Result<ErrorCode, Failure> {
-    let mut topics: Vec<OffsetDeleteRequestTopic> = Vec::new();
-    for at in partitions {
-        if topics.last().is_none_or(|topic| topic.name != *at.topic) {
-            topics.push(OffsetDeleteRequestTopic { name: at.topic.to_string(), partitions: Vec::new() });
+    let each = match Admin::new(cluster).delete_group_offsets(group, partitions).await {
+        Ok(each) => each,
+        Err(error) => {
+            let Some((code, _)) = error.rejection() else { return Err(got(error).into()) };
+            results.extend(partitions.iter().map(|at| (at.clone(), Err(code))));
+            return Ok(code);
         }
-        let topic = topics.last_mut().expect("a topic was just pushed");
-        topic.partitions.push(OffsetDeleteRequestPartition { partition_index: at.partition });
-    }
-    let request = OffsetDeleteRequest { group_id: group.to_owned(), topics };
-    let response = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
-    let code = |code: i16| ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError);
-    let top = code(response.error_code);
-    for at in partitions {
-        results.insert(at.clone(), if top == ErrorCode::None { Ok(()) } else { Err(top) });
-    }
-    let mut first = top;
-    for topic in &response.topics {
-        for at in topic.partitions.iter().filter(|at| at.error_code != 0) {
-            let code = code(at.error_code);
-            results.insert(TopicPartition::new(topic.name.as_str(), at.partition_index), Err(code));
-            if first == ErrorCode::None {
-                first = code;
-            }
-        }
-    }
+    };
+    let failed: Vec<_> =
+        each.into_iter().filter_map(|(at, result)| Some((at, result.err()?.code()?))).collect();
+    let first = failed.first().map_or(ErrorCode::None, |(_, code)| *code);
+    results.extend(partitions.iter().map(|at| (at.clone(), Ok(()))));
+    results.extend(failed.into_iter().map(|(at, code)| (at, Err(code))));
     Ok(first)
 }

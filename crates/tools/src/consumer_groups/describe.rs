@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
+use ottla_admin::GroupOffsets;
 use ottla_cli::args::jopt::ParsedOptions;
 use ottla_cli::runtime::{Out, ToolException};
 use ottla_client::{Cluster, OffsetSpec, TopicPartition, exception};
@@ -31,9 +32,9 @@ pub(super) async fn describe(cluster: &Cluster, opts: &ParsedOptions, out: &mut 
     }
     let verbose = opts.has("verbose");
     if opts.has("members") {
-        for (name, group) in &groups {
+        for group in groups.values() {
             let shown = may_show(group, group.members.len(), out)?;
-            write!(out, "{}", layout::members(name, &group.members, verbose, shown))?;
+            write!(out, "{}", layout::members(group, verbose, shown))?;
         }
         return Ok(());
     }
@@ -101,10 +102,10 @@ async fn rows(cluster: &Cluster, group: &Group) -> Result<Vec<OffsetRow>, Failur
 /// Returns the partitions that a group is assigned or has committed offsets for.
 pub(crate) fn partitions_of<'a>(
     group: &'a Group,
-    committed: &'a BTreeMap<TopicPartition, (i64, Option<i32>)>,
+    committed: &'a GroupOffsets,
 ) -> BTreeSet<&'a TopicPartition> {
     let owned = group.members.iter().flat_map(|member| &member.assignment);
-    committed.keys().chain(owned).collect()
+    committed.offsets.keys().chain(owned).collect()
 }
 
 /// Returns the partitions that have a leader, and the topics that no longer exist.
@@ -151,14 +152,14 @@ async fn ends(
 /// rows are sorted by topic and partition.
 pub(crate) fn table(
     group: &Group,
-    committed: &BTreeMap<TopicPartition, (i64, Option<i32>)>,
+    committed: &GroupOffsets,
     ends: &BTreeMap<TopicPartition, i64>,
 ) -> Vec<OffsetRow> {
     let row = |at: &TopicPartition, owner: [&str; 3]| OffsetRow {
         topic: at.topic.to_string(),
         partition: at.partition,
-        leader_epoch: committed.get(at).and_then(|(_, epoch)| *epoch),
-        offset: committed.get(at).map(|(offset, _)| *offset),
+        leader_epoch: committed.leader_epochs.get(at).copied(),
+        offset: committed.offsets.get(at).copied(),
         end: ends.get(at).copied(),
         member: owner[0].to_owned(),
         host: owner[1].to_owned(),
@@ -173,7 +174,7 @@ pub(crate) fn table(
         rows.extend(assignment.iter().map(|at| row(at, [&member.id, &member.host, &member.client])));
         owned.extend(assignment);
     }
-    let free = committed.keys().filter(|at| !owned.contains(at));
+    let free = committed.offsets.keys().filter(|at| !owned.contains(at));
     rows.extend(free.map(|at| row(at, [layout::MISSING; 3])));
     rows
 }

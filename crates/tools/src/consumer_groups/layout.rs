@@ -2,10 +2,11 @@
 
 use std::fmt::Write;
 
+use ottla_admin::{GroupDescription, GroupMember};
 use ottla_client::TopicPartition;
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 
-use super::server::{Group, Member};
+use super::server::Group;
 
 /// The placeholder for an unknown value.
 pub(super) const MISSING: &str = "-";
@@ -111,10 +112,12 @@ pub(super) fn offsets(group: &str, rows: &[OffsetRow], verbose: bool) -> String 
 }
 
 /// Formats a group's members. Like Kafka, prints the header even if there are none.
-pub(super) fn members(group: &str, all: &[Member], verbose: bool, shown: bool) -> String {
-    let known: &[Member] = if shown { all } else { &[] };
-    let widest =
-        |least: usize, cell: &dyn Fn(&Member) -> usize| known.iter().map(cell).max().unwrap_or(0).max(least);
+pub(super) fn members(described: &GroupDescription, verbose: bool, shown: bool) -> String {
+    let (group, all) = (described.id.as_str(), &described.members);
+    let known: &[GroupMember] = if shown { all } else { &[] };
+    let widest = |least: usize, cell: &dyn Fn(&GroupMember) -> usize| {
+        known.iter().map(cell).max().unwrap_or(0).max(least)
+    };
     let group_width = if known.is_empty() { 15 } else { length(group).max(15) };
     let id_width = widest(15, &|member| length(&member.id));
     let instance_width = widest(17, &|member| length(instance(member)));
@@ -181,7 +184,7 @@ pub(super) fn members(group: &str, all: &[Member], verbose: bool, shown: bool) -
             &member.assignment.len().to_string(),
             &or_missing(member.epoch),
             &assignment(&member.assignment),
-            &or_missing(member.target_epoch),
+            &or_missing(described.target_epoch),
             &assignment(&member.target),
             &or_missing(member.upgraded),
         ]);
@@ -189,7 +192,7 @@ pub(super) fn members(group: &str, all: &[Member], verbose: bool, shown: bool) -
     text
 }
 
-fn instance(member: &Member) -> &str {
+fn instance(member: &GroupMember) -> &str {
     member.instance.as_deref().unwrap_or_default()
 }
 

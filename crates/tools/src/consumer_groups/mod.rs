@@ -11,7 +11,7 @@ pub(crate) mod plan;
 pub(crate) mod reset;
 pub(crate) mod server;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 #[cfg(test)]
 pub(crate) use options::parser;
@@ -24,6 +24,8 @@ use std::process::ExitCode;
 use ottla_cli::args::jopt::{ParsedOptions, Parser};
 use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, ClusterError};
+
+use crate::to_exception;
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {
@@ -91,6 +93,17 @@ impl From<ClusterError> for Failure {
     fn from(error: ClusterError) -> Failure {
         executed(error.into()).into()
     }
+}
+
+impl From<ottla_admin::Error> for Failure {
+    fn from(error: ottla_admin::Error) -> Failure {
+        got(error).into()
+    }
+}
+
+/// Converts an error to the exception that Java's `Future.get` throws.
+pub(crate) fn got(error: ottla_admin::Error) -> ToolException {
+    executed(to_exception(error))
 }
 
 /// Wraps `cause` in an `ExecutionException`, whose message is the text of the cause.

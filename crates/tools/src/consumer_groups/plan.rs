@@ -1,13 +1,11 @@
-//! Computes the offsets of a reset: parses scopes, CSV files, timestamps and durations. No I/O.
+//! Parses the options of a reset: scopes, CSV files, timestamps and durations. No I/O.
 
 use std::collections::BTreeMap;
 
+pub(crate) use ottla_admin::Offsets;
 use ottla_cli::files;
 use ottla_cli::runtime::{ToolException, java};
 use ottla_client::TopicPartition;
-
-/// Offsets by partition.
-pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// Parses `topic:0,1,2`.
 pub(crate) fn topic_with_partitions(arg: &str) -> Result<Vec<TopicPartition>, ToolException> {
@@ -37,47 +35,6 @@ pub(crate) fn java_order<T>(items: Vec<(TopicPartition, T)>) -> Vec<(TopicPartit
 fn hash_code(at: &TopicPartition) -> u32 {
     let partition = 31u32.wrapping_add(at.partition as u32);
     partition.wrapping_mul(31).wrapping_add(java::string_hash(&at.topic))
-}
-
-/// Clamps offsets to each log's start and end offset. Also returns a warning for each changed offset.
-pub(crate) fn within(requested: &Offsets, starts: &Offsets, ends: &Offsets) -> (Offsets, Vec<String>) {
-    let mut warnings = Vec::new();
-    let mut offsets = Offsets::new();
-    for (at, &offset) in requested {
-        let (start, end) = (starts.get(at).copied(), ends.get(at).copied());
-        let offset = match (start, end) {
-            (_, Some(end)) if offset > end => {
-                warnings.push(format!(
-                    "New offset ({offset}) is higher than latest offset for topic partition {at}. Value will be set to {end}"
-                ));
-                end
-            }
-            (Some(start), _) if offset < start => {
-                warnings.push(format!(
-                    "New offset ({offset}) is lower than earliest offset for topic partition {at}. Value will be set to {start}"
-                ));
-                start
-            }
-            _ => offset,
-        };
-        offsets.insert(at.clone(), offset);
-    }
-    (offsets, warnings)
-}
-
-/// Committed offsets shifted by `by`.
-pub(crate) fn shifted(
-    partitions: &[TopicPartition],
-    committed: &BTreeMap<TopicPartition, (i64, Option<i32>)>,
-    by: i64,
-) -> Result<Offsets, ToolException> {
-    let one = |at: &TopicPartition| match committed.get(at) {
-        Some((offset, _)) => Ok((at.clone(), offset.wrapping_add(by))),
-        None => Err(ToolException::illegal_argument(format!(
-            "Cannot shift offset for partition {at} since there is no current committed offset"
-        ))),
-    };
-    partitions.iter().map(one).collect()
 }
 
 /// Parses a plan in the format of `--export`: `topic,partition,offset` for a single group, otherwise with the

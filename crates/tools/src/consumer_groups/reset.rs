@@ -4,18 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use ottla_admin::{Admin, GroupType, OffsetReset, ResetTarget, TopicIndex, all_ok};
 use ottla_cli::args::jopt::{ParsedOptions, Parser};
 use ottla_cli::files;
 use ottla_cli::runtime::{self, Out, Stop, ToolException, java};
-use ottla_client::{Cluster, CoordinatorKind, OffsetSpec, TopicPartition, exception};
+use ottla_client::{Cluster, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use ottla_protocol::messages::{MetadataResponse, OffsetCommitRequest};
+use ottla_protocol::messages::MetadataResponse;
 
 use super::plan::{self, Offsets};
 use super::{Failure, error_line, layout, rethrown, server};
+use crate::to_exception;
 
 struct Reset<'a> {
     cluster: &'a Cluster,
@@ -40,7 +39,7 @@ pub(super) async fn reset(
     let mut done: BTreeMap<String, Vec<(TopicPartition, i64)>> = BTreeMap::new();
     for group in groups {
         let state = match server::describe(cluster, &group).await {
-            Ok(described) => described.state,
+            Ok(group) => group.described.state,
             Err(exception) if exception.class == exception::class(ErrorCode::GroupIdNotFound) => {
                 "Dead".to_owned()
             }
@@ -83,7 +82,7 @@ impl Reset<'_> {
     async fn partitions(&self, group: &str) -> Result<Vec<TopicPartition>, Failure> {
         if self.opts.has("all-topics") {
             let committed = server::committed(self.cluster, group).await.map_err(rethrown)?;
-            return Ok(committed.into_keys().collect());
+            return Ok(committed.offsets.into_keys().collect());
         }
         if !self.opts.has("topic") {
             if !self.opts.has("from-file") {
@@ -102,26 +101,12 @@ impl Reset<'_> {
         out: &mut Out,
     ) -> Result<Offsets, Failure> {
         let opts = self.opts;
-        if let Some(offset) = opts.long("to-offset") {
-            let requested = partitions.iter().map(|at| (at.clone(), offset)).collect();
-            return Ok(within(self.cluster, &requested).await?);
-        }
-        if opts.has("to-earliest") {
-            return Ok(server::offsets(self.cluster, partitions, OffsetSpec::Earliest).await?);
-        }
-        if opts.has("to-latest") {
-            return Ok(server::offsets(self.cluster, partitions, OffsetSpec::Latest).await?);
-        }
-        if let Some(by) = opts.long("shift-by") {
-            let committed = server::committed(self.cluster, group).await.map_err(rethrown)?;
-            return Ok(within(self.cluster, &plan::shifted(partitions, &committed, by)?).await?);
-        }
-        if let Some(text) = opts.value("to-datetime") {
-            return at_time(self.cluster, partitions, plan::date_time(text)?, out).await;
-        }
-        if let Some(text) = opts.value("by-duration") {
-            let then = now_ms().saturating_sub(plan::duration_ms(text)?);
-            return at_time(self.cluster, partitions, then, out).await;
+        if let Some(target) = target(opts)? {
+            let mut current = Offsets::new();
+            if matches!(target, ResetTarget::Shift(_) | ResetTarget::Current) {
+                current = server::committed(self.cluster, group).await.map_err(rethrown)?.offsets;
+            }
+            return new_offsets(self.cluster, &each(partitions, target, &current)?, &current, out).await;
         }
         if let Some(path) = opts.value("from-file") {
             let mut plan = plan::from_csv(&file(path)?, &opts.values("group"))?;
@@ -130,11 +115,7 @@ impl Reset<'_> {
                 self.has_failed = true;
                 return Ok(Offsets::new());
             };
-            return Ok(within(self.cluster, &requested).await?);
-        }
-        if opts.has("to-current") {
-            let committed = server::committed(self.cluster, group).await.map_err(rethrown)?;
-            return Ok(current(self.cluster, partitions, &committed).await?);
+            return new_offsets(self.cluster, &exactly(requested), &Offsets::new(), out).await;
         }
         // In the order of the Java set that Kafka prints.
         let message = "Option '[reset-offsets]' requires one of the following scenarios: [[shift-by], [to-offset], \
@@ -159,56 +140,92 @@ pub(crate) async fn named(cluster: &Cluster, topics: &[&str]) -> Result<Vec<Topi
     Ok(partitions)
 }
 
-/// Clamps offsets to each log's range and logs every change.
-pub(crate) async fn within(cluster: &Cluster, requested: &Offsets) -> Result<Offsets, ToolException> {
-    let starts = server::offsets(cluster, requested.keys(), OffsetSpec::Earliest).await?;
-    let ends = server::offsets(cluster, requested.keys(), OffsetSpec::Latest).await?;
-    let (offsets, warnings) = plan::within(requested, &starts, &ends);
-    for warning in warnings {
-        runtime::log("WARN", &warning, "org.apache.kafka.tools.OffsetsUtils");
-    }
-    Ok(offsets)
+/// The target of each partition.
+pub(crate) type Targets = BTreeMap<TopicPartition, ResetTarget>;
+
+/// Returns the scenario that the options select, unless it is `--from-file`.
+pub(crate) fn target(opts: &ParsedOptions) -> Result<Option<ResetTarget>, ToolException> {
+    let flags = [
+        ("to-earliest", ResetTarget::Earliest),
+        ("to-latest", ResetTarget::Latest),
+        ("to-current", ResetTarget::Current),
+    ];
+    Ok(if let Some(offset) = opts.long("to-offset") {
+        Some(ResetTarget::Offset(offset))
+    } else if let Some(by) = opts.long("shift-by") {
+        Some(ResetTarget::Shift(by))
+    } else if let Some(text) = opts.value("to-datetime") {
+        Some(ResetTarget::Time(plan::date_time(text)?))
+    } else if let Some(text) = opts.value("by-duration") {
+        Some(ResetTarget::Time(now_ms().saturating_sub(plan::duration_ms(text)?)))
+    } else {
+        flags.into_iter().find(|(flag, _)| opts.has(flag)).map(|(_, target)| target)
+    })
 }
 
-/// Returns the committed offsets, or the log end offset for a partition without one.
-pub(crate) async fn current(
-    cluster: &Cluster,
+/// Gives every partition the same target. As in Kafka's tools, a shift needs a current offset, and wraps around.
+pub(crate) fn each(
     partitions: &[TopicPartition],
-    own: &BTreeMap<TopicPartition, (i64, Option<i32>)>,
-) -> Result<Offsets, ToolException> {
-    let without = partitions.iter().filter(|at| !own.contains_key(*at));
-    let mut offsets = server::offsets(cluster, without, OffsetSpec::Latest).await?;
-    offsets.extend(partitions.iter().filter_map(|at| Some((at.clone(), own.get(at)?.0))));
-    Ok(offsets)
+    target: ResetTarget,
+    current: &Offsets,
+) -> Result<Targets, ToolException> {
+    let one = |at: &TopicPartition| match (target, current.get(at)) {
+        (ResetTarget::Shift(_), None) => Err(ToolException::illegal_argument(format!(
+            "Cannot shift offset for partition {at} since there is no current committed offset"
+        ))),
+        (ResetTarget::Shift(by), Some(from)) if from.checked_add(by).is_none() => {
+            Ok((at.clone(), ResetTarget::Offset(from.wrapping_add(by))))
+        }
+        _ => Ok((at.clone(), target)),
+    };
+    partitions.iter().map(one).collect()
 }
 
-/// Returns the first offset at or after `timestamp`, or the log end offset if there is none.
-pub(crate) async fn at_time(
+/// Returns the targets of a plan file.
+pub(crate) fn exactly(offsets: Offsets) -> Targets {
+    offsets.into_iter().map(|(at, offset)| (at, ResetTarget::Offset(offset))).collect()
+}
+
+/// Plans a reset. One failed partition fails the call, like Java's `all()`.
+pub(crate) async fn planned(
     cluster: &Cluster,
-    partitions: &[TopicPartition],
-    timestamp: i64,
+    targets: &Targets,
+    current: &Offsets,
+) -> Result<Vec<(TopicPartition, OffsetReset)>, ToolException> {
+    let plan = Admin::new(cluster).plan_offset_reset(targets, current).await;
+    plan.and_then(all_ok).map_err(|error| rethrown(to_exception(error)))
+}
+
+/// Returns Kafka's warning if the requested offset is outside the log.
+pub(crate) fn clamped(at: &TopicPartition, requested: i64, to: i64) -> Option<String> {
+    let bound = if requested > to { "higher than latest" } else { "lower than earliest" };
+    (requested != to).then(|| {
+        format!(
+            "New offset ({requested}) is {bound} offset for topic partition {at}. Value will be set to {to}"
+        )
+    })
+}
+
+/// Plans a reset, and prints the warnings of Kafka's group tools.
+pub(crate) async fn new_offsets(
+    cluster: &Cluster,
+    targets: &Targets,
+    current: &Offsets,
     out: &mut Out,
 ) -> Result<Offsets, Failure> {
-    let listed = server::offsets(cluster, partitions, OffsetSpec::Timestamp(timestamp)).await?;
-    let (mut offsets, mut without) = (Offsets::new(), Vec::new());
-    for (at, offset) in listed {
-        if offset >= 0 {
-            offsets.insert(at, offset);
-        } else {
-            without.push((at, ()));
-        }
+    let resets = planned(cluster, targets, current).await?;
+    for warning in resets.iter().filter_map(|(at, reset)| clamped(at, reset.requested, reset.to)) {
+        runtime::log("WARN", &warning, "org.apache.kafka.tools.OffsetsUtils");
     }
-    let without = plan::java_order(without);
-    for (at, ()) in &without {
+    let empty = resets.iter().filter(|(_, reset)| reset.is_after_last_record);
+    for (at, _) in plan::java_order(empty.cloned().collect()) {
         writeln!(
             out,
             "\nWarn: Partition {} from topic {} is empty. Falling back to latest known offset.",
             at.partition, at.topic
         )?;
     }
-    let partitions = without.iter().map(|(at, ())| at);
-    offsets.extend(server::offsets(cluster, partitions, OffsetSpec::Latest).await?);
-    Ok(offsets)
+    Ok(resets.into_iter().map(|(at, reset)| (at, reset.to)).collect())
 }
 
 /// Returns the current time in milliseconds since the epoch.
@@ -266,45 +283,13 @@ pub(crate) async fn commit(
     } else {
         known
     };
-    let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
-    for (at, offset) in offsets {
-        if topics.last().is_none_or(|topic| topic.name != *at.topic) {
-            let topic = known.topics.iter().find(|topic| topic.name.as_deref() == Some(&at.topic));
-            topics.push(OffsetCommitRequestTopic {
-                name: at.topic.to_string(),
-                topic_id: topic.map(|topic| topic.topic_id).unwrap_or_default(),
-                partitions: Vec::new(),
-            });
-        }
-        let topic = topics.last_mut().expect("a topic was just pushed");
-        topic.partitions.push(OffsetCommitRequestPartition {
-            partition_index: at.partition,
-            committed_offset: *offset,
-            committed_leader_epoch: -1,
-            committed_metadata: Some(String::new()),
-        });
-    }
-    let request = OffsetCommitRequest {
-        group_id: group.to_owned(),
-        generation_id_or_member_epoch: -1,
-        topics,
-        ..OffsetCommitRequest::default()
-    };
-    let response = cluster.coordinator(CoordinatorKind::Group, group, &request).await;
-    let response = response.map_err(ToolException::from)?;
-    let mut failed: Vec<(TopicPartition, i16)> = Vec::new();
-    for topic in &response.topics {
-        let of_id = known.topics.iter().find(|known| known.topic_id == topic.topic_id);
-        let name = match topic.name.as_str() {
-            "" => of_id.and_then(|topic| topic.name.as_deref()).unwrap_or_default(),
-            name => name,
-        };
-        let wrong = topic.partitions.iter().filter(|at| at.error_code != 0);
-        failed.extend(wrong.map(|at| (TopicPartition::new(name, at.partition_index), at.error_code)));
-    }
+    let (admin, known) = (Admin::new(cluster), TopicIndex::of(&known));
+    let results =
+        admin.alter_group_offsets(GroupType::Classic, group, offsets, &known).await.map_err(to_exception)?;
+    let failed = results.into_iter().filter_map(|(at, result)| Some((at, result.err()?))).collect();
     let failed = plan::java_order(failed);
-    let Some((_, code)) = failed.first() else { return Ok(()) };
+    let Some((_, first)) = failed.first() else { return Ok(()) };
     let partitions = runtime::java_list(failed.iter().map(|(at, _)| at));
     let message = format!("Failed altering group offsets for the following partitions: {partitions}");
-    Err(ToolException::of_item(*code, Some(&message)).expect_err("the code is not 0"))
+    Err(ToolException { message, ..to_exception(first.clone()) })
 }

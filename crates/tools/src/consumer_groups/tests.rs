@@ -2,44 +2,45 @@
 
 use std::collections::BTreeMap;
 
+use ottla_admin::{GroupDescription, GroupMember, GroupOffsets, ResetTarget};
+use ottla_client::consumer::assigned;
 use ottla_client::{Node, TopicPartition};
 
 use super::layout::{self, OffsetRow};
 use super::plan::{self, Offsets};
-use super::server::{Group, Member, TYPES, assigned, java_spelling};
-use super::{describe, list};
+use super::server::{Group, TYPES, java_spelling};
+use super::{describe, list, reset};
 
 fn at(topic: &str, partition: i32) -> TopicPartition {
     TopicPartition::new(topic, partition)
 }
 
-fn group(members: Vec<Member>) -> Group {
-    Group {
-        id: "g".into(),
-        state: "Stable".into(),
-        assignor: "range".into(),
-        coordinator: Node { id: 1, host: "localhost".into(), port: 9092, rack: None, fenced: false },
-        members,
-        epoch: None,
-        target_epoch: None,
-    }
+/// Returns the stable group `g`.
+pub(crate) fn group(members: Vec<GroupMember>) -> Group {
+    let mut described = GroupDescription::default();
+    (described.id, described.state, described.assignor) = ("g".into(), "Stable".into(), "range".into());
+    described.members = members;
+    Group::new(described, Node { id: 1, host: "localhost".into(), port: 9092, rack: None, fenced: false })
+}
+
+/// Returns a member with the client id `c`.
+pub(crate) fn member(id: &str, assignment: Vec<TopicPartition>) -> GroupMember {
+    let mut member = GroupMember::default();
+    (member.id, member.host, member.client, member.assignment) =
+        (id.into(), "/127.0.0.1".into(), "c".into(), assignment);
+    member
 }
 
 #[test]
 fn rows_are_grouped_by_owner_with_unassigned_partitions_last() {
-    let member = |id: &str, assignment: Vec<TopicPartition>| Member {
-        id: id.into(),
-        host: "/127.0.0.1".into(),
-        client: "c".into(),
-        assignment,
-        ..Member::default()
-    };
     let group = group(vec![
         member("one", vec![at("t", 9)]),
         member("idle", vec![]),
         member("two", vec![at("t", 10), at("t", 2)]),
     ]);
-    let committed = BTreeMap::from([(at("t", 2), (5, Some(0))), (at("a", 0), (1, None))]);
+    let mut committed = GroupOffsets::default();
+    (committed.offsets, committed.leader_epochs) =
+        ([(at("t", 2), 5), (at("a", 0), 1)].into(), [(at("t", 2), 0)].into());
     let ends = BTreeMap::from([(at("t", 2), 7), (at("t", 9), 3)]);
     let rows = describe::table(&group, &committed, &ends);
     let short: Vec<_> =
@@ -63,12 +64,12 @@ fn a_row_without_committed_offset_has_no_lag() {
 #[test]
 fn members_header_is_printed_without_members() {
     assert_eq!(
-        layout::members("g", &[], false, false),
+        layout::members(&group(vec![]), false, false),
         "\nGROUP           CONSUMER-ID     HOST            CLIENT-ID       #PARTITIONS     \n"
     );
-    let member =
-        Member { id: "m".into(), instance: Some("i".into()), upgraded: Some(true), ..Member::default() };
-    let text = layout::members("g", &[member], true, true);
+    let mut member = member("m", vec![]);
+    (member.instance, member.upgraded) = (Some("i".into()), Some(true));
+    let text = layout::members(&group(vec![member]), true, true);
     assert!(text.contains("GROUP-INSTANCE-ID") && !text.contains("UPGRADED"), "{text}");
 }
 
@@ -116,25 +117,24 @@ fn scopes_name_partitions() {
 }
 
 #[test]
-fn offsets_stay_within_the_log() {
-    let of = |offset| Offsets::from([(at("t", 0), offset)]);
-    let (starts, ends) = (of(5), of(10));
-    assert_eq!(plan::within(&of(7), &starts, &ends), (of(7), vec![]));
-    let (offsets, warnings) = plan::within(&of(11), &starts, &ends);
-    assert_eq!(offsets, ends);
+fn offsets_outside_the_log_get_a_warning() {
+    assert_eq!(reset::clamped(&at("t", 0), 7, 7), None);
     assert_eq!(
-        warnings,
-        ["New offset (11) is higher than latest offset for topic partition t-0. Value will be set to 10"]
+        reset::clamped(&at("t", 0), 11, 10).as_deref(),
+        Some("New offset (11) is higher than latest offset for topic partition t-0. Value will be set to 10")
     );
-    assert_eq!(plan::within(&of(-1), &starts, &ends).0, starts);
+    assert!(
+        reset::clamped(&at("t", 0), -1, 5).is_some_and(|text| text.contains("(-1) is lower than earliest"))
+    );
 }
 
 #[test]
 fn a_shift_needs_a_committed_offset() {
-    let committed = BTreeMap::from([(at("t", 0), (5, None))]);
-    let shifted = plan::shifted(&[at("t", 0)], &committed, -2).expect("it is committed");
-    assert_eq!(shifted, Offsets::from([(at("t", 0), 3)]));
-    let error = plan::shifted(&[at("t", 1)], &committed, 1).expect_err("not committed");
+    let shift =
+        |partition, by| reset::each(&[at("t", partition)], ResetTarget::Shift(by), &[(at("t", 0), 5)].into());
+    assert_eq!(shift(0, -2), Ok([(at("t", 0), ResetTarget::Shift(-2))].into()));
+    assert_eq!(shift(0, i64::MAX), Ok([(at("t", 0), ResetTarget::Offset(i64::MIN + 4))].into()));
+    let error = shift(1, 1).expect_err("not committed");
     assert_eq!(
         error.message,
         "Cannot shift offset for partition t-1 since there is no current committed offset"

@@ -9,7 +9,7 @@ mod debug;
 mod doctor;
 mod group;
 mod handbook;
-pub mod moves;
+
 mod node;
 mod notices;
 mod outcomes;
@@ -19,6 +19,7 @@ pub mod tier;
 mod topic;
 
 pub(crate) use handbook::OWN;
+pub use ottla_admin::moves;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

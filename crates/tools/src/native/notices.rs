@@ -6,18 +6,17 @@
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
+use ottla_admin::{Admin, ConfigResourceType};
 use ottla_client::overview::Health;
 use ottla_client::{Cluster, fetch_http};
 use ottla_config::describe::OPS_LISTENER;
 use ottla_config::node::fault_tolerance;
-use ottla_protocol::messages::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource};
 use serde::Deserialize;
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-const BROKER: i8 = 4;
 /// The size limit of a health response. It has one line per problem, so anything larger is not a health
 /// response.
 const MAX_HEALTH_BYTES: usize = 1 << 20;
@@ -106,15 +105,10 @@ async fn cluster_id(cluster: &Cluster) -> String {
 
 /// Reads a broker's operations address with DescribeConfigs. Apache Kafka's brokers have no such key.
 async fn reported_ops_address(cluster: &Cluster, id: i32) -> Option<SocketAddr> {
-    let resource = DescribeConfigsResource {
-        resource_type: BROKER,
-        resource_name: id.to_string(),
-        configuration_keys: Some(vec![OPS_LISTENER.to_owned()]),
-    };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let response = timeout(REQUEST_TIMEOUT, cluster.node(id, &request)).await.ok()?.ok()?;
+    let (admin, name) = (Admin::new(cluster), id.to_string());
+    let configs = admin.describe_configs(ConfigResourceType::Broker, &name, Some(&[OPS_LISTENER]));
     let config =
-        response.results.into_iter().flat_map(|result| result.configs).find(|c| c.name == OPS_LISTENER)?;
+        timeout(REQUEST_TIMEOUT, configs).await.ok()?.ok()?.into_iter().find(|c| c.name == OPS_LISTENER)?;
     config.value?.parse().ok()
 }
 

@@ -69,6 +69,13 @@ impl Outcomes {
         self.0.push(Outcome { operation, failure });
     }
 
+    /// Records the result of an operation.
+    pub(super) fn record(&mut self, operation: Operation, error: Option<ottla_admin::Error>) {
+        let code =
+            error.as_ref().map_or(0, |error| error.code().unwrap_or(ErrorCode::UnknownServerError).code());
+        self.add(operation, code, error.map(String::from).as_deref());
+    }
+
     /// Returns whether an operation failed because its topic or group does not exist.
     pub(super) fn has_unknown_resource(&self) -> bool {
         let unknown = [ErrorCode::UnknownTopicOrPartition, ErrorCode::GroupIdNotFound].map(ErrorCode::code);

@@ -2,8 +2,8 @@
 
 pub(crate) mod json;
 mod options;
-pub(crate) mod plan;
-pub(crate) mod server;
+mod plan;
+mod server;
 #[cfg(test)]
 mod tests;
 
@@ -13,14 +13,15 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use ottla_admin::{Admin, Replica, Throttles};
 use ottla_cli::args::jopt::ParsedOptions;
-use ottla_cli::runtime::{self, Out, Stop, ToolException, java};
-use ottla_client::{Cluster, ClusterError, TopicPartition};
+use ottla_cli::runtime::{self, Out, Stop, java};
+use ottla_client::{Cluster, TopicPartition};
 
-use crate::consumer_groups::executed;
+use crate::consumer_groups::{Failure, executed};
 #[cfg(test)]
 pub(crate) use options::parser;
-use plan::{DirMove, ReassignmentSpec, Replica, command_failed, join};
+use plan::{DirMove, ReassignmentSpec, command_failed, join};
 
 const EXISTING: &str = "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a new partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle by resubmitting the current reassignment.";
 const VERIFY: &str = "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.";
@@ -28,41 +29,6 @@ const VERIFY: &str = "Warning: You must run --verify periodically, until the rea
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {
     runtime::tool("kafka-reassign-partitions", args, reassign)
-}
-
-/// The failure of an action.
-pub(crate) enum Failure {
-    Exception(ToolException),
-    Stop(Stop),
-}
-
-impl Failure {
-    /// Returns the error message without the Java class.
-    pub(crate) fn text(self) -> String {
-        match self {
-            Failure::Exception(ToolException { message, causes, .. }) if causes.is_empty() => message,
-            Failure::Exception(ToolException { message, causes, .. }) => format!("{message}\n{causes}"),
-            Failure::Stop(stop) => format!("{}{}", stop.out, stop.err).trim_end().to_owned(),
-        }
-    }
-}
-
-impl From<ToolException> for Failure {
-    fn from(exception: ToolException) -> Failure {
-        Failure::Exception(exception)
-    }
-}
-
-impl From<ClusterError> for Failure {
-    fn from(error: ClusterError) -> Failure {
-        Failure::Exception(executed(error.into()))
-    }
-}
-
-impl From<std::io::Error> for Failure {
-    fn from(error: std::io::Error) -> Failure {
-        Failure::Stop(error.into())
-    }
 }
 
 /// Kafka's TerseException: the message alone, on standard output.
@@ -101,7 +67,7 @@ fn reassign(args: &[String], out: &mut Out) -> Result<(), Stop> {
 
 async fn act(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
     if opts.has("list") {
-        writeln!(out, "{}", plan::listed(&server::ongoing(cluster).await?))?;
+        writeln!(out, "{}", plan::listed(&Admin::new(cluster).list_reassignments(None).await?))?;
         return Ok(());
     }
     if opts.has("generate") {
@@ -140,7 +106,7 @@ async fn execute(
     out: &mut Out,
 ) -> Result<(), Failure> {
     let proposed = plan::executable(spec)?;
-    let ongoing = server::ongoing(cluster).await?;
+    let ongoing = Admin::new(cluster).list_reassignments(None).await?;
     if !opts.has("additional") && !ongoing.is_empty() {
         return Err(terse(EXISTING));
     }
@@ -165,16 +131,15 @@ async fn execute(
         writeln!(out, "{VERIFY}")?;
     }
     if throttle >= 0 {
-        let moves = plan::moves(&ongoing, &proposed, &current);
-        server::throttle_topics(cluster, &plan::throttles(&moves)).await?;
-        let brokers =
-            moves.values().flat_map(|of| of.sources.iter().chain(&of.destinations)).copied().collect();
-        server::throttle_brokers(cluster, &brokers, &server::REPLICATION_RATES, throttle).await?;
+        let throttles = Throttles::of(&ongoing, &proposed, &current);
+        server::throttle_topics(cluster, &throttles.replicas).await?;
+        server::throttle_brokers(cluster, &throttles.brokers, &Throttles::REPLICATION_RATES, throttle)
+            .await?;
         writeln!(out, "The inter-broker throttle limit was set to {throttle} B/s")?;
     }
     if dir_throttle >= 0 {
         let brokers = spec.dirs.keys().map(|replica| replica.broker).collect();
-        server::throttle_brokers(cluster, &brokers, &server::DIR_RATE, dir_throttle).await?;
+        server::throttle_brokers(cluster, &brokers, &[Throttles::LOG_DIR_RATE], dir_throttle).await?;
         writeln!(out, "The replica-alter-dir throttle limit was set to {dir_throttle} B/s")?;
     }
     let fixed = opts.has("disallow-replication-factor-change");
@@ -259,7 +224,7 @@ async fn verify(
     spec: &ReassignmentSpec,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let ongoing = server::ongoing(cluster).await?;
+    let ongoing = Admin::new(cluster).list_reassignments(None).await?;
     let targets: BTreeMap<&TopicPartition, &Vec<i32>> =
         spec.partitions.iter().map(|(at, replicas)| (at, replicas)).collect();
     let rest: BTreeSet<&str> =
@@ -287,7 +252,7 @@ async fn cancel(
     spec: &ReassignmentSpec,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let ongoing = server::ongoing(cluster).await?;
+    let ongoing = Admin::new(cluster).list_reassignments(None).await?;
     let named: BTreeSet<&TopicPartition> = spec.partitions.iter().map(|(at, _)| at).collect();
     let active: Vec<TopicPartition> = ongoing
         .iter()

@@ -1,39 +1,17 @@
-//! Parses, validates and formats reassignments, and computes their throttles. No I/O.
+//! Parses, validates and formats reassignments. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
+use ottla_admin::moves::{ANY_LOG_DIR, reassignment_json};
+use ottla_admin::{Assignment, Reassignments, Replica};
 use ottla_cli::runtime::{ToolException, java_list};
 use ottla_client::TopicPartition;
-use ottla_protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
-use serde::Serialize;
 use serde_json::Value;
 
 use super::json;
-use crate::json_output;
 
-/// The `log_dirs` entry that lets the broker choose the directory.
-pub(crate) const ANY_LOG_DIR: &str = "any";
 const COMMAND_FAILED: &str = "org.apache.kafka.tools.AdminCommandFailedException";
 const OPERATION: &str = "org.apache.kafka.server.common.AdminOperationException";
-
-/// Replicas by partition.
-pub(crate) type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
-/// The ongoing reassignments.
-pub(crate) type Ongoing = BTreeMap<TopicPartition, OngoingPartitionReassignment>;
-
-/// One replica of a partition. Sorts in the order of Kafka's output.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Replica {
-    pub(crate) broker: i32,
-    pub(crate) at: TopicPartition,
-}
-
-impl fmt::Display for Replica {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.at, self.broker)
-    }
-}
 
 /// A parsed reassignment file: its partitions in file order, including duplicates, and the requested log
 /// directories.
@@ -159,24 +137,6 @@ pub(super) fn to_generate(
     Ok((brokers, topics))
 }
 
-/// The format of `--reassignment-json-file`, with keys in Kafka's order.
-#[derive(Serialize)]
-pub(crate) struct ReassignmentFile<'a> {
-    pub(crate) version: i32,
-    pub(crate) partitions: Vec<ReassignedPartition<'a>>,
-}
-
-/// One partition of a [`ReassignmentFile`].
-#[derive(Serialize)]
-pub(crate) struct ReassignedPartition<'a> {
-    pub(crate) topic: &'a str,
-    pub(crate) partition: i32,
-    pub(crate) replicas: &'a [i32],
-    /// A directory or [`ANY_LOG_DIR`] for each replica. Optional.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) log_dirs: Option<Vec<&'a str>>,
-}
-
 /// Formats an assignment as a reassignment file.
 pub(super) fn to_json(assignment: &Assignment, dirs: &BTreeMap<Replica, String>) -> String {
     let partitions = assignment.iter().map(|(at, replicas)| {
@@ -185,9 +145,9 @@ pub(super) fn to_json(assignment: &Assignment, dirs: &BTreeMap<Replica, String>)
             dir.map_or(ANY_LOG_DIR, String::as_str)
         };
         let log_dirs = Some(replicas.iter().map(dir).collect());
-        ReassignedPartition { topic: &at.topic, partition: at.partition, replicas, log_dirs }
+        (&*at.topic, at.partition, replicas.as_slice(), log_dirs)
     });
-    json_output::json(&ReassignmentFile { version: 1, partitions: partitions.collect() })
+    reassignment_json(partitions.collect())
 }
 
 fn duplicates<T: Ord + Clone>(items: &[T]) -> Vec<T> {
@@ -201,7 +161,7 @@ pub(super) fn join<T: ToString>(items: &[T], separator: &str) -> String {
 }
 
 /// Formats the output of `--list`.
-pub(super) fn listed(ongoing: &Ongoing) -> String {
+pub(super) fn listed(ongoing: &Reassignments) -> String {
     if ongoing.is_empty() {
         return "No partition reassignments found.".to_owned();
     }
@@ -217,50 +177,6 @@ pub(super) fn listed(ongoing: &Ongoing) -> String {
         }
     }
     text
-}
-
-/// The source and destination brokers of a partition's move.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Move {
-    pub(super) sources: BTreeSet<i32>,
-    pub(super) destinations: BTreeSet<i32>,
-}
-
-/// Combines the ongoing reassignments with the proposed ones.
-pub(crate) fn moves(
-    ongoing: &Ongoing,
-    proposed: &Assignment,
-    current: &Assignment,
-) -> BTreeMap<TopicPartition, Move> {
-    let mut moves: BTreeMap<TopicPartition, Move> = BTreeMap::new();
-    for (at, of) in ongoing {
-        let destinations: BTreeSet<i32> = of.adding_replicas.iter().copied().collect();
-        let sources = of.replicas.iter().copied().filter(|broker| !destinations.contains(broker)).collect();
-        moves.insert(at.clone(), Move { sources, destinations });
-    }
-    for (at, replicas) in proposed {
-        let sources = match moves.get(at) {
-            Some(of) => of.sources.clone(),
-            None => current.get(at).into_iter().flatten().copied().collect(),
-        };
-        let destinations = replicas.iter().copied().filter(|broker| !sources.contains(broker)).collect();
-        moves.insert(at.clone(), Move { sources, destinations });
-    }
-    moves
-}
-
-/// Returns each topic's `leader.replication.throttled.replicas` and
-/// `follower.replication.throttled.replicas`, with entries sorted as text.
-pub(crate) fn throttles(moves: &BTreeMap<TopicPartition, Move>) -> BTreeMap<String, (String, String)> {
-    let mut parts: BTreeMap<String, (BTreeSet<String>, BTreeSet<String>)> = BTreeMap::new();
-    for (at, of) in moves {
-        let (leaders, followers) = parts.entry(at.topic.to_string()).or_default();
-        leaders.extend(of.sources.iter().map(|broker| format!("{}:{broker}", at.partition)));
-        let new = of.destinations.iter().filter(|broker| !of.sources.contains(broker));
-        followers.extend(new.map(|broker| format!("{}:{broker}", at.partition)));
-    }
-    let text = |parts: BTreeSet<String>| parts.into_iter().collect::<Vec<_>>().join(",");
-    parts.into_iter().map(|(topic, (leaders, followers))| (topic, (text(leaders), text(followers)))).collect()
 }
 
 /// The state of a replica's move between log directories.

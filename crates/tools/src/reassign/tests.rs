@@ -1,11 +1,12 @@
 //! Tests of parsing, generating and printing reassignments.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use ottla_admin::{Assignment, Reassignments, Replica};
 use ottla_client::TopicPartition;
 use ottla_protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 
-use super::plan::{self, Assignment, DirMove, Replica};
+use super::plan::{self, DirMove};
 
 fn at(topic: &str, partition: i32) -> TopicPartition {
     TopicPartition::new(topic, partition)
@@ -82,35 +83,23 @@ fn generate_validates_its_input() {
     assert_eq!(message(twice, "1"), "List of topics to reassign contains duplicate entries: [a]");
 }
 
-fn ongoing() -> plan::Ongoing {
+fn ongoing() -> Reassignments {
     let of = OngoingPartitionReassignment {
         partition_index: 0,
         replicas: vec![1, 2, 3],
         adding_replicas: vec![3],
         removing_replicas: vec![1],
     };
-    plan::Ongoing::from([(at("t", 0), of)])
+    Reassignments::from([(at("t", 0), of)])
 }
 
 #[test]
 fn list_shows_adding_and_removing_replicas() {
-    assert_eq!(plan::listed(&plan::Ongoing::new()), "No partition reassignments found.");
+    assert_eq!(plan::listed(&Reassignments::new()), "No partition reassignments found.");
     assert_eq!(
         plan::listed(&ongoing()),
         "Current partition reassignments:\nt-0: replicas: 1,2,3. adding: 3. removing: 1."
     );
-}
-
-#[test]
-fn throttles_name_sources_for_leaders_and_newcomers_for_followers() {
-    let proposed = Assignment::from([(at("t", 0), vec![2, 4]), (at("t", 10), vec![1, 3])]);
-    let current = Assignment::from([(at("t", 0), vec![9]), (at("t", 10), vec![1, 2])]);
-    let moves = plan::moves(&ongoing(), &proposed, &current);
-    // An ongoing reassignment keeps its sources.
-    assert_eq!(moves[&at("t", 0)].sources, BTreeSet::from([1, 2]));
-    assert_eq!(moves[&at("t", 0)].destinations, BTreeSet::from([4]));
-    let throttles = plan::throttles(&moves);
-    assert_eq!(throttles["t"], ("0:1,0:2,10:1,10:2".to_owned(), "0:4,10:3".to_owned()));
 }
 
 #[test]

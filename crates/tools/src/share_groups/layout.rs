@@ -1,24 +1,17 @@
 //! Formats the tables of `kafka-share-groups`, some of which `kafka-streams-groups` shares.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 
+use ottla_admin::GroupOffsets;
 use ottla_cli::runtime::{Out, Stop, ToolException, java};
-use ottla_client::{Node, TopicPartition, exception};
+use ottla_client::exception;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::list_groups_response::ListedGroup;
-use ottla_protocol::messages::share_group_describe_response::{DescribedGroup, Member};
 
 use crate::consumer_groups::layout::{assignment, length, pad};
+use crate::consumer_groups::server::Group;
 use crate::consumer_groups::{Failure, error_line};
-
-/// A share group's start offset in a partition.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Offset {
-    pub(super) start: i64,
-    pub(super) leader_epoch: Option<i32>,
-    pub(super) lag: Option<i64>,
-}
 
 /// Joins cells with spaces, padding each to its width. A width of 0 means no padding.
 fn row(cells: &[(&str, usize)]) -> String {
@@ -67,13 +60,10 @@ fn or_missing(value: Option<impl ToString>) -> String {
 }
 
 /// Formats a group's offsets, with a leading empty line and a trailing newline.
-pub(super) fn offsets(
-    group: &str,
-    offsets: &BTreeMap<TopicPartition, Option<Offset>>,
-    verbose: bool,
-) -> String {
+pub(super) fn offsets(group: &str, offsets: &GroupOffsets, verbose: bool) -> String {
     let group_width = length(group).max(15);
-    let topic_width = widest(offsets.keys().map(|at| &*at.topic));
+    let partitions: BTreeSet<_> = offsets.offsets.keys().chain(&offsets.unread).collect();
+    let topic_width = widest(partitions.iter().map(|at| &*at.topic));
     let line = |cells: [&str; 6]| {
         let [group, topic, partition, epoch, start, lag] = cells;
         let mut cells = vec![(group, group_width), (topic, topic_width), (partition, 10)];
@@ -84,19 +74,19 @@ pub(super) fn offsets(
         format!("\n{}", row(&cells))
     };
     let mut text = line(["GROUP", "TOPIC", "PARTITION", "LEADER-EPOCH", "START-OFFSET", "LAG"]);
-    for (at, offset) in offsets {
-        let epoch = or_missing(offset.as_ref().and_then(|offset| offset.leader_epoch));
-        let start = or_missing(offset.as_ref().map(|offset| offset.start));
-        let lag = or_missing(offset.as_ref().and_then(|offset| offset.lag));
+    for at in partitions {
+        let epoch = or_missing(offsets.leader_epochs.get(at));
+        let (start, lag) = (or_missing(offsets.offsets.get(at)), or_missing(offsets.lag(at, None)));
         text += &line([group, &at.topic, &at.partition.to_string(), &epoch, &start, &lag]);
     }
     text + "\n"
 }
 
 /// Formats a group's state.
-pub(super) fn state(group: &DescribedGroup, coordinator: &Node, verbose: bool) -> String {
+pub(super) fn state(group: &Group, verbose: bool) -> String {
+    let coordinator = &group.coordinator;
     let at = format!("{}:{}  ({})", coordinator.host, coordinator.port, coordinator.id);
-    let (group_width, at_width) = (length(&group.group_id).max(15), length(&at).max(25));
+    let (group_width, at_width) = (length(&group.id).max(15), length(&at).max(25));
     let line = |cells: [&str; 6]| {
         let [name, at, state, epoch, target, members] = cells;
         let mut row_cells = vec![(name, group_width), (at, at_width), (state, 15)];
@@ -108,33 +98,24 @@ pub(super) fn state(group: &DescribedGroup, coordinator: &Node, verbose: bool) -
     };
     let head = line(["GROUP", "COORDINATOR (ID)", "STATE", "GROUP-EPOCH", "ASSIGNMENT-EPOCH", "#MEMBERS"]);
     let own = line([
-        &group.group_id,
+        &group.id,
         &at,
-        &group.group_state,
-        &group.group_epoch.to_string(),
-        &group.assignment_epoch.to_string(),
+        &group.state,
+        &or_missing(group.epoch),
+        &or_missing(group.target_epoch),
         &group.members.len().to_string(),
     ]);
     format!("{head}{own}\n")
 }
 
-fn partitions(member: &Member) -> Vec<TopicPartition> {
-    let topics = member.assignment.topic_partitions.iter();
-    topics
-        .flat_map(|topic| {
-            topic.partitions.iter().map(|at| TopicPartition::new(topic.topic_name.as_str(), *at))
-        })
-        .collect()
-}
-
 /// Formats a group's members.
-pub(super) fn members(group: &DescribedGroup, verbose: bool) -> String {
-    let mut all: Vec<&Member> = group.members.iter().collect();
-    all.sort_by(|a, b| a.member_id.cmp(&b.member_id));
-    let name_width = length(&group.group_id).max(15);
-    let id_width = widest(all.iter().map(|member| member.member_id.as_str()));
-    let host_width = widest(all.iter().map(|member| member.client_host.as_str()));
-    let client_width = widest(all.iter().map(|member| member.client_id.as_str()));
+pub(super) fn members(group: &Group, verbose: bool) -> String {
+    let mut all: Vec<_> = group.members.iter().collect();
+    all.sort_by(|a, b| a.id.cmp(&b.id));
+    let name_width = length(&group.id).max(15);
+    let id_width = widest(all.iter().map(|member| member.id.as_str()));
+    let host_width = widest(all.iter().map(|member| member.host.as_str()));
+    let client_width = widest(all.iter().map(|member| member.client.as_str()));
     let line = |cells: [&str; 7]| {
         let [name, id, host, client, count, epoch, assignment] = cells;
         let mut cells =
@@ -148,15 +129,15 @@ pub(super) fn members(group: &DescribedGroup, verbose: bool) -> String {
     let mut text =
         line(["GROUP", "CONSUMER-ID", "HOST", "CLIENT-ID", "#PARTITIONS", "MEMBER-EPOCH", "ASSIGNMENT"]);
     for member in all {
-        let partitions = partitions(member);
-        let given = if partitions.is_empty() { String::new() } else { assignment(&partitions) };
+        let partitions = &member.assignment;
+        let given = if partitions.is_empty() { String::new() } else { assignment(partitions) };
         text += &line([
-            &group.group_id,
-            &member.member_id,
-            &member.client_host,
-            &member.client_id,
+            &group.id,
+            &member.id,
+            &member.host,
+            &member.client,
             &partitions.len().to_string(),
-            &member.member_epoch.to_string(),
+            &or_missing(member.epoch),
             &given,
         ]);
     }

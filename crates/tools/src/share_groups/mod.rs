@@ -15,24 +15,16 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_admin::{Admin, GroupOffsets, GroupType, TopicIndex};
 use ottla_cli::args::jopt::ParsedOptions;
 use ottla_cli::runtime::{self, Out, Stop, ToolException};
-use ottla_client::{Cluster, CoordinatorKind, Node, TopicPartition};
+use ottla_client::{Cluster, TopicPartition};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::alter_share_group_offsets_request::{
-    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-};
-use ottla_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
-use ottla_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use ottla_protocol::messages::share_group_describe_response::DescribedGroup;
-use ottla_protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
-    ShareGroupDescribeRequest,
-};
 
 use crate::consumer_groups::command::{self, Command};
-use crate::consumer_groups::{Failure, error_line, executed, java_order, server};
-use layout::Offset;
+use crate::consumer_groups::server::Group;
+use crate::consumer_groups::{Failure, error_line, executed, got, java_order};
+use crate::to_exception;
 
 /// The group type, as ListGroups spells it.
 const GROUP_TYPE: &str = "Share";
@@ -72,64 +64,10 @@ async fn act(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(
     }
 }
 
-/// A share group and its coordinator.
-struct Group {
-    described: DescribedGroup,
-    coordinator: Node,
-}
-
 async fn described(cluster: &Cluster, name: &str) -> Result<Group, ToolException> {
-    let coordinator = server::coordinator(cluster, name).await?;
-    let request =
-        ShareGroupDescribeRequest { group_ids: vec![name.to_owned()], include_authorized_operations: false };
-    let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
-    let Some(mut described) = response.groups.into_iter().find(|group| group.group_id == name) else {
-        let message = format!("the coordinator did not describe {name}");
-        return Err(ToolException::new("java.lang.IllegalStateException", message));
-    };
-    ToolException::of_item(described.error_code, described.error_message.as_deref())?;
-    described.group_state = server::java_spelling(&STATES, &described.group_state);
-    Ok(Group { described, coordinator })
-}
-
-/// Describes a share group in the form of a consumer group. Returns `None` if it cannot be described.
-pub(crate) async fn as_consumers(cluster: &Cluster, name: &str) -> Option<server::Group> {
-    let Group { described: group, coordinator } = described(cluster, name).await.ok()?;
-    let members = group.members.into_iter().map(|member| {
-        let topics = member.assignment.topic_partitions.iter();
-        let assignment: Vec<TopicPartition> = topics
-            .flat_map(|it| it.partitions.iter().map(|at| TopicPartition::new(it.topic_name.as_str(), *at)))
-            .collect();
-        server::Member {
-            id: member.member_id,
-            client: member.client_id,
-            host: member.client_host,
-            target: assignment.clone(),
-            assignment,
-            epoch: Some(member.member_epoch),
-            target_epoch: Some(group.assignment_epoch),
-            ..server::Member::default()
-        }
-    });
-    Some(server::Group {
-        members: members.collect(),
-        id: group.group_id,
-        state: group.group_state,
-        assignor: group.assignor_name,
-        coordinator,
-        epoch: Some(group.group_epoch),
-        target_epoch: Some(group.assignment_epoch),
-    })
-}
-
-/// Fetches each partition's start offset (its first unfinished record) and leader epoch, in the form of
-/// committed offsets.
-pub(crate) async fn starts(
-    cluster: &Cluster,
-    name: &str,
-) -> Result<BTreeMap<TopicPartition, (i64, Option<i32>)>, ToolException> {
-    let offsets = offsets(cluster, name).await?.into_iter();
-    Ok(offsets.filter_map(|(at, offset)| offset.map(|it| (at, (it.start, it.leader_epoch)))).collect())
+    let admin = Admin::new(cluster);
+    let coordinator = admin.group_coordinator(name).await.map_err(to_exception)?;
+    Ok(Group::new(admin.describe_share_group(name).await.map_err(to_exception)?, coordinator))
 }
 
 async fn describe(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
@@ -139,18 +77,18 @@ async fn describe(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Res
         groups.push(described(cluster, &name).await.map_err(executed)?);
     }
     let verbose = opts.has("verbose");
-    for Group { described: group, coordinator } in &groups {
-        let (name, state) = (&group.group_id, group.group_state.as_str());
+    for group in &groups {
+        let (name, state) = (&group.id, group.state.as_str());
         if opts.has("members") {
             if may_show(name, state, group.members.len(), out)? {
                 write!(out, "{}", layout::members(group, verbose))?;
             }
         } else if opts.has("state") {
             may_show(name, state, 1, out)?;
-            write!(out, "{}", layout::state(group, coordinator, verbose))?;
+            write!(out, "{}", layout::state(group, verbose))?;
         } else {
             let offsets = offsets(cluster, name).await?;
-            match offsets.is_empty() {
+            match offsets.offsets.is_empty() && offsets.unread.is_empty() {
                 true => writeln!(out, "\nShare group '{name}' has no offset information.")?,
                 false => write!(out, "{}", layout::offsets(name, &offsets, verbose))?,
             }
@@ -169,38 +107,16 @@ fn may_show(name: &str, state: &str, rows: usize, out: &mut Out) -> Result<bool,
     Ok(state != "Dead" && rows > 0)
 }
 
-/// Fetches the group's start offsets. An offset that is not initialized yet is `None`.
-async fn offsets(
-    cluster: &Cluster,
-    name: &str,
-) -> Result<BTreeMap<TopicPartition, Option<Offset>>, ToolException> {
-    let group = DescribeShareGroupOffsetsRequestGroup { group_id: name.to_owned(), topics: None };
-    let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
-    let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
-    let mut offsets = BTreeMap::new();
-    for group in response.groups.into_iter().filter(|group| group.group_id == name) {
-        ToolException::of_item(group.error_code, group.error_message.as_deref())?;
-        for topic in group.topics {
-            for part in topic.partitions {
-                let at = TopicPartition::new(topic.topic_name.as_str(), part.partition_index);
-                if part.error_code != 0 {
-                    runtime::warn(format_args!(
-                        "Skipping return offset for {at} due to error {}: {}.",
-                        part.error_code,
-                        part.error_message.as_deref().unwrap_or("null")
-                    ));
-                    continue;
-                }
-                let offset = (part.start_offset >= 0).then_some(Offset {
-                    start: part.start_offset,
-                    leader_epoch: (part.leader_epoch >= 0).then_some(part.leader_epoch),
-                    lag: (part.lag >= 0).then_some(part.lag),
-                });
-                offsets.insert(at, offset);
-            }
-        }
+/// Fetches the group's start offsets, and warns about the partitions that fail.
+pub(crate) async fn offsets(cluster: &Cluster, name: &str) -> Result<GroupOffsets, ToolException> {
+    let found =
+        Admin::new(cluster).group_offsets(GroupType::Share, name, None).await.map_err(to_exception)?;
+    for (at, (code, message)) in found.errors.iter().filter_map(|(at, error)| Some((at, error.rejection()?)))
+    {
+        let (code, message) = (code.code(), message.unwrap_or("null"));
+        runtime::warn(format_args!("Skipping return offset for {at} due to error {code}: {message}."));
     }
-    Ok(offsets)
+    Ok(found)
 }
 
 async fn delete(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
@@ -227,56 +143,36 @@ pub(crate) async fn alter(
     name: &str,
     targets: &BTreeMap<TopicPartition, i64>,
 ) -> Result<(), ToolException> {
-    let mut topics: Vec<AlterShareGroupOffsetsRequestTopic> = Vec::new();
-    for (at, offset) in targets {
-        if topics.last().is_none_or(|topic| topic.topic_name != *at.topic) {
-            topics.push(AlterShareGroupOffsetsRequestTopic {
-                topic_name: at.topic.to_string(),
-                partitions: Vec::new(),
-            });
+    let failed = match Admin::new(cluster)
+        .alter_group_offsets(GroupType::Share, name, targets, &TopicIndex::default())
+        .await
+    {
+        Ok(results) => results.into_iter().filter_map(|(at, result)| Some((at, result.err()?))).collect(),
+        Err(error) if error.rejection().is_some() => {
+            targets.keys().map(|at| (at.clone(), error.clone())).collect()
         }
-        let topic = topics.last_mut().expect("a topic was just pushed");
-        topic.partitions.push(AlterShareGroupOffsetsRequestPartition {
-            partition_index: at.partition,
-            start_offset: *offset,
-        });
-    }
-    let request = AlterShareGroupOffsetsRequest { group_id: name.to_owned(), topics };
-    let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
-    let mut failed: Vec<(TopicPartition, ToolException)> = Vec::new();
-    if let Err(exception) = ToolException::of_item(response.error_code, response.error_message.as_deref()) {
-        failed.extend(targets.keys().map(|at| (at.clone(), exception.clone())));
-    } else {
-        for topic in &response.responses {
-            for part in &topic.partitions {
-                let at = TopicPartition::new(topic.topic_name.as_str(), part.partition_index);
-                let wrong = ToolException::of_item(part.error_code, part.error_message.as_deref()).err();
-                failed.extend(wrong.map(|exception| (at, exception)));
-            }
-        }
-    }
+        Err(error) => return Err(to_exception(error)),
+    };
     let failed = java_order(failed);
     let Some((_, first)) = failed.first() else { return Ok(()) };
     let partitions = runtime::java_list(failed.iter().map(|(at, _)| at));
-    let message =
-        format!("{} Failed altering group offsets for the following partitions: {partitions}", first.message);
-    Err(ToolException { message, ..first.clone() })
+    let message = format!("{first} Failed altering group offsets for the following partitions: {partitions}");
+    Err(ToolException { message, ..to_exception(first.clone()) })
 }
 
 async fn delete_offsets(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
     let name = opts.value("group").unwrap_or_default();
     let topics: BTreeSet<&str> = opts.values("topic").into_iter().collect();
-    let topic = |name: &&str| DeleteShareGroupOffsetsRequestTopic { topic_name: (*name).to_owned() };
-    let request = DeleteShareGroupOffsetsRequest {
-        group_id: name.to_owned(),
-        topics: topics.iter().map(topic).collect(),
-    };
-    let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
+    let names = topics.iter().map(|topic| (*topic).to_owned()).collect();
+    let results = Admin::new(cluster).delete_share_group_offsets(name, names).await;
     let mut rows: BTreeMap<&str, Result<(), String>> = BTreeMap::new();
-    let whole = ToolException::of_item(response.error_code, response.error_message.as_deref());
-    if let Err(exception) = &whole {
+    if let Err(error) = &results {
+        if error.rejection().is_none() {
+            return Err(got(error.clone()).into());
+        }
+        let exception = to_exception(error.clone());
         let expected = matches!(
-            ErrorCode::from_i16(response.error_code),
+            error.code(),
             Some(
                 ErrorCode::InvalidGroupId
                     | ErrorCode::GroupIdNotFound
@@ -291,11 +187,13 @@ async fn delete_offsets(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) 
         writeln!(out, "{}", error_line(&line))?;
     }
     for topic in topics {
-        let own = response.responses.iter().find(|result| result.topic_name == topic);
-        let result = whole.clone().and_then(|()| {
-            own.map_or(Ok(()), |own| ToolException::of_item(own.error_code, own.error_message.as_deref()))
-        });
-        rows.insert(topic, result.map_err(|exception| exception.message));
+        let result = match &results {
+            Ok(each) => {
+                each.iter().find(|(name, _)| name == topic).map_or(Ok(()), |(_, result)| result.clone())
+            }
+            Err(error) => Err(error.clone()),
+        };
+        rows.insert(topic, result.map_err(String::from));
     }
     write!(out, "{}", layout::deleted_offsets(&rows))?;
     if rows.values().all(Result::is_ok) { Ok(()) } else { Err(Stop::quiet(1).into()) }

@@ -1,16 +1,18 @@
 //! `--reset-offsets` for share groups, with `--dry-run`, `--export` or `--execute`.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 
+use ottla_admin::ResetTarget;
 use ottla_cli::args::jopt::ParsedOptions;
 use ottla_cli::runtime::{Out, Stop};
-use ottla_client::{Cluster, OffsetSpec, TopicPartition, exception};
+use ottla_client::{Cluster, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 
-use super::{alter, described, offsets, starts};
+use super::{alter, described, offsets};
 use crate::consumer_groups::plan::{self, Offsets};
-use crate::consumer_groups::reset::{at_time, check, current, file, named, within};
-use crate::consumer_groups::{Failure, error_line, executed, layout, server};
+use crate::consumer_groups::reset::{check, each, exactly, file, named, new_offsets};
+use crate::consumer_groups::{Failure, error_line, executed, layout};
 
 pub(super) async fn reset(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
     let name = opts.value("group").unwrap_or_default();
@@ -18,7 +20,8 @@ pub(super) async fn reset(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out
     let partitions = if opts.has("topic") {
         named(cluster, &opts.values("topic")).await?
     } else {
-        offsets(cluster, name).await?.into_keys().collect()
+        let found = offsets(cluster, name).await?;
+        BTreeSet::from_iter(found.offsets.into_keys().chain(found.unread)).into_iter().collect()
     };
     check(cluster, &partitions).await?;
     let Some(targets) = targets(cluster, opts, name, &partitions, out).await? else {
@@ -40,7 +43,7 @@ pub(super) async fn reset(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out
 /// Checks that the group has no members. A group that does not exist passes.
 async fn inactive(cluster: &Cluster, name: &str) -> Result<(), Failure> {
     match described(cluster, name).await {
-        Ok(group) if matches!(group.described.group_state.as_str(), "Empty" | "Dead") => Ok(()),
+        Ok(group) if matches!(group.state.as_str(), "Empty" | "Dead") => Ok(()),
         Ok(_) => Err(Stop::error(format!("Share group '{name}' is not empty.")).into()),
         Err(exception) if exception.class == exception::class(ErrorCode::GroupIdNotFound) => Ok(()),
         Err(exception) if exception.class == exception::class(ErrorCode::UnsupportedVersion) => {
@@ -58,19 +61,23 @@ async fn targets(
     partitions: &[TopicPartition],
     out: &mut Out,
 ) -> Result<Option<Offsets>, Failure> {
+    let mut current = Offsets::new();
     let targets = if let Some(offset) = opts.long("to-offset") {
-        let requested: Offsets = partitions.iter().map(|at| (at.clone(), offset)).collect();
-        within(cluster, &requested).await?
+        each(partitions, ResetTarget::Offset(offset), &current)?
     } else if let Some(path) = opts.value("from-file") {
         let Some(requested) = plan::from_csv(&file(path)?, &[name])?.remove(name) else { return Ok(None) };
-        within(cluster, &requested).await?
+        exactly(requested)
     } else if let Some(text) = opts.value("to-datetime") {
-        at_time(cluster, partitions, plan::date_time(text)?, out).await?
+        each(partitions, ResetTarget::Time(plan::date_time(text)?), &current)?
     } else if opts.has("to-current") {
-        current(cluster, partitions, &starts(cluster, name).await?).await?
+        current = offsets(cluster, name).await?.offsets;
+        each(partitions, ResetTarget::Current, &current)?
     } else {
-        let end = if opts.has("to-earliest") { OffsetSpec::Earliest } else { OffsetSpec::Latest };
-        server::offsets(cluster, partitions, end).await?
+        each(
+            partitions,
+            if opts.has("to-earliest") { ResetTarget::Earliest } else { ResetTarget::Latest },
+            &current,
+        )?
     };
-    Ok(Some(targets))
+    new_offsets(cluster, &targets, &current, out).await.map(Some)
 }

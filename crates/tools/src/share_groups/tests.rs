@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use ottla_admin::GroupOffsets;
 use ottla_cli::runtime::{Out, Reason, ToolException};
-use ottla_client::{Node, TopicPartition};
+use ottla_client::TopicPartition;
 use ottla_protocol::ApiKey;
-use ottla_protocol::messages::share_group_describe_response::{
-    Assignment, DescribedGroup, Member, TopicPartitions,
-};
 
-use super::layout::{self, Offset};
-use super::share_groups;
+use super::{layout, share_groups};
 use crate::consumer_groups::command::usage_error;
+use crate::consumer_groups::server::Group;
+use crate::consumer_groups::tests;
 
 #[test]
 fn usage_errors_match_kafka() {
@@ -66,46 +65,28 @@ fn usage_errors_match_kafka() {
     assert_eq!(layout::states("EMPTY", &super::STATES).expect("known"), ["Empty"]);
 }
 
-fn group() -> DescribedGroup {
-    let given = TopicPartitions { topic_name: "t".into(), partitions: vec![1, 0], ..Default::default() };
-    let member = Member {
-        member_id: "m".into(),
-        member_epoch: 2,
-        client_id: "c".into(),
-        client_host: "/127.0.0.1".into(),
-        assignment: Assignment { topic_partitions: vec![given] },
-        ..Member::default()
-    };
-    DescribedGroup {
-        group_id: "g".into(),
-        group_state: "Stable".into(),
-        group_epoch: 3,
-        assignment_epoch: 4,
-        members: vec![member],
-        ..DescribedGroup::default()
-    }
+fn group() -> Group {
+    tests::group(vec![tests::member("m", vec![TopicPartition::new("t", 1), TopicPartition::new("t", 0)])])
 }
 
 #[test]
 fn groups_are_tables_of_kafkas_widths() {
-    let node = Node { id: 1, host: "localhost".into(), port: 9092, rack: None, fenced: false };
     assert_eq!(
-        layout::state(&group(), &node, false),
+        layout::state(&group(), false),
         "\nGROUP           COORDINATOR (ID)          STATE           #MEMBERS\n\
          g               localhost:9092  (1)       Stable          1\n"
     );
     assert!(
-        layout::state(&group(), &node, true)
-            .contains("STATE           GROUP-EPOCH  ASSIGNMENT-EPOCH  #MEMBERS\n")
+        layout::state(&group(), true).contains("STATE           GROUP-EPOCH  ASSIGNMENT-EPOCH  #MEMBERS\n")
     );
     assert_eq!(
         layout::members(&group(), false),
         "\nGROUP           CONSUMER-ID     HOST            CLIENT-ID       #PARTITIONS  ASSIGNMENT\n\
          g               m               /127.0.0.1      c               2            t:0,1\n"
     );
-    let offset = Offset { start: 4, leader_epoch: Some(0), lag: Some(2) };
-    let offsets =
-        BTreeMap::from([(TopicPartition::new("t", 0), Some(offset)), (TopicPartition::new("t", 1), None)]);
+    let (mut offsets, at) = (GroupOffsets::default(), |partition| TopicPartition::new("t", partition));
+    (offsets.offsets, offsets.unread) = ([(at(0), 4)].into(), [at(1)].into());
+    offsets.share_lags = Some([(at(0), 2)].into());
     assert_eq!(
         layout::offsets("GROUP", &offsets, false),
         "\nGROUP           TOPIC           PARTITION  START-OFFSET  LAG\n\

@@ -16,29 +16,24 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_admin::{Admin, GroupOffsets};
 use ottla_cli::args::jopt::{ParsedOptions, Parser};
 use ottla_cli::runtime::{self, Out, Stop, ToolException};
-use ottla_client::{Cluster, CoordinatorKind, Node, OffsetSpec, TopicPartition, exception, streams};
+use ottla_client::{Cluster, Node, OffsetSpec, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
-use ottla_protocol::messages::streams_group_describe_response::{
-    Assignment, DescribedGroup, Member, Subtopology,
-};
-use ottla_protocol::messages::{DeleteTopicsRequest, StreamsGroupDescribeRequest};
+use ottla_protocol::messages::streams_group_describe_response::{DescribedGroup, Subtopology};
 
 use crate::consumer_groups::command::{self, Command};
 use crate::consumer_groups::{self, Failure, error_line, executed, rethrown, server};
 use crate::share_groups::layout as shared;
 use crate::streams_reset::is_internal;
+use crate::to_exception;
 use layout::PartitionLag;
 
 /// The group type, as ListGroups spells it.
 const GROUP_TYPE: &str = "Streams";
 /// The states of a streams group.
 const STATES: [&str; 6] = ["Stable", "Dead", "Empty", "Assigning", "Reconciling", "NotReady"];
-const TIMEOUT_MS: i32 = 30_000;
-/// The only task assignor.
-const ASSIGNOR: &str = "sticky";
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {
@@ -86,50 +81,13 @@ async fn described_with(
     name: &str,
     include_topology_description: bool,
 ) -> Result<(DescribedGroup, Node), ToolException> {
-    let coordinator = server::coordinator(cluster, name).await?;
-    let request = StreamsGroupDescribeRequest {
-        group_ids: vec![name.to_owned()],
-        include_topology_description,
-        ..Default::default()
-    };
-    let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
-    let Some(mut described) = response.groups.into_iter().find(|group| group.group_id == name) else {
-        let message = format!("the coordinator did not describe {name}");
-        return Err(ToolException::new("java.lang.IllegalStateException", message));
-    };
-    ToolException::of_item(described.error_code, described.error_message.as_deref())?;
+    let admin = Admin::new(cluster);
+    let coordinator = admin.group_coordinator(name).await.map_err(to_exception)?;
+    let group =
+        admin.describe_streams_group(name, include_topology_description).await.map_err(to_exception)?;
+    let mut described = *group.streams.unwrap_or_default();
     described.group_state = server::java_spelling(&STATES, &described.group_state);
     Ok((described, coordinator))
-}
-
-/// Describes a streams group in the form of a consumer group, assigning each member the partitions of its
-/// active tasks. Returns `None` if it cannot be described.
-pub(crate) async fn as_consumers(cluster: &Cluster, name: &str) -> Option<server::Group> {
-    let (group, coordinator) = described(cluster, name).await.ok()?;
-    let read = |tasks: &Assignment| {
-        let read = streams::source_partitions(group.topology.as_ref(), &tasks.active_tasks);
-        read.unwrap_or_default().into_iter().collect()
-    };
-    let member = |member: &Member| server::Member {
-        id: member.member_id.clone(),
-        instance: member.instance_id.clone(),
-        client: member.client_id.clone(),
-        host: member.client_host.clone(),
-        assignment: read(&member.assignment),
-        target: read(&member.target_assignment),
-        epoch: Some(member.member_epoch),
-        upgraded: None,
-        target_epoch: Some(group.assignment_epoch),
-    };
-    Some(server::Group {
-        members: group.members.iter().map(member).collect(),
-        id: group.group_id,
-        state: group.group_state,
-        assignor: ASSIGNOR.to_owned(),
-        coordinator,
-        epoch: Some(group.group_epoch),
-        target_epoch: Some(group.assignment_epoch),
-    })
 }
 
 /// Returns the subtopologies of a group.
@@ -186,22 +144,19 @@ async fn lags(
     let committed = committed(cluster, group).await?;
     let of = |at: &TopicPartition| {
         let (start, end) = (*starts.get(at)?, *ends.get(at)?);
-        let own = committed.get(at);
+        let own = committed.offsets.get(at).copied();
         Some(PartitionLag {
-            committed: own.map(|(offset, _)| *offset),
-            leader_epoch: own.and_then(|(_, epoch)| *epoch),
+            committed: own,
+            leader_epoch: own.and(committed.leader_epochs.get(at).copied()),
             end,
-            lag: end - own.map_or(start, |(offset, _)| *offset),
+            lag: end - own.unwrap_or(start),
         })
     };
     Ok(partitions.iter().filter_map(|at| Some((at.clone(), of(at)?))).collect())
 }
 
-/// Committed offsets by partition, each with its leader epoch.
-type Committed = BTreeMap<TopicPartition, (i64, Option<i32>)>;
-
 /// Fetches a group's committed offsets in its source and repartition topics.
-async fn committed(cluster: &Cluster, group: &DescribedGroup) -> Result<Committed, Failure> {
+async fn committed(cluster: &Cluster, group: &DescribedGroup) -> Result<GroupOffsets, Failure> {
     let sources: BTreeSet<&str> = subtopologies(group)
         .iter()
         .flat_map(|part| {
@@ -210,17 +165,17 @@ async fn committed(cluster: &Cluster, group: &DescribedGroup) -> Result<Committe
         })
         .collect();
     let mut offsets = server::committed(cluster, &group.group_id).await.map_err(rethrown)?;
-    offsets.retain(|at, _| sources.contains(&*at.topic));
+    offsets.offsets.retain(|at, _| sources.contains(&*at.topic));
     Ok(offsets)
 }
 
 /// Fetches a group's committed offsets in its input topics.
-async fn committed_inputs(cluster: &Cluster, name: &str) -> Result<Committed, Failure> {
+async fn committed_inputs(cluster: &Cluster, name: &str) -> Result<GroupOffsets, Failure> {
     let (group, _) = described(cluster, name).await.map_err(rethrown)?;
     let inputs: BTreeSet<&str> =
         subtopologies(&group).iter().flat_map(|part| &part.source_topics).map(String::as_str).collect();
     let mut offsets = server::committed(cluster, name).await.map_err(rethrown)?;
-    offsets.retain(|at, _| inputs.contains(&*at.topic));
+    offsets.offsets.retain(|at, _| inputs.contains(&*at.topic));
     Ok(offsets)
 }
 
@@ -253,18 +208,9 @@ async fn delete_topics(
     cluster: &Cluster,
     topics: &[String],
 ) -> Result<Vec<(String, ToolException)>, ToolException> {
-    let state = |name: &String| DeleteTopicState { name: Some(name.clone()), ..Default::default() };
-    let request = DeleteTopicsRequest {
-        topics: topics.iter().map(state).collect(),
-        topic_names: topics.to_vec(),
-        timeout_ms: TIMEOUT_MS,
-    };
-    let mut response = cluster.controller(&request).await?;
-    response.responses.sort_by(|one, other| one.name.cmp(&other.name));
-    let failed = response.responses.into_iter().filter_map(|result| {
-        let outcome = ToolException::of_item(result.error_code, result.error_message.as_deref());
-        Some((result.name.unwrap_or_default(), outcome.err()?))
-    });
+    let mut results = Admin::new(cluster).delete_topics(topics.to_vec()).await.map_err(to_exception)?;
+    results.sort_by(|one, other| one.0.cmp(&other.0));
+    let failed = results.into_iter().filter_map(|(name, result)| Some((name, to_exception(result.err()?))));
     Ok(failed.collect())
 }
 
@@ -314,7 +260,7 @@ async fn delete(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Resul
 async fn delete_offsets(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
     let name = opts.value("group").unwrap_or_default();
     if opts.has("all-input-topics") {
-        let partitions = committed_inputs(cluster, name).await?.into_keys().collect();
+        let partitions = committed_inputs(cluster, name).await?.offsets.into_keys().collect();
         return consumer_groups::delete::of_partitions(cluster, name, partitions, out).await;
     }
     consumer_groups::delete::of_topics(cluster, name, &opts.values("input-topic"), out).await

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use ottla_admin::ResetTarget;
 use ottla_cli::args::jopt::{ParsedOptions, Parser};
 use ottla_cli::runtime::{self, Out, Stop, ToolException, java};
-use ottla_client::{Cluster, OffsetSpec, TopicPartition, exception};
+use ottla_client::{Cluster, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 
 use super::{GROUP_TYPE, committed, committed_inputs, delete_topics, described, internal_topics, options};
@@ -66,13 +67,13 @@ async fn partitions(
     out: &mut Out,
 ) -> Result<Vec<TopicPartition>, Failure> {
     if opts.has("all-input-topics") {
-        return Ok(committed_inputs(cluster, name).await?.into_keys().collect());
+        return Ok(committed_inputs(cluster, name).await?.offsets.into_keys().collect());
     }
     if opts.has("input-topic") {
         let partitions = groups::reset::named(cluster, &opts.values("input-topic")).await?;
         groups::reset::check(cluster, &partitions).await?;
         let own = server::committed(cluster, name).await.map_err(rethrown)?;
-        if partitions.iter().all(|at| own.contains_key(at)) {
+        if partitions.iter().all(|at| own.offsets.contains_key(at)) {
             return Ok(partitions);
         }
         let line = format!("One or more topics are not part of the group '{name}'.");
@@ -95,34 +96,22 @@ async fn targets(
     partitions: &[TopicPartition],
     out: &mut Out,
 ) -> Result<Offsets, Failure> {
-    let own = async || -> Result<_, Failure> {
-        let (group, _) = described(cluster, name).await.map_err(rethrown)?;
-        committed(cluster, &group).await
-    };
-    let requested = if let Some(offset) = opts.long("to-offset") {
-        partitions.iter().map(|at| (at.clone(), offset)).collect()
-    } else if let Some(by) = opts.long("shift-by") {
-        plan::shifted(partitions, &own().await?, by)?
+    let mut current = Offsets::new();
+    let targets = if let Some(target) = groups::reset::target(opts)? {
+        if matches!(target, ResetTarget::Shift(_) | ResetTarget::Current) {
+            let (group, _) = described(cluster, name).await.map_err(rethrown)?;
+            current = committed(cluster, &group).await?.offsets;
+        }
+        groups::reset::each(partitions, target, &current)?
     } else if let Some(path) = opts.value("from-file") {
         let mut plan = plan::from_csv(&groups::reset::file(path)?, &opts.values("group"))?;
         match plan.remove(name) {
-            Some(requested) => requested,
+            Some(requested) => groups::reset::exactly(requested),
             None => {
                 writeln!(out, "{}", error_line(&format!("No reset plan for group {name} found.")))?;
-                Offsets::new()
+                BTreeMap::new()
             }
         }
-    } else if opts.has("to-earliest") {
-        return Ok(server::offsets(cluster, partitions, OffsetSpec::Earliest).await?);
-    } else if opts.has("to-latest") {
-        return Ok(server::offsets(cluster, partitions, OffsetSpec::Latest).await?);
-    } else if let Some(text) = opts.value("to-datetime") {
-        return groups::reset::at_time(cluster, partitions, plan::date_time(text)?, out).await;
-    } else if let Some(text) = opts.value("by-duration") {
-        let then = groups::reset::now_ms().saturating_sub(plan::duration_ms(text)?);
-        return groups::reset::at_time(cluster, partitions, then, out).await;
-    } else if opts.has("to-current") {
-        return Ok(groups::reset::current(cluster, partitions, &own().await?).await?);
     } else {
         let scenarios: Vec<String> = options::SCENARIOS.iter().map(|name| format!("[{name}]")).collect();
         let message = format!(
@@ -131,7 +120,7 @@ async fn targets(
         );
         return Err(p.usage(message).into());
     };
-    Ok(groups::reset::within(cluster, &requested).await?)
+    groups::reset::new_offsets(cluster, &targets, &current, out).await
 }
 
 /// Deletes the selected internal topics and returns whether that succeeded.

@@ -2,23 +2,19 @@
 
 use std::io::Write;
 
+use ottla_admin::{Admin, NewPartitions, NewTopic, all_ok};
 use ottla_cli::args::jopt::ParsedOptions;
 use ottla_cli::runtime::{Out, ToolException, java};
 use ottla_client::Cluster;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::create_partitions_request::{
-    CreatePartitionsAssignment, CreatePartitionsTopic,
-};
-use ottla_protocol::messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
-};
-use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
-use ottla_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 
 use super::{Failure, must_exist, named, written};
+use crate::to_exception;
 
-/// The timeout of controller requests.
-const TIMEOUT_MS: i32 = 30_000;
+/// Like Kafka's tool, this does not wait for `controller_mutation_rate`.
+fn admin(cluster: &Cluster) -> Admin {
+    Admin::new(cluster).without_quota_retries()
+}
 
 pub(super) async fn create(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
     let name = opts.value("topic").unwrap_or_default();
@@ -38,30 +34,16 @@ pub(super) async fn create(cluster: &Cluster, opts: &ParsedOptions, out: &mut Ou
     if opts.integer("partitions").is_some_and(|partitions| partitions < 1) {
         return Err(ToolException::illegal_argument("The partitions must be greater than 0").into());
     }
-    let request = CreateTopicsRequest {
-        topics: vec![CreatableTopic {
-            name: name.to_owned(),
-            num_partitions: opts.integer("partitions").unwrap_or(-1),
-            replication_factor: factor.and_then(|factor| factor.try_into().ok()).unwrap_or(-1),
-            assignments: (0..)
-                .zip(assignment)
-                .map(|(partition_index, broker_ids)| CreatableReplicaAssignment {
-                    partition_index,
-                    broker_ids,
-                })
-                .collect(),
-            configs,
-        }],
-        timeout_ms: TIMEOUT_MS,
-        validate_only: false,
-    };
-    let response = cluster.controller_without_quota_retries(&request).await?;
-    for topic in &response.topics {
-        if topic.error_code == ErrorCode::TopicAlreadyExists as i16 && opts.has("if-not-exists") {
+    let topic =
+        NewTopic::new(name, opts.integer("partitions"), factor.and_then(|factor| factor.try_into().ok()));
+    let results =
+        admin(cluster).create_topics(vec![topic.assignment(assignment).configs(configs)], false).await;
+    match results.and_then(all_ok) {
+        Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) && opts.has("if-not-exists") => {
             return Ok(());
         }
-        ToolException::of_item(topic.error_code, topic.error_message.as_deref())?;
-    }
+        results => results.map_err(to_exception)?,
+    };
     written(writeln!(out, "Created topic {name}."))
 }
 
@@ -82,16 +64,11 @@ pub(super) async fn alter(cluster: &Cluster, opts: &ParsedOptions) -> Result<(),
             let existing = known.iter().find(|topic| topic.name.as_deref() == Some(name));
             let existing = existing.map_or(0, |topic| topic.partitions.len());
             // The assignment lists all partitions; send only the new ones.
-            let new = assignment.iter().skip(existing).cloned();
-            new.map(|broker_ids| CreatePartitionsAssignment { broker_ids }).collect()
+            assignment.get(existing..).unwrap_or_default()
         });
-        requested.push(CreatePartitionsTopic { name: name.clone(), count, assignments });
+        requested.push(NewPartitions::new(name, count, assignments));
     }
-    let request = CreatePartitionsRequest { topics: requested, timeout_ms: TIMEOUT_MS, validate_only: false };
-    let response = cluster.controller_without_quota_retries(&request).await?;
-    for topic in &response.results {
-        ToolException::of_item(topic.error_code, topic.error_message.as_deref())?;
-    }
+    admin(cluster).create_partitions(requested, false).await.and_then(all_ok).map_err(to_exception)?;
     Ok(())
 }
 
@@ -101,18 +78,7 @@ pub(super) async fn delete(cluster: &Cluster, opts: &ParsedOptions) -> Result<()
     if topics.is_empty() {
         return Ok(());
     }
-    let request = DeleteTopicsRequest {
-        topics: topics
-            .into_iter()
-            .map(|name| DeleteTopicState { name: Some(name), ..DeleteTopicState::default() })
-            .collect(),
-        timeout_ms: TIMEOUT_MS,
-        ..DeleteTopicsRequest::default()
-    };
-    let response = cluster.controller_without_quota_retries(&request).await?;
-    for topic in &response.responses {
-        ToolException::of_item(topic.error_code, topic.error_message.as_deref())?;
-    }
+    admin(cluster).delete_topics(topics).await.and_then(all_ok).map_err(to_exception)?;
     Ok(())
 }
 
@@ -153,8 +119,8 @@ pub(super) fn assignment(opts: &ParsedOptions) -> Result<Vec<Vec<i32>>, ToolExce
 }
 
 /// Parses the `--config name=value` options. The last value of a name wins.
-pub(super) fn configs(given: &[&str]) -> Result<Vec<CreatableTopicConfig>, ToolException> {
-    let mut configs: Vec<CreatableTopicConfig> = Vec::new();
+pub(super) fn configs(given: &[&str]) -> Result<Vec<(String, String)>, ToolException> {
+    let mut configs: Vec<(String, String)> = Vec::new();
     for pair in given {
         // Java's split drops empty parts at the end: "key=" is one part, "key=a=b" is three.
         let parts: Vec<&str> = pair.trim_end_matches('=').split('=').collect();
@@ -164,8 +130,8 @@ pub(super) fn configs(given: &[&str]) -> Result<Vec<CreatableTopicConfig>, ToolE
             ));
         };
         let (name, value) = (name.trim().to_owned(), value.trim().to_owned());
-        configs.retain(|config| config.name != name);
-        configs.push(CreatableTopicConfig { name, value: Some(value) });
+        configs.retain(|(known, _)| *known != name);
+        configs.push((name, value));
     }
     Ok(configs)
 }

@@ -2,28 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::time::Duration;
 
+use ottla_admin::{Admin, ConfigEntry, Reassignment, Reassignments, all_ok};
 use ottla_cli::args::jopt::ParsedOptions;
 use ottla_cli::runtime::{Out, ToolException, java};
-use ottla_client::{Cluster, ClusterError};
+use ottla_client::{Cluster, ClusterError, TopicPartition};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use ottla_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
-use ottla_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
-use ottla_protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla_protocol::messages::{
-    DescribeConfigsRequest, DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest,
-    MetadataRequest,
-};
+use ottla_protocol::messages::{DescribeTopicPartitionsRequest, MetadataRequest};
 use ottla_records::uuid_text;
 use uuid::Uuid;
 
 use super::{Failure, must_exist, named, written};
+use crate::to_exception;
 
-/// A topic resource in DescribeConfigs.
-const TOPIC: i8 = 2;
 /// The config source `DEFAULT_CONFIG`.
 const DEFAULT: i8 = 5;
 
@@ -42,8 +36,6 @@ struct Partition {
     elr: Option<Vec<i32>>,
     last_known_elr: Option<Vec<i32>>,
 }
-
-type Reassignments = BTreeMap<(String, i32), OngoingPartitionReassignment>;
 
 pub(super) async fn describe(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
     let id = match opts.value("topic-id") {
@@ -189,31 +181,17 @@ fn sorted(mut topics: Vec<Topic>) -> Vec<Topic> {
 }
 
 /// Fetches each topic's configuration, in the iteration order of Java's map.
-async fn configs(
-    cluster: &Cluster,
-    topics: &[Topic],
-) -> Result<Vec<Vec<DescribeConfigsResourceResult>>, Failure> {
-    if topics.is_empty() {
-        return Ok(Vec::new());
-    }
-    let request = DescribeConfigsRequest {
-        resources: topics
-            .iter()
-            .map(|topic| DescribeConfigsResource {
-                resource_type: TOPIC,
-                resource_name: topic.name.clone(),
-                configuration_keys: None,
-            })
-            .collect(),
-        include_synonyms: false,
-        include_documentation: false,
+async fn configs(cluster: &Cluster, topics: &[Topic]) -> Result<Vec<Vec<ConfigEntry>>, Failure> {
+    let names = topics.iter().map(|topic| topic.name.clone()).collect();
+    let results = Admin::new(cluster)
+        .describe_topic_configs(names, None)
+        .await
+        .and_then(all_ok)
+        .map_err(to_exception)?;
+    let ordered = |(name, configs): (String, Vec<ConfigEntry>)| {
+        (name, java::hash_order(configs, |config| &config.name))
     };
-    let response = cluster.any(&request).await?;
-    let mut by_name = BTreeMap::new();
-    for result in response.results {
-        ToolException::of_item(result.error_code, result.error_message.as_deref())?;
-        by_name.insert(result.resource_name, java::hash_order(result.configs, |config| &config.name));
-    }
+    let mut by_name: BTreeMap<_, _> = results.into_iter().map(ordered).collect();
     Ok(topics.iter().map(|topic| by_name.remove(&topic.name).unwrap_or_default()).collect())
 }
 
@@ -221,30 +199,14 @@ async fn reassignments(cluster: &Cluster, topics: &[Topic]) -> Result<Reassignme
     if topics.is_empty() {
         return Ok(Reassignments::new());
     }
-    let request = ListPartitionReassignmentsRequest {
-        timeout_ms: 30_000,
-        topics: Some(
-            topics
-                .iter()
-                .map(|topic| ListPartitionReassignmentsTopics {
-                    name: topic.name.clone(),
-                    partition_indexes: topic.partitions.iter().map(|partition| partition.index).collect(),
-                })
-                .collect(),
-        ),
-    };
-    let response = match cluster.controller(&request).await {
-        Err(error) if is_unavailable(&error) => return Ok(Reassignments::new()),
-        other => other?,
-    };
-    ToolException::of_item(response.error_code, response.error_message.as_deref())?;
-    let mut ongoing = Reassignments::new();
-    for topic in response.topics {
-        for partition in topic.partitions {
-            ongoing.insert((topic.name.clone(), partition.partition_index), partition);
-        }
+    let partitions = topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|it| TopicPartition::new(topic.name.as_str(), it.index))
+    });
+    let admin = Admin::new(cluster).broker_timeout(Duration::from_secs(30));
+    match admin.list_reassignments(Some(&partitions.collect::<Vec<_>>())).await {
+        Err(error) if error.cluster_error().is_some_and(is_unavailable) => Ok(Reassignments::new()),
+        ongoing => Ok(ongoing.map_err(to_exception)?),
     }
-    Ok(ongoing)
 }
 
 /// Returns whether listing reassignments is unsupported or unauthorized, in which case `--describe` omits
@@ -262,16 +224,18 @@ impl Report<'_> {
     fn print(
         &self,
         topic: &Topic,
-        configs: &[DescribeConfigsResourceResult],
+        configs: &[ConfigEntry],
         reassignments: &Reassignments,
         out: &mut Out,
     ) -> io::Result<()> {
         let reports = ["unavailable", "under-replicated", "under-min-isr", "at-min-isr"];
         let everything = reports.iter().all(|report| !self.opts.has(&format!("{report}-partitions")));
-        let overridden: Vec<&DescribeConfigsResourceResult> =
+        let overridden: Vec<&ConfigEntry> =
             configs.iter().filter(|config| config.config_source != DEFAULT).collect();
         let only_overridden = self.opts.has("topics-with-overrides");
-        let of = |partition: &Partition| reassignments.get(&(topic.name.clone(), partition.index));
+        let of = |partition: &Partition| {
+            reassignments.get(&TopicPartition::new(topic.name.as_str(), partition.index))
+        };
         if everything && (!only_overridden || !overridden.is_empty()) {
             let factor = topic.partitions.first().map_or(0, |first| first.replication_factor(of(first)));
             write!(out, "Topic: {}", topic.name)?;
@@ -302,12 +266,7 @@ impl Report<'_> {
         Ok(())
     }
 
-    fn reported(
-        &self,
-        partition: &Partition,
-        moving: Option<&OngoingPartitionReassignment>,
-        min_isr: usize,
-    ) -> bool {
+    fn reported(&self, partition: &Partition, moving: Option<&Reassignment>, min_isr: usize) -> bool {
         let in_sync = partition.isr.len();
         let leaderless = partition.leader < 0;
         (self.opts.has("under-replicated-partitions") && partition.replication_factor(moving) > in_sync)
@@ -319,7 +278,7 @@ impl Report<'_> {
 
 impl Partition {
     /// Returns the replication factor. During a reassignment, the replicas being added do not count.
-    fn replication_factor(&self, moving: Option<&OngoingPartitionReassignment>) -> usize {
+    fn replication_factor(&self, moving: Option<&Reassignment>) -> usize {
         match moving {
             Some(moving)
                 if self.replicas.iter().any(|id| {
@@ -332,12 +291,7 @@ impl Partition {
         }
     }
 
-    fn print(
-        &self,
-        topic: &str,
-        moving: Option<&OngoingPartitionReassignment>,
-        out: &mut Out,
-    ) -> io::Result<()> {
+    fn print(&self, topic: &str, moving: Option<&Reassignment>, out: &mut Out) -> io::Result<()> {
         let leader = if self.leader < 0 { "none".to_owned() } else { self.leader.to_string() };
         write!(
             out,

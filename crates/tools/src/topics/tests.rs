@@ -59,9 +59,7 @@ fn assignments_and_configs_are_read_as_kafka_reads_them() {
         "Partition 1 has different replication factor: [3]"
     );
     let configs = change::configs(&["a = 1", "b=2", "a=3"]).expect("pairs");
-    let pairs: Vec<(&str, Option<&str>)> =
-        configs.iter().map(|config| (config.name.as_str(), config.value.as_deref())).collect();
-    assert_eq!(pairs, [("b", Some("2")), ("a", Some("3"))]);
+    assert_eq!(configs, [("b".into(), "2".into()), ("a".into(), "3".into())]);
     for bad in ["a", "a=", "a=b=c"] {
         assert!(change::configs(&[bad]).is_err(), "{bad}");
     }

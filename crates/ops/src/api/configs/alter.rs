@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_admin::{Admin, ConfigChange};
 use ottla_client::Cluster;
-use ottla_protocol::messages::IncrementalAlterConfigsRequest;
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,9 +11,6 @@ use super::{ConfigEntry, ConfigSource, ConfigSynonym, Resource, registered};
 use crate::api::topics::{Operation, TopicNamePath, await_visible, found, piped};
 use crate::api::{ApiError, Call, Change, Command};
 
-/// Kafka's operation codes.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
 /// The longest string in a metadata record.
 const MAX_VALUE: usize = i16::MAX as usize;
 const MAX_KEY: usize = 255;
@@ -102,7 +98,7 @@ async fn alter(
         .map(String::as_str)
         .collect();
 
-    let (resource_type, name) = resource.wire();
+    let (resource_type, name) = resource.id();
     let tool = call.command("kafka-configs.sh").await?.flag("--alter");
     let on_cluster = "the AlterConfigs permission on the cluster";
     let (tool, owner, permission) = match level {
@@ -123,26 +119,18 @@ async fn alter(
         ),
     };
     let operation = Operation::new(call, format!("change the configuration of {owner}"), permission);
-    let entry = |key: &String, config_operation, value| AlterableConfig {
-        name: key.clone(),
-        config_operation,
-        value,
-    };
-    let mut configs: Vec<_> = set.iter().map(|(key, value)| entry(key, SET, Some(value.clone()))).collect();
-    configs.extend(reset.iter().map(|key| entry(key, DELETE, None)));
-    let resource_name = if level == ConfigSource::Brokers { String::new() } else { name };
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![AlterConfigsResource { resource_type, resource_name, configs }],
-        validate_only: call.dry_run,
-    };
-    let response = match resource {
-        Resource::Topic(_) => cluster.controller(&request).await,
+    let configs = set.iter().map(|(key, value)| (key, Some(value.clone())));
+    let name = if level == ConfigSource::Brokers { "" } else { &name };
+    let change = ConfigChange::new(resource_type, name, configs.chain(reset.iter().map(|key| (key, None))));
+    let admin = match resource {
+        Resource::Topic(_) => Admin::new(cluster),
         // The broker validates the change against its properties file.
-        Resource::Node(id) => cluster.node(id, &request).await,
+        Resource::Node(id) => Admin::new(cluster).configs_on(id),
     };
-    let result = operation.only(response.map_err(|error| operation.unanswered(&error))?.responses)?;
-    let message = result.error_message.map(|message| redact(message, &secrets));
-    operation.check(result.error_code, message.as_deref())?;
+    admin.alter_configs(vec![change], call.dry_run).await.map_err(|error| match error.rejection() {
+        Some((code, Some(message))) => operation.rejected(code, Some(&redact(message.to_owned(), &secrets))),
+        _ => operation.failed(&error),
+    })?;
 
     // A changed secret or an unchanged value looks the same afterwards, so there is nothing to wait for.
     if !call.dry_run && changes.iter().any(|change| change.before != change.after) {

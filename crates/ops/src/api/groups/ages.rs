@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use ottla_admin::{GroupOffsets, Offsets};
 use ottla_client::TopicPartition;
 
-use super::progress::{Offsets, Progress};
 use crate::api::Call;
 use crate::offset_metrics::OffsetSnapshot;
 
@@ -20,7 +20,7 @@ impl RecordAges {
     pub(super) fn of_partition(
         &self,
         at: &TopicPartition,
-        progress: &Progress,
+        progress: &GroupOffsets,
         ends: &Offsets,
     ) -> Option<i64> {
         match progress.lag(at, ends.get(at))? {
@@ -31,7 +31,7 @@ impl RecordAges {
     }
 
     /// Returns the largest age. A group with lag whose age is not known yet does not get 0.
-    pub(super) fn of_group(&self, progress: &Progress, ends: &Offsets) -> Option<i64> {
+    pub(super) fn of_group(&self, progress: &GroupOffsets, ends: &Offsets) -> Option<i64> {
         let ages = progress.partitions().map(|at| self.of_partition(at, progress, ends));
         let (oldest, is_complete) =
             ages.fold((None, true), |(oldest, all), age| (age.max(oldest), all && age.is_some()));

@@ -3,17 +3,13 @@
 use std::collections::BTreeSet;
 
 use hyper::StatusCode;
-use ottla_client::CoordinatorKind;
-use ottla_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
-use ottla_protocol::messages::offset_delete_request::{
-    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
-};
-use ottla_protocol::messages::{DeleteGroupsRequest, DeleteShareGroupOffsetsRequest, OffsetDeleteRequest};
+use ottla_admin::{Admin, GroupDescription, GroupType, all_ok};
+use ottla_client::TopicPartition;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::described::{Description, Member, clients, described};
-use super::{CLASSIC, CONSUMER, GroupPath, SHARE, STREAMS, TopicIndex, check, progress, tool};
+use super::described::{authorize, clients, described, require_empty};
+use super::{GroupPath, failure, progress, tool};
 use crate::api::{ApiError, Call, Change, Empty, authorized};
 
 /// The offsets that are deleted.
@@ -38,16 +34,14 @@ pub(super) async fn group(
 ) -> Result<Change<DeletedGroupOffsets>, ApiError> {
     let (cluster, name) = (call.brokers().await?, path.group.as_str());
     let group = described(&cluster, name).await?;
-    group.authorize(&cluster, "delete the group", authorized::DELETE, &[]).await?;
-    group.require_empty("delete the group")?;
-    let known = TopicIndex::of(&cluster.metadata(None).await?);
+    authorize(&group, &cluster, "delete the group", authorized::DELETE, &[]).await?;
+    require_empty(&group, "delete the group")?;
+    let known = Admin::new(&cluster).topic_index().await?;
     let offsets = progress::of_group(&cluster, &group, &known).await?.offsets;
     let command = call.command(tool(group.group_type)).await?.flag("--delete").option("--group", name);
     if !call.dry_run {
-        let request = DeleteGroupsRequest { groups_names: vec![name.to_owned()] };
-        for result in cluster.coordinator(CoordinatorKind::Group, name, &request).await?.results {
-            check("failed to delete the group", result.error_code)?;
-        }
+        let deleted = Admin::new(&cluster).delete_group(name).await;
+        deleted.map_err(|error| failure("failed to delete the group", error))?;
     }
     let topics = offsets.keys().map(|at| at.topic.to_string()).collect();
     Ok(call.change(command, DeletedGroupOffsets { topics, partitions: offsets.len() }))
@@ -58,59 +52,53 @@ pub(super) async fn offsets(
     path: GroupPath,
     body: DeleteGroupOffsets,
 ) -> Result<Change<DeletedGroupOffsets>, ApiError> {
-    const FAILED: &str = "failed to delete the offsets";
     let (cluster, name, topic) = (call.brokers().await?, path.group.as_str(), body.topic);
     let group = described(&cluster, name).await?;
     check_offsets_deletable(&group, &topic)?;
-    let known = TopicIndex::of(&cluster.metadata(None).await?);
+    let known = Admin::new(&cluster).topic_index().await?;
     let progress = progress::of_group(&cluster, &group, &known).await?;
-    let partitions: Vec<OffsetDeleteRequestPartition> = (progress.offsets.keys().chain(&progress.unread))
-        .filter(|at| *at.topic == *topic)
-        .map(|at| OffsetDeleteRequestPartition { partition_index: at.partition })
-        .collect();
+    let partitions: BTreeSet<TopicPartition> =
+        (progress.offsets.keys().chain(&progress.unread)).filter(|at| *at.topic == *topic).cloned().collect();
     if partitions.is_empty() {
         return Err(ApiError::not_found(format!("the group has no offsets in topic {topic}")));
     }
-    group.authorize(&cluster, "delete the offsets", authorized::DELETE, &[&topic]).await?;
+    authorize(&group, &cluster, "delete the offsets", authorized::DELETE, &[&topic]).await?;
     let deleted =
         DeletedGroupOffsets { topics: BTreeSet::from([topic.clone()]), partitions: partitions.len() };
     let command = (call.command(tool(group.group_type)).await?.flag("--delete-offsets"))
         .option("--group", name)
-        .option(if group.group_type == STREAMS { "--input-topic" } else { "--topic" }, &topic);
+        .option(if group.group_type == GroupType::Streams { "--input-topic" } else { "--topic" }, &topic);
     if call.dry_run {
         return Ok(call.change(command, deleted));
     }
-    if group.group_type == SHARE {
-        let topics = vec![DeleteShareGroupOffsetsRequestTopic { topic_name: topic }];
-        let request = DeleteShareGroupOffsetsRequest { group_id: name.to_owned(), topics };
-        let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
-        check(FAILED, response.error_code)?;
-        response.responses.iter().try_for_each(|topic| check(FAILED, topic.error_code))?;
-    } else {
-        let topics = vec![OffsetDeleteRequestTopic { name: topic, partitions }];
-        let request = OffsetDeleteRequest { group_id: name.to_owned(), topics };
-        let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
-        check(FAILED, response.error_code)?;
-        let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
-        results.try_for_each(|partition| check(FAILED, partition.error_code))?;
-    }
+    let admin = Admin::new(&cluster);
+    let result = match group.group_type {
+        GroupType::Share => {
+            admin.delete_share_group_offsets(name, vec![topic]).await.and_then(all_ok).map(drop)
+        }
+        _ => admin.delete_group_offsets(name, &partitions).await.and_then(all_ok).map(drop),
+    };
+    result.map_err(|error| failure("failed to delete the offsets", error))?;
     Ok(call.change(command, deleted))
 }
 
 /// Applies the coordinator's rules for deleting offsets, because the request has no `validate_only`.
-fn check_offsets_deletable(group: &Description, topic: &str) -> Result<(), ApiError> {
-    if group.name.is_empty() {
+fn check_offsets_deletable(group: &GroupDescription, topic: &str) -> Result<(), ApiError> {
+    if group.id.is_empty() {
         return Err(ApiError::bad_request(
             "Kafka cannot delete single offsets of the group with the empty ID: delete the whole group",
         ));
     }
-    if group.group_type == SHARE || group.group_type == CLASSIC && group.protocol != CONSUMER {
-        return group.require_empty("delete the offsets");
+    if group.group_type == GroupType::Share
+        || group.group_type == GroupType::Classic && group.protocol != "consumer"
+    {
+        return require_empty(group, "delete the offsets");
     }
-    let reads = |member: &&Member| {
-        member.subscribed.iter().any(|it| it == topic) || member.assigned.iter().any(|at| *at.topic == *topic)
+    let reads = |member: &&ottla_admin::GroupMember| {
+        member.subscribed.iter().any(|it| it == topic)
+            || member.assignment.iter().any(|at| *at.topic == *topic)
     };
-    let readers: Vec<&Member> = group.members.iter().filter(reads).collect();
+    let readers: Vec<&ottla_admin::GroupMember> = group.members.iter().filter(reads).collect();
     if readers.is_empty() {
         return Ok(());
     }
@@ -128,17 +116,22 @@ mod tests {
     #[test]
     fn active_consumer_groups_can_delete_offsets_of_other_topics() {
         let status = |name: &str, group_type, protocol: &str, topic| {
-            let members = vec![Member { subscribed: vec!["read".into()], ..Member::default() }];
-            let (name, protocol, state) = (name.into(), protocol.into(), "Stable".into());
-            let group = Description { name, group_type, protocol, state, members, ..Default::default() };
+            let mut group = GroupDescription::default();
+            (group.id, group.protocol, group.state) = (name.into(), protocol.into(), "Stable".into());
+            (group.group_type, group.members) = (group_type, vec![Default::default()]);
+            group.members[0].subscribed = vec!["read".into()];
             check_offsets_deletable(&group, topic).map_err(|error| error.status.as_u16())
         };
-        for (group_type, protocol) in [(CLASSIC, CONSUMER), (CONSUMER, CONSUMER), (STREAMS, STREAMS)] {
+        for (group_type, protocol) in [
+            (GroupType::Classic, "consumer"),
+            (GroupType::Consumer, "consumer"),
+            (GroupType::Streams, "streams"),
+        ] {
             assert_eq!(status("g", group_type, protocol, "other"), Ok(()));
             assert_eq!(status("g", group_type, protocol, "read"), Err(409));
         }
-        assert_eq!(status("g", SHARE, SHARE, "other"), Err(409));
-        assert_eq!(status("g", CLASSIC, "connect", "other"), Err(409));
-        assert_eq!(status("", CLASSIC, CONSUMER, "other"), Err(400));
+        assert_eq!(status("g", GroupType::Share, "share", "other"), Err(409));
+        assert_eq!(status("g", GroupType::Classic, "connect", "other"), Err(409));
+        assert_eq!(status("", GroupType::Classic, "consumer", "other"), Err(400));
     }
 }

@@ -2,17 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_admin::{Admin, GroupType};
 use ottla_client::TopicPartition;
 use ottla_client::in_flight::{InFlight, Records};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::GroupPath;
 use super::ages::RecordAges;
-use super::described::{Member, StreamsTasks, described};
+use super::described::{StreamsTasks, described};
 use super::list::unknown_lag;
 use super::problems::{GroupProblem, problems};
 use super::progress::{self, LOG_END, LOG_START, log_offsets};
-use super::{GroupPath, SHARE, TopicIndex};
 use crate::api::{ApiError, Call};
 
 /// A group's members, and every partition that is assigned or has a committed offset.
@@ -102,7 +103,7 @@ pub(super) struct GroupPartition {
 pub(super) async fn one(call: Call, path: GroupPath) -> Result<GroupPage, ApiError> {
     let cluster = call.brokers().await?;
     let group = described(&cluster, &path.group).await?;
-    let known = TopicIndex::of(&cluster.metadata(None).await?);
+    let known = Admin::new(&cluster).topic_index().await?;
     let mut progress = progress::of_group(&cluster, &group, &known).await?;
     let owners = owners(&group.members);
     let all: BTreeSet<TopicPartition> =
@@ -114,10 +115,10 @@ pub(super) async fn one(call: Call, path: GroupPath) -> Result<GroupPage, ApiErr
         RecordAges::of(&call),
     );
     progress.add_uncommitted(&group, &starts);
-    let in_flight = match group.group_type == SHARE {
+    let in_flight = match group.group_type == GroupType::Share {
         true => {
             let reachable: Vec<TopicPartition> = ends.keys().cloned().collect();
-            Some(InFlight::fetch(&cluster, &group.name, &reachable).await?)
+            Some(InFlight::fetch(&cluster, &group.id, &reachable).await?)
         }
         false => None,
     };
@@ -135,31 +136,31 @@ pub(super) async fn one(call: Call, path: GroupPath) -> Result<GroupPage, ApiErr
         held: in_flight.as_ref().and_then(|found| found.of_partition(at)).map(InFlightRecords::from),
     });
     let partitions: Vec<GroupPartition> = partitions.collect();
-    let members = group.members.iter().map(|member| GroupMember {
+    let members = group.members.iter().enumerate().map(|(index, member)| GroupMember {
         id: member.id.clone(),
         instance: member.instance.clone(),
         client: member.client.clone(),
         host: member.host.clone(),
         epoch: member.epoch,
-        partitions: member.assigned.iter().map(ToString::to_string).collect(),
+        partitions: member.assignment.iter().map(ToString::to_string).collect(),
         lag: member
-            .assigned
+            .assignment
             .iter()
             .filter_map(lag)
             .reduce(i64::saturating_add)
             .filter(|_| in_flight.is_none()),
-        tasks: member.tasks.clone(),
+        tasks: StreamsTasks::of(&group, index),
         held: in_flight.as_ref().and_then(|found| found.of_member(&member.id)).map(InFlightRecords::from),
     });
     let silent = in_flight.iter().flat_map(|found| found.silent.iter().cloned());
     Ok(GroupPage {
-        name: group.name.clone(),
-        r#type: group.group_type.to_owned(),
+        name: group.id.clone(),
+        r#type: group.group_type.name().to_owned(),
         state: group.state.clone(),
         protocol: group.protocol.clone(),
         assignor: group.assignor.clone(),
-        epoch: group.epochs.map(|(epoch, _)| epoch),
-        assignment_epoch: group.epochs.map(|(_, epoch)| epoch),
+        epoch: group.epoch,
+        assignment_epoch: group.target_epoch,
         lag: all.iter().filter_map(lag).reduce(i64::saturating_add),
         lag_seconds: ages.of_group(&progress, &ends),
         waiting: in_flight.as_ref().and_then(|found| found.all().map(|_| found.waiting().count)),
@@ -171,10 +172,12 @@ pub(super) async fn one(call: Call, path: GroupPath) -> Result<GroupPage, ApiErr
 }
 
 /// Returns the last member that is assigned each partition, and the number of such members.
-fn owners(members: &[Member]) -> BTreeMap<&TopicPartition, (&Member, usize)> {
+fn owners(
+    members: &[ottla_admin::GroupMember],
+) -> BTreeMap<&TopicPartition, (&ottla_admin::GroupMember, usize)> {
     let mut owners = BTreeMap::new();
     for member in members {
-        for at in &member.assigned {
+        for at in &member.assignment {
             let owner = owners.entry(at).or_insert((member, 0));
             *owner = (member, owner.1 + 1);
         }

@@ -8,16 +8,15 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_admin::{Admin, GroupDescription, GroupOffsets, GroupType, Offsets, TopicIndex};
 use ottla_client::{Cluster, TopicPartition};
-use ottla_protocol::messages::ListGroupsRequest;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
 use super::ages::RecordAges;
-use super::described::{Description, describe};
-use super::progress::{self, LOG_END, LOG_START, Offsets, Progress, log_offsets};
-use super::{EMPTY, TopicIndex, check};
+use super::progress::{LOG_END, LOG_START, log_offsets};
+use super::{EMPTY, rejection};
 use crate::api::{ApiError, Call};
 
 /// The number of groups that are fetched together. The port's thread is released between two batches.
@@ -124,7 +123,7 @@ impl GroupListParams {
 pub(super) async fn list(call: Call, params: GroupListParams) -> Result<GroupList, ApiError> {
     let cluster = call.brokers().await?;
     // This also refreshes the brokers that are queried next.
-    let known = Arc::new(TopicIndex::of(&cluster.metadata(None).await?));
+    let known = Arc::new(Admin::new(&cluster).topic_index().await?);
     let (mut rows, mut notices) = listed(&cluster, &known).await;
     let search = params.search.as_deref().unwrap_or_default().to_lowercase();
     rows.retain(|row| params.matches(&search, row));
@@ -169,10 +168,16 @@ pub(super) async fn list(call: Call, params: GroupListParams) -> Result<GroupLis
 }
 
 impl GroupRow {
-    fn fill(&mut self, group: Option<Description>, progress: &Progress, ends: &Offsets, ages: &RecordAges) {
+    fn fill(
+        &mut self,
+        group: Option<GroupDescription>,
+        progress: &GroupOffsets,
+        ends: &Offsets,
+        ages: &RecordAges,
+    ) {
         let members = group.map(|group| group.members);
         self.members = members.as_ref().map(Vec::len).or((self.state == EMPTY).then_some(0));
-        let assigned = members.iter().flatten().flat_map(|member| &member.assigned);
+        let assigned = members.iter().flatten().flat_map(|member| &member.assignment);
         let topics: BTreeSet<&str> =
             progress.offsets.keys().chain(&progress.unread).chain(assigned).map(|at| &*at.topic).collect();
         self.topics = topics.into_iter().map(str::to_owned).collect();
@@ -199,31 +204,24 @@ pub(super) fn unknown_lag(queried: &BTreeSet<TopicPartition>, ends: &Offsets) ->
 /// Lists the groups of every coordinator, without details. Also returns why groups may be missing.
 async fn listed(cluster: &Cluster, known: &TopicIndex) -> (Vec<GroupRow>, BTreeSet<String>) {
     let (mut rows, mut notices) = (BTreeMap::new(), BTreeSet::new());
-    for (node, response) in cluster.each(&ListGroupsRequest::default()).await {
-        let failed = format!("failed to list the groups of node {}", node.id);
-        let response = match response {
-            Ok(response) => response,
-            Err(error) => {
-                notices.insert(format!("{failed}: {error}"));
-                continue;
-            }
-        };
-        notices.extend(check(&failed, response.error_code).err().map(|error| error.why));
+    for listing in Admin::new(cluster).list_groups(&[], &[]).await {
+        let failed = format!("failed to list the groups of node {}", listing.node);
+        notices.extend(listing.error.map(|error| notice(&failed, &error)));
         // A group that is moving to another coordinator may be listed twice.
-        for group in response.groups {
+        for group in listing.groups {
             let row = GroupRow {
                 name: group.group_id.clone(),
                 state: group.group_state,
                 r#type: group.group_type,
                 protocol: group.protocol_type,
-                coordinator: node.id,
+                coordinator: listing.node,
                 ..GroupRow::default()
             };
             rows.insert(group.group_id, row);
         }
     }
     let shards = known.partitions("__consumer_offsets").unwrap_or_default();
-    let leaderless = shards.iter().filter(|at| !known.led.contains_key(*at)).count();
+    let leaderless = shards.iter().filter(|at| !known.leaders.contains_key(*at)).count();
     if leaderless > 0 {
         notices.insert(format!(
             "groups may be missing: {leaderless} of the {} partitions of __consumer_offsets have no leader",
@@ -234,7 +232,7 @@ async fn listed(cluster: &Cluster, known: &TopicIndex) -> (Vec<GroupRow>, BTreeS
 }
 
 /// Each group's description and progress, as far as they could be fetched.
-type Details = BTreeMap<String, (Option<Description>, Option<Progress>)>;
+type Details = BTreeMap<String, (Option<GroupDescription>, Option<GroupOffsets>)>;
 
 /// Fetches the details of groups, with concurrent requests for each coordinator and group type.
 async fn details(
@@ -243,9 +241,9 @@ async fn details(
     rows: &[GroupRow],
     notices: &mut BTreeSet<String>,
 ) -> Details {
-    let mut batches: BTreeMap<(i32, String), (Vec<String>, Vec<String>)> = BTreeMap::new();
+    let mut batches: BTreeMap<(i32, GroupType), (Vec<String>, Vec<String>)> = BTreeMap::new();
     for row in rows {
-        let (all, active) = batches.entry((row.coordinator, row.r#type.clone())).or_default();
+        let (all, active) = batches.entry((row.coordinator, GroupType::of(&row.r#type))).or_default();
         all.push(row.name.clone());
         if row.state != EMPTY {
             active.push(row.name.clone());
@@ -253,36 +251,36 @@ async fn details(
     }
     let mut requests = JoinSet::new();
     for ((node, group_type), (all, active)) in batches {
-        let (cluster, known) = (cluster.clone(), known.clone());
+        let (admin, known) = (Admin::new(cluster), known.clone());
         requests.spawn(async move {
             let members = async {
                 match active.is_empty() {
                     true => Ok(Vec::new()),
-                    false => describe(&cluster, Some(node), &group_type, active).await,
+                    false => admin.describe_groups_on(node, group_type, active).await,
                 }
             };
-            (node, tokio::join!(members, progress::fetch(&cluster, Some(node), &group_type, all, &known)))
+            (node, tokio::join!(members, admin.group_offsets_on(node, group_type, all, &known)))
         });
     }
     let mut details = Details::new();
     for (node, (members, offsets)) in requests.join_all().await {
         let failed = format!("failed to fetch the members or offsets of groups on node {node}");
         let errors = members.as_ref().err().into_iter().chain(offsets.as_ref().err());
-        notices.extend(errors.map(|error| format!("{failed}: {error}")));
-        let mut is_valid = |code| check(&failed, code).map_err(|error| notices.insert(error.why)).is_ok();
-        for (code, group) in members.unwrap_or_default() {
-            if is_valid(code) {
-                let entry = details.entry(group.name.clone()).or_default();
-                entry.0 = Some(group);
-            }
+        notices.extend(errors.map(|error| notice(&failed, error)));
+        for (name, group) in members.unwrap_or_default() {
+            details.entry(name).or_default().0 =
+                group.map_err(|error| notices.insert(notice(&failed, &error))).ok();
         }
-        for (name, code, progress) in offsets.unwrap_or_default() {
-            if is_valid(code) {
-                details.entry(name).or_default().1 = Some(progress);
-            }
+        for (name, found) in offsets.unwrap_or_default() {
+            details.entry(name).or_default().1 =
+                found.map_err(|error| notices.insert(notice(&failed, &error))).ok();
         }
     }
     details
+}
+
+fn notice(failed: &str, error: &ottla_admin::Error) -> String {
+    error.rejection().map_or_else(|| format!("{failed}: {error}"), |(code, _)| rejection(failed, code).why)
 }
 
 #[cfg(test)]

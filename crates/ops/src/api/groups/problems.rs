@@ -1,11 +1,11 @@
 //! Finds a group's problems and explains them. No I/O.
 
+use ottla_admin::{GroupDescription, GroupType};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::described::Description;
+use super::EMPTY;
 use super::detail::GroupPartition;
-use super::{CONSUMER, EMPTY, SHARE};
 
 /// The number of partitions that a problem names.
 const EXAMPLES: usize = 5;
@@ -93,11 +93,11 @@ impl GroupProblemKind {
 }
 
 /// Returns the group's problems, worst first.
-pub(super) fn problems(group: &Description, partitions: &[GroupPartition]) -> Vec<GroupProblem> {
+pub(super) fn problems(group: &GroupDescription, partitions: &[GroupPartition]) -> Vec<GroupProblem> {
     use GroupProblemKind as Kind;
     let mut found = Vec::new();
     // The broker itself moves a share group's start offset up to the log start.
-    if group.group_type != SHARE {
+    if group.group_type != GroupType::Share {
         found.extend(
             Kind::BeforeLogStart.of_partitions(partitions, |at| Some(at.first_offset? - at.committed?)),
         );
@@ -112,8 +112,8 @@ pub(super) fn problems(group: &Description, partitions: &[GroupPartition]) -> Ve
         // Without any assignment, the group is still starting or uses another protocol, as Kafka Connect does.
         "Stable" if partitions.iter().any(|at| at.owners > 0) => {
             found.extend(Kind::Unassigned.of_partitions(partitions, |at| at.lag.filter(|_| at.owners == 0)));
-            let idle = group.members.iter().filter(|member| member.assigned.is_empty()).count();
-            if idle > 0 && group.protocol == CONSUMER {
+            let idle = group.members.iter().filter(|member| member.assignment.is_empty()).count();
+            if idle > 0 && group.protocol == "consumer" {
                 found.push(Kind::IdleMembers.problem(idle));
             }
         }
@@ -124,7 +124,7 @@ pub(super) fn problems(group: &Description, partitions: &[GroupPartition]) -> Ve
 
 #[cfg(test)]
 mod tests {
-    use super::super::described::Member;
+
     use super::GroupProblemKind::*;
     use super::*;
 
@@ -142,9 +142,9 @@ mod tests {
     }
 
     fn found(state: &str, idle: usize, partitions: &[GroupPartition]) -> Vec<(GroupProblemKind, usize, i64)> {
-        let members = (0..idle).map(|_| Member::default()).collect();
-        let group =
-            Description { state: state.into(), protocol: CONSUMER.into(), members, ..Default::default() };
+        let mut group = GroupDescription::default();
+        (group.state, group.protocol) = (state.into(), "consumer".into());
+        group.members = vec![Default::default(); idle];
         problems(&group, partitions).into_iter().map(|it| (it.kind, it.count, it.records)).collect()
     }
 

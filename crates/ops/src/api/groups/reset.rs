@@ -5,23 +5,17 @@ mod plan;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hyper::StatusCode;
-use ottla_client::{Cluster, CoordinatorKind, Isolation, OffsetSpec, TopicPartition};
+use ottla_admin::{Admin, Offsets};
+use ottla_client::{Cluster, TopicPartition};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::alter_share_group_offsets_request::{
-    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-};
-use ottla_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use ottla_protocol::messages::{AlterShareGroupOffsetsRequest, OffsetCommitRequest};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::described::described;
-use super::progress::{self, Offsets};
-use super::{SHARE, TopicIndex, by_topic, check};
-use crate::api::{ApiError, Call, Change, authorized, offset_ranges};
-use plan::{Plan, Position};
+use super::described::{authorize, described, require_empty};
+use super::progress;
+use super::{failure, rejection};
+use crate::api::{ApiError, Call, Change, authorized};
+use plan::Plan;
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(super) struct GroupResetParams {
@@ -81,11 +75,11 @@ pub(super) async fn reset(
     params: GroupResetParams,
     body: GroupResetRequest,
 ) -> Result<Change<GroupReset>, ApiError> {
-    let position = Position::requested(&params, &body)?;
+    let position = plan::requested(&params, &body)?;
     let (cluster, name) = (call.brokers().await?, params.group.as_str());
     let group = described(&cluster, name).await?;
-    group.require_empty("reset the offsets")?;
-    let known = TopicIndex::of(&cluster.metadata(None).await?);
+    require_empty(&group, "reset the offsets")?;
+    let known = Admin::new(&cluster).topic_index().await?;
     let old = progress::of_group(&cluster, &group, &known).await?.offsets;
     let plan = Plan { group: &group, known: &known, old: &old, position };
     let scope = plan.scope(&params, &body)?;
@@ -93,7 +87,7 @@ pub(super) async fn reset(
     if call.dry_run {
         let mut topics: Vec<&str> = scope.iter().map(|at| &*at.topic).collect();
         topics.dedup();
-        group.authorize(&cluster, "reset the offsets", authorized::READ, &topics).await?;
+        authorize(&group, &cluster, "reset the offsets", authorized::READ, &topics).await?;
     }
 
     let new = resolve(&cluster, &plan, &scope).await?;
@@ -109,10 +103,10 @@ pub(super) async fn reset(
     let offsets: Offsets = new.iter().map(|(at, moved)| (at.clone(), moved.to)).collect();
     let command = plan.command(call.command(plan.program(&offsets)).await?, &offsets);
     if !call.dry_run {
-        match group.group_type == SHARE {
-            true => alter(&cluster, name, &offsets).await?,
-            false => commit(&cluster, name, &offsets, &known).await?,
-        }
+        let results =
+            Admin::new(&cluster).alter_group_offsets(group.group_type, name, &offsets, &known).await;
+        let results = results.map_err(|error| failure(NONE_RESET, error))?.into_iter();
+        all_done(results.map(|(at, result)| (at, result.err().and_then(|error| error.code()))).collect())?;
     }
     Ok(call.change(
         command,
@@ -127,97 +121,42 @@ async fn resolve(
     scope: &BTreeSet<TopicPartition>,
 ) -> Result<BTreeMap<TopicPartition, GroupOffsetMove>, ApiError> {
     // A request for a leaderless partition would wait for a leader.
-    let led: Vec<TopicPartition> =
-        scope.iter().filter(|at| plan.known.led.contains_key(*at)).cloned().collect();
-    let mut at_time = Offsets::new();
-    if let Position::Time(ms) = plan.position {
-        let specs: Vec<_> = led.iter().map(|at| (at.clone(), OffsetSpec::Timestamp(ms))).collect();
-        let found = cluster.list_offsets(&specs, Isolation::ReadUncommitted).await?;
-        at_time.extend(found.into_iter().filter_map(|(at, found)| Some((at, found.ok()?.offset))));
-    }
-    let logs = offset_ranges(cluster, &led).await?.into_iter();
-    let moves = logs.filter_map(|(at, log)| {
-        let moved = plan.position.resolve(&at, plan.old.get(&at).copied(), log, at_time.get(&at).copied())?;
+    let led = scope.iter().filter(|at| plan.known.leaders.contains_key(*at));
+    let targets = led.map(|at| (at.clone(), plan.position)).collect();
+    let resets = Admin::new(cluster).plan_offset_reset(&targets, plan.old).await?;
+    let moves = resets.into_iter().filter_map(|(at, reset)| {
+        let reset = reset.ok()?;
+        let moved = GroupOffsetMove {
+            topic: at.topic.to_string(),
+            partition: at.partition,
+            from: reset.from,
+            to: reset.to,
+            skipped: reset.skipped(),
+            is_clamped: reset.to != reset.requested,
+        };
         Some((at, moved))
     });
     Ok(moves.collect())
-}
-
-async fn commit(
-    cluster: &Cluster,
-    group: &str,
-    offsets: &Offsets,
-    known: &TopicIndex,
-) -> Result<(), ApiError> {
-    let entries = offsets.iter().map(|(at, offset)| {
-        let entry = OffsetCommitRequestPartition {
-            partition_index: at.partition,
-            committed_offset: *offset,
-            committed_leader_epoch: -1,
-            committed_metadata: Some(String::new()),
-        };
-        (at, entry)
-    });
-    let topics = (by_topic(entries).into_iter())
-        .map(|(name, partitions)| OffsetCommitRequestTopic {
-            name: name.to_owned(),
-            topic_id: known.topics.get(name).map(|(id, _)| *id).unwrap_or_default(),
-            partitions,
-        })
-        .collect();
-    let request = OffsetCommitRequest {
-        group_id: group.to_owned(),
-        generation_id_or_member_epoch: -1,
-        topics,
-        ..Default::default()
-    };
-    let response = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
-    let each = response.topics.iter().flat_map(|topic| {
-        // Newer versions identify topics by ID only.
-        let name = known.names.get(&topic.topic_id).filter(|_| topic.name.is_empty());
-        let name = name.map_or(topic.name.as_str(), |name| &**name);
-        topic.partitions.iter().map(move |at| (TopicPartition::new(name, at.partition_index), at.error_code))
-    });
-    all_done(each.collect())
-}
-
-async fn alter(cluster: &Cluster, group: &str, offsets: &Offsets) -> Result<(), ApiError> {
-    let entries = offsets.iter().map(|(at, offset)| {
-        (at, AlterShareGroupOffsetsRequestPartition { partition_index: at.partition, start_offset: *offset })
-    });
-    let topics = (by_topic(entries).into_iter())
-        .map(|(name, partitions)| AlterShareGroupOffsetsRequestTopic {
-            topic_name: name.to_owned(),
-            partitions,
-        })
-        .collect();
-    let request = AlterShareGroupOffsetsRequest { group_id: group.to_owned(), topics };
-    let response = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
-    check(NONE_RESET, response.error_code)?;
-    let each = response.responses.iter().flat_map(|topic| {
-        let name = topic.topic_name.as_str();
-        topic.partitions.iter().map(move |at| (TopicPartition::new(name, at.partition_index), at.error_code))
-    });
-    all_done(each.collect())
 }
 
 const NONE_RESET: &str = "failed to reset the offsets of any partition";
 
 /// Fails with the first partition error. Partitions succeed or fail independently, so the message lists those
 /// that were reset anyway.
-fn all_done(codes: BTreeMap<TopicPartition, i16>) -> Result<(), ApiError> {
-    let code = codes.values().copied().find(|code| *code != 0).unwrap_or(ErrorCode::None.code());
+fn all_done(codes: BTreeMap<TopicPartition, Option<ErrorCode>>) -> Result<(), ApiError> {
+    let Some(&code) = codes.values().flatten().next() else { return Ok(()) };
+    if codes.values().all(Option::is_some) {
+        return Err(rejection(NONE_RESET, code));
+    }
     let named = |is_moved: bool| {
-        let those = codes.iter().filter(|(_, code)| (**code == 0) == is_moved);
+        let those = codes.iter().filter(|(_, code)| code.is_none() == is_moved);
         those.map(|(at, _)| at.to_string()).collect::<Vec<_>>().join(", ")
     };
-    if codes.values().all(|code| *code != 0) {
-        return check(NONE_RESET, code);
-    }
-    check("failed to reset the offsets of some partitions", code).map_err(|error| {
-        let why = format!("{}; reset: {}; not reset: {}", error.why, named(true), named(false));
-        ApiError::new(error.status, why)
-    })
+    let error = rejection("failed to reset the offsets of some partitions", code);
+    Err(ApiError::new(
+        error.status,
+        format!("{}; reset: {}; not reset: {}", error.why, named(true), named(false)),
+    ))
 }
 
 /// Lists the first few partitions for an error message.
@@ -236,6 +175,7 @@ mod tests {
     fn partial_failure_lists_the_reset_partitions() {
         let result = |codes: [i16; 3]| {
             let partitions = [("a", 0), ("a", 1), ("b", 0)].map(|(topic, at)| TopicPartition::new(topic, at));
+            let codes = codes.map(|code| ErrorCode::from_i16(code).filter(|_| code != 0));
             all_done(partitions.into_iter().zip(codes).collect())
         };
         assert_eq!(result([0; 3]), Ok(()));

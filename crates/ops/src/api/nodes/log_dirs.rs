@@ -2,14 +2,14 @@
 
 use std::cmp::Reverse;
 
+use ottla_admin::Admin;
 use ottla_client::{Cluster, exception};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::DescribeLogDirsRequest;
 use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{NodePath, check_code, check_reachable};
+use super::{NodePath, check_reachable, failure};
 use crate::api::{ApiError, Call};
 
 /// The number of partitions listed per directory.
@@ -54,9 +54,9 @@ pub(super) async fn get(call: Call, NodePath { id }: NodePath) -> Result<Vec<Log
 
 /// Fetches a broker's log directories, each with its `listed` largest replicas.
 pub(super) async fn fetch(cluster: &Cluster, id: i32, listed: usize) -> Result<Vec<LogDir>, ApiError> {
-    let response = cluster.node(id, &DescribeLogDirsRequest { topics: None }).await?;
-    check_code("DescribeLogDirs", response.error_code, None)?;
-    let mut dirs: Vec<LogDir> = response.results.iter().map(|dir| LogDir::of(dir, listed)).collect();
+    let dirs = Admin::new(cluster).describe_log_dirs(id, None).await;
+    let dirs = dirs.map_err(|error| failure("DescribeLogDirs", error))?;
+    let mut dirs: Vec<LogDir> = dirs.iter().map(|dir| LogDir::of(dir, listed)).collect();
     dirs.sort_by(|a, b| a.path.cmp(&b.path));
     Ok(dirs)
 }

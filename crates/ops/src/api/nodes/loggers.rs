@@ -1,17 +1,12 @@
 //! `/api/nodes/{id}/loggers`: a node's log levels, through the BROKER_LOGGER resource (KIP-412).
 
-use ottla_metadata::image::config::BROKER_LOGGER;
-use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use ottla_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use ottla_admin::ConfigResourceType::BrokerLogger;
+use ottla_admin::{Admin, ConfigChange};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{NodePath, check_code, check_reachable};
+use super::{NodePath, check_reachable, failure};
 use crate::api::{ApiError, Call, Change, Empty};
-
-const SET: i8 = 0;
-const DELETE: i8 = 1;
 
 /// A logger with its effective level.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -32,19 +27,10 @@ pub(super) struct LoggerChange {
 pub(super) async fn list(call: Call, NodePath { id }: NodePath) -> Result<Vec<LoggerLevel>, ApiError> {
     let cluster = call.cluster().await?;
     check_reachable(&cluster, id).await?;
-    let resource = DescribeConfigsResource {
-        resource_type: BROKER_LOGGER,
-        resource_name: id.to_string(),
-        configuration_keys: None,
-    };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let mut loggers = Vec::new();
-    for result in cluster.node(id, &request).await?.results {
-        check_code("DescribeConfigs", result.error_code, result.error_message.as_deref())?;
-        for config in result.configs {
-            loggers.push(LoggerLevel { name: config.name, level: config.value.unwrap_or_default() });
-        }
-    }
+    let configs = Admin::new(&cluster).describe_configs(BrokerLogger, &id.to_string(), None).await;
+    let configs = configs.map_err(|error| failure("DescribeConfigs", error))?.into_iter();
+    let mut loggers: Vec<_> =
+        configs.map(|it| LoggerLevel { name: it.name, level: it.value.unwrap_or_default() }).collect();
     loggers.sort_by(|a, b| (a.name != "root", &a.name).cmp(&(b.name != "root", &b.name)));
     Ok(loggers)
 }
@@ -59,16 +45,12 @@ pub(super) async fn alter(
     let command = call.command("kafka-configs.sh").await?;
     let command =
         command.option("--entity-type", "broker-loggers").option("--entity-name", id).flag("--alter");
-    let (command, config_operation) = match &change.level {
-        Some(level) => (command.option("--add-config", format!("{}={level}", change.logger)), SET),
-        None => (command.option("--delete-config", &change.logger), DELETE),
+    let command = match &change.level {
+        Some(level) => command.option("--add-config", format!("{}={level}", change.logger)),
+        None => command.option("--delete-config", &change.logger),
     };
-    let configs = vec![AlterableConfig { name: change.logger, config_operation, value: change.level }];
-    let resource =
-        AlterConfigsResource { resource_type: BROKER_LOGGER, resource_name: id.to_string(), configs };
-    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: call.dry_run };
-    for result in cluster.node(id, &request).await?.responses {
-        check_code("IncrementalAlterConfigs", result.error_code, result.error_message.as_deref())?;
-    }
+    let change = ConfigChange::new(BrokerLogger, &id.to_string(), [(change.logger, change.level)]);
+    let altered = Admin::new(&cluster).alter_configs(vec![change], call.dry_run).await;
+    altered.map_err(|error| failure("IncrementalAlterConfigs", error))?;
     Ok(call.change(command, Empty {}))
 }

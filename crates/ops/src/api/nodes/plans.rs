@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hyper::StatusCode;
+use ottla_admin::Admin;
+use ottla_admin::moves::{Goal, Load, Move, Plan};
 use ottla_client::Cluster;
-use ottla_protocol::messages::DescribeLogDirsRequest;
-use ottla_tools::native::moves::{Goal, Load, Move, Plan};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -194,8 +194,8 @@ async fn hidden_topics(cluster: &Cluster, ids: &BTreeSet<i32>) -> Result<Vec<Str
     let mut warnings = Vec::new();
     for id in metadata.brokers.iter().map(|broker| broker.node_id).filter(|id| ids.contains(id)) {
         // The plan already has a warning about a broker that does not respond.
-        let Ok(response) = cluster.node(id, &DescribeLogDirsRequest { topics: None }).await else { continue };
-        let mut topics = response.results.iter().flat_map(|dir| &dir.topics);
+        let Ok(dirs) = Admin::new(cluster).describe_log_dirs(id, None).await else { continue };
+        let mut topics = dirs.iter().flat_map(|dir| &dir.topics);
         if topics.any(|topic| !topic.partitions.is_empty() && !visible.contains(topic.name.as_str())) {
             warnings.push(format!(
                 "broker {id} has replicas of topics that you may not describe; they will not be moved, so the drain will fail"

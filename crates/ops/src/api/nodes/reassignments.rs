@@ -4,14 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyper::StatusCode;
+use ottla_admin::{Admin, ConfigResourceType, moves};
 use ottla_client::{Cluster, TopicPartition};
-use ottla_metadata::image::config::BROKER;
-use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use ottla_protocol::messages::{
-    DescribeConfigsRequest, DescribeLogDirsRequest, ListPartitionReassignmentsRequest,
-};
-use ottla_tools::native::moves;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -20,7 +14,7 @@ use tokio::time::timeout;
 
 use super::runs::{RunStatus, Undo, Warnings};
 use super::worker::{self, Connector};
-use super::{ALTER, ALTER_CONFIGS, DESCRIBE, NodePath, authorize, check_code, check_reachable};
+use super::{ALTER, ALTER_CONFIGS, DESCRIBE, NodePath, authorize, check_reachable, failure};
 use crate::api::{ApiError, Call, Change, Command, Empty};
 
 const MAX_LISTED_PARTITIONS: usize = 200;
@@ -113,29 +107,21 @@ pub(super) async fn get(call: Call, _: Empty) -> Result<ReassignmentStatus, ApiE
 
 /// Lists the ongoing reassignments by partition, without their progress.
 async fn ongoing(cluster: &Cluster) -> Result<Vec<MovingPartition>, ApiError> {
-    let request =
-        ListPartitionReassignmentsRequest { timeout_ms: STEP_TIMEOUT.as_millis() as i32, topics: None };
-    let response = cluster.controller(&request).await?;
-    check_code("ListPartitionReassignments", response.error_code, response.error_message.as_deref())?;
-    let mut partitions = Vec::new();
-    for topic in &response.topics {
-        for one in &topic.partitions {
-            let without = |ids: &[i32]| -> Vec<i32> {
-                one.replicas.iter().copied().filter(|id| !ids.contains(id)).collect()
-            };
-            partitions.push(MovingPartition {
-                topic: topic.name.clone(),
-                partition: one.partition_index,
-                from: without(&one.adding_replicas),
-                to: without(&one.removing_replicas),
-                bytes: None,
-                bytes_copied: 0,
-                is_own: false,
-            });
+    let ongoing = Admin::new(cluster).broker_timeout(STEP_TIMEOUT).list_reassignments(None).await;
+    let ongoing = ongoing.map_err(|error| failure("ListPartitionReassignments", error))?;
+    let partitions = ongoing.into_iter().map(|(at, one)| {
+        let without = |ids: &[i32]| one.replicas.iter().copied().filter(|id| !ids.contains(id)).collect();
+        MovingPartition {
+            topic: at.topic.to_string(),
+            partition: at.partition,
+            from: without(&one.adding_replicas),
+            to: without(&one.removing_replicas),
+            bytes: None,
+            bytes_copied: 0,
+            is_own: false,
         }
-    }
-    partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-    Ok(partitions)
+    });
+    Ok(partitions.collect())
 }
 
 /// Returns the size of each replica of `partitions` by broker. Brokers that do not respond are omitted.
@@ -143,24 +129,22 @@ async fn replica_sizes(
     cluster: &Cluster,
     partitions: &[MovingPartition],
 ) -> BTreeMap<TopicPartition, BTreeMap<i32, u64>> {
-    let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|of_topic| DescribableLogDirTopic {
-        topic: of_topic[0].topic.clone(),
-        partitions: of_topic.iter().map(|one| one.partition).collect(),
-    });
-    let request = DescribeLogDirsRequest { topics: Some(topics.collect()) };
+    let names: Vec<TopicPartition> = partitions.iter().map(MovingPartition::name).collect();
     let mut calls = JoinSet::new();
     for node in cluster.nodes() {
         if !node.fenced
             && partitions.iter().any(|one| one.from.contains(&node.id) || one.to.contains(&node.id))
         {
-            let (cluster, request, id) = (cluster.clone(), request.clone(), node.id);
-            calls.spawn(async move { (id, timeout(STEP_TIMEOUT, cluster.node(id, &request)).await) });
+            let (admin, names, id) = (Admin::new(cluster), names.clone(), node.id);
+            calls.spawn(async move {
+                (id, timeout(STEP_TIMEOUT, admin.describe_log_dirs(id, Some(&names))).await)
+            });
         }
     }
     let mut sizes: BTreeMap<TopicPartition, BTreeMap<i32, u64>> = BTreeMap::new();
     for (id, response) in calls.join_all().await {
-        let Ok(Ok(response)) = response else { continue };
-        for topic in response.results.iter().flat_map(|dir| &dir.topics) {
+        let Ok(Ok(dirs)) = response else { continue };
+        for topic in dirs.iter().flat_map(|dir| &dir.topics) {
             for one in topic.partitions.iter().filter(|one| !one.is_future_key) {
                 let name = TopicPartition::new(topic.name.as_str(), one.partition_index);
                 sizes.entry(name).or_default().insert(id, u64::try_from(one.partition_size).unwrap_or(0));
@@ -173,15 +157,13 @@ async fn replica_sizes(
 /// Returns whether a run has left throttles. A run limits every broker, so the configurations of all topics are read
 /// only if broker `own` has a limit.
 async fn is_throttled(cluster: &Cluster, own: i32) -> Result<bool, ApiError> {
-    let configuration_keys = Some(vec!["leader.replication.throttled.rate".to_owned()]);
-    let resource =
-        DescribeConfigsResource { resource_type: BROKER, resource_name: own.to_string(), configuration_keys };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let results = cluster.node(own, &request).await?.results;
-    if !results
-        .iter()
-        .any(|result| result.configs.iter().any(|config| config.config_source == DYNAMIC_BROKER_CONFIG))
-    {
+    let (admin, keys) = (Admin::new(cluster), ["leader.replication.throttled.rate"]);
+    let configs =
+        match admin.describe_configs(ConfigResourceType::Broker, &own.to_string(), Some(&keys)).await {
+            Err(error) if error.rejection().is_some() => Vec::new(),
+            configs => configs?,
+        };
+    if !configs.iter().any(|config| config.config_source == DYNAMIC_BROKER_CONFIG) {
         return Ok(false);
     }
     moves::is_throttled(cluster).await.map_err(|why| ApiError::new(StatusCode::BAD_GATEWAY, why))

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use hyper::StatusCode;
+use ottla_admin::moves::{self, Goal, Observer, Plan, Progress};
 use ottla_client::{Cluster, TopicPartition};
-use ottla_tools::native::moves::{self, Goal, Observer, Plan, Progress};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::sync::Semaphore;

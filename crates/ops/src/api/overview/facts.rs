@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use ottla_admin::Admin;
 use ottla_client::Cluster;
 use ottla_client::overview::{Quorum, View};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use ottla_protocol::messages::{
-    DescribeConfigsRequest, DescribeConfigsResponse, DescribeQuorumRequest, DescribeQuorumResponse,
-    ListPartitionReassignmentsRequest, MetadataResponse, describe_quorum_request,
+    DescribeConfigsResponse, DescribeQuorumRequest, DescribeQuorumResponse, MetadataResponse,
+    describe_quorum_request,
 };
 use ottla_status::report::{NodeReport, TierReport};
 use tokio::time::{Instant, timeout};
@@ -22,7 +22,6 @@ use crate::observed::NodeStatus;
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
 /// A broker that does not respond is down if it also lags the metadata log by this much.
 const SILENT_MS: i64 = 1_000;
-const TOPIC: i8 = 2;
 const MIN_ISR: &str = "min.insync.replicas";
 /// Topics per DescribeConfigs request. With more topics than this, the results are reused for [`MIN_ISR_AGE`].
 const TOPIC_BATCH: usize = 500;
@@ -192,20 +191,17 @@ async fn adding_replicas(call: &Call, cluster: &Cluster, facts: &Facts) -> Optio
     facts.partitions().find(|partition| {
         partition.metadata.replica_nodes.iter().any(|id| facts.is_up(*id) && !partition.isr.contains(id))
     })?;
-    let request =
-        ListPartitionReassignmentsRequest { timeout_ms: QUORUM_TIMEOUT.as_millis() as i32, topics: None };
-    let response = timeout(QUORUM_TIMEOUT, cluster.any(&request)).await;
+    let admin = Admin::new(cluster).broker_timeout(QUORUM_TIMEOUT);
+    let response = timeout(QUORUM_TIMEOUT, admin.list_reassignments(None)).await;
     if response.is_err() {
         // As in `describe_quorum`.
         call.caller.client_handle.forget().await;
     }
-    let topics = response.ok()?.ok()?.topics.into_iter().map(|topic| {
-        (
-            topic.name,
-            topic.partitions.into_iter().map(|it| (it.partition_index, it.adding_replicas)).collect(),
-        )
-    });
-    Some(topics.collect())
+    let mut adding = AddingReplicas::new();
+    for (at, of) in response.ok()?.ok()? {
+        adding.entry(at.topic.to_string()).or_default().insert(at.partition, of.adding_replicas);
+    }
+    Some(adding)
 }
 
 async fn describe_quorum(call: &Call, cluster: &Cluster, own: &NodeStatus) -> Option<DescribeQuorumResponse> {
@@ -265,15 +261,11 @@ pub(in crate::api) async fn fetch_min_isr(
 ) -> Result<HashMap<String, Option<usize>>, ApiError> {
     let mut values = HashMap::new();
     for batch in topics.chunks(TOPIC_BATCH) {
-        let resources = batch.iter().map(|name| DescribeConfigsResource {
-            resource_type: TOPIC,
-            resource_name: name.clone(),
-            configuration_keys: Some(vec![MIN_ISR.to_owned()]),
-        });
-        let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
-        for result in cluster.any(&request).await?.results {
-            let value = result.configs.iter().find(|config| config.name == MIN_ISR);
-            values.insert(result.resource_name, value.and_then(|it| it.value.as_deref()?.parse().ok()));
+        for (name, configs) in
+            Admin::new(cluster).describe_topic_configs(batch.to_vec(), Some(&[MIN_ISR])).await?
+        {
+            let value = configs.iter().flatten().find(|config| config.name == MIN_ISR);
+            values.insert(name, value.and_then(|it| it.value.as_deref()?.parse().ok()));
         }
     }
     Ok(values)

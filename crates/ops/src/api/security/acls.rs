@@ -5,21 +5,18 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use hyper::StatusCode;
+use ottla_admin::Admin;
+use ottla_admin::acl::{Pattern, Resource, ResourcePattern};
 use ottla_client::Cluster;
-use ottla_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use ottla_security::authorizer::Authorizer;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::binding::{AclBinding, AclOperation, AclPermission, AclResourceType, commands};
 use super::impact::{AclImpact, Edit};
-use super::{NO_AUTHORIZER, TextFilter, in_background, outcome, own_principal, paginate, require_alter};
+use super::{NO_AUTHORIZER, TextFilter, failure, in_background, own_principal, paginate, require_alter};
 use crate::api::{ApiError, Call, Change, Empty};
 
-/// The filter code that matches every value.
-const ANY: i8 = 1;
-/// The pattern type filter that selects the literal, wildcard and prefixed ACLs of a resource.
-const MATCH: i8 = 2;
 const MAX_ACLS_PER_CHANGE: usize = 100;
 
 /// Returns this node's authorizer settings.
@@ -32,21 +29,18 @@ pub(super) async fn fetch(
     cluster: &Cluster,
     resource: Option<(AclResourceType, &str)>,
 ) -> Result<Vec<AclBinding>, ApiError> {
-    let request = DescribeAclsRequest {
-        resource_type_filter: resource.map_or(ANY, |(kind, _)| kind as i8),
-        resource_name_filter: resource.map(|(_, name)| name.to_owned()),
-        pattern_type_filter: resource.map_or(ANY, |_| MATCH),
-        principal_filter: None,
-        host_filter: None,
-        operation: ANY,
-        permission_type: ANY,
-    };
-    let response = cluster.any(&request).await?;
-    outcome(response.error_code, response.error_message.as_deref(), "read the ACLs", "DESCRIBE")?;
+    let filter = resource.map(|(kind, name)| ResourcePattern {
+        resource: Resource::of(kind as i8),
+        name: name.to_owned(),
+        pattern: Pattern::Match,
+    });
+    let acls = Admin::new(cluster).describe_acls(filter.as_ref()).await;
+    let acls = acls.map_err(|error| failure(error, "read the ACLs", "DESCRIBE"))?;
     let acls = in_background(move || {
-        let resources = response.resources.iter();
-        resources
-            .flat_map(|resource| resource.acls.iter().map(move |acl| AclBinding::described(resource, acl)))
+        acls.iter()
+            .flat_map(|(resource, entries)| {
+                entries.iter().map(|entry| AclBinding::described(resource, entry))
+            })
             .collect::<Option<Vec<_>>>()
     });
     acls.await?.ok_or_else(|| {
@@ -143,13 +137,8 @@ pub(super) async fn create(
     let command = commands(&call.command("kafka-acls.sh").await?.flag("--add"), &requested);
     if !call.dry_run {
         // The broker's view may lag behind a deletion, so the ACLs that seem to exist are sent too.
-        let request = CreateAclsRequest { creations: requested.iter().map(AclBinding::creation).collect() };
-        let results = cluster.any(&request).await?.results;
-        let added = results.iter().filter(|result| result.error_code == 0).count();
-        for result in &results {
-            outcome(result.error_code, result.error_message.as_deref(), ACTION, "ALTER")
-                .map_err(|error| partly(error, added, requested.len()))?;
-        }
+        let acls = requested.iter().map(AclBinding::parts).collect();
+        all_done(Admin::new(&cluster).create_acls(acls).await?, ACTION)?;
     }
     Ok(call.change(command, change))
 }
@@ -168,24 +157,22 @@ pub(super) async fn delete(
     let base = call.command("kafka-acls.sh").await?.flag("--remove").flag("--force");
     let command = commands(&base, &change.acls);
     if !call.dry_run {
-        let request =
-            DeleteAclsRequest { filters: change.acls.iter().map(AclBinding::exact_filter).collect() };
-        let results = cluster.any(&request).await?.filter_results;
-        let deleted = results.iter().filter(|result| result.error_code == 0).count();
-        for result in &results {
-            outcome(result.error_code, result.error_message.as_deref(), ACTION, "ALTER")
-                .map_err(|error| partly(error, deleted, change.acls.len()))?;
-        }
+        let filters =
+            change.acls.iter().map(AclBinding::parts).map(|(resource, entry)| (resource, Some(entry)));
+        all_done(Admin::new(&cluster).delete_acls(filters.collect()).await?, ACTION)?;
     }
     Ok(call.change(command, change))
 }
 
-/// Adds to an error that a part of the change has taken effect.
-fn partly(error: ApiError, succeeded: usize, requested: usize) -> ApiError {
-    match succeeded {
+/// Returns the first error, which says so if a part of the change has taken effect.
+fn all_done(results: Vec<ottla_admin::Result<()>>, action: &str) -> Result<(), ApiError> {
+    let (requested, succeeded) = (results.len(), results.iter().flatten().count());
+    let Some(error) = results.into_iter().find_map(Result::err) else { return Ok(()) };
+    let error = failure(error, action, "ALTER");
+    Err(match succeeded {
         0 => error,
         _ => ApiError::new(error.status, format!("{} ({succeeded} of the {requested} succeeded)", error.why)),
-    }
+    })
 }
 
 /// Compares the requested ACLs with the cluster's, and works out the consequences.

@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use ottla_protocol::messages::create_acls_request::AclCreation;
-use ottla_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use ottla_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
+use ottla_admin::acl;
 use ottla_protocol::metadata_records::AccessControlEntryRecord;
 use ottla_security::authorizer::{Operation, Resource, acl_host};
 use schemars::JsonSchema;
@@ -141,15 +139,15 @@ pub(super) struct AclBinding {
 
 impl AclBinding {
     /// Returns `None` for an ACL with a code that this version does not know.
-    pub(super) fn described(resource: &DescribeAclsResource, acl: &AclDescription) -> Option<AclBinding> {
+    pub(super) fn described(resource: &acl::ResourcePattern, entry: &acl::Entry) -> Option<AclBinding> {
         Some(AclBinding {
-            principal: acl.principal.clone(),
-            resource_type: AclResourceType::of_code(resource.resource_type)?,
-            resource_name: resource.resource_name.clone(),
-            pattern_type: AclPatternType::of_code(resource.pattern_type)?,
-            host: acl.host.clone(),
-            permission: AclPermission::of_code(acl.permission_type)?,
-            operation: AclOperation::of_code(acl.operation)?,
+            principal: entry.principal.clone(),
+            resource_type: AclResourceType::of_code(resource.resource.code())?,
+            resource_name: resource.name.clone(),
+            pattern_type: AclPatternType::of_code(resource.pattern.code())?,
+            host: entry.host.clone(),
+            permission: AclPermission::of_code(entry.permission.code())?,
+            operation: AclOperation::of_code(entry.operation.code())?,
         })
     }
 
@@ -166,29 +164,19 @@ impl AclBinding {
         }
     }
 
-    pub(super) fn creation(&self) -> AclCreation {
-        AclCreation {
-            resource_type: self.resource_type as i8,
-            resource_name: self.resource_name.clone(),
-            resource_pattern_type: self.pattern_type as i8,
+    pub(super) fn parts(&self) -> (acl::ResourcePattern, acl::Entry) {
+        let resource = acl::ResourcePattern {
+            resource: acl::Resource::of(self.resource_type as i8),
+            name: self.resource_name.clone(),
+            pattern: acl::Pattern::of(self.pattern_type as i8),
+        };
+        let entry = acl::Entry {
             principal: self.principal.clone(),
             host: self.host.clone(),
-            operation: self.operation as i8,
-            permission_type: self.permission as i8,
-        }
-    }
-
-    /// Returns the filter that matches this ACL and no other. In a filter, `*` and ALL are not wildcards.
-    pub(super) fn exact_filter(&self) -> DeleteAclsFilter {
-        DeleteAclsFilter {
-            resource_type_filter: self.resource_type as i8,
-            resource_name_filter: Some(self.resource_name.clone()),
-            pattern_type_filter: self.pattern_type as i8,
-            principal_filter: Some(self.principal.clone()),
-            host_filter: Some(self.host.clone()),
-            operation: self.operation as i8,
-            permission_type: self.permission as i8,
-        }
+            operation: acl::Operation::of(self.operation as i8),
+            permission: acl::Permission::of(self.permission as i8),
+        };
+        (resource, entry)
     }
 
     /// Prepares a new ACL. It rejects those that Kafka would store but that could never match a request, because a

@@ -3,19 +3,15 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use ottla_admin::Admin;
+use ottla_admin::quota::{Entity, EntityType};
 use ottla_client::Cluster;
-use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use ottla_protocol::messages::describe_client_quotas_request::ComponentData;
-use ottla_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{TextFilter, in_background, outcome, own_principal, paginate, validate_name};
+use super::{TextFilter, failure, in_background, own_principal, paginate, validate_name};
 use crate::api::{ApiError, Call, Change, Command, Empty};
 
-/// The match types of a DescribeClientQuotas filter.
-const MATCH_EXACT: i8 = 0;
-const MATCH_DEFAULT: i8 = 1;
 /// Quotas are doubles, which would round a larger whole number.
 const MAX_VALUE: f64 = ((1_u64 << 53) - 1) as f64;
 /// More than Kafka has keys for one entity.
@@ -32,11 +28,11 @@ enum QuotaEntityType {
 impl QuotaEntityType {
     const ALL: [QuotaEntityType; 3] = [QuotaEntityType::User, QuotaEntityType::ClientId, QuotaEntityType::Ip];
 
-    fn protocol_name(self) -> &'static str {
+    fn admin_type(self) -> EntityType {
         match self {
-            QuotaEntityType::User => "user",
-            QuotaEntityType::ClientId => "client-id",
-            QuotaEntityType::Ip => "ip",
+            QuotaEntityType::User => EntityType::User,
+            QuotaEntityType::ClientId => EntityType::ClientId,
+            QuotaEntityType::Ip => EntityType::Ip,
         }
     }
 
@@ -67,25 +63,25 @@ struct QuotaRow {
     values: BTreeMap<String, f64>,
 }
 
+fn entity_of(parts: &[QuotaEntityPart]) -> Entity {
+    parts.iter().map(|part| (part.kind.admin_type(), part.name.clone())).collect()
+}
+
 /// Fetches the quotas of exactly this entity, or all quotas if it is empty.
 async fn fetch(cluster: &Cluster, entity: &[QuotaEntityPart]) -> Result<Vec<QuotaRow>, ApiError> {
-    let components = entity.iter().map(|part| ComponentData {
-        entity_type: part.kind.protocol_name().to_owned(),
-        match_type: if part.name.is_some() { MATCH_EXACT } else { MATCH_DEFAULT },
-        r#match: part.name.clone(),
-    });
-    let request =
-        DescribeClientQuotasRequest { components: components.collect(), strict: !entity.is_empty() };
-    let response = cluster.any(&request).await?;
-    outcome(response.error_code, response.error_message.as_deref(), "read the quotas", "DESCRIBE_CONFIGS")?;
-    let rows = response.entries.into_iter().flatten().map(|entry| {
-        let parts = QuotaEntityType::ALL.into_iter().filter_map(|kind| {
-            let part = entry.entity.iter().find(|part| part.entity_type == kind.protocol_name())?;
-            Some(QuotaEntityPart { kind, name: part.entity_name.clone() })
+    let quotas = Admin::new(cluster).describe_client_quotas(entity_of(entity), &[]).await;
+    let rows = quotas
+        .map_err(|error| failure(error, "read the quotas", "DESCRIBE_CONFIGS"))?
+        .into_iter()
+        .map(|quota| {
+            let parts = quota.entity.into_iter().filter_map(|(kind, name)| {
+                Some(QuotaEntityPart {
+                    kind: QuotaEntityType::ALL.into_iter().find(|it| it.admin_type() == kind)?,
+                    name,
+                })
+            });
+            QuotaRow { entity: parts.collect(), values: quota.values.into_iter().collect() }
         });
-        let entity = parts.collect();
-        QuotaRow { entity, values: entry.values.into_iter().map(|it| (it.key, it.value)).collect() }
-    });
     Ok(rows.collect())
 }
 
@@ -153,7 +149,7 @@ impl QuotaChangeRequest {
 fn validate_new(entity: &[QuotaEntityPart]) -> Result<(), ApiError> {
     for part in entity {
         let Some(name) = &part.name else { continue };
-        validate_name(part.kind.protocol_name(), name)?;
+        validate_name(part.kind.admin_type().name(), name)?;
         if part.kind == QuotaEntityType::Ip && name.parse::<IpAddr>().is_err() {
             return Err(ApiError::bad_request("an IP quota needs one IP address, such as 192.0.2.1"));
         }
@@ -191,20 +187,10 @@ pub(super) async fn alter(
         return Err(ApiError::bad_request("nothing to change: set, change or remove at least one limit"));
     }
     let command = command(call.command("kafka-configs.sh").await?, &body.entity, &changes);
-    let entity = body.entity.iter().map(|part| EntityData {
-        entity_type: part.kind.protocol_name().to_owned(),
-        entity_name: part.name.clone(),
-    });
-    let ops = changes.iter().map(|change| OpData {
-        key: change.key.clone(),
-        value: change.after.unwrap_or_default(),
-        remove: change.after.is_none(),
-    });
-    let entries = vec![EntryData { entity: entity.collect(), ops: ops.collect() }];
-    let request = AlterClientQuotasRequest { entries, validate_only: call.dry_run };
-    for entry in cluster.controller(&request).await?.entries {
-        outcome(entry.error_code, entry.error_message.as_deref(), "change the quota", "ALTER_CONFIGS")?;
-    }
+    let values = changes.iter().map(|change| (change.key.clone(), change.after)).collect();
+    let altered =
+        Admin::new(&cluster).alter_client_quotas(entity_of(&body.entity), values, call.dry_run).await;
+    altered.map_err(|error| failure(error, "change the quota", "ALTER_CONFIGS"))?;
     let client_id = cluster.properties().get("client.id").unwrap_or_default();
     let may_throttle_caller = changes.iter().any(|change| change.after.is_some())
         && matches_client(&body.entity, own_principal(&call).name(), client_id);

@@ -6,20 +6,15 @@ use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 
 use hyper::StatusCode;
+use ottla_admin::scram::{Credential, credential};
+use ottla_admin::{Admin, all_ok};
 use ottla_client::Cluster;
-use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::alter_user_scram_credentials_request::{
-    ScramCredentialDeletion, ScramCredentialUpsertion,
-};
-use ottla_protocol::messages::describe_user_scram_credentials_request::UserName;
-use ottla_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
-use ottla_security::sasl::scram::{DEFAULT_ITERATIONS, Hash, salt};
+use ottla_security::sasl::scram::{DEFAULT_ITERATIONS, Hash};
 use schemars::JsonSchema;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
-use uuid::Uuid;
 
-use super::{TextFilter, in_background, in_sequence, outcome, paginate, require_alter, validate_name};
+use super::{TextFilter, failure, in_background, in_sequence, paginate, require_alter, validate_name};
 use crate::api::{ApiError, Call, Change, Command, Empty};
 
 /// The iteration counts that brokers accept.
@@ -65,22 +60,16 @@ struct ScramUser {
 
 /// Fetches one user or all. A user without credentials is omitted.
 async fn fetch(cluster: &Cluster, name: Option<&str>) -> Result<Vec<ScramUser>, ApiError> {
-    let checked = |code, message: Option<&str>| outcome(code, message, "read the SCRAM users", "DESCRIBE");
-    let users = name.map(|name| vec![UserName { name: name.to_owned() }]);
-    let response = cluster.any(&DescribeUserScramCredentialsRequest { users }).await?;
-    checked(response.error_code, response.error_message.as_deref())?;
-    let results = response.results.into_iter();
-    results
-        .filter(|result| result.error_code != ErrorCode::ResourceNotFound.code())
-        .map(|result| {
-            checked(result.error_code, result.error_message.as_deref())?;
-            let credentials = result.credential_infos.iter().filter_map(|info| {
-                let mechanism = ScramMechanism::of_code(info.mechanism)?;
-                Some(ScramCredentialInfo { mechanism, iterations: info.iterations })
-            });
-            Ok(ScramUser { credentials: credentials.collect(), name: result.user })
-        })
-        .collect()
+    let users = Admin::new(cluster).describe_scram_users(name.map(str::to_owned).as_slice()).await;
+    let users = users.and_then(all_ok).map_err(|error| failure(error, "read the SCRAM users", "DESCRIBE"))?;
+    let users = users.into_iter().map(|(name, infos)| {
+        let credentials = infos.iter().filter_map(|info| {
+            let mechanism = ScramMechanism::of_code(info.mechanism)?;
+            Some(ScramCredentialInfo { mechanism, iterations: info.iterations })
+        });
+        ScramUser { credentials: credentials.collect(), name }
+    });
+    Ok(users.collect())
 }
 
 async fn mechanisms_of(cluster: &Cluster, name: &str) -> Result<BTreeSet<ScramMechanism>, ApiError> {
@@ -220,32 +209,15 @@ pub(super) async fn set(
         format!("{base} --add-config \"{mechanism}=[iterations={iterations},password=${{PASSWORD:?}}]\"")
     }));
     if !call.dry_run {
-        let requests = in_background(move || {
-            let request = |mechanism: &ScramMechanism| AlterUserScramCredentialsRequest {
-                deletions: Vec::new(),
-                upsertions: vec![upsertion(&body.name, &body.password, mechanism.hash(), iterations)],
-            };
-            body.mechanisms.iter().map(|mechanism| (*mechanism, request(mechanism))).collect()
+        let name = body.name.clone();
+        let changes = in_background(move || {
+            let hashed =
+                |it: &ScramMechanism| credential(&body.name, it.hash(), &body.password.0, iterations);
+            body.mechanisms.iter().map(|it| (*it, Some(hashed(it)))).collect()
         });
-        send(&cluster, requests.await?, ACTION).await?;
+        send(&cluster, &name, changes.await?, ACTION).await?;
     }
     Ok(call.change(command, change))
-}
-
-fn upsertion(
-    name: &str,
-    password: &Password,
-    hash: Hash,
-    iterations: NonZeroU32,
-) -> ScramCredentialUpsertion {
-    let salt = salt(&[Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat());
-    ScramCredentialUpsertion {
-        name: name.to_owned(),
-        mechanism: hash.code(),
-        iterations: iterations.get().cast_signed(),
-        salted_password: hash.salted_password(&password.0, &salt, iterations).into(),
-        salt: salt.into(),
-    }
 }
 
 pub(super) async fn delete(
@@ -265,31 +237,25 @@ pub(super) async fn delete(
     let base = base_command(&call, &body.name).await?;
     let command = in_sequence(existing.iter().map(|it| base.clone().option("--delete-config", it.name())));
     if !call.dry_run {
-        let request = |mechanism: &ScramMechanism| AlterUserScramCredentialsRequest {
-            deletions: vec![ScramCredentialDeletion {
-                name: body.name.clone(),
-                mechanism: mechanism.hash().code(),
-            }],
-            upsertions: Vec::new(),
-        };
-        let requests = existing.iter().map(|mechanism| (*mechanism, request(mechanism))).collect();
-        send(&cluster, requests, ACTION).await?;
+        send(&cluster, &body.name, existing.iter().map(|it| (*it, None)).collect(), ACTION).await?;
     }
     Ok(call.change(command, change))
 }
 
-/// Sends one request per mechanism, because a request may name a user only once.
+/// Sets credentials, or deletes those that are `None`. It sends one request per mechanism,
+/// because a request may name a user only once.
 async fn send(
     cluster: &Cluster,
-    requests: Vec<(ScramMechanism, AlterUserScramCredentialsRequest)>,
+    user: &str,
+    changes: Vec<(ScramMechanism, Option<Credential>)>,
     action: &str,
 ) -> Result<(), ApiError> {
     let mut done = None;
-    for (mechanism, request) in requests {
-        let result = cluster.controller(&request).await.map_err(ApiError::from).and_then(|response| {
-            let mut results = response.results.iter();
-            results.try_for_each(|it| outcome(it.error_code, it.error_message.as_deref(), action, "ALTER"))
-        });
+    for (mechanism, new) in changes {
+        let delete = new.is_none().then(|| (user.to_owned(), mechanism.hash()));
+        let result =
+            Admin::new(cluster).alter_scram_credentials(Vec::from_iter(new), Vec::from_iter(delete)).await;
+        let result = result.map_err(|error| failure(error, action, "ALTER"));
         result.map_err(|error| match done {
             Some(done) => {
                 ApiError::new(error.status, format!("{} (only {done} was changed: try again)", error.why))
@@ -325,14 +291,6 @@ mod tests {
             };
             assert!(!why.contains("77777"), "{why}");
         }
-    }
-
-    #[test]
-    fn every_credential_has_its_own_salt() {
-        let (password, iterations) = (Password("secret".to_owned()), NonZeroU32::MIN);
-        let [first, second] = [(); 2].map(|()| upsertion("ann", &password, Hash::Sha256, iterations));
-        assert_ne!(first.salt, second.salt);
-        assert_eq!(first.salted_password, Hash::Sha256.salted_password("secret", &first.salt, iterations));
     }
 
     #[test]

@@ -1,13 +1,11 @@
 //! Creates a topic, adds partitions to it, and deletes it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use ottla_admin::{Admin, NewPartitions, NewTopic};
 use ottla_client::Cluster;
-use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use ottla_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -16,8 +14,10 @@ use super::{MAX_NAME, Operation, TopicNamePath, await_visible, found, is_interna
 use crate::api::configs::check_entry;
 use crate::api::{ApiError, Call, Change};
 
-/// The broker's time limit. It is below the client's, so that the broker can report why it ran out.
-pub(super) const BROKER_TIMEOUT_MS: i32 = 4_500;
+/// Returns a handle whose time limit for the broker is below the client's, so that the broker can report why it ran out.
+pub(super) fn admin(cluster: &Cluster) -> Admin {
+    Admin::new(cluster).broker_timeout(Duration::from_millis(4_500)).without_quota_retries()
+}
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -71,25 +71,13 @@ pub(super) async fn create(
             )));
         }
         command = command.option("--config", format!("{key}={value}"));
-        configs.push(CreatableTopicConfig { name: key, value: Some(value) });
+        configs.push((key, value));
     }
-    let topic = CreatableTopic {
-        name: name.clone(),
-        num_partitions: body.partitions.unwrap_or(-1),
-        replication_factor: body.replication_factor.unwrap_or(-1),
-        assignments: Vec::new(),
-        configs,
-    };
-    let request = CreateTopicsRequest {
-        topics: vec![topic],
-        timeout_ms: BROKER_TIMEOUT_MS,
-        validate_only: call.dry_run,
-    };
+    let topic = NewTopic::new(&name, body.partitions, body.replication_factor).configs(configs);
     let permission = "the Create permission on the topic or the cluster";
     let operation = Operation::new(&call, format!("create topic {name}"), permission);
-    let response = operation.send(&call, &cluster, &request).await?;
-    let result = operation.only(response.topics)?;
-    operation.check(result.error_code, result.error_message.as_deref())?;
+    let result =
+        operation.only(&call, admin(&cluster).create_topics(vec![topic], call.dry_run).await).await?;
     if !call.dry_run {
         await_partitions(&cluster, &name, Some(1)).await;
     }
@@ -130,16 +118,10 @@ pub(super) async fn grow(
     };
     let command = call.command("kafka-topics.sh").await?.flag("--alter");
     let command = command.option("--topic", literal_pattern(&name)).option("--partitions", count);
-    let request = CreatePartitionsRequest {
-        topics: vec![CreatePartitionsTopic { name: name.clone(), count, assignments: None }],
-        timeout_ms: BROKER_TIMEOUT_MS,
-        validate_only: call.dry_run,
-    };
+    let topics = vec![NewPartitions::new(&name, count, None)];
     let action = format!("add partitions to topic {name}");
     let operation = Operation::new(&call, action, "the Alter permission on the topic");
-    let response = operation.send(&call, &cluster, &request).await?;
-    let result = operation.only(response.results)?;
-    operation.check(result.error_code, result.error_message.as_deref())?;
+    operation.only(&call, admin(&cluster).create_partitions(topics, call.dry_run).await).await?;
     if !call.dry_run {
         await_partitions(&cluster, &name, Some(wanted)).await;
     }
@@ -190,17 +172,10 @@ pub(super) async fn delete(
         deleted.has_permission = may_delete(&cluster, &name).await?;
         return Ok(call.change(command, deleted));
     }
-    // By ID, so that a retry cannot delete a topic that a client has auto-created under the same name.
-    let request = DeleteTopicsRequest {
-        topics: vec![DeleteTopicState { name: None, topic_id: topic.topic_id }],
-        timeout_ms: BROKER_TIMEOUT_MS,
-        ..Default::default()
-    };
     let operation =
         Operation::new(&call, format!("delete topic {name}"), "the Delete permission on the topic");
-    let response = operation.send(&call, &cluster, &request).await?;
-    let result = operation.only(response.responses)?;
-    operation.check(result.error_code, result.error_message.as_deref())?;
+    // By ID, so that a retry cannot delete a topic that a client has auto-created under the same name.
+    operation.finish(&call, admin(&cluster).delete_topic_by_id(topic.topic_id).await).await?;
     await_partitions(&cluster, &name, None).await;
     Ok(call.change(command, deleted))
 }

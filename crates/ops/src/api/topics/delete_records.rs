@@ -3,16 +3,15 @@
 use std::collections::BTreeMap;
 
 use hyper::StatusCode;
-use ottla_client::Cluster;
-use ottla_protocol::messages::DeleteRecordsRequest;
-use ottla_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use ottla_admin::Offsets;
+use ottla_client::{Cluster, TopicPartition};
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use super::change::{BROKER_TIMEOUT_MS, user_topic};
+use super::change::{admin, user_topic};
 use super::details::{Detail, Details};
 use super::{Operation, TopicNamePath, fan_out, may_delete, name_of, piped};
 use crate::api::{ApiError, Call, Change};
@@ -202,28 +201,27 @@ async fn execute(
     rows: &[RecordsDeletedInPartition],
     operation: &Operation,
 ) -> Result<(), ApiError> {
-    let mut by_leader: BTreeMap<i32, Vec<DeleteRecordsPartition>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<i32, Offsets> = BTreeMap::new();
     for row in rows {
-        let partition =
-            DeleteRecordsPartition { partition_index: row.partition, offset: row.new_start_offset };
-        by_leader.entry(row.leader).or_default().push(partition);
+        by_leader
+            .entry(row.leader)
+            .or_default()
+            .insert(TopicPartition::new(name, row.partition), row.new_start_offset);
     }
     let mut calls = JoinSet::new();
-    for (leader, partitions) in by_leader {
-        let (cluster, topics) =
-            (cluster.clone(), vec![DeleteRecordsTopic { name: name.to_owned(), partitions }]);
-        let request = DeleteRecordsRequest { topics, timeout_ms: BROKER_TIMEOUT_MS };
-        calls.spawn(async move { cluster.node(leader, &request).await });
+    for (leader, before) in by_leader {
+        let admin = admin(cluster);
+        calls.spawn(async move { admin.delete_records_on(leader, &before).await });
     }
     let (mut done, mut failure) = (0, None);
     for response in calls.join_all().await {
         match response {
-            Err(error) => failure = Some(operation.unanswered(&error)),
-            Ok(response) => {
-                for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
-                    match operation.check(partition.error_code, None) {
-                        Ok(()) => done += 1,
-                        Err(error) => _ = failure.get_or_insert(error),
+            Err(error) => failure = Some(operation.failed(&error)),
+            Ok(results) => {
+                for (_, result) in results {
+                    match result {
+                        Ok(_) => done += 1,
+                        Err(error) => _ = failure.get_or_insert(operation.failed(&error)),
                     }
                 }
             }

@@ -2,19 +2,16 @@
 
 use std::collections::HashMap;
 
+use ottla_admin::Admin;
 use ottla_client::Cluster;
-use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use ottla_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use ottla_protocol::messages::{DescribeConfigsRequest, DescribeLogDirsRequest};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::fan_out::{self, ByPartition, EARLIEST, Gaps, LATEST, TopicData, TopicGap, TopicGapReason};
 use super::tier::{Tiers, TopicTier};
-use super::{cause_of, is_internal, name_of};
+use super::{admin_cause_of, is_internal, name_of};
 use crate::api::Call;
-use crate::api::configs::TOPIC;
 use crate::api::history::{TopicRate, TopicRates, topic_rates};
 use crate::node_report::{MissingNode, MissingReason};
 
@@ -244,17 +241,11 @@ pub(super) fn unhealthy(topic: &MetadataResponseTopic) -> (usize, usize) {
 }
 
 async fn sizes(cluster: &Cluster, topics: &[MetadataResponseTopic]) -> (ByPartition<Vec<(i32, i64)>>, Gaps) {
-    let mut requests = Vec::new();
-    for (node, hosted) in fan_out::by_broker(topics, |partition| partition.replica_nodes.as_slice()) {
-        let topics =
-            hosted.into_iter().map(|(topic, partitions)| DescribableLogDirTopic { topic, partitions });
-        requests.push((node, DescribeLogDirsRequest { topics: Some(topics.collect()) }));
-    }
+    let hosted = fan_out::by_broker(topics, |partition| partition.replica_nodes.as_slice());
     let mut sizes: ByPartition<Vec<(i32, i64)>> = ByPartition::new();
     let mut gaps = Gaps::of(TopicData::Sizes);
-    for (node, response) in fan_out::send(cluster, requests, &mut gaps).await {
-        gaps.is_ok(Some(node), response.error_code);
-        for dir in response.results {
+    for (node, dirs) in fan_out::log_dirs(cluster, hosted, &mut gaps).await {
+        for dir in dirs.map_err(|code| gaps.is_ok(Some(node), code.code())).unwrap_or_default() {
             gaps.is_ok(Some(node), dir.error_code);
             for topic in dir.topics {
                 let of_topic = sizes.entry(topic.name).or_default();
@@ -271,23 +262,20 @@ async fn sizes(cluster: &Cluster, topics: &[MetadataResponseTopic]) -> (ByPartit
 async fn policies(cluster: &Cluster, topics: &[MetadataResponseTopic]) -> (HashMap<String, Policy>, Gaps) {
     let (mut policies, mut gaps) = (HashMap::new(), Gaps::of(TopicData::Configs));
     for batch in topics.chunks(CONFIG_BATCH) {
-        let mut request = DescribeConfigsRequest::default();
-        request.resources.extend(batch.iter().map(|topic| DescribeConfigsResource {
-            resource_type: TOPIC,
-            resource_name: name_of(topic).to_owned(),
-            configuration_keys: Some(POLICY_KEYS.map(str::to_owned).to_vec()),
-        }));
-        let results = match cluster.any(&request).await {
-            Ok(response) => response.results,
+        let names = batch.iter().map(|topic| name_of(topic).to_owned()).collect();
+        let results = match Admin::new(cluster).describe_topic_configs(names, Some(&POLICY_KEYS)).await {
+            Ok(results) => results,
             Err(error) => {
-                gaps.add(TopicGapReason::Failed, None, &cause_of(&error));
+                gaps.add(TopicGapReason::Failed, None, &admin_cause_of(&error));
                 break;
             }
         };
-        for result in results {
-            if gaps.is_ok(None, result.error_code) {
-                let [cleanup, ms, bytes, least, tiered] = POLICY_KEYS
-                    .map(|key| result.configs.iter().find(|config| config.name == key)?.value.clone());
+        for (name, configs) in results {
+            if let Ok(configs) =
+                configs.map_err(|error| error.code().map(|code| gaps.is_ok(None, code.code())))
+            {
+                let [cleanup, ms, bytes, least, tiered] =
+                    POLICY_KEYS.map(|key| configs.iter().find(|config| config.name == key)?.value.clone());
                 let policy = Policy {
                     cleanup,
                     retention_ms: ms.and_then(|text| text.parse().ok()),
@@ -295,7 +283,7 @@ async fn policies(cluster: &Cluster, topics: &[MetadataResponseTopic]) -> (HashM
                     min_in_sync: least.and_then(|text| text.parse().ok()),
                     is_tiered: tiered.and_then(|text| text.parse().ok()),
                 };
-                policies.insert(result.resource_name, policy);
+                policies.insert(name, policy);
             }
         }
     }

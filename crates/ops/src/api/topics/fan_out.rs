@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use ottla_client::{Cluster, exception};
+use ottla_admin::{Admin, LogDir};
+use ottla_client::{Cluster, ClusterError, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::ListOffsetsRequest;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -14,7 +15,7 @@ use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::{cause_of, name_of};
+use super::{admin_cause_of, cause_of, name_of};
 
 /// How long a page waits for one broker before it is shown without that broker's data.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(4);
@@ -134,10 +135,42 @@ where
                 let connection = cluster.connection(node).await.map_err(|error| cause_of(&error))?;
                 connection.call(&request).await.map_err(|error| error.to_string())
             };
-            let late = || Err(format!("node {node} did not respond within {} s", BROKER_TIMEOUT.as_secs()));
-            (node, timeout(BROKER_TIMEOUT, call).await.unwrap_or_else(|_| late()))
+
+            (node, in_time(node, call).await)
         });
     }
+    responses(calls, gaps).await
+}
+
+/// Like [`send`], for the log directories with the given partitions.
+pub(super) async fn log_dirs(
+    cluster: &Cluster,
+    hosted: ByBroker,
+    gaps: &mut Gaps,
+) -> Vec<(i32, Result<Vec<LogDir>, ErrorCode>)> {
+    let mut calls = JoinSet::new();
+    for (node, topics) in hosted {
+        let admin = Admin::new(cluster);
+        let call = async move {
+            admin.poll_log_dirs(node, topics).await.map(Ok).or_else(|error| {
+                match (error.rejection(), error.cluster_error()) {
+                    (Some((code, _)), _) => Ok(Err(code)),
+                    (_, Some(ClusterError::Call { why, .. })) => Err(why.to_string()),
+                    _ => Err(admin_cause_of(&error)),
+                }
+            })
+        };
+        calls.spawn(async move { (node, in_time(node, call).await) });
+    }
+    responses(calls, gaps).await
+}
+
+async fn in_time<T>(node: i32, call: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    let late = |_| Err(format!("node {node} did not respond within {} s", BROKER_TIMEOUT.as_secs()));
+    timeout(BROKER_TIMEOUT, call).await.unwrap_or_else(late)
+}
+
+async fn responses<T: 'static>(calls: JoinSet<(i32, Result<T, String>)>, gaps: &mut Gaps) -> Vec<(i32, T)> {
     let mut results = calls.join_all().await;
     results.sort_by_key(|(node, _)| *node);
     let mut responses = Vec::new();

@@ -2,30 +2,30 @@
 
 mod json_output;
 mod reset;
-mod share_offsets;
+
 mod show;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
+use ottla_admin::{Admin, GroupOffsets, GroupType};
 use ottla_cli::runtime::ToolException;
 use ottla_cli::stdio;
 use ottla_client::in_flight::InFlight;
-use ottla_client::{Cluster, CoordinatorKind, OffsetSpec, TopicPartition, exception};
+use ottla_client::{Cluster, OffsetSpec, TopicPartition};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::DeleteGroupsRequest;
 
 use super::outcomes::{Operation, Outcomes};
 use super::{Output, OutputFormat, block_on, end, join, parse};
 use crate::consumer_groups::describe;
 use crate::consumer_groups::server::{self, Group};
 use crate::not_found;
-use crate::{share_groups, streams_groups};
+use crate::to_exception;
 use show::{GroupDescription, Members};
 
 /// Manage groups. For Kafka's full set of options, use kafka-consumer-groups.
@@ -142,10 +142,10 @@ async fn render(cluster: &Cluster, arguments: &Arguments, form: OutputFormat) ->
         Command::Members { names } => {
             let mut groups = Vec::new();
             for name in names {
-                let found = find_group(cluster, name).await?;
-                let read = found.group.members.iter().flat_map(|member| &member.assignment).cloned();
-                let in_flight = found.in_flight(cluster, read.collect()).await?;
-                groups.push(Members { group: found.group, in_flight });
+                let group = find_group(cluster, name).await?;
+                let read = group.members.iter().flat_map(|member| &member.assignment).cloned();
+                let in_flight = in_flight(cluster, &group, read.collect()).await?;
+                groups.push(Members { group, in_flight });
             }
             Ok(show::members(&groups, form))
         }
@@ -160,16 +160,12 @@ async fn render(cluster: &Cluster, arguments: &Arguments, form: OutputFormat) ->
 async fn delete(cluster: &Cluster, names: &[String], form: OutputFormat) -> ExitCode {
     let mut outcomes = Outcomes::default();
     for name in names {
-        let request = DeleteGroupsRequest { groups_names: vec![name.clone()] };
         let group = Operation::plain("group", name, "deleted");
-        match cluster.coordinator(CoordinatorKind::Group, name, &request).await {
-            Ok(response) => {
-                let code = response.results.first().map_or(0, |result| result.error_code);
-                outcomes.add(group, code, None);
-            }
+        match Admin::new(cluster).delete_group(name).await {
+            Ok(()) => outcomes.record(group, None),
             Err(error) => {
                 let code = error.code().unwrap_or(ErrorCode::UnknownServerError).code();
-                outcomes.add(group, code, Some(&error_text(ToolException::from(error))));
+                outcomes.add(group, code, Some(&error_text(to_exception(error))));
             }
         }
     }
@@ -177,76 +173,46 @@ async fn delete(cluster: &Cluster, names: &[String], form: OutputFormat) -> Exit
     outcomes.end(form, &known)
 }
 
-/// An existing group.
-struct ExistingGroup {
-    group: Group,
-    /// Whether this is a share group, which has a start offset per partition instead of a committed offset.
-    is_share_group: bool,
-}
-
-impl ExistingGroup {
-    /// Fetches the committed offsets, or a share group's start offsets.
-    async fn offsets(&self, cluster: &Cluster) -> Result<Offsets, String> {
-        let found = match self.is_share_group {
-            true => share_groups::starts(cluster, &self.group.id).await,
-            false => server::committed(cluster, &self.group.id).await,
-        };
-        found.map_err(error_text)
-    }
-
-    /// Fetches a share group's in-flight records in `partitions`. Returns `None` for other group types.
-    async fn in_flight(
-        &self,
-        cluster: &Cluster,
-        partitions: BTreeSet<TopicPartition>,
-    ) -> Result<Option<InFlight>, String> {
-        if !self.is_share_group {
-            return Ok(None);
-        }
-        let partitions: Vec<TopicPartition> = partitions.into_iter().collect();
-        let in_flight = InFlight::fetch(cluster, &self.group.id, &partitions).await;
-        in_flight.map(Some).map_err(|error| error.to_string())
-    }
-}
-
-/// Offsets with their leader epochs.
-type Offsets = BTreeMap<TopicPartition, (i64, Option<i32>)>;
-
 /// Looks up a classic, consumer, streams or share group.
-async fn find_group(cluster: &Cluster, name: &str) -> Result<ExistingGroup, String> {
-    match server::describe(cluster, name).await {
-        Ok(group) if group.state != "Dead" => return Ok(ExistingGroup { group, is_share_group: false }),
-        Err(exception) if exception.class != exception::class(ErrorCode::GroupIdNotFound) => {
-            return Err(format!("{name}: {}", error_text(exception)));
-        }
-        _ => {}
-    }
-    if let Some(group) = streams_groups::as_consumers(cluster, name).await {
-        return Ok(ExistingGroup { group, is_share_group: false });
-    }
-    match share_groups::as_consumers(cluster, name).await {
-        Some(group) => Ok(ExistingGroup { group, is_share_group: true }),
+async fn find_group(cluster: &Cluster, name: &str) -> Result<Group, String> {
+    let (admin, failed) = (Admin::new(cluster), |exception| format!("{name}: {}", error_text(exception)));
+    let coordinator = admin.group_coordinator(name).await.map_err(to_exception).map_err(failed)?;
+    match admin.describe_group(name).await.map_err(to_exception).map_err(failed)? {
+        Some(described) => Group::new(described, coordinator).of_consumers().map_err(failed),
         None => Err(not_found::no_group(cluster, name).await),
     }
 }
 
+/// Fetches the committed offsets, or a share group's start offsets.
+async fn offsets(cluster: &Cluster, group_type: GroupType, name: &str) -> Result<GroupOffsets, String> {
+    Admin::new(cluster).group_offsets(group_type, name, None).await.map_err(to_exception).map_err(error_text)
+}
+
+/// Fetches a share group's in-flight records in `partitions`. Returns `None` for other group types.
+async fn in_flight(
+    cluster: &Cluster,
+    group: &Group,
+    partitions: BTreeSet<TopicPartition>,
+) -> Result<Option<InFlight>, String> {
+    if group.group_type != GroupType::Share {
+        return Ok(None);
+    }
+    let in_flight = InFlight::fetch(cluster, &group.id, &Vec::from_iter(partitions)).await;
+    in_flight.map(Some).map_err(|error| error.to_string())
+}
+
 async fn describe_one(cluster: &Cluster, name: &str) -> Result<GroupDescription, String> {
-    let found = find_group(cluster, name).await?;
-    let (committed, share_lags) = match found.is_share_group {
-        true => share_offsets::fetch(cluster, name)
-            .await
-            .map(|(starts, lags)| (starts, Some(lags)))
-            .map_err(error_text)?,
-        false => (found.offsets(cluster).await?, None),
-    };
-    let all = describe::partitions_of(&found.group, &committed);
-    let in_flight = found.in_flight(cluster, all.iter().copied().cloned().collect()).await?;
+    let group = find_group(cluster, name).await?;
+    let committed = offsets(cluster, group.group_type, name).await?;
+    let all = describe::partitions_of(&group, &committed);
+    let in_flight = in_flight(cluster, &group, all.iter().copied().cloned().collect()).await?;
     let (led, gone) = describe::led(cluster, &all).await.map_err(error_text)?;
-    let has_offset = |at: &TopicPartition| found.is_share_group || committed.contains_key(at);
+    let has_offset =
+        |at: &TopicPartition| group.group_type == GroupType::Share || committed.offsets.contains_key(at);
     let uncommitted = led.iter().copied().filter(|at| !has_offset(at));
     let uncommitted =
         server::offsets(cluster, uncommitted, OffsetSpec::Earliest).await.map_err(error_text)?;
     let ends = server::offsets(cluster, led, OffsetSpec::Latest).await.map_err(error_text)?;
-    let rows = describe::table(&found.group, &committed, &ends);
-    Ok(GroupDescription { group: found.group, rows, gone, in_flight, share_lags, uncommitted })
+    let rows = describe::table(&group, &committed, &ends);
+    Ok(GroupDescription { group, rows, gone, in_flight, share_lags: committed.share_lags, uncommitted })
 }

@@ -1,25 +1,26 @@
 //! Tests of the argument parsing and output of `ottla group`.
 
 use clap::Parser as _;
+use ottla_admin::ResetTarget;
 use ottla_cli::runtime::ToolException;
+use ottla_client::TopicPartition;
 use ottla_client::in_flight::{InFlight, InFlightEntry, Records};
-use ottla_client::{Node, TopicPartition};
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 
 use super::super::OutputFormat;
-use super::reset::ResetTarget;
+use super::reset::read_target;
 use super::show::{self, GroupDescription, Members};
 use super::{Arguments, error_text};
 use crate::consumer_groups::layout::OffsetRow;
-use crate::consumer_groups::server::{Group, Member};
+use crate::consumer_groups::tests;
 
 #[test]
 fn parses_every_reset_target() {
-    let read = |text: &str| ResetTarget::read(text, 10_000_000);
+    let read = |text: &str| read_target(text, 10_000_000);
     assert_eq!(read("earliest"), Ok(ResetTarget::Earliest));
     assert_eq!(read("17"), Ok(ResetTarget::Offset(17)));
-    assert_eq!(read("-5"), Ok(ResetTarget::By(-5)));
-    assert_eq!(read("+5"), Ok(ResetTarget::By(5)));
+    assert_eq!(read("-5"), Ok(ResetTarget::Shift(-5)));
+    assert_eq!(read("+5"), Ok(ResetTarget::Shift(5)));
     assert_eq!(read("PT1H"), Ok(ResetTarget::Time(10_000_000 - 3_600_000)));
     assert_eq!(read("1970-01-01T00:00:01.000Z"), Ok(ResetTarget::Time(1_000)));
     assert!(read("soon").is_err_and(|error_text| error_text.contains("earliest, latest, current")));
@@ -36,22 +37,8 @@ fn the_command_line_is_checked() {
 }
 
 fn described() -> GroupDescription {
-    let member = Member {
-        id: "c-1".into(),
-        client: "c".into(),
-        host: "/10.0.0.1".into(),
-        assignment: vec![TopicPartition::new("t", 0)],
-        ..Member::default()
-    };
-    let group = Group {
-        id: "g".into(),
-        state: "Stable".into(),
-        assignor: "range".into(),
-        coordinator: Node { id: 2, host: "h".into(), port: 9, rack: None, fenced: false },
-        members: vec![member],
-        epoch: None,
-        target_epoch: None,
-    };
+    let mut group = tests::group(vec![tests::member("c-1", vec![TopicPartition::new("t", 0)])]);
+    (group.coordinator.id, group.described.members[0].host) = (2, "/10.0.0.1".into());
     let row = |partition, offset, end, client: &str| OffsetRow {
         topic: "t".into(),
         partition,
@@ -93,12 +80,13 @@ fn a_group_is_described_with_its_lag() {
 /// Two members share one partition, and the leader of another partition does not respond.
 fn shared() -> GroupDescription {
     let mut shared = described();
-    let other = Member { id: "c-2".into(), client: "\u{1b}[2J".into(), ..shared.group.members[0].clone() };
+    let mut other = shared.group.members[0].clone();
+    (other.id, other.client) = ("c-2".into(), "\u{1b}[2J".into());
     shared.rows.insert(
         1,
         OffsetRow { member: other.id.clone(), client: other.client.clone(), ..shared.rows[0].clone() },
     );
-    shared.group.members.push(other);
+    shared.group.described.members.push(other);
     let at = TopicPartition::new("t", 0);
     let held = |member: Option<&str>, count, oldest_ms, most_deliveries| InFlightEntry {
         at: at.clone(),
@@ -172,7 +160,8 @@ fn members_and_lists_are_tables() {
          \x20 c-1    -        c      10.0.0.1 t:0\n"
     );
     let mut group = described().group;
-    (group.epoch, group.target_epoch, group.members[0].epoch) = (Some(5), Some(4), Some(4));
+    let it = &mut group.described;
+    (it.epoch, it.target_epoch, it.members[0].epoch) = (Some(5), Some(4), Some(4));
     assert_eq!(
         show::members(&[Members { group, in_flight: None }], OutputFormat::Text),
         "group g: stable, 1 member, assignor range, epoch 5 (assigned: 4), coordinator 2\n\

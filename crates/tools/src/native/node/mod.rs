@@ -1,9 +1,7 @@
 //! `ottla node`: checks one node, and takes nodes out of the cluster.
 
 mod check;
-pub(super) mod drain;
-mod members;
-mod remove;
+mod drain;
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -12,7 +10,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use super::rebalance::throttle;
+use super::rebalance::rate;
 use super::{block_on, end, parse};
 
 /// Check a node, move its replicas away, or remove it from the cluster.
@@ -68,7 +66,7 @@ struct Leaving {
     #[arg(short, long)]
     yes: bool,
     /// Limit copying from and to each broker to this many bytes per second.
-    #[arg(long, value_name = "BYTES", value_parser = throttle::rate, default_value = "50M")]
+    #[arg(long, value_name = "BYTES", value_parser = rate, default_value = "50M")]
     throttle: i64,
     /// Accept that partitions span fewer racks afterwards.
     #[arg(long)]
@@ -76,10 +74,6 @@ struct Leaving {
 }
 
 impl Leaving {
-    fn drain(&self) -> drain::Drain {
-        drain::Drain { ids: self.nodes.ids(), allow_fewer_racks: self.allow_fewer_racks }
-    }
-
     /// Returns whether to proceed with the plan that was just printed.
     fn is_confirmed(&self) -> Result<bool, String> {
         if self.plan || self.yes {
@@ -114,19 +108,8 @@ pub(super) fn run(args: &[OsString]) -> ExitCode {
             Command::Check(arguments) => return end(check::run(arguments).await),
             Command::Drain(leaving) => drain::run(leaving).await,
             Command::Undrain(nodes) => drain::run_undo(nodes).await,
-            Command::Remove { leaving, no_wait } => remove::run(leaving, *no_wait).await,
+            Command::Remove { leaving, no_wait } => drain::run_remove(leaving, *no_wait).await,
         };
         end(done.map(|()| ExitCode::SUCCESS))
     })
-}
-
-/// Formats ids as they are given on the command line.
-fn words<'a>(ids: impl IntoIterator<Item = &'a i32>) -> String {
-    ids.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
-}
-
-/// Formats ids as `node 4` or `nodes 4, 5`.
-fn named<'a>(ids: impl IntoIterator<Item = &'a i32>) -> String {
-    let words = words(ids);
-    if words.contains(' ') { format!("nodes {}", words.replace(' ', ", ")) } else { format!("node {words}") }
 }

@@ -2,21 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_admin::{Admin, ConfigResourceType};
 use ottla_client::Cluster;
 use ottla_config::key::Fallback;
 use ottla_config::keys::node_key;
 use ottla_metadata::balance::continuous::{Move, STATE_KEY, Settings, State, next_batch};
-use ottla_metadata::image::config::BROKER;
-use ottla_protocol::messages::DescribeConfigsRequest;
-use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
 use super::progress::Terminal;
-use super::{execute, layout};
-use crate::native::outcomes::default_error_message;
 
 pub(super) async fn show(cluster: &Cluster) -> Result<(), String> {
-    let layout = layout::fetch(cluster, &[], &mut Terminal::default()).await?;
-    super::min_isr::warn(cluster, &layout.partitions, &mut Terminal::default()).await?;
+    let admin = Admin::new(cluster);
+    let layout = admin.layout(&mut Terminal::default()).await?;
     let host = *layout.live_brokers().first().ok_or("no broker is running")?;
     let configs = configs(cluster, host).await?;
     let default = |key: &str| match node_key(key)?.fallback {
@@ -28,7 +24,7 @@ pub(super) async fn show(cluster: &Cluster) -> Result<(), String> {
         true => println!("the balancer runs on broker {host}"),
         false => println!("the balancer is off (ottla.balancer.enable); this is what it would do"),
     }
-    let ongoing = execute::ongoing(cluster).await?;
+    let ongoing = admin.list_reassignments(None).await?;
     let mut own = configs.get(STATE_KEY).map(|text| State::parse(text).moves).unwrap_or_default();
     own.retain(|one| {
         ongoing.contains_key(&ottla_client::TopicPartition::new(one.topic.as_str(), one.partition))
@@ -62,19 +58,9 @@ fn list(moves: &[Move]) {
 
 /// Returns a broker's configuration. It has the balancer's keys only if they are set.
 async fn configs(cluster: &Cluster, broker: i32) -> Result<BTreeMap<String, String>, String> {
-    let resource = DescribeConfigsResource {
-        resource_type: BROKER,
-        resource_name: broker.to_string(),
-        configuration_keys: None,
-    };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let response = cluster.node(broker, &request).await.map_err(|error| error.to_string())?;
-    if let Some(failed) = response.results.iter().find(|result| result.error_code != 0) {
-        return Err(format!(
-            "DescribeConfigs failed on broker {broker}: {}",
-            default_error_message(failed.error_code)
-        ));
-    }
-    let configs = response.results.into_iter().flat_map(|result| result.configs);
+    let configs =
+        Admin::new(cluster).describe_configs(ConfigResourceType::Broker, &broker.to_string(), None).await;
+    let configs =
+        configs.map_err(|error| format!("DescribeConfigs failed on broker {broker}: {error}"))?.into_iter();
     Ok(configs.filter_map(|config| Some((config.name, config.value?))).collect())
 }

@@ -4,25 +4,18 @@
 //! It uses Kafka's partition reassignment, and its JSON plan is valid input for kafka-reassign-partitions.
 
 mod balancer;
-pub(super) mod changes;
-mod configs;
-pub(super) mod execute;
-pub(super) mod layout;
-pub(super) mod min_isr;
 pub(super) mod progress;
-mod rates;
-pub(super) mod throttle;
+pub(super) mod show;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::Parser;
-use ottla_client::{Cluster, TopicPartition};
+use ottla_admin::Admin;
+use ottla_admin::moves::{Goal, Plan};
 
-use super::moves::Observer;
 use super::{Output, OutputFormat, block_on, end, join, parse};
-use crate::json_output;
-use changes::{BALANCED, Changes};
+
 use progress::Terminal;
 
 /// Balance replicas, leaders and disk usage over the brokers, for example after adding a broker.
@@ -39,7 +32,7 @@ struct Arguments {
     #[arg(long, conflicts_with_all = ["execute", "topic", "output", "json"])]
     balancer: bool,
     /// Limit copying from, to and within each broker to this many bytes per second, as in 50M.
-    #[arg(long, value_name = "BYTES", value_parser = throttle::rate, requires = "execute")]
+    #[arg(long, value_name = "BYTES", value_parser = rate, requires = "execute")]
     throttle: Option<i64>,
     /// Rebalance only these topics. Defaults to all.
     #[arg(short, long, value_name = "NAME")]
@@ -74,7 +67,9 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
         return balancer::show(&cluster).await;
     }
     if !arguments.execute {
-        let moving = execute::moving(&cluster).await?;
+        let goal = Goal::Rebalance { topics: arguments.topic.clone() };
+        let plan = Plan::fetch(&cluster, goal, &mut Terminal::default()).await?;
+        let (moving, changes) = (plan.awaited(), plan.changes());
         if !moving.is_empty() {
             return Err(format!(
                 "cannot plan while {} partitions are being moved\n    next: wait for them \
@@ -82,11 +77,11 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
                 moving.len()
             ));
         }
-        let changes = plan(&cluster, &arguments.topic, &mut Terminal::default()).await?;
+
         match arguments.output.form() {
-            OutputFormat::Json => println!("{}", json_output::json(&changes.for_kafka())),
+            OutputFormat::Json => println!("{}", plan.reassignment_json()),
             OutputFormat::Text => {
-                print!("{}", changes.shown());
+                print!("{}", show::plan(changes));
                 if !changes.partitions().is_empty() {
                     println!("\nnext: ottla rebalance --execute");
                 }
@@ -94,69 +89,36 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
         }
         return Ok(());
     }
-    rebalance(&cluster, &arguments.topic, arguments.throttle, None, &mut Terminal::default()).await
+    Ok(Admin::new(&cluster).rebalance(&arguments.topic, arguments.throttle, &mut Terminal::default()).await?)
 }
 
-/// Plans a rebalance of `topics`, or of all topics if it is empty.
-pub(super) async fn plan(
-    cluster: &Cluster,
-    topics: &[String],
-    observer: &mut dyn Observer,
-) -> Result<Changes, String> {
-    let changes = Changes::plan(layout::fetch(cluster, topics, observer).await?);
-    min_isr::warn(cluster, &changes.now, observer).await?;
-    Ok(changes)
-}
-
-/// Waits for the moves in progress, executes a plan, elects the preferred leaders and removes the throttles.
-///
-/// The plan is `approved` if given, and is otherwise computed once the earlier moves have finished.
-pub(super) async fn rebalance(
-    cluster: &Cluster,
-    topics: &[String],
-    rate: Option<i64>,
-    approved: Option<&Changes>,
-    observer: &mut dyn Observer,
-) -> Result<(), String> {
-    if let Some(rate) = rate {
-        let ongoing = execute::ongoing(cluster).await?;
-        if !ongoing.is_empty() {
-            throttle::set(cluster, &ongoing, None, rate).await?;
-        }
-    }
-    let mut moved = execute::finish_earlier(cluster, observer).await?;
-    let changes = match approved {
-        Some(changes) => changes,
-        None => &plan(cluster, topics, observer).await?,
+/// Parses a rate in bytes per second: `50000000`, `50M` or `50MB`.
+pub(super) fn rate(text: &str) -> Result<i64, String> {
+    let short = text.trim_end_matches(['B', 'b']);
+    let number = short.trim_end_matches(['k', 'K', 'M', 'G']);
+    let factor = match &short[number.len()..] {
+        "" => 1,
+        "k" | "K" => 1_000,
+        "M" => 1_000_000,
+        "G" => 1_000_000_000,
+        _ => 0,
     };
-    let partitions = changes.partitions();
-    let mut executed = Ok(());
-    if !partitions.is_empty() {
-        if let Some(rate) = rate {
-            throttle::set(cluster, &Default::default(), Some(changes), rate).await?;
-        }
-        observer.info(&format!("moving {}", changes.summary()));
-        executed = execute::run(cluster, changes, topics, true, observer).await;
-        if executed.is_ok() && approved.is_some() {
-            executed = execute::verify(cluster, changes).await;
-        }
-        // Keep the throttles while any move is in progress.
-        if executed.is_err() && !execute::moving(cluster).await?.is_empty() {
-            return executed;
-        }
+    let bytes = number.parse::<i64>().ok().and_then(|number| number.checked_mul(factor));
+    bytes
+        .filter(|bytes| *bytes > 0)
+        .ok_or_else(|| "expected bytes per second, as in 50000000 or 50M".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_rates_with_suffixes() {
+        assert_eq!(
+            ["1", "50M", "50MB", "2G", "7k"].map(|text| rate(text).ok()),
+            [Some(1), Some(50_000_000), Some(50_000_000), Some(2_000_000_000), Some(7_000)]
+        );
+        assert!(["", "0", "-5", "M", "5MM", "5T", "9999999999G"].iter().all(|text| rate(text).is_err()));
     }
-    let led_by_another = partitions.iter().filter(|at| {
-        let [now, then] = [&changes.now, &changes.then].map(|placed| placed[**at].replicas.first());
-        now != then
-    });
-    moved.extend(led_by_another.map(|at| {
-        let placed = &changes.then[*at];
-        TopicPartition::new(placed.topic.as_str(), placed.partition)
-    }));
-    let is_balanced = approved.is_none() && partitions.is_empty() && moved.is_empty();
-    execute::elect_preferred_leaders(cluster, moved, observer).await?;
-    throttle::clear(cluster, observer).await?;
-    executed?;
-    observer.info(if is_balanced { BALANCED } else { "done" });
-    Ok(())
 }

@@ -3,8 +3,7 @@
 use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
-use super::changes::bytes;
-use crate::native::moves::{Observer, Progress};
+use ottla_admin::moves::{Observer, Progress, bytes};
 
 /// How often to print a line when no partition has completed.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);

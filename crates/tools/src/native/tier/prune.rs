@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use ottla_admin::moves::bytes;
 use ottla_client::Cluster;
 use ottla_records::crc::crc32c;
 use ottla_records::uuid_text;
@@ -24,7 +25,6 @@ use super::unreferenced::Unreferenced;
 use super::{PruneOptions, TierError};
 use crate::json_output;
 use crate::native::OutputFormat;
-use crate::native::rebalance::changes::bytes;
 use crate::native::status::{now_ms, plain};
 
 #[derive(Serialize)]

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use ottla_admin::moves::bytes;
+
 use super::{PartitionStatus, TierStatus};
-use crate::native::rebalance::changes::bytes;
 use crate::native::status::{plain, table};
 
 const UNKNOWN: &str = "?";

@@ -4,12 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use ottla_admin::{Admin, ConfigEntry};
 use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition};
 use ottla_config::Resource;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::DescribeConfigsRequest;
-use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -208,17 +206,18 @@ pub(super) async fn tiered_partitions(
     if let Some(unknown) = only.iter().find(|name| !topics.contains_key(name)) {
         return Err(TierError(not_found::no_topic(cluster, unknown).await));
     }
-    let resources: Vec<_> = topics.keys().map(|name| resource(Resource::Topic, name, Some(KEY))).collect();
+    let (admin, names) = (Admin::new(cluster), Vec::from_iter(topics.keys().copied().cloned()));
     let mut found = TieredPartitions::new();
-    for resources in resources.chunks(TOPICS_PER_REQUEST) {
-        let request = DescribeConfigsRequest { resources: resources.to_vec(), ..Default::default() };
-        for result in cluster.any(&request).await.map_err(TierError::new)?.results {
-            let name = &result.resource_name;
-            let is_deleted = result.error_code == ErrorCode::UnknownTopicOrPartition.code();
-            let Some(topic) = topics.get(name).filter(|_| !is_deleted) else { continue };
-            check(result.error_code, format_args!("DescribeConfigs for topic {name}"))?;
-            let is_enabled =
-                result.configs.iter().any(|it| it.name == KEY && it.value.as_deref() == Some("true"));
+    for names in names.chunks(TOPICS_PER_REQUEST) {
+        for (name, configs) in
+            admin.describe_topic_configs(names.to_vec(), Some(&[KEY])).await.map_err(TierError::new)?
+        {
+            let is_deleted =
+                configs.as_ref().is_err_and(|it| it.code() == Some(ErrorCode::UnknownTopicOrPartition));
+            let Some(topic) = topics.get(&name).filter(|_| !is_deleted) else { continue };
+            let configs =
+                configs.map_err(|error| failed(&error, format_args!("DescribeConfigs for topic {name}")))?;
+            let is_enabled = configs.iter().any(|it| it.name == KEY && it.value.as_deref() == Some("true"));
             let is_internal = topic.is_internal || name == "__remote_log_metadata";
             if is_enabled && !is_internal {
                 for partition in &topic.partitions {
@@ -276,30 +275,25 @@ pub(super) async fn describe_broker(
     cluster: &Cluster,
     id: i32,
     key: Option<&str>,
-) -> Result<Vec<DescribeConfigsResourceResult>, TierError> {
-    let resources = vec![resource(Resource::Broker, &id.to_string(), key)];
-    let request = DescribeConfigsRequest { resources, ..Default::default() };
-    let response = tokio::time::timeout(BROKER_TIMEOUT, cluster.node(id, &request)).await;
-    let response =
-        response.map_err(|_| TierError::new("DescribeConfigs timed out"))?.map_err(TierError::new)?;
-    let result = response
-        .results
-        .into_iter()
-        .next()
-        .ok_or_else(|| TierError::new("DescribeConfigs returned no result"))?;
-    check(result.error_code, "DescribeConfigs for the broker")?;
-    Ok(result.configs)
+) -> Result<Vec<ConfigEntry>, TierError> {
+    let (admin, name) = (Admin::new(cluster), id.to_string());
+    let configs = admin.describe_configs(Resource::Broker, &name, key.as_ref().map(std::slice::from_ref));
+    let configs = tokio::time::timeout(BROKER_TIMEOUT, configs)
+        .await
+        .map_err(|_| TierError::new("DescribeConfigs timed out"))?;
+    configs.map_err(|error| failed(&error, "DescribeConfigs for the broker"))
 }
 
-pub(super) fn resource(kind: Resource, name: &str, key: Option<&str>) -> DescribeConfigsResource {
-    DescribeConfigsResource {
-        resource_type: kind.wire(),
-        resource_name: name.to_owned(),
-        configuration_keys: key.map(|key| vec![key.to_owned()]),
+/// Converts the error of `request`.
+pub(super) fn failed(error: &ottla_admin::Error, request: impl fmt::Display) -> TierError {
+    match error.rejection() {
+        Some((code, _)) => TierError(format!("{request} failed: {}", code.name())),
+        None => TierError::new(error),
     }
 }
 
 /// Turns the error code in the response to `request` into an error.
+#[cfg(feature = "tiered-storage")]
 pub(super) fn check(error_code: i16, request: impl fmt::Display) -> Result<(), TierError> {
     match ErrorCode::from_i16(error_code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(()),

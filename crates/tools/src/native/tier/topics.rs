@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
+use ottla_admin::Admin;
 use ottla_client::{Cluster, OffsetSpec, TopicPartition};
 use ottla_config::Resource;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::DescribeConfigsRequest;
 use uuid::Uuid;
 
 use super::TierError;
 use super::metadata::all_offsets;
-use super::status::{TieredPartitions, check, resource};
+use super::status::{TieredPartitions, check, failed};
 
 pub(super) const TIMEOUT_MS: i32 = 20_000;
 /// How long the cluster may take to reach an expected state.
@@ -75,21 +75,12 @@ pub(super) async fn settings_of(
     name: &str,
     broker: Option<i32>,
 ) -> Result<BTreeMap<String, String>, TierError> {
-    let request = DescribeConfigsRequest {
-        resources: vec![resource(Resource::Topic, name, None)],
-        ..Default::default()
-    };
-    let response = match broker {
-        Some(id) => cluster.node(id, &request).await,
-        None => cluster.any(&request).await,
-    };
-    let mut settings = BTreeMap::new();
-    for result in response.map_err(TierError::new)?.results {
-        check(result.error_code, format_args!("DescribeConfigs for topic {name}"))?;
-        let own = result.configs.into_iter().filter(|entry| entry.config_source == DYNAMIC_TOPIC_CONFIG);
-        settings.extend(own.filter_map(|entry| Some((entry.name, entry.value?))));
-    }
-    Ok(settings)
+    let admin = broker.into_iter().fold(Admin::new(cluster), Admin::configs_on);
+    let configs = admin.describe_configs(Resource::Topic, name, None).await;
+    let configs =
+        configs.map_err(|error| failed(&error, format_args!("DescribeConfigs for topic {name}")))?;
+    let own = configs.into_iter().filter(|entry| entry.config_source == DYNAMIC_TOPIC_CONFIG);
+    Ok(own.filter_map(|entry| Some((entry.name, entry.value?))).collect())
 }
 
 /// Returns whether a topic with these settings is being filled by `ottla tier recover`.

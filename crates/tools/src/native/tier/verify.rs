@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use std::ops::Range;
 use std::process::ExitCode;
 
+use ottla_admin::moves::bytes;
 use ottla_client::{Cluster, OffsetSpec};
 use ottla_records::uuid_text;
 use ottla_remote_storage::FindingKind;
@@ -22,7 +23,6 @@ use super::unreferenced::Unreferenced;
 use super::{TierError, VerifyOptions};
 use crate::json_output;
 use crate::native::OutputFormat;
-use crate::native::rebalance::changes::bytes;
 use crate::native::status::plain;
 
 #[derive(Serialize)]

@@ -5,19 +5,13 @@ mod show;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{Parser, Subcommand};
-use ottla_client::{Cluster, ClusterError};
+use ottla_admin::{Admin, ConfigChange, ConfigResourceType, ErrorKind, NewPartitions, NewTopic};
+use ottla_client::{Cluster, ClusterError, TopicPartition};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use ottla_protocol::messages::{
-    AlterPartitionReassignmentsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
-    IncrementalAlterConfigsRequest, alter_partition_reassignments_request as reassign,
-};
 
 use super::outcomes::{Operation, Outcomes, ResourceState, default_error_message};
 use super::{Output, block_on, end, join, parse};
@@ -107,6 +101,7 @@ async fn work(cluster: &Cluster, arguments: &Arguments) -> Result<ExitCode, Stri
     let to_message = |error: ClusterError| error.to_string();
     let form = arguments.output.form();
     let mut outcomes = Outcomes::default();
+    let admin = Admin::new(cluster).without_quota_retries().broker_timeout(Duration::from_secs(30));
     match &arguments.command {
         Command::List { all } => {
             let metadata = cluster.metadata(None).await.map_err(to_message)?;
@@ -120,128 +115,76 @@ async fn work(cluster: &Cluster, arguments: &Arguments) -> Result<ExitCode, Stri
         }
         Command::Create { names, partitions, replicas, config } => {
             let configs = pairs(config)?;
-            let topics = names.iter().map(|name| CreatableTopic {
-                name: name.clone(),
-                num_partitions: partitions.unwrap_or(-1),
-                replication_factor: replicas.unwrap_or(-1),
-                configs: configs
-                    .iter()
-                    .map(|(name, value)| CreatableTopicConfig {
-                        name: name.clone(),
-                        value: Some(value.clone()),
-                    })
-                    .collect(),
-                ..Default::default()
-            });
-            let request = CreateTopicsRequest {
-                topics: topics.collect(),
-                timeout_ms: TIMEOUT_MS,
-                ..Default::default()
-            };
-            let response = cluster.controller_without_quota_retries(&request).await.map_err(to_message)?;
-            for topic in response.topics {
-                let mut operation = Operation::plain("topic", &topic.name, "created");
+            let topics =
+                names.iter().map(|name| NewTopic::new(name, *partitions, *replicas).configs(configs.clone()));
+            for (name, result) in admin.create_topics(topics.collect(), false).await? {
+                let mut operation = Operation::plain("topic", &name, "created");
                 // Brokers older than Kafka 2.4 do not return these fields.
-                if let (partitions @ 1.., replicas @ 1..) = (topic.num_partitions, topic.replication_factor) {
-                    operation.description =
-                        format!("{} ({partitions} partitions, {replicas} replicas)", topic.name);
+                if let Ok((partitions @ 1.., replicas @ 1..)) =
+                    result.as_ref().map(|it| (it.num_partitions, it.replication_factor))
+                {
+                    operation.description = format!("{name} ({partitions} partitions, {replicas} replicas)");
                     operation.facts = ResourceState {
                         partitions: Some(partitions),
                         replicas: usize::try_from(replicas).ok(),
                         ..ResourceState::default()
                     };
                 }
-                outcomes.add(operation, topic.error_code, topic.error_message.as_deref());
+                outcomes.record(operation, result.err());
             }
         }
         Command::Delete { names } => {
-            let topics =
-                names.iter().map(|name| DeleteTopicState { name: Some(name.clone()), ..Default::default() });
-            let request = DeleteTopicsRequest {
-                topics: topics.collect(),
-                topic_names: names.clone(),
-                timeout_ms: TIMEOUT_MS,
-            };
-            let response = cluster.controller_without_quota_retries(&request).await.map_err(to_message)?;
-            for topic in response.responses {
-                let name = topic.name.unwrap_or_default();
-                let operation = Operation::plain("topic", &name, "deleted");
-                outcomes.add(operation, topic.error_code, topic.error_message.as_deref());
+            for (name, result) in admin.delete_topics(names.clone()).await? {
+                outcomes.record(Operation::plain("topic", &name, "deleted"), result.err());
             }
         }
         Command::Grow { name, partitions } => {
-            let topic = CreatePartitionsTopic { name: name.clone(), count: *partitions, assignments: None };
-            let request =
-                CreatePartitionsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
-            let response = cluster.controller_without_quota_retries(&request).await.map_err(to_message)?;
-            for topic in response.results {
+            for (name, result) in
+                admin.create_partitions(vec![NewPartitions::new(name, *partitions, None)], false).await?
+            {
                 let operation = Operation {
-                    description: format!("{} to {partitions} partitions", topic.name),
+                    description: format!("{name} to {partitions} partitions"),
                     facts: ResourceState { partitions: Some(*partitions), ..ResourceState::default() },
-                    ..Operation::plain("topic", &topic.name, "grew")
+                    ..Operation::plain("topic", &name, "grew")
                 };
-                outcomes.add(operation, topic.error_code, topic.error_message.as_deref());
+                outcomes.record(operation, result.err());
             }
         }
         Command::Set { name, configs } => {
-            let configs = pairs(configs)?.into_iter().map(|(name, value)| AlterableConfig {
-                name,
-                config_operation: i8::from(value.is_empty()),
-                value: (!value.is_empty()).then_some(value),
-            });
-            let resource = AlterConfigsResource {
-                resource_type: TOPIC,
-                resource_name: name.clone(),
-                configs: configs.collect(),
-            };
-            let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-            let response = cluster.controller(&request).await.map_err(to_message)?;
-            for resource in response.responses {
-                let operation = Operation::plain("topic", &resource.resource_name, "set");
-                outcomes.add(operation, resource.error_code, resource.error_message.as_deref());
+            let configs =
+                pairs(configs)?.into_iter().map(|(key, value)| (key, (!value.is_empty()).then_some(value)));
+            match admin
+                .alter_configs(vec![ConfigChange::new(ConfigResourceType::Topic, name, configs)], false)
+                .await
+            {
+                Err(error) if error.kind() != ErrorKind::Rejected => return Err(error.into()),
+                result => outcomes.record(Operation::plain("topic", name, "set"), result.err()),
             }
         }
         Command::SetRf { name, replicas } => {
             let topics = topics(cluster, std::slice::from_ref(name)).await?;
             let brokers: Vec<i32> = cluster.nodes().iter().map(|node| node.id).collect();
-            let topics = topics.iter().map(|topic| {
-                let partitions = place::place(topic, &brokers, *replicas)?;
-                Ok(reassign::ReassignableTopic { name: name.clone(), partitions })
-            });
-            let request = AlterPartitionReassignmentsRequest {
-                timeout_ms: TIMEOUT_MS,
-                allow_replication_factor_change: true,
-                topics: topics.collect::<Result<_, String>>()?,
-            };
-            let response = cluster.controller(&request).await.map_err(to_message)?;
-            if response.error_code != 0 {
-                return Err(response
-                    .error_message
-                    .unwrap_or_else(|| default_error_message(response.error_code).to_owned()));
-            }
-            for topic in response.responses {
-                for partition in topic.partitions {
-                    let index = partition.partition_index;
-                    let operation = Operation {
-                        description: format!("{}-{index} to {replicas} replicas", topic.name),
-                        facts: ResourceState {
-                            partition: Some(index),
-                            replicas: Some(*replicas),
-                            ..ResourceState::default()
-                        },
-                        ..Operation::plain("topic", &topic.name, "moving")
-                    };
-                    outcomes.add(operation, partition.error_code, partition.error_message.as_deref());
-                }
+            let placed =
+                topics.first().map_or(Ok(Vec::new()), |topic| place::place(topic, &brokers, *replicas))?;
+            let targets =
+                placed.into_iter().map(|(index, to)| (TopicPartition::new(name.as_str(), index), Some(to)));
+            for (at, result) in admin.alter_reassignments(&targets.collect(), true).await? {
+                let operation = Operation {
+                    description: format!("{at} to {replicas} replicas"),
+                    facts: ResourceState {
+                        partition: Some(at.partition),
+                        replicas: Some(*replicas),
+                        ..ResourceState::default()
+                    },
+                    ..Operation::plain("topic", &at.topic, "moving")
+                };
+                outcomes.record(operation, result.err());
             }
         }
     }
     let known = if outcomes.has_unknown_resource() { not_found::topics(cluster).await } else { Vec::new() };
     Ok(outcomes.end(form, &known))
 }
-
-const TOPIC: i8 = 2;
-const TIMEOUT_MS: i32 = 30_000;
 
 fn pairs(texts: &[String]) -> Result<Vec<(String, String)>, String> {
     let pair = |text: &String| {

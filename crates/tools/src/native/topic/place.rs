@@ -1,15 +1,14 @@
 //! Computes the replica assignment for a new replication factor. No I/O.
 
-use ottla_protocol::messages::alter_partition_reassignments_request as reassign;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 
-/// Returns the new replica lists. Keeps the leader and in-sync replicas first, and adds the brokers with the
+/// Returns each partition with its new replicas. Keeps the leader and in-sync replicas first, and adds the brokers with the
 /// fewest replicas of this topic.
 pub(super) fn place(
     topic: &MetadataResponseTopic,
     brokers: &[i32],
     replication_factor: usize,
-) -> Result<Vec<reassign::ReassignablePartition>, String> {
+) -> Result<Vec<(i32, Vec<i32>)>, String> {
     if replication_factor == 0 || replication_factor > brokers.len() {
         return Err(format!("{replication_factor} replicas need as many brokers; {} are up", brokers.len()));
     }
@@ -35,10 +34,7 @@ pub(super) fn place(
             least.0 += 1;
             replicas.push(least.1);
         }
-        out.push(reassign::ReassignablePartition {
-            partition_index: partition.partition_index,
-            replicas: Some(replicas),
-        });
+        out.push((partition.partition_index, replicas));
     }
     Ok(out)
 }
@@ -49,7 +45,7 @@ mod tests {
     use super::*;
 
     fn placed(topic: &MetadataResponseTopic, brokers: &[i32], replication_factor: usize) -> Vec<Vec<i32>> {
-        place(topic, brokers, replication_factor).unwrap().into_iter().map(|p| p.replicas.unwrap()).collect()
+        place(topic, brokers, replication_factor).unwrap().into_iter().map(|(_, replicas)| replicas).collect()
     }
 
     #[test]

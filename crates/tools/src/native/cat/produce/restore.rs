@@ -2,15 +2,13 @@
 
 use std::io::Read;
 
+use ottla_admin::{Admin, NewPartitions, all_ok};
 use ottla_client::ToSend;
-use ottla_protocol::messages::CreatePartitionsRequest;
-use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_records::Header;
 use serde_json::Value;
 
 use super::super::json::{self, Uncommitted};
 use super::{Sender, TOPIC_CREATION_TIMEOUT, skip_bom};
-use crate::native::outcomes::default_error_message;
 
 /// The numbers of records that were not restored because their transactions were not committed.
 #[derive(Default)]
@@ -105,19 +103,10 @@ impl Sender<'_> {
             return Ok(partition % count);
         }
         let new_count = partition.saturating_add(1);
-        let topic_request =
-            CreatePartitionsTopic { name: topic.to_owned(), count: new_count, assignments: None };
-        let request = CreatePartitionsRequest {
-            topics: vec![topic_request],
-            timeout_ms: TOPIC_CREATION_TIMEOUT.as_millis() as i32,
-            validate_only: false,
-        };
-        let response = self.cluster.controller(&request).await.map_err(|error| error.to_string())?;
-        if let Some(failed) = response.results.iter().find(|result| result.error_code != 0) {
-            let why =
-                failed.error_message.as_deref().unwrap_or_else(|| default_error_message(failed.error_code));
-            return Err(format!("{topic}: failed to create partition {partition}: {why}"));
-        }
+        let admin = Admin::new(self.cluster).broker_timeout(TOPIC_CREATION_TIMEOUT);
+        let results =
+            admin.create_partitions(vec![NewPartitions::new(topic, new_count, None)], false).await?;
+        all_ok(results).map_err(|why| format!("{topic}: failed to create partition {partition}: {why}"))?;
         known.partitions = new_count;
         Ok(partition)
     }

@@ -5,13 +5,12 @@
 
 use std::collections::HashSet;
 use std::fmt::Write as _;
+use std::time::Duration;
 
+use ottla_admin::moves::bytes;
+use ottla_admin::{Admin, ConfigChange, NewTopic, all_ok};
 use ottla_client::{Cluster, TopicPartition};
 use ottla_config::Resource;
-use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use ottla_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use ottla_protocol::messages::{CreateTopicsRequest, DeleteRecordsRequest, IncrementalAlterConfigsRequest};
 use ottla_records::uuid_text;
 use ottla_remote_storage::{ErrorKind, History};
 use ottla_tiering::TopicIdPartition;
@@ -19,9 +18,8 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::{Plan, StoredTopic};
-use crate::native::rebalance::changes::bytes;
 use crate::native::tier::metadata::{Metadata, record_uploads};
-use crate::native::tier::status::{TieredPartitions, check};
+use crate::native::tier::status::{TieredPartitions, failed};
 use crate::native::tier::store::Store;
 use crate::native::tier::topics::{
     TIMEOUT_MS, WRITE_BLOCK, is_blocked, offsets_of, partitions_of, retry, settings_of,
@@ -73,6 +71,10 @@ enum Target {
     Usable,
     Restored,
     Taken(&'static str),
+}
+
+fn admin(cluster: &Cluster) -> Admin {
+    Admin::new(cluster).broker_timeout(Duration::from_millis(TIMEOUT_MS as u64))
 }
 
 impl Plan {
@@ -238,48 +240,27 @@ impl Restore {
     }
 
     async fn create(&self, cluster: &Cluster, replicas: i16) -> Result<(), TierError> {
-        let config = |(name, value): (&str, &str)| CreatableTopicConfig {
-            name: name.into(),
-            value: Some(value.into()),
-        };
-        let topic = CreatableTopic {
-            name: self.topic.clone(),
-            num_partitions: self.partition_count,
-            replication_factor: replicas,
-            configs: SETTINGS.map(config).into(),
-            ..Default::default()
-        };
-        let request =
-            CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, ..Default::default() };
-        let response = cluster.controller(&request).await.map_err(TierError::new)?;
-        response
-            .topics
-            .iter()
-            .try_for_each(|it| self.check("CreateTopics", it.error_code, it.error_message.as_deref()))
+        let configs = SETTINGS.map(|(name, value)| (name.into(), value.into())).into();
+        let topic = NewTopic::new(&self.topic, Some(self.partition_count), Some(replicas)).configs(configs);
+        let results = admin(cluster).create_topics(vec![topic], false).await;
+        results.and_then(all_ok).map(drop).map_err(|error| self.failed("CreateTopics", &error))
     }
 
     /// Sets keys of the topic, or removes those without a value.
     async fn alter(&self, cluster: &Cluster, changes: &[(&str, Option<&str>)]) -> Result<(), TierError> {
-        let configs = changes.iter().map(|(name, value)| AlterableConfig {
-            name: (*name).to_owned(),
-            config_operation: i8::from(value.is_none()),
-            value: value.map(str::to_owned),
-        });
-        let resource = AlterConfigsResource {
-            resource_type: Resource::Topic.wire(),
-            resource_name: self.topic.clone(),
-            configs: configs.collect(),
-        };
-        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-        let response = cluster.controller(&request).await.map_err(TierError::new)?;
-        (response.responses.iter()).try_for_each(|it| {
-            self.check("IncrementalAlterConfigs", it.error_code, it.error_message.as_deref())
-        })
+        let configs = changes.iter().map(|(name, value)| (*name, value.map(str::to_owned)));
+        let altered = admin(cluster)
+            .alter_configs(vec![ConfigChange::new(Resource::Topic, &self.topic, configs)], false)
+            .await;
+        altered.map_err(|error| self.failed("IncrementalAlterConfigs", &error))
     }
 
-    fn check(&self, request: &str, error_code: i16, message: Option<&str>) -> Result<(), TierError> {
-        check(error_code, format_args!("{request} for topic {}", self.topic))
-            .map_err(|error| TierError::new(format!("{error}: {}", message.unwrap_or("no details"))))
+    fn failed(&self, request: &str, error: &ottla_admin::Error) -> TierError {
+        let cause = failed(error, format_args!("{request} for topic {}", self.topic));
+        match error.rejection() {
+            Some((_, message)) => TierError::new(format!("{cause}: {}", message.unwrap_or("no details"))),
+            None => cause,
+        }
     }
 
     /// Waits until every live broker has the topic with or without the write block, and returns its partitions.
@@ -315,19 +296,11 @@ impl Restore {
                 )));
             };
             if offsets.log_start < history.offsets.start {
-                let partitions = vec![DeleteRecordsPartition {
-                    partition_index: *partition,
-                    offset: history.offsets.start,
-                }];
-                let topics = vec![DeleteRecordsTopic { name: self.topic.clone(), partitions }];
-                let (_, leader) = leaders[&TopicPartition::new(self.topic.as_str(), *partition)];
-                let response =
-                    cluster.node(leader, &DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS }).await;
-                for result in
-                    response.map_err(TierError::new)?.topics.iter().flat_map(|topic| &topic.partitions)
-                {
-                    check(result.error_code, "DeleteRecords")?;
-                }
+                let at = TopicPartition::new(self.topic.as_str(), *partition);
+                let results = admin(cluster)
+                    .delete_records_on(leaders[&at].1, &[(at, history.offsets.start)].into())
+                    .await;
+                results.and_then(all_ok).map_err(|error| failed(&error, "DeleteRecords"))?;
             }
         }
         Ok(())

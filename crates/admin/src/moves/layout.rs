@@ -1,20 +1,15 @@
 //! Fetches the current layout: brokers, replica assignments and disk usage.
 
-use std::collections::BTreeMap;
-
 use ottla_client::{Cluster, ClusterError};
 use ottla_metadata::balance::{Broker, Layout, PartitionAssignment};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
-use ottla_protocol::messages::{DescribeLogDirsRequest, MetadataResponse};
+use ottla_protocol::messages::MetadataResponse;
 
-use crate::native::moves::Observer;
-use crate::native::outcomes::default_error_message;
-use crate::not_found;
+use super::{Observer, default_error_message};
+use crate::{Admin, not_found};
 
 /// Fetches the layout of `topics`, or of all topics if it is empty.
-pub(in crate::native) async fn fetch(
+pub(super) async fn fetch(
     cluster: &Cluster,
     topics: &[String],
     observer: &mut dyn Observer,
@@ -31,7 +26,7 @@ pub(in crate::native) async fn fetch(
     }
     let mut layout = Layout::new(brokers.collect(), placed(&metadata)?);
     for id in layout.live_brokers() {
-        match directories(cluster, id, None).await {
+        match Admin::new(cluster).describe_log_dirs(id, None).await {
             Ok(log_dirs) => layout.add_log_dirs(id, &log_dirs),
             Err(why) => observer.warning(&format!("failed to get the disk usage of broker {id}: {why}")),
         }
@@ -53,25 +48,4 @@ fn placed(metadata: &MetadataResponse) -> Result<Vec<PartitionAssignment>, Strin
         }));
     }
     Ok(all)
-}
-
-/// Sends DescribeLogDirs to a broker, for the given partitions or for all.
-pub(in crate::native) async fn directories(
-    cluster: &Cluster,
-    broker: i32,
-    topics: Option<&BTreeMap<String, Vec<i32>>>,
-) -> Result<Vec<DescribeLogDirsResult>, String> {
-    let topics = topics.map(|topics| {
-        let one = |(topic, partitions): (&String, &Vec<i32>)| DescribableLogDirTopic {
-            topic: topic.clone(),
-            partitions: partitions.clone(),
-        };
-        topics.iter().map(one).collect()
-    });
-    let response =
-        cluster.node(broker, &DescribeLogDirsRequest { topics }).await.map_err(|e| e.to_string())?;
-    match response.error_code {
-        0 => Ok(response.results),
-        code => Err(default_error_message(code).to_owned()),
-    }
 }

@@ -10,8 +10,7 @@ use ottla_protocol::messages::describe_quorum_request::{PartitionData, TopicData
 use ottla_protocol::messages::describe_quorum_response::ReplicaState;
 use uuid::Uuid;
 
-use super::{named, words};
-use crate::native::outcomes::default_error_message;
+use super::{default_error_message, named, words};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How long to wait for an election, or for a broker that has just died to be fenced.

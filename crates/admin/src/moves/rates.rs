@@ -4,9 +4,10 @@
 //! *name* of a key, because brokers hide the values of keys that they do not know.
 
 use super::configs::Values;
-use crate::reassign::server::{DIR_RATE, REPLICATION_RATES};
+use crate::Throttles;
 
-const KEYS: [&str; 3] = [REPLICATION_RATES[0], REPLICATION_RATES[1], DIR_RATE[0]];
+const KEYS: [&str; 3] =
+    [Throttles::REPLICATION_RATES[0], Throttles::REPLICATION_RATES[1], Throttles::LOG_DIR_RATE];
 /// The run's rate and the earlier value of each of [`KEYS`] follow, separated by dots.
 const SAVED: &str = "ottla.saved.throttle.";
 /// The earlier value of a key that was not set.

@@ -1,39 +1,44 @@
-//! The changes of a plan: formats them as text or as Kafka's reassignment JSON, and splits them into rounds
+//! The changes of a plan: summarizes them, formats them as Kafka's reassignment JSON, and splits them into rounds
 //! that fit on the disks. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 
-use ottla_metadata::balance::{self, Broker, DirMove, Disk, Layout, PartitionAssignment, fills};
+use ottla_metadata::balance::{self, Broker, DirMove, Disk, Layout, PartitionAssignment};
+use serde_json::json;
 
-use crate::native::status::table;
-use crate::reassign::plan::{ANY_LOG_DIR, ReassignedPartition, ReassignmentFile};
-
-pub(super) const BALANCED: &str = "balanced: nothing to move";
 /// The most partitions moved in one round, which is one request to the controller.
 const MAX_PARTITIONS_PER_ROUND: usize = 1_000;
 
 /// The current and the target assignment.
-pub(in crate::native) struct Changes {
-    pub(in crate::native) brokers: Vec<Broker>,
-    pub(in crate::native) now: Vec<PartitionAssignment>,
-    pub(in crate::native) then: Vec<PartitionAssignment>,
-    pub(in crate::native) dirs: Vec<DirMove>,
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Changes {
+    /// The brokers with their disks.
+    pub brokers: Vec<Broker>,
+    /// The current assignment.
+    pub now: Vec<PartitionAssignment>,
+    /// The target assignment, in the same order.
+    pub then: Vec<PartitionAssignment>,
+    /// The log directories that the plan chooses.
+    pub dirs: Vec<DirMove>,
 }
 
 /// A replica to be copied to another broker or directory.
-pub(in crate::native) struct Arrival<'a> {
+pub(super) struct Arrival<'a> {
     pub(super) at: usize,
-    pub(in crate::native) broker: i32,
+    pub(super) broker: i32,
     /// The target directory, or `None` if any will do.
-    pub(in crate::native) dir: Option<&'a str>,
+    pub(super) dir: Option<&'a str>,
     /// Whether the replica is already on this broker, in another directory.
     pub(super) is_there: bool,
-    pub(in crate::native) bytes: u64,
+    pub(super) bytes: u64,
 }
 
 impl Changes {
-    pub(in crate::native) fn plan(layout: Layout) -> Changes {
+    /// The message for a rebalance without moves.
+    pub const BALANCED: &str = "balanced: nothing to move";
+
+    pub(super) fn plan(layout: Layout) -> Changes {
         let Layout { brokers, partitions: now, .. } = layout;
         let then = balance::plan(&brokers, &now);
         let dirs = balance::plan_dirs(&brokers, &then);
@@ -41,19 +46,19 @@ impl Changes {
     }
 
     /// Returns the plan that changes nothing.
-    pub(in crate::native) fn none(layout: Layout) -> Changes {
+    pub(super) fn none(layout: Layout) -> Changes {
         let Layout { brokers, partitions: now, .. } = layout;
         Changes { brokers, then: now.clone(), now, dirs: Vec::new() }
     }
 
     /// Returns the indexes of the partitions that change.
-    pub(in crate::native) fn partitions(&self) -> BTreeSet<usize> {
+    pub fn partitions(&self) -> BTreeSet<usize> {
         let changed = (0..self.now.len()).filter(|at| self.now[*at] != self.then[*at]);
         changed.chain(self.dirs.iter().map(|into| into.at)).collect()
     }
 
     /// Returns the copies to be made of partition `at`.
-    pub(in crate::native) fn arrivals(&self, at: usize) -> impl Iterator<Item = Arrival<'_>> {
+    pub(super) fn arrivals(&self, at: usize) -> impl Iterator<Item = Arrival<'_>> {
         let (now, then) = (&self.now[at], &self.then[at]);
         let into = move |broker: i32| self.dirs.iter().find(|into| into.at == at && into.broker == broker);
         then.replicas.iter().filter_map(move |&broker| {
@@ -110,14 +115,14 @@ impl Changes {
     }
 
     /// Counts the replicas that change broker, the reassigned partitions, and the replicas that change disk.
-    fn counts(&self) -> (usize, usize, usize) {
+    pub fn counts(&self) -> (usize, usize, usize) {
         let (within, away): (Vec<_>, Vec<_>) = self.all_arrivals().partition(|arrival| arrival.is_there);
         let partitions = (0..self.now.len()).filter(|at| self.now[*at] != self.then[*at]).count();
         (away.len(), partitions, within.len())
     }
 
     /// Returns a one-line summary of the moves.
-    pub(in crate::native) fn summary(&self) -> String {
+    pub fn summary(&self) -> String {
         let (replicas, partitions, within) = self.counts();
         let away = (partitions > 0).then(|| format!("{replicas} replicas of {partitions} partitions"));
         let within = (within > 0).then(|| format!("{within} replicas to another disk of their broker"));
@@ -126,80 +131,43 @@ impl Changes {
     }
 
     /// Returns the plan in the JSON format of kafka-reassign-partitions.
-    pub(in crate::native) fn for_kafka(&self) -> ReassignmentFile<'_> {
+    pub(super) fn for_kafka(&self) -> String {
         let partitions = self.partitions().into_iter().map(|at| {
             let PartitionAssignment { topic, partition, replicas, .. } = &self.then[at];
             let dirs: BTreeMap<i32, &str> =
                 self.arrivals(at).filter_map(|arrival| Some((arrival.broker, arrival.dir?))).collect();
             let log_dirs = (!dirs.is_empty())
                 .then(|| replicas.iter().map(|id| dirs.get(id).copied().unwrap_or(ANY_LOG_DIR)).collect());
-            ReassignedPartition { topic, partition: *partition, replicas, log_dirs }
+            (topic.as_str(), *partition, replicas.as_slice(), log_dirs)
         });
-        ReassignmentFile { version: 1, partitions: partitions.collect() }
-    }
-
-    /// Formats the plan as text.
-    pub(in crate::native) fn shown(&self) -> String {
-        let replicas = |placed: &[PartitionAssignment], id: i32| {
-            placed.iter().filter(|p| p.replicas.contains(&id)).count().to_string()
-        };
-        let leads = |placed: &[PartitionAssignment], id: i32| {
-            placed.iter().filter(|p| p.replicas.first() == Some(&id)).count().to_string()
-        };
-        let rows = self.brokers.iter().map(|Broker { id, .. }| {
-            vec![
-                id.to_string(),
-                change(replicas(&self.now, *id), replicas(&self.then, *id)),
-                change(leads(&self.now, *id), leads(&self.then, *id)),
-            ]
-        });
-        let mut out = String::new();
-        table(&mut out, &["broker", "replicas", "preferred leader of"], rows.collect());
-        let partitions = self.partitions();
-        if partitions.is_empty() {
-            let _ = writeln!(out, "\n{BALANCED}");
-            return out;
-        }
-        out.push('\n');
-        let (replicas, changed, within) = self.counts();
-        if changed > 0 {
-            let _ = writeln!(out, "{replicas} replicas move, of {changed} partitions");
-        }
-        if within > 0 {
-            let _ = writeln!(out, "{within} replicas move to another disk of their broker");
-        }
-        let percent = |share: f64| format!("{:.0}%", share * 100.0);
-        let full = self.brokers.iter().flat_map(|broker| {
-            let fills = fills(broker, &self.then, &self.dirs).into_iter();
-            fills
-                .map(|(dir, now, then)| vec![broker.id.to_string(), dir, change(percent(now), percent(then))])
-        });
-        let full: Vec<Vec<String>> = full.collect();
-        if !full.is_empty() {
-            table(&mut out, &["broker", "log dir", "disk usage"], full);
-            out.push('\n');
-        }
-        let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-        let rows = partitions.into_iter().map(|at| {
-            let (now, then) = (&self.now[at], &self.then[at]);
-            let dirs = self.arrivals(at).filter_map(|to| Some(format!(" {} on {}", to.dir?, to.broker)));
-            vec![
-                format!("{}-{}", now.topic, now.partition),
-                bytes(then.bytes),
-                ids(&now.replicas),
-                ids(&then.replicas) + &dirs.collect::<Vec<_>>().join(","),
-            ]
-        });
-        table(&mut out, &["partition", "size", "current replicas", "target replicas"], rows.collect());
-        out
+        reassignment_json(partitions.collect())
     }
 }
 
-fn change(before: String, after: String) -> String {
-    if before == after { before } else { format!("{before} -> {after}") }
+/// The `log_dirs` entry of a reassignment file that lets the broker choose the directory.
+pub const ANY_LOG_DIR: &str = "any";
+
+/// An entry of a reassignment file: the topic, the partition, the replicas, and optionally a log directory for each.
+pub type FileEntry<'a> = (&'a str, i32, &'a [i32], Option<Vec<&'a str>>);
+
+/// Formats the input of `kafka-reassign-partitions --reassignment-json-file`, with keys in Kafka's order.
+pub fn reassignment_json(partitions: Vec<FileEntry<'_>>) -> String {
+    let entry = |(topic, partition, replicas, dirs): FileEntry<'_>| {
+        let dirs = dirs.map(|dirs| format!(r#","log_dirs":{}"#, json!(dirs))).unwrap_or_default();
+        format!(
+            r#"{{"topic":{},"partition":{partition},"replicas":{}{dirs}}}"#,
+            json!(topic),
+            json!(replicas)
+        )
+    };
+    let entries = partitions.into_iter().map(entry).collect::<Vec<_>>().join(",");
+    // JSON allows DEL and the C1 controls unescaped, but a terminal may obey them.
+    let escape = |c: char| if c.is_control() { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() };
+    format!(r#"{{"version":1,"partitions":[{}]}}"#, entries.chars().map(escape).collect::<String>())
 }
 
-pub(in crate::native) fn bytes(count: u64) -> String {
+/// Formats a size, as in `1.5 GB`.
+pub fn bytes(count: u64) -> String {
     match count as f64 {
         kb if kb < 1e6 => format!("{:.0} kB", kb / 1e3),
         mb if mb < 1e9 => format!("{:.0} MB", mb / 1e6),
@@ -210,7 +178,6 @@ pub(in crate::native) fn bytes(count: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::json_output;
 
     const GB: u64 = 1 << 30;
 
@@ -240,16 +207,12 @@ mod tests {
     }
 
     #[test]
-    fn plan_is_formatted_as_text_and_reassignment_json() {
+    fn plan_is_formatted_as_reassignment_json() {
         let plan = changes(&[&[1, 2], &[2, 1]], &[&[4, 2], &[2, 1]], Vec::new());
-        let text = plan.shown();
-        assert!(text.contains("1 replicas move, of 1 partitions") && text.contains("2 -> 1"), "{text}");
-        assert!(text.contains("names-0") && !text.contains("names-1"), "{text}");
         assert_eq!(
-            json_output::json(&plan.for_kafka()),
+            plan.for_kafka(),
             r#"{"version":1,"partitions":[{"topic":"names","partition":0,"replicas":[4,2]}]}"#
         );
-        assert!(changes(&[&[1]], &[&[1]], Vec::new()).shown().contains(BALANCED));
     }
 
     #[test]
@@ -258,14 +221,8 @@ mod tests {
         (into.broker, into.from, into.to, into.bytes) = (2, Some("/a".into()), "/b".into(), 10 * GB);
         let plan = changes(&[&[1, 2]], &[&[1, 2]], vec![into]);
         assert_eq!(
-            json_output::json(&plan.for_kafka()),
+            plan.for_kafka(),
             r#"{"version":1,"partitions":[{"topic":"names","partition":0,"replicas":[1,2],"log_dirs":["any","/b"]}]}"#
-        );
-        let text = plan.shown();
-        assert!(text.contains("\n1 replicas move to another disk of their broker"), "{text}");
-        assert!(
-            text.contains("/b on 2") && text.contains("50% -> 40%") && text.contains("10% -> 20%"),
-            "{text}"
         );
     }
 

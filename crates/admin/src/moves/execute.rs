@@ -8,35 +8,26 @@ use std::time::{Duration, Instant};
 
 use ottla_client::{Cluster, TopicPartition};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::{ElectLeadersRequest, elect_leaders_request as elect};
 
-use super::changes::Changes;
-use super::layout::{self, directories};
-use crate::native::moves::{Observer, Progress, check_stop};
-use crate::native::outcomes::default_error_message;
-use crate::reassign::Failure;
-use crate::reassign::plan::{Ongoing, Replica};
-use crate::reassign::server;
+use super::{Changes, Observer, Progress, check_stop, describe, layout};
+use crate::{Admin, ElectionType, Error, Reassignments, Replica};
 
-const TIMEOUT_MS: i32 = 30_000;
-/// The `ElectLeaders` election type that picks the first replica.
-const PREFERRED: i8 = 0;
 /// How often to poll for ongoing moves.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How long a broker's metadata may lag behind a completed reassignment.
 const METADATA_DELAY: Duration = Duration::from_secs(15);
 
 /// Returns the ongoing reassignments between brokers.
-pub(in crate::native) async fn ongoing(cluster: &Cluster) -> Result<Ongoing, String> {
-    server::ongoing(cluster).await.map_err(Failure::text)
+pub(super) async fn ongoing(cluster: &Cluster) -> Result<Reassignments, String> {
+    Admin::new(cluster).list_reassignments(None).await.map_err(describe)
 }
 
 /// Returns the partitions that are moving between brokers or between log directories.
-pub(in crate::native) async fn moving(cluster: &Cluster) -> Result<BTreeSet<TopicPartition>, String> {
+pub(super) async fn moving(cluster: &Cluster) -> Result<BTreeSet<TopicPartition>, String> {
     let mut moving: BTreeSet<TopicPartition> = ongoing(cluster).await?.into_keys().collect();
     for node in cluster.nodes().into_iter().filter(|node| !node.fenced) {
         // An unresponsive broker is reported later, during planning.
-        for dir in directories(cluster, node.id, None).await.unwrap_or_default() {
+        for dir in Admin::new(cluster).describe_log_dirs(node.id, None).await.unwrap_or_default() {
             for topic in dir.topics {
                 let copies = topic.partitions.iter().filter(|partition| partition.is_future_key);
                 moving.extend(copies.map(|p| TopicPartition::new(topic.name.as_str(), p.partition_index)));
@@ -70,7 +61,7 @@ pub(super) async fn finish_earlier(
 
 /// Executes all moves, in rounds that fit into the free disk space. Without `may_change_factor`, the controller
 /// rejects a target of another size than the current one, which needs Kafka 4.1.
-pub(in crate::native) async fn run(
+pub(super) async fn run(
     cluster: &Cluster,
     changes: &Changes,
     topics: &[String],
@@ -122,16 +113,35 @@ async fn begin(
         .flat_map(|at| changes.arrivals(*at))
         .filter_map(|to| Some((Replica { broker: to.broker, at: name(changes, to.at) }, to.dir?.to_owned())))
         .collect();
-    server::alter_dirs(cluster, &dirs).await.map_err(Failure::text)?;
+    move_dirs(cluster, &dirs).await?;
     let replicas = round.iter().filter(|at| changes.now[**at] != changes.then[**at]);
     let replicas: BTreeMap<TopicPartition, Option<Vec<i32>>> =
         replicas.map(|at| (name(changes, *at), Some(changes.then[*at].replicas.clone()))).collect();
     if replicas.is_empty() {
         return Ok(());
     }
-    let errors = server::alter(cluster, replicas, may_change_factor).await.map_err(Failure::text)?;
+    let errors = reassign(cluster, &replicas, may_change_factor).await?;
     let errors: Vec<String> = errors.into_iter().map(|(at, why)| format!("{at}: {why}")).collect();
     if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
+}
+
+/// Starts or cancels reassignments, and returns the partitions that fail.
+pub(super) async fn reassign(
+    cluster: &Cluster,
+    targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
+    may_change_factor: bool,
+) -> Result<Vec<(TopicPartition, Error)>, String> {
+    let results =
+        Admin::new(cluster).alter_reassignments(targets, may_change_factor).await.map_err(describe)?;
+    Ok(results.into_iter().filter_map(|(at, result)| Some((at, result.err()?))).collect())
+}
+
+async fn move_dirs(cluster: &Cluster, targets: &BTreeMap<Replica, String>) -> Result<(), String> {
+    let mut results =
+        Admin::new(cluster).alter_replica_log_dirs(targets).await.map_err(describe)?.into_iter();
+    results.try_for_each(|(replica, result)| {
+        result.map_err(|error| format!("Failed to alter dir for {replica}\n{}", describe(error)))
+    })
 }
 
 /// Waits for this round's moves and reports progress. `others` counts the partitions of later rounds and the
@@ -174,15 +184,13 @@ struct Copies {
 }
 
 async fn copies(cluster: &Cluster, changes: &Changes, round: &BTreeSet<usize>) -> Copies {
-    let mut topics: BTreeMap<i32, BTreeMap<String, Vec<i32>>> = BTreeMap::new();
+    let mut topics: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
     for arrival in round.iter().flat_map(|at| changes.arrivals(*at)) {
-        let placed = &changes.now[arrival.at];
-        let of_broker = topics.entry(arrival.broker).or_default();
-        of_broker.entry(placed.topic.clone()).or_default().push(placed.partition);
+        topics.entry(arrival.broker).or_default().push(name(changes, arrival.at));
     }
     let mut copies = Copies::default();
     for (broker, topics) in topics {
-        let log_dirs = directories(cluster, broker, Some(&topics)).await;
+        let log_dirs = Admin::new(cluster).describe_log_dirs(broker, Some(&topics)).await;
         for arrival in round.iter().flat_map(|at| changes.arrivals(*at)).filter(|to| to.broker == broker) {
             let Ok(log_dirs) = &log_dirs else {
                 // The broker may be restarting. It resumes its moves between directories afterwards.
@@ -220,7 +228,7 @@ async fn copies(cluster: &Cluster, changes: &Changes, round: &BTreeSet<usize>) -
 }
 
 /// Fails unless every partition reaches its target. A reassignment also ends when another client cancels it.
-pub(in crate::native) async fn verify(cluster: &Cluster, changes: &Changes) -> Result<(), String> {
+pub(super) async fn verify(cluster: &Cluster, changes: &Changes) -> Result<(), String> {
     let changed = changes.partitions().into_iter().map(|at| &changes.then[at]);
     let targets: BTreeMap<_, _> = changed.map(|p| ((p.topic.as_str(), p.partition), &p.replicas)).collect();
     let start = Instant::now();
@@ -248,14 +256,14 @@ pub(in crate::native) async fn verify(cluster: &Cluster, changes: &Changes) -> R
 }
 
 /// Cancels the moves of `partitions` between log directories, by moving each replica to the directory it is in.
-pub(in crate::native) async fn cancel_dir_moves(
+pub(super) async fn cancel_dir_moves(
     cluster: &Cluster,
     partitions: &BTreeSet<TopicPartition>,
 ) -> Result<(), String> {
     let (mut current, mut future) = (BTreeMap::new(), BTreeSet::new());
     for node in cluster.nodes().into_iter().filter(|node| !node.fenced) {
         // A broker that has just died must not keep the reassignments to it from being cancelled.
-        for dir in directories(cluster, node.id, None).await.unwrap_or_default() {
+        for dir in Admin::new(cluster).describe_log_dirs(node.id, None).await.unwrap_or_default() {
             for topic in &dir.topics {
                 for partition in &topic.partitions {
                     let at = TopicPartition::new(topic.name.as_str(), partition.partition_index);
@@ -270,7 +278,7 @@ pub(in crate::native) async fn cancel_dir_moves(
         }
     }
     current.retain(|replica, _| future.contains(replica));
-    server::alter_dirs(cluster, &current).await.map(drop).map_err(Failure::text)
+    move_dirs(cluster, &current).await
 }
 
 /// Runs a preferred leader election for `partitions`, whose first replica may have changed.
@@ -279,36 +287,17 @@ pub(super) async fn elect_preferred_leaders(
     partitions: BTreeSet<TopicPartition>,
     observer: &mut dyn Observer,
 ) -> Result<(), String> {
-    let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-    for at in partitions {
-        topics.entry(at.topic.to_string()).or_default().push(at.partition);
-    }
-    if topics.is_empty() {
+    if partitions.is_empty() {
         return Ok(());
     }
-    let topics = topics.into_iter().map(|(topic, partitions)| elect::TopicPartitions { topic, partitions });
-    let request = ElectLeadersRequest {
-        election_type: PREFERRED,
-        topic_partitions: Some(topics.collect()),
-        timeout_ms: TIMEOUT_MS,
-    };
-    let response = cluster.controller(&request).await.map_err(|error| error.to_string())?;
-    if response.error_code != 0 {
-        return Err(default_error_message(response.error_code).to_owned());
-    }
-    let mut elected = 0;
-    for topic in response.replica_election_results {
-        for partition in topic.partition_result {
-            match ErrorCode::from_i16(partition.error_code) {
-                Some(ErrorCode::None | ErrorCode::ElectionNotNeeded) => elected += 1,
-                // `auto.leader.rebalance.enable` retries the election later.
-                _ => observer.info(&format!(
-                    "{}-{} keeps its leader for now: {}",
-                    topic.topic,
-                    partition.partition_id,
-                    partition.error_message.as_deref().unwrap_or(default_error_message(partition.error_code))
-                )),
+    let (mut elected, partitions) = (0, Vec::from_iter(partitions));
+    for (at, result) in Admin::new(cluster).elect_leaders(ElectionType::Preferred, Some(&partitions)).await? {
+        match result {
+            // `auto.leader.rebalance.enable` retries the election later.
+            Err(why) if !why.is(ErrorCode::ElectionNotNeeded) => {
+                observer.info(&format!("{at} keeps its leader for now: {why}"))
             }
+            _ => elected += 1,
         }
     }
     observer.info(&format!("{elected} partitions are now led by their preferred leader"));

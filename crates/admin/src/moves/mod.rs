@@ -1,20 +1,32 @@
-//! Rebalances and drains for programs without a terminal, such as the web console. `ottla rebalance` and
-//! `ottla node drain` run the same code.
+//! Rebalances, drains and the removal of nodes.
 //!
 //! Call [`Plan::fetch`] and show the plan. Once it is approved, call [`Plan::revalidate`] and [`Plan::execute`].
 //! Planning takes seconds of CPU time on a large cluster, and the futures are not `Send`, so give them a thread.
-//! Every error is a message for the operator, often with a second line that starts with `next:`.
+//! [`Admin::rebalance`] and [`Admin::drain`] plan as they go instead. Every error is a message for the operator, often with a
+//! second line that starts with `next:`.
+
+mod changes;
+mod configs;
+mod drain;
+mod execute;
+mod layout;
+mod members;
+mod min_isr;
+mod rates;
+mod remove;
+mod throttle;
 
 use std::collections::BTreeSet;
 
-use ottla_client::{Cluster, TopicPartition};
-use ottla_metadata::balance::PartitionAssignment;
+use ottla_client::{Cluster, TopicPartition, exception};
+use ottla_metadata::balance::{Layout, PartitionAssignment};
+use ottla_protocol::ErrorCode;
 
-use super::node::drain::{self, Drain};
-use super::rebalance::changes::Changes;
-use super::rebalance::{execute, layout, rebalance, throttle};
-use crate::json_output;
-use crate::reassign::plan::Ongoing;
+use crate::{Admin, Error, Reassignments};
+
+pub use changes::{ANY_LOG_DIR, Changes, FileEntry, bytes, reassignment_json};
+use drain::Drain;
+pub use remove::Removal;
 
 /// Receives the messages and the progress of a run, and can stop it.
 pub trait Observer {
@@ -33,7 +45,7 @@ pub trait Observer {
     }
 }
 
-pub(super) fn check_stop(observer: &dyn Observer) -> Result<(), String> {
+fn check_stop(observer: &dyn Observer) -> Result<(), String> {
     if observer.should_stop() { Err("stopped on request".to_owned()) } else { Ok(()) }
 }
 
@@ -129,10 +141,10 @@ impl Plan {
             Goal::Rebalance { topics } => {
                 let awaited = execute::moving(cluster).await?;
                 let changes = match awaited.is_empty() {
-                    true => super::rebalance::plan(cluster, topics, observer).await?,
+                    true => plan_rebalance(cluster, topics, observer).await?,
                     false => Changes::none(layout::fetch(cluster, topics, observer).await?),
                 };
-                (drain::Plan { changes, cancel: BTreeSet::new(), ongoing: Ongoing::new() }, awaited)
+                (drain::Plan { changes, cancel: BTreeSet::new(), ongoing: Reassignments::new() }, awaited)
             }
             Goal::Drain { ids, allow_fewer_racks } => {
                 let leaving = Drain { ids: ids.clone(), allow_fewer_racks: *allow_fewer_racks };
@@ -145,6 +157,11 @@ impl Plan {
     /// Returns the goal.
     pub fn goal(&self) -> &Goal {
         &self.goal
+    }
+
+    /// Returns the assignments before and after the plan.
+    pub fn changes(&self) -> &Changes {
+        &self.work.changes
     }
 
     /// Returns the moves, sorted by partition.
@@ -181,7 +198,7 @@ impl Plan {
 
     /// Returns the moves as input for kafka-reassign-partitions.
     pub fn reassignment_json(&self) -> String {
-        json_output::json(&self.work.changes.for_kafka())
+        self.work.changes.for_kafka()
     }
 
     /// Repeats the planning with its safety checks, and returns a plan that makes only moves of this one. Returns
@@ -307,9 +324,126 @@ pub async fn is_throttled(cluster: &Cluster) -> Result<bool, String> {
     throttle::is_set(cluster).await
 }
 
+impl Admin {
+    /// Balances replicas, leaders and disk usage of `topics`, or of all topics if it is empty, and waits for the moves. It
+    /// resumes an interrupted run. `throttle` limits copying from and to each broker, in bytes per second.
+    pub async fn rebalance(
+        &self,
+        topics: &[String],
+        throttle: Option<i64>,
+        observer: &mut dyn Observer,
+    ) -> crate::Result<()> {
+        rebalance(&self.cluster, topics, throttle, None, observer).await.map_err(Error::failed)
+    }
+
+    /// Cordons brokers and moves replicas until they have none. It resumes an interrupted run, and [`undrain`] undoes it.
+    pub async fn drain(
+        &self,
+        ids: &BTreeSet<i32>,
+        allow_fewer_racks: bool,
+        throttle: Option<i64>,
+        observer: &mut dyn Observer,
+    ) -> crate::Result<()> {
+        let drain = Drain { ids: ids.clone(), allow_fewer_racks };
+        drain::empty(&self.cluster, &drain, throttle, None, observer).await.map_err(Error::failed)
+    }
+
+    /// Fetches the brokers, assignments and disk usage from which moves are planned, and warns about topics that would reject
+    /// writes while they move.
+    pub async fn layout(&self, observer: &mut dyn Observer) -> crate::Result<Layout> {
+        let layout = layout::fetch(&self.cluster, &[], observer).await.map_err(Error::failed)?;
+        min_isr::warn(&self.cluster, &layout.partitions, observer).await.map_err(Error::failed)?;
+        Ok(layout)
+    }
+}
+
+/// Plans a rebalance of `topics`, or of all topics if it is empty.
+async fn plan_rebalance(
+    cluster: &Cluster,
+    topics: &[String],
+    observer: &mut dyn Observer,
+) -> Result<Changes, String> {
+    let changes = Changes::plan(layout::fetch(cluster, topics, observer).await?);
+    min_isr::warn(cluster, &changes.now, observer).await?;
+    Ok(changes)
+}
+
+/// Waits for the moves in progress, executes a plan, elects the preferred leaders and removes the throttles.
+///
+/// The plan is `approved` if given, and is otherwise computed once the earlier moves have finished.
+async fn rebalance(
+    cluster: &Cluster,
+    topics: &[String],
+    rate: Option<i64>,
+    approved: Option<&Changes>,
+    observer: &mut dyn Observer,
+) -> Result<(), String> {
+    if let Some(rate) = rate {
+        let ongoing = execute::ongoing(cluster).await?;
+        if !ongoing.is_empty() {
+            throttle::set(cluster, &ongoing, None, rate).await?;
+        }
+    }
+    let mut moved = execute::finish_earlier(cluster, observer).await?;
+    let changes = match approved {
+        Some(changes) => changes,
+        None => &plan_rebalance(cluster, topics, observer).await?,
+    };
+    let partitions = changes.partitions();
+    let mut executed = Ok(());
+    if !partitions.is_empty() {
+        if let Some(rate) = rate {
+            throttle::set(cluster, &Default::default(), Some(changes), rate).await?;
+        }
+        observer.info(&format!("moving {}", changes.summary()));
+        executed = execute::run(cluster, changes, topics, true, observer).await;
+        if executed.is_ok() && approved.is_some() {
+            executed = execute::verify(cluster, changes).await;
+        }
+        // Keep the throttles while any move is in progress.
+        if executed.is_err() && !execute::moving(cluster).await?.is_empty() {
+            return executed;
+        }
+    }
+    let led_by_another = partitions.iter().filter(|at| {
+        let [now, then] = [&changes.now, &changes.then].map(|placed| placed[**at].replicas.first());
+        now != then
+    });
+    moved.extend(led_by_another.map(|at| {
+        let placed = &changes.then[*at];
+        TopicPartition::new(placed.topic.as_str(), placed.partition)
+    }));
+    let is_balanced = approved.is_none() && partitions.is_empty() && moved.is_empty();
+    execute::elect_preferred_leaders(cluster, moved, observer).await?;
+    throttle::clear(cluster, observer).await?;
+    executed?;
+    observer.info(if is_balanced { Changes::BALANCED } else { "done" });
+    Ok(())
+}
+
+/// Formats ids as they are given on the command line.
+pub fn words<'a>(ids: impl IntoIterator<Item = &'a i32>) -> String {
+    ids.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+}
+
+/// Formats ids as `node 4` or `nodes 4, 5`.
+pub fn named<'a>(ids: impl IntoIterator<Item = &'a i32>) -> String {
+    let words = words(ids);
+    if words.contains(' ') { format!("nodes {}", words.replace(' ', ", ")) } else { format!("node {words}") }
+}
+
+/// Returns the message of an error, with the name of Kafka's exception for a rejection.
+fn describe(error: Error) -> String {
+    error.rejection().map_or_else(|| error.to_string(), |(code, message)| exception::text(code, message))
+}
+
+fn default_error_message(code: i16) -> &'static str {
+    ErrorCode::from_i16(code).map_or("an error code unknown to this release", exception::message)
+}
+
 #[cfg(test)]
 mod tests {
-    use ottla_metadata::balance::{Broker, Layout};
+    use ottla_metadata::balance::Broker;
 
     use super::*;
 
@@ -322,7 +456,7 @@ mod tests {
         });
         let brokers = (1..=brokers).map(|id| Broker::new(id, None, false));
         let changes = Changes::plan(Layout::new(brokers.collect(), partitions.collect()));
-        let work = drain::Plan { changes, cancel: BTreeSet::new(), ongoing: Ongoing::new() };
+        let work = drain::Plan { changes, cancel: BTreeSet::new(), ongoing: Reassignments::new() };
         Plan { goal: Goal::Rebalance { topics: Vec::new() }, work, awaited: BTreeSet::new() }
     }
 

@@ -1,4 +1,4 @@
-//! `--throttle`: sets Kafka's replication throttles for the duration of a rebalance, and restores the earlier ones.
+//! Sets Kafka's replication throttles for the duration of a rebalance, and restores the earlier ones.
 //!
 //! Each topic and broker shows what a run has changed in it, so a later run can undo an interrupted one.
 
@@ -7,41 +7,19 @@ use std::time::{Duration, Instant};
 
 use ottla_client::{Cluster, TopicPartition};
 use ottla_metadata::balance::throttled_replicas::{KEYS, Owner};
-use ottla_metadata::image::config::{BROKER, TOPIC};
 
-use super::changes::Changes;
 use super::configs::{self, Values};
-use super::rates;
-use crate::native::moves::Observer;
-use crate::reassign::Failure;
-use crate::reassign::plan::{Assignment, Ongoing, moves, throttles};
-use crate::reassign::server;
+use super::{Changes, Observer, describe, rates};
+use crate::{Admin, Assignment, ConfigChange, ConfigResourceType, Reassignments, Throttles};
 
 /// How long, and how often, to check whether a broker has applied a change of its rates.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Parses a rate in bytes per second: `50000000`, `50M` or `50MB`.
-pub(in crate::native) fn rate(text: &str) -> Result<i64, String> {
-    let short = text.trim_end_matches(['B', 'b']);
-    let number = short.trim_end_matches(['k', 'K', 'M', 'G']);
-    let factor = match &short[number.len()..] {
-        "" => 1,
-        "k" | "K" => 1_000,
-        "M" => 1_000_000,
-        "G" => 1_000_000_000,
-        _ => 0,
-    };
-    let bytes = number.parse::<i64>().ok().and_then(|number| number.checked_mul(factor));
-    bytes
-        .filter(|bytes| *bytes > 0)
-        .ok_or_else(|| "expected bytes per second, as in 50000000 or 50M".to_owned())
-}
-
 /// Throttles the ongoing moves and those in `changes`.
-pub(in crate::native) async fn set(
+pub(super) async fn set(
     cluster: &Cluster,
-    ongoing: &Ongoing,
+    ongoing: &Reassignments,
     changes: Option<&Changes>,
     rate: i64,
 ) -> Result<(), String> {
@@ -52,7 +30,7 @@ pub(in crate::native) async fn set(
         now.insert(name.clone(), placed.replicas.clone());
         then.insert(name, changes.then[at].replicas.clone());
     }
-    let lists = throttles(&moves(ongoing, &then, &now));
+    let lists = Throttles::of(ongoing, &then, &now).replicas;
     let brokers = readable_rates(cluster).await?;
     if let Some(id) = alive(cluster).into_iter().find(|id| !brokers.contains_key(id)) {
         return Err(format!(
@@ -93,11 +71,15 @@ async fn change_rates(
     for (id, now) in brokers {
         let then = change(&now);
         if now != then {
-            resources.push(server::resource(BROKER, id.to_string(), rates::changes(&now, &then).into_iter()));
+            resources.push(ConfigChange::new(
+                ConfigResourceType::Broker,
+                &id.to_string(),
+                rates::changes(&now, &then),
+            ));
             targets.push((id, then));
         }
     }
-    server::set(cluster, resources).await.map_err(Failure::text)?;
+    Admin::new(cluster).alter_configs(resources, false).await.map_err(describe)?;
     // The next change starts from what the brokers report.
     let start = Instant::now();
     for (id, then) in &targets {
@@ -122,9 +104,9 @@ async fn change_lists(
             let list = values.get(key).and_then(Option::as_deref).unwrap_or_default();
             (key, Owner::Command.replace(list, own.split(',')))
         });
-        server::resource(TOPIC, topic.clone(), lists)
+        ConfigChange::new(ConfigResourceType::Topic, topic, lists)
     });
-    server::set(cluster, resources.collect()).await.map_err(Failure::text)
+    Admin::new(cluster).alter_configs(resources.collect(), false).await.map_err(describe)
 }
 
 /// Returns the lists of the topics that a run has throttled.
@@ -138,13 +120,13 @@ async fn throttled_topics(cluster: &Cluster) -> Result<BTreeMap<String, Values>,
 }
 
 /// Returns whether a run's throttles are in place.
-pub(in crate::native) async fn is_set(cluster: &Cluster) -> Result<bool, String> {
+pub(super) async fn is_set(cluster: &Cluster) -> Result<bool, String> {
     Ok(readable_rates(cluster).await?.values().any(rates::are_replaced)
         || !throttled_topics(cluster).await?.is_empty())
 }
 
 /// Restores the throttles that were set before a run.
-pub(in crate::native) async fn clear(cluster: &Cluster, observer: &mut dyn Observer) -> Result<(), String> {
+pub(super) async fn clear(cluster: &Cluster, observer: &mut dyn Observer) -> Result<(), String> {
     let topics = throttled_topics(cluster).await?;
     let had_lists = !topics.is_empty();
     change_lists(cluster, topics, &BTreeMap::new()).await?;
@@ -162,18 +144,4 @@ pub(in crate::native) async fn clear(cluster: &Cluster, observer: &mut dyn Obser
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn parses_rates_with_suffixes() {
-        assert_eq!(
-            ["1", "50M", "50MB", "2G", "7k"].map(|text| rate(text).ok()),
-            [Some(1), Some(50_000_000), Some(50_000_000), Some(2_000_000_000), Some(7_000)]
-        );
-        assert!(["", "0", "-5", "M", "5MM", "5T", "9999999999G"].iter().all(|text| rate(text).is_err()));
-    }
 }

@@ -8,15 +8,14 @@ use std::collections::BTreeMap;
 use ottla_client::Cluster;
 use ottla_metadata::balance::PartitionAssignment;
 
-use super::configs;
-use crate::native::moves::Observer;
+use super::{Observer, configs};
 
 const KEY: &str = "min.insync.replicas";
 /// The most topics that a warning names.
 const EXAMPLES: usize = 5;
 
 /// Gives one warning for all such topics among `partitions`.
-pub(in crate::native) async fn warn(
+pub(super) async fn warn(
     cluster: &Cluster,
     partitions: impl IntoIterator<Item = &PartitionAssignment>,
     observer: &mut dyn Observer,

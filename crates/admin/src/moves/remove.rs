@@ -1,4 +1,4 @@
-//! `ottla node remove`: drains nodes, removes their voters and unregisters them.
+//! Drains nodes, removes their voters and unregisters them.
 //!
 //! A running broker would register again, so the last step waits until it has stopped. A voter is removed before that,
 //! because the quorum might not survive its stop otherwise.
@@ -12,51 +12,79 @@ use ottla_protocol::messages::{
     RemoveRaftVoterRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
 };
 
-use super::drain::{self, Plan};
+use super::drain::{self, Drain};
 use super::members::{Members, POLL_INTERVAL, SETTLE_TIMEOUT};
-use super::{Leaving, named, words};
-use crate::native::join;
-use crate::native::outcomes::default_error_message;
-use crate::native::rebalance::progress::Terminal;
+use super::{Goal, Observer, Plan, default_error_message, named, words};
+use crate::{Admin, Error};
 
 /// How long to watch whether a removed voter joins again (`controller.quorum.auto.join.enable`).
 const AUTO_JOIN_DELAY: Duration = Duration::from_secs(6);
 /// How long the nodes must appear stopped. A new quorum leader does not know its followers at first.
 const STOPPED_FOR: Duration = Duration::from_secs(3);
 
-pub(super) async fn run(arguments: &Leaving, no_wait: bool) -> Result<(), String> {
-    let cluster = join(&arguments.nodes.bootstrap).await?;
-    let (ids, leaving) = (arguments.nodes.ids(), arguments.drain());
-    let members = Members::fetch_settled(&cluster).await?;
-    let plan = Plan::fetch(&cluster, &members, &leaving, &mut Terminal::default()).await?;
-    let voters = removable_voters(&cluster, &ids).await?.1;
-    let known = &plan.known_ids(&members) & &ids;
-    for id in ids.difference(&known) {
-        println!("node {id} is not in the cluster, which has {}", named(&members.ids()));
+/// The steps that [`Admin::remove_nodes`] will take.
+#[non_exhaustive]
+pub struct Removal {
+    /// The moves that empty the nodes.
+    pub drain: Plan,
+    /// The voters among the nodes, in the order of their removal.
+    pub voters: Vec<i32>,
+    /// The nodes that are in the cluster or still have replicas.
+    pub known: BTreeSet<i32>,
+    /// All brokers and quorum members of the cluster.
+    pub members: BTreeSet<i32>,
+}
+
+impl Admin {
+    /// Plans the removal of nodes. It fails if a replica has nowhere to go, or if the quorum would not survive.
+    pub async fn plan_removal(
+        &self,
+        ids: &BTreeSet<i32>,
+        allow_fewer_racks: bool,
+        observer: &mut dyn Observer,
+    ) -> crate::Result<Removal> {
+        let (cluster, leaving) = (&self.cluster, Drain { ids: ids.clone(), allow_fewer_racks });
+        let members = Members::fetch_settled(cluster).await.map_err(Error::failed)?;
+        let work = drain::Plan::fetch(cluster, &members, &leaving, observer).await.map_err(Error::failed)?;
+        let voters = removable_voters(cluster, ids).await.map_err(Error::failed)?.1;
+        let known = &work.known_ids(&members) & ids;
+        let drain = Plan {
+            goal: Goal::Drain { ids: leaving.ids, allow_fewer_racks },
+            work,
+            awaited: BTreeSet::new(),
+        };
+        Ok(Removal { drain, voters, known, members: members.ids() })
     }
-    if known.is_empty() {
-        // A stopped controller that is no voter is visible only to controllers.
-        return if arguments.yes { unregister(&cluster, &ids).await } else { Ok(()) };
+
+    /// Drains nodes, removes them from the quorum, waits until an operator has stopped them, and unregisters them. It resumes an
+    /// interrupted run. Without `wait`, it returns false as soon as the nodes may be stopped; call it again afterwards.
+    pub async fn remove_nodes(
+        &self,
+        ids: &BTreeSet<i32>,
+        allow_fewer_racks: bool,
+        throttle: Option<i64>,
+        wait: bool,
+        observer: &mut dyn Observer,
+    ) -> crate::Result<bool> {
+        self.drain(ids, allow_fewer_racks, throttle, observer).await?;
+        let removed = remove_voters(&self.cluster, ids, observer).await.map_err(Error::failed)?;
+        if !await_stop(&self.cluster, ids, &removed, !wait, observer).await.map_err(Error::failed)? {
+            return Ok(false);
+        }
+        // A topic may have been created on them since, or a voter may have joined again.
+        self.drain(ids, allow_fewer_racks, throttle, observer).await?;
+        remove_voters(&self.cluster, ids, observer).await.map_err(Error::failed)?;
+        self.unregister_nodes(ids, observer).await.map(|()| true)
     }
-    plan.print(arguments);
-    if !voters.is_empty() {
-        println!("plan: remove {} from the quorum", named(&voters));
+
+    /// Unregisters stopped brokers and controllers, without moving their replicas.
+    pub async fn unregister_nodes(
+        &self,
+        ids: &BTreeSet<i32>,
+        observer: &mut dyn Observer,
+    ) -> crate::Result<()> {
+        unregister(&self.cluster, ids, observer).await.map_err(Error::failed)
     }
-    println!("plan: unregister {} once stopped", named(&known));
-    if !arguments.is_confirmed()? {
-        return Ok(());
-    }
-    drain::empty(&cluster, &leaving, Some(arguments.throttle), None, &mut Terminal::default()).await?;
-    let removed = remove_voters(&cluster, &ids).await?;
-    if !await_stop(&cluster, &ids, &removed, no_wait).await? {
-        return Ok(());
-    }
-    // A topic may have been created on them since, or a voter may have joined again.
-    drain::empty(&cluster, &leaving, Some(arguments.throttle), None, &mut Terminal::default()).await?;
-    remove_voters(&cluster, &ids).await?;
-    unregister(&cluster, &ids).await?;
-    println!("removed {}", named(&known));
-    Ok(())
 }
 
 /// Returns the members and the voters to remove. Retries briefly, because all followers lag just after an election.
@@ -77,7 +105,11 @@ async fn removable_voters(cluster: &Cluster, ids: &BTreeSet<i32>) -> Result<(Mem
 }
 
 /// Removes each voter among `ids` once, and returns their ids.
-async fn remove_voters(cluster: &Cluster, ids: &BTreeSet<i32>) -> Result<BTreeSet<i32>, String> {
+async fn remove_voters(
+    cluster: &Cluster,
+    ids: &BTreeSet<i32>,
+    observer: &mut dyn Observer,
+) -> Result<BTreeSet<i32>, String> {
     let (mut removed, start) = (BTreeSet::new(), Instant::now());
     loop {
         let (members, order) = removable_voters(cluster, &(ids - &removed)).await?;
@@ -93,7 +125,7 @@ async fn remove_voters(cluster: &Cluster, ids: &BTreeSet<i32>) -> Result<BTreeSe
         let response = cluster.controller(&request).await.map_err(|error| failed(&error.to_string()))?;
         match ErrorCode::from_i16(response.error_code) {
             Some(ErrorCode::None | ErrorCode::VoterNotFound) => {
-                println!("removed node {id} from the quorum");
+                observer.info(&format!("removed node {id} from the quorum"));
                 removed.insert(id);
             }
             // An election, or another change of the voters, is in progress.
@@ -117,6 +149,7 @@ async fn await_stop(
     ids: &BTreeSet<i32>,
     removed: &BTreeSet<i32>,
     no_wait: bool,
+    observer: &mut dyn Observer,
 ) -> Result<bool, String> {
     let (start, mut seen_at, mut has_asked) = (Instant::now(), Instant::now(), false);
     loop {
@@ -140,28 +173,35 @@ async fn await_stop(
                 ));
             }
             if no_wait {
-                println!(
+                observer.info(&format!(
                     "{} can be stopped now\n    next: stop it, then run ottla node remove {}",
                     named(&running),
                     words(ids)
-                );
+                ));
                 return Ok(false);
             }
-            println!("stop {} now; waiting, because a running node would register again", named(&running));
+            observer.info(&format!(
+                "stop {} now; waiting, because a running node would register again",
+                named(&running)
+            ));
             has_asked = true;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn unregister(cluster: &Cluster, ids: &BTreeSet<i32>) -> Result<(), String> {
+async fn unregister(
+    cluster: &Cluster,
+    ids: &BTreeSet<i32>,
+    observer: &mut dyn Observer,
+) -> Result<(), String> {
     for &id in ids {
         let failed =
             |why: &str| format!("failed to unregister broker {id}: {why}\n    next: run this command again");
         let response = cluster.controller(&UnregisterBrokerRequest { broker_id: id }).await;
         let response = response.map_err(|error| failed(&error.to_string()))?;
         match ErrorCode::from_i16(response.error_code) {
-            Some(ErrorCode::None) => println!("unregistered broker {id}"),
+            Some(ErrorCode::None) => observer.info(&format!("unregistered broker {id}")),
             Some(ErrorCode::BrokerIdNotRegistered) => {}
             _ => {
                 return Err(failed(
@@ -172,7 +212,7 @@ async fn unregister(cluster: &Cluster, ids: &BTreeSet<i32>) -> Result<(), String
         // Most metadata versions cannot unregister a controller, and the node may never have been one.
         let response = cluster.controller(&UnregisterControllerRequest { controller_id: id }).await;
         if response.is_ok_and(|response| response.error_code == 0) {
-            println!("unregistered controller {id}");
+            observer.info(&format!("unregistered controller {id}"));
         }
     }
     Ok(())
