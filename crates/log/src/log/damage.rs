@@ -8,7 +8,7 @@ use ottla_records::ids::Offset;
 use ottla_records::mutant;
 
 use super::Log;
-use super::open::{LoadReport, OpenOptions, Repair};
+use super::open::OpenOptions;
 use crate::error::Error;
 use crate::index::{FileKind, SegmentFiles};
 
@@ -70,27 +70,15 @@ impl Log {
         self.segments[at + 1..].iter().any(|segment| segment.size > 0)
     }
 
-    /// Fails if an index before the first segment has lost its log file, and no deletion explains that. The log start offset
-    /// would rise, and the followers would delete their copies.
-    pub(super) fn check_for_missing_start(
-        &self,
-        orphans: &[(Offset, PathBuf)],
-        report: &LoadReport,
-    ) -> Result<(), Error> {
+    /// Fails if an index before the first segment has lost its log file. The log start offset would rise, and the followers
+    /// would delete their copies. The indexes of an interrupted deletion are already removed.
+    pub(super) fn check_for_missing_start(&self, orphans: &[(Offset, PathBuf)]) -> Result<(), Error> {
         let Some(first) = self.segments.first().filter(|first| first.base > self.start) else {
             return Ok(());
         };
-        for (base, index) in orphans.iter().filter(|(base, _)| *base < first.base) {
-            // A deletion renames the log file before the indexes.
-            let deleted = index.with_extension("log.deleted");
-            let is_deleted = |it: &Repair| matches!(it, Repair::RemovedLeftover { file } if *file == deleted);
-            if !report.repairs.iter().any(is_deleted) {
-                let reason =
-                    format!("the file is missing, and with it the offsets {base} to {}", first.base - 1);
-                return Err(Error::corrupt(&index.with_extension("log"), 0, reason));
-            }
-        }
-        Ok(())
+        let Some((base, index)) = orphans.iter().find(|(base, _)| *base < first.base) else { return Ok(()) };
+        let reason = format!("the file is missing, and with it the offsets {base} to {}", first.base - 1);
+        Err(Error::corrupt(&index.with_extension("log"), 0, reason))
     }
 
     /// Fails if the log file of a durable segment is missing between two others. `bases` are the offsets of the files that

@@ -53,6 +53,7 @@ fn list(dir: &LogDir, path: &Path) -> Result<Vec<String>, Error> {
 pub(super) fn resolve(dir: &LogDir, path: &Path, report: &mut LoadReport) -> Result<Names, Error> {
     let mut files = list(dir, path)?;
     if files.iter().any(|name| is_leftover(name)) {
+        finish_deletions(dir, path, &files, report)?;
         resolve_swaps(dir, path, &files, report)?;
         files = list(dir, path)?;
     }
@@ -95,6 +96,27 @@ fn is_leftover(name: &str) -> bool {
         && !name.ends_with(".checkpoint.deleted")
         && !offset_of(name).is_some_and(is_marker);
     deleted || name.ends_with(".cleaned") || name.ends_with(".swap")
+}
+
+/// Removes the indexes that an interrupted deletion left before the first segment. This comes first, because only their
+/// `.log.deleted` file shows that the segment was not lost, and this cleanup may be interrupted too.
+fn finish_deletions(
+    dir: &LogDir,
+    path: &Path,
+    files: &[String],
+    report: &mut LoadReport,
+) -> Result<(), Error> {
+    let parsed = || files.iter().filter_map(|name| Some((name, offset_of(name)?)));
+    let logs = parsed().filter(|(_, (_, rest))| matches!(*rest, "log" | "log.swap"));
+    let first = logs.map(|(_, (base, _))| base).min().unwrap_or(Offset::MAX);
+    for (name, (base, rest)) in parsed() {
+        let is_orphan = base < first && matches!(rest, "index" | "timeindex" | "txnindex");
+        if is_orphan && files.contains(&format!("{base:020}.log.deleted")) {
+            dir.remove_file(&path.join(name))?;
+            report.repairs.push(Repair::OrphanIndex { file: path.join(name) });
+        }
+    }
+    Ok(())
 }
 
 fn resolve_swaps(dir: &LogDir, path: &Path, files: &[String], report: &mut LoadReport) -> Result<(), Error> {

@@ -339,7 +339,7 @@ impl Log {
             let snapshots = names.snapshots.iter().filter(|_| !options.config.compact);
             let bases = names.orphans.iter().map(|(base, _)| base).chain(snapshots);
             log.check_for_missing_segments(bases.copied(), options)?;
-            log.check_for_missing_start(&names.orphans, &report)?;
+            log.check_for_missing_start(&names.orphans)?;
         }
         for (_, file) in names.orphans {
             dir.remove_file(&file)?;

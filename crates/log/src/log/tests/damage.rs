@@ -4,6 +4,7 @@ use parking_lot::Mutex;
 
 use super::recovery::{closed, small};
 use super::*;
+use crate::fs::Fault;
 
 const LOST: Offset = OpenOptions::LOST;
 
@@ -74,6 +75,30 @@ fn a_missing_segment_is_damage() {
             let (bench, _) = closed();
             lost.iter().for_each(|extension| bench.remove(&name(20, extension)));
             bench.assert_damaged(clean, recovery_point);
+        }
+    }
+}
+
+#[test]
+fn a_missing_first_segment_is_damage_unless_its_deletion_was_interrupted() {
+    let (bench, _) = closed();
+    bench.remove(&name(0, "log"));
+    bench.assert_damaged(false, 50);
+
+    // The first attempt to open the log fails at each of its disk calls in turn.
+    for call in 0.. {
+        let (bench, _) = closed();
+        let (dir, first) = (bench.dir(), Path::new("/data/t-0").join(name(0, "log")));
+        bench.disk.rename(&first, &first.with_extension("log.deleted")).unwrap();
+        bench.disk.fail_at(bench.disk.calls() + call, Fault::Error(std::io::ErrorKind::Other));
+        let has_opened = Log::open(&dir, &partition(), &bench.options(false)).is_ok();
+        drop(dir);
+        bench.disk.clear_faults();
+        let (log, _) = bench.open(false, 0);
+        assert_eq!((log.log_start(), log.log_end()), (20, 50), "call {call}");
+        if has_opened {
+            assert!(call >= 3, "the log file and both indexes are removed");
+            break;
         }
     }
 }
