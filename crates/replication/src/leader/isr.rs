@@ -15,8 +15,8 @@ const RETRY_MS: i64 = 50;
 pub struct InSync {
     /// The replica.
     pub id: BrokerId,
-    /// The broker epoch from its fetches, or -1 if they had none. The controller rejects a stale one
-    /// (KIP-903).
+    /// The broker epoch from its fetches, or -1 if they had none and it is in the ISR already. The controller rejects a stale
+    /// one (KIP-903).
     pub broker_epoch: BrokerEpoch,
 }
 
@@ -173,12 +173,14 @@ impl Leader {
         {
             return None;
         }
-        let joining = remote.id;
-        let isr = self.isr.iter().copied().chain([joining]).collect();
+        // A broker that has not registered yet fetches without an epoch. With -1, a delayed proposal would also admit its next
+        // incarnation, which may have lost records.
+        let joining = InSync { id: remote.id, broker_epoch: brokers.broker(remote.id)?.epoch };
+        let isr = self.isr.iter().copied().chain([joining.id]).collect();
         Some(self.propose(isr, Some(joining)))
     }
 
-    fn propose(&mut self, isr: Vec<BrokerId>, joining: Option<BrokerId>) -> Proposal {
+    fn propose(&mut self, isr: Vec<BrokerId>, joining: Option<InSync>) -> Proposal {
         invariants::proposal_is_alone(self.pending.is_some());
         invariants::in_sync_are_replicas(
             &isr,
@@ -190,7 +192,9 @@ impl Leader {
             Some(remote) => remote.broker_epoch.unwrap_or(UNKNOWN_BROKER_EPOCH),
             None => UNKNOWN_BROKER_EPOCH,
         };
-        let isr = isr.into_iter().map(|id| InSync { id, broker_epoch: broker_epoch(id) }).collect();
+        let member =
+            |id| joining.filter(|it| it.id == id).unwrap_or(InSync { id, broker_epoch: broker_epoch(id) });
+        let isr = isr.into_iter().map(member).collect();
         self.proposals += 1;
         let proposal = Proposal {
             number: self.proposals,
@@ -199,7 +203,8 @@ impl Leader {
             isr,
             recovery: Recovery::Recovered,
         };
-        self.pending = Some(Pending { proposal: proposal.clone(), joining, retry_at: None });
+        self.pending =
+            Some(Pending { proposal: proposal.clone(), joining: joining.map(|it| it.id), retry_at: None });
         proposal
     }
 
