@@ -313,23 +313,29 @@ fn offsets_of_each_kind_of_group_are_reset() -> Result<()> {
     let cluster = cluster(1)?;
     let bootstrap = cluster.bootstrap();
     run(make_groups(&bootstrap))?;
-    for kind in ["classic", "consumer", "share", "streams"] {
-        let committed = || -> Result<Vec<Value>> {
-            let response = group(&bootstrap, &["describe", kind])?;
-            let rows = response["partitions"].as_array().context("partitions")?;
-            Ok(rows.iter().map(|row| row["committed"].clone()).collect())
-        };
+    let kinds = ["classic", "consumer", "share", "streams"];
+    let offsets_of = |kind: &str| -> Result<Vec<Value>> {
+        let response = group(&bootstrap, &["describe", kind])?;
+        let rows = response["partitions"].as_array().context("partitions")?;
+        Ok(rows.iter().map(|row| row["committed"].clone()).collect())
+    };
+    let mut lines = Vec::new();
+    for kind in kinds {
         let response = group(&bootstrap, &["reset", kind, "--to", "7", "-t", TOPIC])?;
         ensure!(response["done"] == true, "{kind}: {response}");
-        ensure!(committed()? == [7, 7, 7], "{kind}: {:?}", committed()?);
+        ensure!(offsets_of(kind)? == [7, 7, 7], "{kind}: {:?}", offsets_of(kind)?);
         let labels = format!(r#"consumergroup="{kind}",topic="orders",partition="2""#);
-        let lines = [
+        lines.extend([
             format!("kafka_consumergroup_lag{{{labels}}} 3\n"),
             format!("ottla_consumergroup_lag_seconds{{{labels}}} "),
             format!("kafka_consumergroup_members{{consumergroup=\"{kind}\"}} 0\n"),
             format!("ottla_consumergroup_info{{consumergroup=\"{kind}\",type=\"{kind}\"}} 1\n"),
-        ];
-        until_exported(&cluster, &lines)?;
+        ]);
+    }
+    // Once for all groups, because these metrics are cached.
+    until_exported(&cluster, &lines)?;
+    for kind in kinds {
+        let committed = || offsets_of(kind);
         group(&bootstrap, &["reset", kind, "--to", "-2", "--dry-run"])?;
         ensure!(committed()? == [7, 7, 7], "{kind}: a dry run moves nothing");
         group(&bootstrap, &["reset", kind, "--to", "-2", "-t", "orders:1"])?;
@@ -356,7 +362,7 @@ fn offsets_of_each_kind_of_group_are_reset() -> Result<()> {
         ensure!(committed()? == [10, 10, 10], "{kind}: {:?}", committed()?);
     }
     let listed = output_text(&bootstrap, &["group", "list"])?;
-    for kind in ["classic", "consumer", "share", "streams"] {
+    for kind in kinds {
         let row = listed.lines().find(|line| line.trim_start().starts_with(kind));
         ensure!(row.is_some_and(|row| row.matches(kind).count() > 1), "{kind} is of another kind: {listed}");
     }

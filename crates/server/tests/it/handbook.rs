@@ -13,10 +13,24 @@ fn ottla(args: &[&str]) -> Result<String> {
     Ok(text)
 }
 
+/// Returns a shell's completion script. Releases contain it, so it must be the same in every run.
+fn completion(shell: &str) -> Result<String> {
+    let script = ottla(&["completion", shell])?;
+    ensure!(script == ottla(&["completion", shell])?, "{shell} differs");
+    Ok(script)
+}
+
 #[test]
-fn every_tool_has_its_page() -> Result<()> {
-    let dir = tempfile::tempdir()?;
-    ottla(&["man", "--dir", dir.path().to_str().context("UTF-8")?])?;
+fn every_tool_has_the_same_page_in_every_run() -> Result<()> {
+    let (dir, again) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    for dir in [&dir, &again] {
+        ottla(&["man", "--dir", dir.path().to_str().context("UTF-8")?])?;
+    }
+    for page in std::fs::read_dir(dir.path().join("man1"))? {
+        let name = page?.file_name();
+        let [first, second] = [&dir, &again].map(|dir| std::fs::read(dir.path().join("man1").join(&name)));
+        ensure!(first? == second?, "{} differs", name.display());
+    }
     let names = ottla(&["man"])?;
     ensure!(names.lines().count() > 40, "{names}");
     for name in names.lines() {
@@ -34,27 +48,9 @@ fn every_tool_has_its_page() -> Result<()> {
     Ok(())
 }
 
-/// Releases contain them, and must be reproducible.
-#[test]
-fn pages_and_completions_are_the_same_in_every_run() -> Result<()> {
-    let dirs = [tempfile::tempdir()?, tempfile::tempdir()?];
-    for dir in &dirs {
-        ottla(&["man", "--dir", dir.path().to_str().context("UTF-8")?])?;
-    }
-    for page in std::fs::read_dir(dirs[0].path().join("man1"))? {
-        let name = page?.file_name();
-        let [first, second] = dirs.each_ref().map(|dir| std::fs::read(dir.path().join("man1").join(&name)));
-        ensure!(first? == second?, "{} differs", name.display());
-    }
-    for shell in ["bash", "zsh", "fish"] {
-        ensure!(ottla(&["completion", shell])? == ottla(&["completion", shell])?, "{shell} differs");
-    }
-    Ok(())
-}
-
 #[test]
 fn bash_completes_tools_commands_and_flags() -> Result<()> {
-    let script = ottla(&["completion", "bash"])?;
+    let script = completion("bash")?;
     let complete = |words: &[&str]| -> Result<Vec<String>> {
         let typed = format!(
             "{script}\nCOMP_WORDS=({})\nCOMP_CWORD={}\nCOMP_LINE='{}'\n_ottla\nprintf '%s\\n' \"${{COMPREPLY[@]}}\"\n",
@@ -86,7 +82,7 @@ fn bash_completes_tools_commands_and_flags() -> Result<()> {
 #[test]
 fn zsh_and_fish_have_every_tool() -> Result<()> {
     for shell in ["zsh", "fish"] {
-        let script = ottla(&["completion", shell])?;
+        let script = completion(shell)?;
         for name in ottla(&["man"])?.lines() {
             ensure!(script.contains(name), "{shell} lacks {name}");
         }
