@@ -228,7 +228,9 @@ pub fn pack() -> Result<PathBuf> {
     command.args(["--mode=u+rw,go+r-w", "-cf"]).arg(&tar).arg("ottla");
     process::checked(&mut command, Duration::from_secs(600))
         .context("failed to create the archive (GNU tar is required)")?;
-    process::checked(Command::new("gzip").args(["-9", "-n", "-f"]).arg(&tar), Duration::from_secs(600))?;
+    // A debug binary is packed only by tests, and is several times larger.
+    let level = if build::profile() == "dev" { "-1" } else { "-9" };
+    process::checked(Command::new("gzip").args([level, "-n", "-f"]).arg(&tar), Duration::from_secs(600))?;
     fs::rename(dist.join(format!("{name}.tar.gz")), &archive)?;
     Ok(archive)
 }
