@@ -84,18 +84,14 @@ impl Java {
         Java { jars, classes: self.classes.clone(), class: self.class }
     }
 
-    /// Its classes and its jars.
+    /// Its jars and its classes.
     pub fn class_path(&self) -> String {
-        format!("{}:{}", self.classes.display(), self.jars.class_path())
+        format!("{}:{}", self.jars.class_path(), self.classes.display())
     }
 
     pub fn command(&self, client_config: impl Into<ClientConfig>, words: &[&str]) -> Command {
         let client_config = client_config.into();
-        let logging = process::root().join("crates/system-tests/programs/peers/log4j2.properties");
-        let mut java = Command::new(self.jars.java());
-        java.args(["-Xmx96M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dpeer.log.level=WARN"]);
-        java.arg(format!("-Dlog4j2.configurationFile={}", logging.display())).arg("-cp");
-        java.arg(self.class_path());
+        let mut java = peers::quick_java(&self.jars, &["-Xmx96M"], &self.class_path());
         java.arg(self.class).arg(client_config.bootstrap).args(words);
         client_config.java.map(|file| java.env("CLIENT_CONFIG", file));
         java

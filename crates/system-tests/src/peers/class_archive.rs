@@ -23,7 +23,7 @@ fn directory(jars: &Jars) -> PathBuf {
     jars.dir.join("class-archive")
 }
 
-fn archive(jars: &Jars) -> PathBuf {
+pub fn archive(jars: &Jars) -> PathBuf {
     directory(jars).join("classes.jsa")
 }
 

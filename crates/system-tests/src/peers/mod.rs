@@ -15,7 +15,7 @@ pub use install::{
     Jars, ReleaseOverride, VERSION, client_jars, install, install_release, newer, program_jars, registry,
     streams_jars, streams_jars_of, tester, tiered_plugin,
 };
-pub use tool::{HEAP_OF_SERVER, class, java, quick_tool, tool};
+pub use tool::{HEAP_OF_SERVER, class, java, quick_java, quick_tool, tool};
 
 const USAGE: &str = "\
 usage: cargo xtask peers COMMAND

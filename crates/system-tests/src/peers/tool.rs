@@ -95,20 +95,27 @@ fn tool_with(flags: &[&str], jars: &Jars, name: &str) -> Result<Command> {
     let bare = name.strip_suffix(".sh").unwrap_or(name);
     let class = class(name)?;
     let heap = if bare == "kafka-server-start" { HEAP_OF_SERVER } else { HEAP_OF_TOOL };
-    let mut command = java_with(flags, jars, heap, "WARN");
+    let mut command = java_with(flags, jars, heap, "WARN", &jars.class_path());
     command.arg(class);
     Ok(command)
 }
 
 /// Returns a `java` command with Kafka's JVM flags and class path. The caller appends the main class.
 pub fn java(jars: &Jars, heap: &[&str], level: &str) -> Command {
-    java_with(OF_THE_RELEASE, jars, heap, level)
+    java_with(OF_THE_RELEASE, jars, heap, level, &jars.class_path())
 }
 
-fn java_with(flags: &[&str], jars: &Jars, heap: &[&str], level: &str) -> Command {
+/// Like [`java`], with the JVM tuned for a short run. The class archive is used only if `class_path` starts with the jars.
+pub fn quick_java(jars: &Jars, heap: &[&str], class_path: &str) -> Command {
+    java_with(QUICK, jars, heap, "WARN", class_path)
+}
+
+fn java_with(flags: &[&str], jars: &Jars, heap: &[&str], level: &str, class_path: &str) -> Command {
     let logging = process::root().join("crates/system-tests/programs/peers/log4j2.properties");
     let mut command = Command::new(jars.java());
-    if flags.iter().chain(heap).any(|flag| *flag == NO_OPTIMIZING_COMPILER) {
+    if flags.iter().chain(heap).any(|flag| *flag == NO_OPTIMIZING_COMPILER)
+        && class_archive::archive(jars).exists()
+    {
         command.args(class_archive::flags(jars));
     }
     command
@@ -117,7 +124,6 @@ fn java_with(flags: &[&str], jars: &Jars, heap: &[&str], level: &str) -> Command
         .arg("-Djava.awt.headless=true")
         .arg(format!("-Dpeer.log.level={level}"))
         .arg(format!("-Dlog4j2.configurationFile={}", logging.display()))
-        .arg("-cp")
-        .arg(jars.class_path());
+        .args(["-cp", class_path]);
     command
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io::{Read, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 
 use super::combination::ToolOutput;
-use crate::peers::Jars;
+use crate::peers::{self, Jars};
 use crate::process;
 
 type Waiting = Arc<Mutex<HashMap<u32, Sender<ToolOutput>>>>;
@@ -29,13 +29,9 @@ impl Jvm {
     /// Compiles the driver and starts it; what the tools log goes to `log`.
     pub fn start(jars: &Jars, class_path: &str, log: &Path) -> Result<Jvm> {
         let source = process::root().join("crates/system-tests/programs/tools/Tools.java");
-        let logging = process::root().join("crates/system-tests/programs/peers/log4j2.properties");
-        let mut child = Command::new(jars.java())
-            .args(["-Xmx1g", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"])
+        let mut child = peers::quick_java(jars, &["-Xmx1g"], class_path)
             // The driver keeps a tool's System.exit from ending everything.
             .arg("-Djava.security.manager=allow")
-            .arg(format!("-Dlog4j2.configurationFile={}", logging.display()))
-            .args(["-cp", class_path])
             .arg(source)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
