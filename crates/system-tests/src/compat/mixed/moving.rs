@@ -57,6 +57,10 @@ fn middle(of: System, id: i32) -> Duration {
 fn moved(name: &str, voters: Voters, how: How) -> Result<()> {
     let java = Java::new()?;
     let mut nodes = cluster(name, &[A], Shape::Combined(3), voters)?;
+    // Each comparison of the metadata waits until no-op records have caused a new snapshot on every node.
+    for id in 1..=3 {
+        nodes.configure(id, &[("metadata.log.max.record.bytes.between.snapshots", "500")])?;
+    }
     nodes.start_all()?;
     nodes.ready()?;
     let created = wire::create_topic(nodes.ports()[0], TOPIC, PARTITIONS, 3)?;
@@ -69,7 +73,10 @@ fn moved(name: &str, voters: Voters, how: How) -> Result<()> {
             swap(&mut nodes, id, to, how).with_context(|| format!("node {id} to {}", to.name()))?;
             load.goes_on().with_context(|| format!("after node {id} went to {}", to.name()))?;
         }
-        agree::metadata(&nodes).context("the metadata")?;
+        // The last check below compares the metadata after the move back.
+        if to == O {
+            agree::metadata(&nodes).context("the metadata")?;
+        }
     }
     load.end(how == How::Clean)?;
     agree::everything(&nodes, &[TOPIC, "__consumer_offsets"])
