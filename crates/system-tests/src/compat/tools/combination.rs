@@ -90,6 +90,7 @@ impl World {
     /// Starts the way's node and prepares its directory.
     pub fn start(combination: Combination, stage: Stage, ports: [u16; 3]) -> Result<World> {
         let mut site = Site::fresh(&format!("compat-tools/{}/{}", stage.name(), combination.directory()))?
+            .brief()
             .with("group.min.session.timeout.ms", "1000")
             // Four nodes share a busy machine, so a late heartbeat must not fence a broker.
             .with("broker.session.timeout.ms", "120000")
@@ -177,11 +178,13 @@ impl World {
     pub fn setup(&mut self, setup: &Setup) -> Result<()> {
         let mut command = Command::new(binary());
         command.arg(&setup.tool).args(self.fill_all(&setup.words));
-        let limit = setup.kill.unwrap_or(SETUP);
-        let answer = self.process(&mut command, &self.fill(&setup.input), limit, Interrupt::Never)?;
-        let expected = if setup.kill.is_some() { None } else { Some(0) };
+        let (interrupt, expected) = match &setup.kill {
+            Some(text) => (Interrupt::OnOutput(text, "KILL"), 128 + 9),
+            None => (Interrupt::Never, 0),
+        };
+        let answer = self.process(&mut command, &self.fill(&setup.input), SETUP, interrupt)?;
         ensure!(
-            answer.code == expected,
+            answer.code == Some(expected),
             "{}: {} {:?} ended with {:?}\n{}{}",
             self.combination.name(),
             setup.tool,
@@ -244,7 +247,7 @@ impl World {
         let words = self.fill_all(&run.words);
         let input = self.fill(&run.input);
         let interrupt = match (&run.until, run.interrupt) {
-            (Some(text), _) => Interrupt::OnOutput(text),
+            (Some(text), _) => Interrupt::OnOutput(text, "INT"),
             (None, Some(after)) => Interrupt::After(after),
             (None, None) => Interrupt::Never,
         };
@@ -302,13 +305,14 @@ pub struct Apache<'j> {
     pub tries: Option<(usize, Duration)>,
 }
 
-/// When a process gets SIGINT.
+/// When a process gets a signal.
 #[derive(Clone, Copy)]
 enum Interrupt<'t> {
     Never,
+    /// SIGINT, after this time.
     After(Duration),
-    /// As soon as standard output contains this text.
-    OnOutput(&'t str),
+    /// As soon as standard output contains this text, the named signal.
+    OnOutput(&'t str, &'static str),
 }
 
 /// A process's output so far.
@@ -353,7 +357,7 @@ fn ended(
     let mut status = match interrupt {
         Interrupt::Never => None,
         Interrupt::After(after) => process::wait(child, after)?,
-        Interrupt::OnOutput(text) => loop {
+        Interrupt::OnOutput(text, _) => loop {
             let status = process::wait(child, Duration::from_millis(50))?;
             if status.is_some() || start.elapsed() > limit || out.has(text) {
                 break status;
@@ -361,7 +365,10 @@ fn ended(
         },
     };
     if status.is_none() && !matches!(interrupt, Interrupt::Never) {
-        process::signal(child.id(), "INT");
+        process::signal(
+            child.id(),
+            if let Interrupt::OnOutput(_, signal) = interrupt { signal } else { "INT" },
+        );
     }
     if status.is_none() {
         status = process::wait(child, limit.saturating_sub(start.elapsed()).max(Duration::from_secs(5)))?;

@@ -14,7 +14,7 @@
 //! ```text
 //! file NAME                 create a file in {dir}; its lines follow as `| text`
 //! setup TOOL WORDS          run Ottla's tool, which must succeed; `< text` lines are its input
-//!   kill SECONDS            kill it with SIGKILL after this time instead
+//!   kill TEXT               kill it with SIGKILL once standard output has TEXT
 //! capture NAME AFTER TOOL WORDS   like setup; the word after AFTER in its output becomes {NAME}
 //! apache TOOL WORDS         run Apache's tool and ignore the result
 //! members GROUP WORDS       make members join, settle, commit or leave (see `Roster.java`); must succeed
@@ -101,8 +101,8 @@ pub struct Setup {
     pub input: String,
     /// A name, and the word in the output that precedes its value.
     pub capture: Option<(String, String)>,
-    /// The time after which it is killed.
-    pub kill: Option<Duration>,
+    /// The text on standard output that triggers SIGKILL.
+    pub kill: Option<String>,
 }
 
 /// An invocation to compare.
@@ -233,7 +233,7 @@ fn directive(script: &mut Script, line: &str) -> Result<()> {
         }
         "kill" => {
             let Some(Step::Setup(setup)) = script.steps.last_mut() else { bail!("this belongs to a setup") };
-            setup.kill = Some(Duration::from_secs(rest.parse()?));
+            setup.kill = Some(rest.to_owned());
         }
         "limit" | "interrupt" | "until" | "repeatable" | "figures" => {
             let Some(Step::Run(run)) = script.steps.last_mut() else { bail!("this belongs to a run") };

@@ -50,8 +50,8 @@ impl Stage {
     pub fn configure(self, site: Site, node: System, login: u16) -> Site {
         match self {
             Stage::Plain => site,
-            Stage::Groups => for_groups(site.brief(), node),
-            Stage::Secured => secured(site.brief(), login),
+            Stage::Groups => for_groups(site, node),
+            Stage::Secured => secured(site, login),
         }
     }
 }
