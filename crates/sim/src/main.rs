@@ -177,7 +177,7 @@ fn report(summary: &Summary) {
     println!("{} events, {} writes acknowledged", summary.events, summary.acknowledged);
 }
 
-/// Runs every mutant and reports whether it was found.
+/// Runs every mutant and reports whether it was found. Mutants are enabled only on the threads of [`run::seeds`].
 fn hunt(arguments: &Arguments) -> bool {
     let (mut found, mut hunted) = (0, 0);
     let kinds = kinds(arguments);
@@ -187,6 +187,9 @@ fn hunt(arguments: &Arguments) -> bool {
             RunOptions { seeds: mutant.seeds, ..options(arguments, vec![mutant.kind], Some(mutant.name)) };
         let summary = run::seeds(options);
         match summary.failed.first() {
+            Some(first) if run::case(&first.case, 0).failure.is_some() => {
+                println!("FAILED {:<24} {} fails without the mutant too", mutant.name, first.case);
+            }
             Some(first) => {
                 found += 1;
                 let failure = first.failure.as_deref().and_then(|failure| failure.lines().next());
