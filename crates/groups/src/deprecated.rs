@@ -1,5 +1,7 @@
 //! Deprecated aliases that keep released names compiling.
 
+pub(crate) mod driver;
+
 use crate::consumer::{Assignor, ConsumerConfig};
 use crate::modern::{Change, Kind, ModernGroup, PartitionEpochs, RequestError, Step, Topics};
 use crate::share::PartitionsToInitialize;

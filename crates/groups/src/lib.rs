@@ -19,7 +19,7 @@
 //! poll_effect                              take the resulting effects in order (`next_effect` for all group types)
 //! ```
 //!
-//! [`ottla_coordinator::ShardDriver`] runs a shard on a log. [`Keeper`] is a compatibility wrapper around it.
+//! [`ottla_coordinator::ShardDriver`] runs a shard on a log.
 //!
 //! **Ordering guarantees.** A response that depends on records is emitted only after [`Shard::appended`]
 //! reports them as committed. Group state changes immediately, but a plain OffsetFetch sees an offset only
@@ -41,7 +41,6 @@ mod classic;
 mod config;
 pub mod consumer;
 mod deprecated;
-mod keeper;
 mod member;
 mod migration;
 pub mod modern;
@@ -64,7 +63,7 @@ pub use config::Config;
 #[allow(deprecated)]
 pub use deprecated::Errand;
 #[allow(deprecated)]
-pub use keeper::{Keeper, LoadError, Said};
+pub use deprecated::driver::{Keeper, LoadError, Said};
 #[allow(deprecated)]
 pub use ottla_coordinator::Logged;
 pub use ottla_coordinator::{Journal, LogRecord, Moment, TransactionCheck};

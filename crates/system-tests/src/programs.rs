@@ -129,7 +129,7 @@ impl Program {
         Ok(Program { name: name.to_owned(), child, input, stdout_path })
     }
 
-    pub fn said(&self) -> String {
+    pub fn output(&self) -> String {
         fs::read(&self.stdout_path).map(|b| String::from_utf8_lossy(&b).into_owned()).unwrap_or_default()
     }
 
@@ -171,7 +171,7 @@ impl Program {
         let status =
             status.with_context(|| format!("{} does not exit:\n{}", self.name, self.complaints()))?;
         ensure!(status.success(), "{} exited with {status}:\n{}", self.name, self.complaints());
-        Ok(self.said())
+        Ok(self.output())
     }
 }
 

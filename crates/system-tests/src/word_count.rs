@@ -72,7 +72,7 @@ impl WordCount {
         let mut member = self.member(&java, "member-3")?;
         programs::until("warmed up for a task", LIMIT, || {
             member.works()?;
-            Ok(member.said().contains("promoted "))
+            Ok(member.output().contains("promoted "))
         })?;
         self.members.push(member);
         Ok(())

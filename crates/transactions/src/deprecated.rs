@@ -1,5 +1,7 @@
 //! Deprecated aliases that keep released names compiling.
 
+pub(crate) mod driver;
+
 use ottla_protocol::error_code::ErrorCode;
 use ottla_records::ids::ProducerId;
 

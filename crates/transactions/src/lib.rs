@@ -15,7 +15,7 @@
 //! poll_effect                           take the resulting effects in order
 //! ```
 //!
-//! [`ottla_coordinator::ShardDriver`] runs a shard on a log. [`Keeper`] is a compatibility wrapper around it.
+//! [`ottla_coordinator::ShardDriver`] runs a shard on a log.
 //!
 //! **Invariants**, with the panics that guard them:
 //!
@@ -40,7 +40,6 @@
 mod api;
 mod config;
 mod deprecated;
-mod keeper;
 mod markers;
 mod record;
 mod shard;
@@ -53,9 +52,9 @@ pub use api::{
 };
 pub use config::Config;
 #[allow(deprecated)]
-pub use deprecated::{LedBy, told_of_marker};
+pub use deprecated::driver::{Journal, Keeper, LoadError, Said};
 #[allow(deprecated)]
-pub use keeper::{Journal, Keeper, LoadError, Said};
+pub use deprecated::{LedBy, told_of_marker};
 pub use markers::{PartitionLeader, Routes, marker_outcomes};
 pub use ottla_coordinator::Moment;
 pub use record::ReplayError;

@@ -116,7 +116,7 @@ mod tests {
         assert_eq!(group.0, ErrorCode::InvalidConfig);
         let metrics = refused(CLIENT_METRICS, "m", &[("interval.ms", "1")]).expect("too short");
         assert_eq!(metrics.0, ErrorCode::InvalidRequest);
-        assert_eq!(refused(BROKER, "1", &[("any.plugin.key", "1")]), None, "brokers judge their own keys");
+        assert_eq!(refused(BROKER, "1", &[("any.plugin.key", "1")]), None, "brokers validate their own keys");
         assert_eq!(refused(BROKER_LOGGER, "1", &[("x", "1")]).map(|r| r.0), Some(ErrorCode::InvalidRequest));
         assert_eq!(refused(99, "1", &[("x", "1")]).map(|r| r.0), Some(ErrorCode::InvalidRequest));
     }

@@ -180,7 +180,7 @@ pub(super) fn run_broker(services: &Arc<Services>) {
     supervise::spawn(lifecycle, "share state cleaner", cleaning);
     supervise::spawn(lifecycle, "inter-broker channel", inter_broker.clone().run());
     supervise::spawn(lifecycle, "marker writer", markers.run());
-    supervise::spawn(lifecycle, "housekeeper", housekeeping::run(replicas.clone()));
+    supervise::spawn(lifecycle, "housekeeping", housekeeping::run(replicas.clone()));
     services.cleaners.start(replicas);
     services.tier.iter().for_each(|tier| tier.start(controller));
     // The history shares this task's timer, so that it adds no wake-up.

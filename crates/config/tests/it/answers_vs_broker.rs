@@ -207,7 +207,7 @@ fn start(libs: &str, dir: &Path) -> (Node, u16, String) {
 }
 
 fn ask(libs: &str, port: u16, questions: &str) -> Vec<String> {
-    let source = format!("{}/tests/java/AdminJudge.java", env!("CARGO_MANIFEST_DIR"));
+    let source = format!("{}/tests/java/AdminReference.java", env!("CARGO_MANIFEST_DIR"));
     let mut child = java(libs)
         .args([&source, &format!("127.0.0.1:{port}")])
         .stdin(Stdio::piped())
@@ -217,7 +217,7 @@ fn ask(libs: &str, port: u16, questions: &str) -> Vec<String> {
         .expect("java starts");
     child.stdin.take().expect("stdin is piped").write_all(questions.as_bytes()).expect("java reads");
     let output = child.wait_with_output().expect("java ends");
-    assert!(output.status.success(), "the judge ends well");
+    assert!(output.status.success(), "the Java program succeeds");
     let text = String::from_utf8(output.stdout).expect("java writes UTF-8");
     let mut answers: Vec<String> = text.split("\n.\n").map(str::to_owned).collect();
     answers.pop();
@@ -370,7 +370,7 @@ fn unwrapped(answer: &str) -> String {
 fn answers_are_kafkas() {
     let libs = std::env::var("KAFKA_LIBS").expect("set KAFKA_LIBS to the directory of Apache Kafka's jars");
     let libs = format!("{libs}/*");
-    let dir = std::env::temp_dir().join(format!("ottla-config-judge-{}", std::process::id()));
+    let dir = std::env::temp_dir().join(format!("ottla-config-reference-{}", std::process::id()));
     std::fs::create_dir_all(&dir).expect("the temporary directory is writable");
     let (node, port, text) = start(&libs, &dir);
     // Blanks separate the fields above; an empty field is two of them.

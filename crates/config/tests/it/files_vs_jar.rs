@@ -249,7 +249,7 @@ fn files_are_judged_as_kafka_judges_them() {
     for (_, text) in &cases {
         input.extend_from_slice(format!("{}\n{text}", text.len()).as_bytes());
     }
-    let source = format!("{}/tests/java/FileJudge.java", env!("CARGO_MANIFEST_DIR"));
+    let source = format!("{}/tests/java/FileReference.java", env!("CARGO_MANIFEST_DIR"));
     let mut child = Command::new("java")
         .args(["-cp", &format!("{libs}/*"), &source])
         .stdin(Stdio::piped())
@@ -259,11 +259,11 @@ fn files_are_judged_as_kafka_judges_them() {
         .expect("java starts");
     child.stdin.take().expect("stdin is piped").write_all(&input).expect("java reads");
     let output = child.wait_with_output().expect("java ends");
-    assert!(output.status.success(), "the judge ends well");
+    assert!(output.status.success(), "the Java program succeeds");
     let output = String::from_utf8(output.stdout).expect("java writes UTF-8");
     let verdicts: Vec<&str> =
         output.lines().filter(|line| !line.contains(" WARN ") && !line.contains(" ERROR ")).collect();
-    assert_eq!(verdicts.len(), cases.len(), "every file is judged");
+    assert_eq!(verdicts.len(), cases.len(), "every file has a result");
     let mut differences = Vec::new();
     for ((case, text), theirs) in cases.iter().zip(verdicts) {
         let ours = NodeConfig::load("f", text.as_bytes(), &[]).map(|_| ());

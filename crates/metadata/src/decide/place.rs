@@ -209,9 +209,9 @@ mod tests {
     #[test]
     fn says_which_brokers_do_not_live() {
         let three = brokers(&[(7, None, true), (1, None, false), (3, None, true)]);
-        let said = message(&three, 4);
-        assert!(said.contains("because only 3 broker(s) are registered"), "{said}");
-        assert!(said.ends_with(" Of these 1 are alive; fenced: 3, 7"), "{said}");
+        let text = message(&three, 4);
+        assert!(text.contains("because only 3 broker(s) are registered"), "{text}");
+        assert!(text.ends_with(" Of these 1 are alive; fenced: 3, 7"), "{text}");
     }
 
     #[test]

@@ -24,7 +24,7 @@ fn an_append_is_acked_once_every_replica_in_sync_has_it() {
     assert_eq!(
         (one.replica.acked(1, end), one.high_watermark()),
         (None, 0),
-        "3 has it, and has not said so yet"
+        "3 has it, and has not reported it yet"
     );
     three.fetch(&mut one).unwrap();
     assert_eq!((one.replica.acked(1, end), one.high_watermark()), (Some(Ok(())), end));

@@ -51,7 +51,7 @@ impl Node {
         let formatted =
             command(&["kafka-storage", "format", "-t", "jZ3QJ0zQTCmBbVGpf0eZzg", "-c"]).output()?;
         ensure!(formatted.status.success(), "{formatted:?}");
-        let out = File::create(dir.path().join("said"))?;
+        let out = File::create(dir.path().join("stdout"))?;
         let process = command(&["kafka-server-start"]).stdout(out.try_clone()?).stderr(out).spawn()?;
         let (mut node, began) = (Node { process, port, ops_port, dir }, Instant::now());
         while !node.log().contains("Kafka Server started") {
@@ -62,7 +62,7 @@ impl Node {
     }
 
     fn log(&self) -> String {
-        fs::read_to_string(self.dir.path().join("said")).unwrap_or_default()
+        fs::read_to_string(self.dir.path().join("stdout")).unwrap_or_default()
     }
 
     /// Returns whether the user, whose credentials are in a JAAS file too, can create a topic with the user's

@@ -200,8 +200,8 @@ impl World {
         match txn_request {
             TxnRequest::Mark { slot, transactional_id, id, at } => {
                 let error = outcome.err().unwrap_or(ErrorCode::None);
-                self.with_transaction_shard(node, slot, |keeper, now| {
-                    keeper.marked(now, &transactional_id, id, [(at, error)]);
+                self.with_transaction_shard(node, slot, |shard, now| {
+                    shard.marked(now, &transactional_id, id, [(at, error)]);
                 });
             }
             TxnRequest::Verify { route, mut ask, support, guard: number } => {

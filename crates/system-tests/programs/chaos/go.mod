@@ -1,4 +1,4 @@
-module ottla/judges/chaos
+module ottla/tests/chaos
 
 go 1.26.0
 

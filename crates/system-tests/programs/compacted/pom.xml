@@ -1,7 +1,7 @@
 <!-- Programs of Apache Kafka's release that live on compacted topics: Kafka Streams, and Kafka Connect with its file connectors. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
-  <groupId>ottla.judges</groupId>
+  <groupId>ottla.tests</groupId>
   <artifactId>compacted</artifactId>
   <version>1</version>
   <packaging>pom</packaging>

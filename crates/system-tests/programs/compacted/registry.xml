@@ -1,7 +1,7 @@
 <!-- Apicurio Registry as its makers release it: a schema registry that can keep all it knows in a Kafka topic. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
-  <groupId>ottla.judges</groupId>
+  <groupId>ottla.tests</groupId>
   <artifactId>registry</artifactId>
   <version>1</version>
   <packaging>pom</packaging>

@@ -1,7 +1,7 @@
 <!-- LogCompactionTester, Apache Kafka's own test of compaction from outside. 4.1 is the last release that has it. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
-  <groupId>ottla.judges</groupId>
+  <groupId>ottla.tests</groupId>
   <artifactId>tester</artifactId>
   <version>1</version>
   <packaging>pom</packaging>

@@ -1,5 +1,5 @@
 // franz-go's tests come inside its module. This one exists to have go fetch it, in this version and with these sums.
-module ottla/judges/franz-go
+module ottla/tests/franz-go
 
 go 1.26.0
 

@@ -1,4 +1,4 @@
-// Groups of the consumer protocol (KIP-848), asked for over the wire, so that the same is said to every broker at the same times.
+// Groups of the consumer protocol (KIP-848), asked for over the wire, so that the same is sent to every broker at the same times.
 //
 //   java -cp CLASSES:JARS Groups BOOTSTRAP script             every rule that writes records, one after the other
 //
@@ -111,14 +111,14 @@ public class Groups {
         /** Sends it, prints the answer, and gives the epoch. */
         int send() throws Exception {
             ConsumerGroupHeartbeatResponse response = line.ask(new ConsumerGroupHeartbeatRequest(data, (short) 1));
-            ConsumerGroupHeartbeatResponseData said = response.data();
+            ConsumerGroupHeartbeatResponseData reply = response.data();
             Map<String, Object> assigned = new TreeMap<>();
-            if (said.assignment() != null)
-                said.assignment().topicPartitions().forEach(it -> assigned.put(nameOf(it.topicId()), it.partitions()));
+            if (reply.assignment() != null)
+                reply.assignment().topicPartitions().forEach(it -> assigned.put(nameOf(it.topicId()), it.partitions()));
             System.out.println("heartbeat " + data.groupId() + " " + data.memberId() + " " + data.memberEpoch() + " -> "
-                + (said.errorCode() != 0 ? "error " + said.errorCode() : said.memberId() + " " + said.memberEpoch() + " "
-                    + said.heartbeatIntervalMs() + " " + (said.assignment() == null ? "-" : assigned)));
-            return said.memberEpoch();
+                + (reply.errorCode() != 0 ? "error " + reply.errorCode() : reply.memberId() + " " + reply.memberEpoch() + " "
+                    + reply.heartbeatIntervalMs() + " " + (reply.assignment() == null ? "-" : assigned)));
+            return reply.memberEpoch();
         }
     }
 
@@ -206,11 +206,11 @@ public class Groups {
         OffsetFetchResponse response = line.ask(OffsetFetchRequest.Builder.forTopicNames(new OffsetFetchRequestData().setGroups(List.of(
             new OffsetFetchRequestData.OffsetFetchRequestGroup().setGroupId(group).setMemberId(member).setMemberEpoch(epoch)
                 .setTopics(null))), false).build((short) 9));
-        var said = response.data().groups().get(0);
+        var reply = response.data().groups().get(0);
         Map<String, Long> offsets = new TreeMap<>();
-        said.topics().forEach(topic -> topic.partitions().forEach(it ->
+        reply.topics().forEach(topic -> topic.partitions().forEach(it ->
             offsets.put(topic.name() + "-" + it.partitionIndex(), it.committedOffset())));
-        System.out.println("offsets " + group + " " + member + " " + epoch + " -> " + said.errorCode() + " " + offsets);
+        System.out.println("offsets " + group + " " + member + " " + epoch + " -> " + reply.errorCode() + " " + offsets);
     }
 
     private static void offsets() throws Exception {
@@ -254,16 +254,16 @@ public class Groups {
             JoinGroupResponse response = line.ask(new JoinGroupRequest(new JoinGroupRequestData().setGroupId(group)
                 .setMemberId(classicId).setSessionTimeoutMs(45_000).setRebalanceTimeoutMs(60_000).setProtocolType("consumer")
                 .setProtocols(protocols), (short) 9));
-            var said = response.data();
-            if (said.errorCode() == 79) {
-                classicId = said.memberId();
+            var reply = response.data();
+            if (reply.errorCode() == 79) {
+                classicId = reply.memberId();
                 Line.name(classicId, "classic-member-of-" + group);
                 continue;
             }
-            System.out.println("join " + group + " -> " + said.errorCode() + " generation " + said.generationId() + " "
-                + said.protocolType() + " " + said.protocolName() + " leads " + said.leader().equals(classicId) + " "
-                + said.members().size());
-            return said.generationId();
+            System.out.println("join " + group + " -> " + reply.errorCode() + " generation " + reply.generationId() + " "
+                + reply.protocolType() + " " + reply.protocolName() + " leads " + reply.leader().equals(classicId) + " "
+                + reply.members().size());
+            return reply.generationId();
         }
     }
 
@@ -280,9 +280,9 @@ public class Groups {
                 .setAssignment(all)));
         }
         SyncGroupResponse response = line.ask(new SyncGroupRequest(request, (short) 5));
-        var said = response.data();
-        System.out.println("sync " + group + " " + generation + " -> " + said.errorCode() + " " + (said.errorCode() != 0 ? ""
-            : ConsumerProtocol.deserializeAssignment(ByteBuffer.wrap(said.assignment())).partitions()));
+        var reply = response.data();
+        System.out.println("sync " + group + " " + generation + " -> " + reply.errorCode() + " " + (reply.errorCode() != 0 ? ""
+            : ConsumerProtocol.deserializeAssignment(ByteBuffer.wrap(reply.assignment())).partitions()));
     }
 
     private static void beatClassic(String group, int generation) throws Exception {

@@ -106,8 +106,8 @@ public class Roster {
             var at = new OffsetCommitRequestPartition().setPartitionIndex(partition).setCommittedOffset(offset).setCommittedLeaderEpoch(0);
             var data = new OffsetCommitRequestData().setGroupId(group).setMemberId(id).setGenerationIdOrMemberEpoch(epoch)
                 .setTopics(List.of(new OffsetCommitRequestTopic().setName(topic).setPartitions(List.of(at))));
-            OffsetCommitResponse said = line.ask(OffsetCommitRequest.Builder.forTopicNames(data).build((short) 9));
-            Errors.forCode(said.data().topics().get(0).partitions().get(0).errorCode()).maybeThrow();
+            OffsetCommitResponse reply = line.ask(OffsetCommitRequest.Builder.forTopicNames(data).build((short) 9));
+            Errors.forCode(reply.data().topics().get(0).partitions().get(0).errorCode()).maybeThrow();
         }
     }
 
@@ -153,11 +153,11 @@ public class Roster {
             var data = new ConsumerGroupHeartbeatRequestData().setGroupId(group).setMemberId(id).setMemberEpoch(epoch)
                 .setInstanceId(instance).setRebalanceTimeoutMs(PATIENCE_MS).setSubscribedTopicNames(topics)
                 .setServerAssignor("range").setTopicPartitions(owned);
-            var said = line.<ConsumerGroupHeartbeatResponse>ask(new ConsumerGroupHeartbeatRequest(data, (short) 1)).data();
-            if (!done(said.errorCode())) return false;
-            epoch = said.memberEpoch();
-            if (said.assignment() != null) {
-                owned = said.assignment().topicPartitions().stream().map(it -> new ConsumerGroupHeartbeatRequestData.TopicPartitions()
+            var reply = line.<ConsumerGroupHeartbeatResponse>ask(new ConsumerGroupHeartbeatRequest(data, (short) 1)).data();
+            if (!done(reply.errorCode())) return false;
+            epoch = reply.memberEpoch();
+            if (reply.assignment() != null) {
+                owned = reply.assignment().topicPartitions().stream().map(it -> new ConsumerGroupHeartbeatRequestData.TopicPartitions()
                     .setTopicId(it.topicId()).setPartitions(it.partitions())).toList();
             }
             held = owned.stream().mapToInt(it -> it.partitions().size()).sum();
@@ -170,10 +170,10 @@ public class Roster {
         boolean beat() throws Exception {
             var data = new ShareGroupHeartbeatRequestData().setGroupId(group).setMemberId(id).setMemberEpoch(epoch)
                 .setSubscribedTopicNames(topics);
-            var said = line.<ShareGroupHeartbeatResponse>ask(new ShareGroupHeartbeatRequest(data, (short) 1)).data();
-            if (!done(said.errorCode())) return false;
-            epoch = said.memberEpoch();
-            if (said.assignment() != null) held = said.assignment().topicPartitions().stream().mapToInt(it -> it.partitions().size()).sum();
+            var reply = line.<ShareGroupHeartbeatResponse>ask(new ShareGroupHeartbeatRequest(data, (short) 1)).data();
+            if (!done(reply.errorCode())) return false;
+            epoch = reply.memberEpoch();
+            if (reply.assignment() != null) held = reply.assignment().topicPartitions().stream().mapToInt(it -> it.partitions().size()).sum();
             return true;
         }
     }
@@ -196,13 +196,13 @@ public class Roster {
                 data.setTopology(new Topology().setSubtopologies(List.of(first, second))).setRebalanceTimeoutMs(PATIENCE_MS)
                     .setProcessId(id).setClientTags(List.of());
             }
-            var said = line.<StreamsGroupHeartbeatResponse>ask(new StreamsGroupHeartbeatRequest(data, (short) 1)).data();
-            if (!done(said.errorCode())) return false;
-            epoch = said.memberEpoch();
-            isAsked |= said.topologyDescriptionRequired();
-            if (said.activeTasks() != null) {
-                active = owned(said.activeTasks());
-                standby = owned(said.standbyTasks());
+            var reply = line.<StreamsGroupHeartbeatResponse>ask(new StreamsGroupHeartbeatRequest(data, (short) 1)).data();
+            if (!done(reply.errorCode())) return false;
+            epoch = reply.memberEpoch();
+            isAsked |= reply.topologyDescriptionRequired();
+            if (reply.activeTasks() != null) {
+                active = owned(reply.activeTasks());
+                standby = owned(reply.standbyTasks());
             }
             held = active.stream().mapToInt(it -> it.partitions().size()).sum();
             return true;
@@ -224,8 +224,8 @@ public class Roster {
                 .setProcessor(node(2, "keep").setStores(List.of("rates")));
             var data = new StreamsGroupTopologyDescriptionUpdateRequestData().setGroupId(group).setMemberId(id).setTopologyDescription(
                 new TopologyDescription().setSubtopologies(List.of(first, second)).setGlobalStores(List.of(global)));
-            StreamsGroupTopologyDescriptionUpdateResponse said = line.ask(new StreamsGroupTopologyDescriptionUpdateRequest(data, (short) 0));
-            Errors.forCode(said.data().errorCode()).maybeThrow();
+            StreamsGroupTopologyDescriptionUpdateResponse reply = line.ask(new StreamsGroupTopologyDescriptionUpdateRequest(data, (short) 0));
+            Errors.forCode(reply.data().errorCode()).maybeThrow();
         }
 
         private static TopologyDescriptionNode node(int type, String name, String... successors) {

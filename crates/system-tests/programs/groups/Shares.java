@@ -1,4 +1,4 @@
-// Share groups (KIP-932), asked for over the wire, so that the same is said to every broker at the same times.
+// Share groups (KIP-932), asked for over the wire, so that the same is sent to every broker at the same times.
 //
 //   java -cp CLASSES:JARS Shares BOOTSTRAP script             every rule that writes records, one after the other
 //   java -cp CLASSES:JARS Shares BOOTSTRAP cases              what members are given of transactions, of old records, of a topic made anew
@@ -97,13 +97,13 @@ public class Shares {
 
     // ---- the script
 
-    /** First and last offset, and what is said of them. */
-    private record Said(long first, long last, byte... types) { }
+    /** First and last offset, and what is reported of them. */
+    private record Ack(long first, long last, byte... types) { }
 
-    private static Said said(long first, long last, int... types) {
+    private static Ack ack(long first, long last, int... types) {
         byte[] bytes = new byte[types.length];
         for (int i = 0; i < types.length; i++) bytes[i] = (byte) types[i];
-        return new Said(first, last, bytes);
+        return new Ack(first, last, bytes);
     }
 
     private static List<Byte> boxed(byte[] types) {
@@ -154,15 +154,15 @@ public class Shares {
         ShareGroupHeartbeatRequestData data = new ShareGroupHeartbeatRequestData().setGroupId(group).setMemberId(member)
             .setMemberEpoch(epoch).setSubscribedTopicNames(names.length == 0 ? null : List.of(names));
         ShareGroupHeartbeatResponse response = line.ask(new ShareGroupHeartbeatRequest(data, (short) 1));
-        var said = response.data();
+        var reply = response.data();
         Map<String, Object> assigned = new TreeMap<>();
-        if (said.assignment() != null)
-            said.assignment().topicPartitions().forEach(it -> assigned.put(it.topicId().toString(), it.partitions()));
-        if (said.errorCode() != 14 && said.errorCode() != 15 && said.errorCode() != 16)
-            System.out.println("heartbeat " + group + " " + member + " " + epoch + " -> " + (said.errorCode() != 0
-                ? "error " + said.errorCode() : said.memberId() + " " + said.memberEpoch() + " " + said.heartbeatIntervalMs() + " "
-                    + (said.assignment() == null ? "-" : assigned)));
-        return said.errorCode() == 0 ? said.memberEpoch() : -said.errorCode();
+        if (reply.assignment() != null)
+            reply.assignment().topicPartitions().forEach(it -> assigned.put(it.topicId().toString(), it.partitions()));
+        if (reply.errorCode() != 14 && reply.errorCode() != 15 && reply.errorCode() != 16)
+            System.out.println("heartbeat " + group + " " + member + " " + epoch + " -> " + (reply.errorCode() != 0
+                ? "error " + reply.errorCode() : reply.memberId() + " " + reply.memberEpoch() + " " + reply.heartbeatIntervalMs() + " "
+                    + (reply.assignment() == null ? "-" : assigned)));
+        return reply.errorCode() == 0 ? reply.memberEpoch() : -reply.errorCode();
     }
 
     private static void members(Line line) throws Exception {
@@ -188,14 +188,14 @@ public class Shares {
         beat(line, "g", "m1", epoch);
     }
 
-    private static void fetch(Line line, String member, int epoch, int records, int mode, Said... said) throws Exception {
+    private static void fetch(Line line, String member, int epoch, int records, int mode, Ack... acks) throws Exception {
         var batches = new ArrayList<ShareFetchRequestData.AcknowledgementBatch>();
-        for (Said it : said) batches.add(new ShareFetchRequestData.AcknowledgementBatch().setFirstOffset(it.first())
+        for (Ack it : acks) batches.add(new ShareFetchRequestData.AcknowledgementBatch().setFirstOffset(it.first())
             .setLastOffset(it.last()).setAcknowledgeTypes(boxed(it.types())));
         var partitions = new ShareFetchRequestData.FetchPartitionCollection();
         partitions.add(new ShareFetchRequestData.FetchPartition().setPartitionIndex(0).setAcknowledgementBatches(batches));
         var topics = new ShareFetchRequestData.FetchTopicCollection();
-        if (epoch == 0 || said.length > 0) topics.add(new ShareFetchRequestData.FetchTopic().setTopicId(topic).setPartitions(partitions));
+        if (epoch == 0 || reply.length > 0) topics.add(new ShareFetchRequestData.FetchTopic().setTopicId(topic).setPartitions(partitions));
         ShareFetchResponse response = line.ask(new ShareFetchRequest(new ShareFetchRequestData().setGroupId("g").setMemberId(member)
             .setShareSessionEpoch(epoch).setMaxWaitMs(700).setMinBytes(1).setMaxBytes(1 << 20).setMaxRecords(records)
             .setBatchSize(records).setShareAcquireMode((byte) mode).setTopics(topics), (short) 2));
@@ -209,14 +209,14 @@ public class Shares {
         System.out.println(answer);
     }
 
-    private static void acknowledge(Line line, String member, int epoch, boolean renews, Said... said) throws Exception {
+    private static void acknowledge(Line line, String member, int epoch, boolean renews, Ack... acks) throws Exception {
         var batches = new ArrayList<ShareAcknowledgeRequestData.AcknowledgementBatch>();
-        for (Said it : said) batches.add(new ShareAcknowledgeRequestData.AcknowledgementBatch().setFirstOffset(it.first())
+        for (Ack it : acks) batches.add(new ShareAcknowledgeRequestData.AcknowledgementBatch().setFirstOffset(it.first())
             .setLastOffset(it.last()).setAcknowledgeTypes(boxed(it.types())));
         var partitions = new ShareAcknowledgeRequestData.AcknowledgePartitionCollection();
         partitions.add(new ShareAcknowledgeRequestData.AcknowledgePartition().setPartitionIndex(0).setAcknowledgementBatches(batches));
         var topics = new ShareAcknowledgeRequestData.AcknowledgeTopicCollection();
-        if (said.length > 0) topics.add(new ShareAcknowledgeRequestData.AcknowledgeTopic().setTopicId(topic).setPartitions(partitions));
+        if (reply.length > 0) topics.add(new ShareAcknowledgeRequestData.AcknowledgeTopic().setTopicId(topic).setPartitions(partitions));
         ShareAcknowledgeResponse response = line.ask(new ShareAcknowledgeRequest(new ShareAcknowledgeRequestData().setGroupId("g")
             .setMemberId(member).setShareSessionEpoch(epoch).setIsRenewAck(renews).setTopics(topics), (short) 2));
         var answer = new StringBuilder("acknowledge " + member + " " + epoch + " -> " + response.data().errorCode());
@@ -226,8 +226,8 @@ public class Shares {
 
     private static void sessions(Line one, Line two) throws Exception {
         fetch(one, "m1", 1, 100, 0);
-        fetch(one, "m1", 0, 100, 0, said(0, 0, 1));
-        acknowledge(one, "m1", 0, false, said(0, 0, 1));
+        fetch(one, "m1", 0, 100, 0, ack(0, 0, 1));
+        acknowledge(one, "m1", 0, false, ack(0, 0, 1));
         // The partition's state is read first, which an answer does not wait for.
         fetch(one, "m1", 0, 3, 0);
         fetch(one, "m1", 7, 100, 0);
@@ -236,19 +236,19 @@ public class Shares {
 
     /** Ten records in two batches; `m1` has the first six, `m2` the others. */
     private static void kinds(Line one, Line two) throws Exception {
-        fetch(one, "m1", 1, 100, 0, said(0, 1, 1), said(2, 2, 2), said(3, 3, 3));
-        acknowledge(one, "m1", 2, false, said(0, 1, 1));
-        acknowledge(one, "m1", 3, false, said(4, 4, 1), said(6, 6, 1));
-        acknowledge(one, "m1", 4, false, said(4, 4, 1), said(40, 41, 1));
-        acknowledge(one, "m1", 5, false, said(4, 4, 7));
-        acknowledge(one, "m1", 6, false, said(4, 5, 1, 1, 1));
-        acknowledge(one, "m1", 7, false, said(5, 5, 1), said(4, 4, 1));
-        acknowledge(one, "m1", 8, false, said(2, 2, 4));
-        acknowledge(one, "m1", 9, true, said(2, 2, 4));
-        acknowledge(one, "m1", 10, false, said(2, 2, 1), said(4, 5, 1, 2));
-        acknowledge(two, "m2", 1, false, said(6, 8, 0, 1, 2));
+        fetch(one, "m1", 1, 100, 0, ack(0, 1, 1), ack(2, 2, 2), ack(3, 3, 3));
+        acknowledge(one, "m1", 2, false, ack(0, 1, 1));
+        acknowledge(one, "m1", 3, false, ack(4, 4, 1), ack(6, 6, 1));
+        acknowledge(one, "m1", 4, false, ack(4, 4, 1), ack(40, 41, 1));
+        acknowledge(one, "m1", 5, false, ack(4, 4, 7));
+        acknowledge(one, "m1", 6, false, ack(4, 5, 1, 1, 1));
+        acknowledge(one, "m1", 7, false, ack(5, 5, 1), ack(4, 4, 1));
+        acknowledge(one, "m1", 8, false, ack(2, 2, 4));
+        acknowledge(one, "m1", 9, true, ack(2, 2, 4));
+        acknowledge(one, "m1", 10, false, ack(2, 2, 1), ack(4, 5, 1, 2));
+        acknowledge(two, "m2", 1, false, ack(6, 8, 0, 1, 2));
         fetch(two, "m2", 2, 100, 0);
-        acknowledge(two, "m2", 3, false, said(5, 5, 1), said(8, 9, 1));
+        acknowledge(two, "m2", 3, false, ack(5, 5, 1), ack(8, 9, 1));
     }
 
     /** What is held for too long is for others; so is what a member had whose connection is gone. */
@@ -256,25 +256,25 @@ public class Shares {
         write(one.socket.getInetAddress().getHostAddress() + ":" + one.socket.getPort(), 2);
         fetch(one, "m1", 11, 1, 1);
         Thread.sleep(6_600);
-        acknowledge(one, "m1", 12, false, said(10, 10, 1));
+        acknowledge(one, "m1", 12, false, ack(10, 10, 1));
         fetch(two, "m2", 4, 100, 0);
-        acknowledge(two, "m2", 5, false, said(10, 11, 2));
+        acknowledge(two, "m2", 5, false, ack(10, 11, 2));
         fetch(one, "m1", 13, 100, 0);
-        acknowledge(one, "m1", -1, false, said(10, 10, 1));
+        acknowledge(one, "m1", -1, false, ack(10, 10, 1));
         fetch(two, "m2", 6, 100, 0);
-        acknowledge(two, "m2", 7, false, said(11, 11, 1));
+        acknowledge(two, "m2", 7, false, ack(11, 11, 1));
     }
 
     /** A record that nobody can process is given up. */
     private static void limits(Line one, Line two) throws Exception {
         fetch(one, "m1", 0, 100, 0);
-        acknowledge(one, "m1", 1, false, said(12, 16, 2));
+        acknowledge(one, "m1", 1, false, ack(12, 16, 2));
         for (int epoch = 2; epoch < 10; epoch += 2) {
             fetch(one, "m1", epoch, 100, 0);
-            acknowledge(one, "m1", epoch + 1, false, said(12, 12, 2));
+            acknowledge(one, "m1", epoch + 1, false, ack(12, 12, 2));
         }
         fetch(one, "m1", 10, 100, 0);
-        acknowledge(one, "m1", 11, false, said(13, 16, 1));
+        acknowledge(one, "m1", 11, false, ack(13, 16, 1));
     }
 
     private static void end(Admin admin, Line one, Line two) throws Exception {

@@ -1,4 +1,4 @@
-// Streams groups (KIP-1071), asked for over the wire, so that the same is said to every broker at the same times.
+// Streams groups (KIP-1071), asked for over the wire, so that the same is sent to every broker at the same times.
 //
 //   java -cp CLASSES:JARS Streams BOOTSTRAP script            every rule that writes records, one after the other
 //   java -cp CLASSES:JARS Streams BOOTSTRAP count STATE_DIRECTORY
@@ -218,16 +218,16 @@ public class Streams {
 
         /** Sends it, prints the answer, and gives the epoch. */
         int send() throws Exception {
-            var said = ask();
-            String shown = said.errorCode() != 0 ? "error " + said.errorCode() : said.memberEpoch() + " " + said.heartbeatIntervalMs()
-                + " " + said.taskOffsetIntervalMs() + " " + said.acceptableRecoveryLag()
-                + " status " + said.status().stream().map(StreamsGroupHeartbeatResponseData.Status::statusCode).toList()
-                + " active " + tasks(said.activeTasks()) + " standby " + tasks(said.standbyTasks()) + " warm-up "
-                + tasks(said.warmupTasks()) + " endpoints " + said.endpointInformationEpoch() + " " + endpoints(said);
+            var reply = ask();
+            String shown = reply.errorCode() != 0 ? "error " + reply.errorCode() : reply.memberEpoch() + " " + reply.heartbeatIntervalMs()
+                + " " + reply.taskOffsetIntervalMs() + " " + reply.acceptableRecoveryLag()
+                + " status " + reply.status().stream().map(StreamsGroupHeartbeatResponseData.Status::statusCode).toList()
+                + " active " + tasks(reply.activeTasks()) + " standby " + tasks(reply.standbyTasks()) + " warm-up "
+                + tasks(reply.warmupTasks()) + " endpoints " + reply.endpointInformationEpoch() + " " + endpoints(reply);
             System.out.println("heartbeat " + data.groupId() + " " + data.memberId() + " " + data.memberEpoch() + " -> " + shown);
-            if (said.errorCode() == 0) EPOCHS.put(data.memberId(), said.memberEpoch());
-            if (said.activeTasks() != null) TOLD.put(data.memberId(), said);
-            return said.memberEpoch();
+            if (reply.errorCode() == 0) EPOCHS.put(data.memberId(), reply.memberEpoch());
+            if (reply.activeTasks() != null) TOLD.put(data.memberId(), reply);
+            return reply.memberEpoch();
         }
     }
 
@@ -237,8 +237,8 @@ public class Streams {
             (one, other) -> one, TreeMap::new));
     }
 
-    private static Object endpoints(StreamsGroupHeartbeatResponseData said) {
-        return said.partitionsByUserEndpoint() == null ? "-" : said.partitionsByUserEndpoint().stream().map(it ->
+    private static Object endpoints(StreamsGroupHeartbeatResponseData reply) {
+        return reply.partitionsByUserEndpoint() == null ? "-" : reply.partitionsByUserEndpoint().stream().map(it ->
             it.userEndpoint().host() + it.activePartitions().stream().collect(Collectors.toMap(
                 StreamsGroupHeartbeatResponseData.TopicPartition::topic, StreamsGroupHeartbeatResponseData.TopicPartition::partitions,
                 (one, other) -> one, TreeMap::new))).sorted().toList();

@@ -1,4 +1,4 @@
-// Client telemetry (KIP-714), asked for over the wire, so that the same is said to every broker at the same times.
+// Client telemetry (KIP-714), asked for over the wire, so that the same is sent to every broker at the same times.
 //
 //   java -cp CLASSES:JARS Telemetry BOOTSTRAP script           every rule of subscriptions and pushes, one after the other
 //   java -cp CLASSES:JARS Telemetry BOOTSTRAP produce TOPIC CLIENT_ID

@@ -35,7 +35,7 @@ def patiently(call, request):
             time.sleep(0.05)
 
 
-def judge(messages, stubs, processes):
+def check_all(messages, stubs, processes):
     def propose(member, command):
         return patiently(stubs[member].Propose, messages.ProposeRequest(command=command)).answer
 
@@ -67,7 +67,7 @@ def main():
             processes[member] = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE))
             channel = grpc.insecure_channel(address, options=[("grpc.enable_http_proxy", 0)])
             stubs[member] = services.StateMachineStub(stack.enter_context(channel))
-        judge(messages, stubs, processes)
+        check_all(messages, stubs, processes)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """What gRPC's own client sees on a node's operations port. Of the node's messages it knows what reflection tells.
 
-Says the health of services, one a line, then the services there are, then each change of the cluster as JSON. What is refused is said with
+Says the health of services, one a line, then the services there are, then each change of the cluster as JSON. What is refused is reported with
 its code.
 """
 

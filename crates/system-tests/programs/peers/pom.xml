@@ -1,7 +1,7 @@
 <!-- Everything that runs one release of Apache Kafka: brokers, controllers, tools, load generators. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
-  <groupId>ottla.judges</groupId>
+  <groupId>ottla.tests</groupId>
   <artifactId>apache-kafka</artifactId>
   <version>1</version>
   <packaging>pom</packaging>

@@ -1,5 +1,5 @@
 // What clients meet at a node that asks who they are: one line for each case, `case GROUP: NAME | OUTCOME`. The cases are those of
-// Apache Kafka's integration tests, which the groups name. Said to two nodes, the lines must be the same.
+// Apache Kafka's integration tests, which the groups name. Sent to two nodes, the lines must be the same.
 //
 //   java -cp CLASSES:JARS Cases PLAIN LOGIN,OTHER cases
 //

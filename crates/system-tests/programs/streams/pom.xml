@@ -1,7 +1,7 @@
-<!-- Kafka Streams, for applications whose groups are judged. -->
+<!-- Kafka Streams, for applications whose groups are tested. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
-  <groupId>ottla.judges</groupId>
+  <groupId>ottla.tests</groupId>
   <artifactId>streams</artifactId>
   <version>1</version>
   <packaging>pom</packaging>

@@ -1,7 +1,7 @@
 <!-- The class path of Aiven's tiered storage plug-in, with the AWS SDK for S3Storage.java. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
-  <groupId>ottla.judges</groupId>
+  <groupId>ottla.tests</groupId>
   <artifactId>tiered-plugin</artifactId>
   <version>1</version>
   <packaging>pom</packaging>

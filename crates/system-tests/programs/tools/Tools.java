@@ -269,7 +269,7 @@ public class Tools {
                 args[i] = new String(bytes(requests), StandardCharsets.UTF_8);
             }
             Process process = new Process(bytes(requests));
-            Thread keeper = new Thread(() -> {
+            Thread background = new Thread(() -> {
                 CURRENT.set(process);
                 Thread tool = new Thread(() -> execute(process, className, args, jars), "main");
                 tool.setDaemon(true);
@@ -298,8 +298,8 @@ public class Tools {
                     Runtime.getRuntime().halt(2);
                 }
             });
-            keeper.setDaemon(true);
-            keeper.start();
+            background.setDaemon(true);
+            background.start();
         }
     }
 }

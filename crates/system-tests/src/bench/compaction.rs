@@ -144,16 +144,16 @@ pub fn measure(system: System, load: &Load, segments: &Site, figures: &mut Figur
     let mut producer = load.command("kafka-producer-perf-test")?;
     producer.args(["--topic", &topic, "--record-size", "1000", "--bootstrap-server", &site.bootstrap()]);
     producer.args(["--num-records", &(PACE * 10).to_string(), "--throughput", &PACE.to_string()]);
-    let said = std::thread::scope(|scope| {
+    let printed = std::thread::scope(|scope| {
         let producer = scope.spawn(|| process::checked(&mut producer, LIMIT));
         // Give the producer's JVM time to start.
         std::thread::sleep(Duration::from_secs(3));
         let compacted = compact(&site, BESIDE);
-        let said = producer.join().expect("the thread does not panic")?;
-        compacted.map(|_| said)
+        let printed = producer.join().expect("the thread does not panic")?;
+        compacted.map(|_| printed)
     })?;
     // ... 1 ms 50th, 4 ms 95th, 17 ms 99th, 30 ms 99.9th.
-    let last = said.lines().rfind(|line| line.contains(" ms 99th")).context("no line with ms 99th")?;
+    let last = printed.lines().rfind(|line| line.contains(" ms 99th")).context("no line with ms 99th")?;
     let p99 = last
         .split(" ms 99th")
         .next()

@@ -58,12 +58,12 @@ fn joins(java: &Java, bootstrap: &str, scale: Scale, figures: &mut Figures) -> R
     // The first rounds warm up the JVM's JIT.
     let rounds = if scale.latency < 1_000 { 4 } else { 16 };
     let mut joins = java.command(bootstrap, &["joins", TOPIC, &rounds.to_string()]);
-    let said = process::checked(&mut joins, 2 * LIMIT)?;
+    let printed = process::checked(&mut joins, 2 * LIMIT)?;
     for protocol in PROTOCOLS {
         let times = |which: &str| -> Vec<f64> {
             let words = format!("{which} {protocol} ");
             let micros =
-                said.lines().filter_map(|line| line.strip_prefix(&words)?.trim().parse::<f64>().ok());
+                printed.lines().filter_map(|line| line.strip_prefix(&words)?.trim().parse::<f64>().ok());
             micros.map(|micros| micros / 1000.0).collect()
         };
         let mut first = times("first");
@@ -75,7 +75,7 @@ fn joins(java: &Java, bootstrap: &str, scale: Scale, figures: &mut Figures) -> R
             continue;
         }
         let second = times("second");
-        ensure!(!second.is_empty(), "no second member joined: {said}");
+        ensure!(!second.is_empty(), "no second member joined: {printed}");
         let mean = second.iter().sum::<f64>() / second.len() as f64;
         figures.put(&format!("{protocol} group: second member, join to first record"), "ms", mean);
     }
@@ -135,15 +135,15 @@ fn groups_of_one_coordinator() -> [String; 4] {
 
 /// Returns the protocols through which the member has received records.
 fn shares(member: &Program) -> Vec<&'static str> {
-    let said = member.said();
-    PROTOCOLS.into_iter().filter(|protocol| said.lines().any(|line| line.starts_with(protocol))).collect()
+    let printed = member.output();
+    PROTOCOLS.into_iter().filter(|protocol| printed.lines().any(|line| line.starts_with(protocol))).collect()
 }
 
 /// Returns when the member first received a record written since `from_ms`, by protocol and partition.
 fn received(member: &Program, from_ms: i64) -> Result<BTreeMap<(String, i64), i64>> {
-    let (said, mut first) = (member.said(), BTreeMap::new());
+    let (printed, mut first) = (member.output(), BTreeMap::new());
     // The last line may be incomplete.
-    for line in said[..said.rfind('\n').unwrap_or(0)].lines() {
+    for line in printed[..printed.rfind('\n').unwrap_or(0)].lines() {
         let (protocol, numbers) = line.split_once(' ').context("the line names no protocol")?;
         let numbers: Vec<i64> = numbers.split(' ').map(str::parse).collect::<Result<_, _>>()?;
         let [partition, written_ms, received_ms] = numbers[..] else { continue };

@@ -187,9 +187,10 @@ fn connections(port: u16, time: Duration) -> Result<f64> {
         "-time",
         &time.as_secs().to_string(),
     ]);
-    let said = process::checked(&mut timer, LIMIT)?;
+    let printed = process::checked(&mut timer, LIMIT)?;
     // 4321 connections in 9 real seconds, 0 bytes read per connection
-    let line = said.lines().find(|line| line.contains(" real seconds")).with_context(|| said.clone())?;
+    let line =
+        printed.lines().find(|line| line.contains(" real seconds")).with_context(|| printed.clone())?;
     line.split(' ').next().context("failed to parse the count")?.parse().with_context(|| line.to_owned())
 }
 

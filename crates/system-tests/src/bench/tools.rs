@@ -71,8 +71,8 @@ fn console(system: System, load: &Load, target: &Target, topic: &str, figures: &
     let mut command = tool(system, load, "kafka-console-consumer")?;
     command.args(["--bootstrap-server", &target.bootstrap, "--topic", topic, "--from-beginning"]);
     command.args(["--max-messages", &count, "--timeout-ms", "60000"]);
-    let (took, cpu, said) = run(&mut command, Stdio::null())?;
-    ensure!(said.contains(&format!("total of {count} messages")), "kafka-console-consumer: {said}");
+    let (took, cpu, printed) = run(&mut command, Stdio::null())?;
+    ensure!(printed.contains(&format!("total of {count} messages")), "kafka-console-consumer: {printed}");
     let mb = load.scale.records as f64 * 100.0 / 1e6;
     figures.put("kafka-console-consumer 100 B: rate", "MB/s", mb / took.as_secs_f64());
     figures.put("kafka-console-consumer 100 B: CPU", "s", cpu);
@@ -99,21 +99,23 @@ fn perf(system: System, load: &Load, target: &Target, topic: &str, figures: &mut
 
 /// Runs the command and returns its wall time, CPU time and standard error.
 fn run(command: &mut Command, stdout: Stdio) -> Result<(Duration, f64, String)> {
-    let path = process::target().join("system-tests/bench-tools/said");
+    let path = process::target().join("system-tests/bench-tools/printed");
     command.stdin(Stdio::null()).stdout(stdout).stderr(File::create(&path)?);
     let before = children_cpu_seconds()?;
     let start = Instant::now();
     let mut child = command.spawn().with_context(|| process::shown(command))?;
     let status = process::wait(&mut child, LIMIT)?;
     let took = start.elapsed();
-    let said = fs::read_to_string(&path)?;
+    let printed = fs::read_to_string(&path)?;
     match status {
-        Some(status) => ensure!(status.success(), "{} exited with {status}: {said}", process::shown(command)),
+        Some(status) => {
+            ensure!(status.success(), "{} exited with {status}: {printed}", process::shown(command))
+        }
         None => {
             child.kill()?;
             child.wait()?;
             anyhow::bail!("{} took longer than {} s", process::shown(command), LIMIT.as_secs());
         }
     }
-    Ok((took, children_cpu_seconds()? - before, said))
+    Ok((took, children_cpu_seconds()? - before, printed))
 }

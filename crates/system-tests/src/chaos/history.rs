@@ -249,7 +249,7 @@ impl History {
 
     /// Returns the history without its excused losses, and every anomaly. Without the final read, it runs only the
     /// checks that do not need it.
-    pub fn judge(mut self, incidents: &Incidents) -> (History, Findings) {
+    pub fn check(mut self, incidents: &Incidents) -> (History, Findings) {
         let mut found = Findings { failures: self.errors.clone(), ..Findings::default() };
         for Symptom { name, topic, partition, time } in &self.symptoms {
             let is_exposed = incidents.exposed(topic, *partition).iter().any(|exposed| exposed <= time);
@@ -443,9 +443,9 @@ impl History {
 mod tests {
     use super::*;
 
-    /// Judges a finished history. Events are separated by semicolons, and get their times here: the first begins after
+    /// Checks a finished history. Events are separated by semicolons, and get their times here: the first begins after
     /// one second, and each takes one. `wait N` takes N seconds.
-    pub(super) fn judged(events: &str, incidents: &Incidents) -> Findings {
+    pub(super) fn checked(events: &str, incidents: &Incidents) -> Findings {
         let (mut text, mut second) = (String::new(), 1);
         for event in events.split(';').map(str::trim) {
             match event.split_whitespace().collect::<Vec<_>>()[..] {
@@ -456,7 +456,7 @@ mod tests {
             }
             second += 1;
         }
-        History::parse(&(text + "finished\n")).unwrap().judge(incidents).1
+        History::parse(&(text + "finished\n")).unwrap().check(incidents).1
     }
 
     /// The distinct names of the findings, sorted.
@@ -468,7 +468,7 @@ mod tests {
     }
 
     pub(super) fn names(events: &str) -> Vec<String> {
-        kinds(&judged(events, &Incidents::default()).failures)
+        kinds(&checked(events, &Incidents::default()).failures)
     }
 
     const SOURCE: &str =

@@ -364,7 +364,7 @@ impl<'a> Cluster<'a> {
         }
         let history;
         (history, *found) =
-            History::parse(&fs::read_to_string(dir.join(client::HISTORY_FILE))?)?.judge(&incidents);
+            History::parse(&fs::read_to_string(dir.join(client::HISTORY_FILE))?)?.check(&incidents);
         finished?;
         let findings = &mut found.failures;
         // Every member of a complete ISR has the log up to the high watermarks in the history.

@@ -21,7 +21,7 @@ const VERSIONS: &[(&str, &[&str], bool)] = &[
     ("4.4.0", &["EraOfDuration", "AdminOf2", "AdminOf26", "AdminOf4"], true),
 ];
 
-const BASE: &[&str] = &["Judge", "Members"];
+const BASE: &[&str] = &["Suite", "Members"];
 
 /// The checks that each class reports.
 fn checks_of(class: &str) -> &'static [&'static str] {
@@ -63,7 +63,7 @@ fn client(version: &str, classes: &'static [&'static str], zstd: bool) -> Result
         java.args(["-Xmx192M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
         java.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=error").arg("-cp");
         java.arg(format!("{}:{}", compiled.display(), jars.class_path()));
-        java.args(["Judge", bootstrap, prefix, phase, &zstd.to_string()]).args(classes);
+        java.args(["Suite", bootstrap, prefix, phase, &zstd.to_string()]).args(classes);
         lines_of(&mut java)
     };
     Ok(Client { name: format!("java {version}"), checks, run: Box::new(run) })
@@ -77,8 +77,8 @@ pub fn typed(version: &str, bootstrap: &str, prefix: &str, phase: &str) -> Resul
     let jars = peers::client_jars(version)?;
     let compiled = compile(version, &jars, classes)?;
     Ok(format!(
-        "JUDGE_COPIES=2 '{}' -Xmx192M -XX:+UseSerialGC -XX:TieredStopAtLevel=1 \
-         -Dorg.slf4j.simpleLogger.defaultLogLevel=error -cp '{}:{}' Judge {bootstrap} {prefix} {phase} {zstd} {}",
+        "SUITE_COPIES=2 '{}' -Xmx192M -XX:+UseSerialGC -XX:TieredStopAtLevel=1 \
+         -Dorg.slf4j.simpleLogger.defaultLogLevel=error -cp '{}:{}' Suite {bootstrap} {prefix} {phase} {zstd} {}",
         jars.java().display(),
         compiled.canonicalize()?.display(),
         jars.dir.canonicalize()?.join("*").display(),
@@ -94,7 +94,7 @@ fn compile(version: &str, jars: &Jars, classes: &[&str]) -> Result<PathBuf> {
     for file in &files {
         recipe.push_str(&fs::read_to_string(file)?);
     }
-    let dir = process::target().join("peers").join(format!("judge-{version}"));
+    let dir = process::target().join("peers").join(format!("suite-{version}"));
     crate::install::once(&dir, &recipe, || {
         let mut javac = Command::new(jars.javac());
         javac.args(["-nowarn", "-proc:none", "--release", "17", "-d"]).arg(&dir);

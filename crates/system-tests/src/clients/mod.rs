@@ -37,7 +37,7 @@ fn copies() -> usize {
 
 /// Runs a client's program, checks its exit status and returns its output.
 fn lines_of(command: &mut Command) -> Result<String> {
-    command.env("JUDGE_COPIES", copies().to_string());
+    command.env("SUITE_COPIES", copies().to_string());
     let output = process::capture(command, LIMIT)?;
     if !output.status.success() {
         bail!("{} ended with {}{}", process::shown(command), output.status, output.tail());

@@ -36,7 +36,7 @@ pub fn client(node: PathBuf) -> Result<Client> {
     let run = move |bootstrap: &str, prefix: &str, phase: &str| {
         let mut command = Command::new(&node);
         command
-            .arg(dir.join("judge.js"))
+            .arg(dir.join("suite.js"))
             .args([bootstrap, prefix, phase])
             .env("KAFKAJS_NO_PARTITIONER_WARNING", "1");
         lines_of(&mut command)
@@ -48,6 +48,6 @@ pub fn client(node: PathBuf) -> Result<Client> {
 /// imports.
 pub fn install() -> Result<PathBuf> {
     let dir = install::npm_packages("node", &sources("node").join("package.json"))?;
-    fs::copy(sources("node").join("judge.js"), dir.join("judge.js"))?;
+    fs::copy(sources("node").join("suite.js"), dir.join("suite.js"))?;
     Ok(dir)
 }

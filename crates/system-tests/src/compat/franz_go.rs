@@ -93,7 +93,7 @@ pub fn run(choice: &Choice) -> Result<()> {
             }
         }
         match output {
-            Ok(said) => note(&mut tally, &said, &file),
+            Ok(printed) => note(&mut tally, &printed, &file),
             Err(error) => tally.note(name, Err(error)),
         }
     }
@@ -152,21 +152,21 @@ fn one(program: &Path, tests: &str, nodes: &Nodes, file: &Path) -> Result<String
         .stdout(output.try_clone()?)
         .stderr(output);
     let status = command.status().with_context(|| format!("cannot start {}", program.display()))?;
-    let said = String::from_utf8_lossy(&fs::read(file)?).into_owned();
-    let told = verdicts(&said);
+    let printed = String::from_utf8_lossy(&fs::read(file)?).into_owned();
+    let told = verdicts(&printed);
     if told.is_empty() || !status.success() && told.iter().all(|(word, _)| *word != "FAIL") {
         bail!("it ended without a verdict ({status}): see {}", file.display());
     }
-    Ok(said)
+    Ok(printed)
 }
 
 /// Counts a test and its parts.
-fn note(tally: &mut Tally, said: &str, file: &Path) {
-    for (word, name) in verdicts(said) {
+fn note(tally: &mut Tally, printed: &str, file: &Path) {
+    for (word, name) in verdicts(printed) {
         let failed = |why: &str| Err(anyhow::anyhow!("{why}: see {}", file.display()));
         match word {
             "SKIP" => println!("skip  {name}"),
-            "PASS" if !name.contains('/') && said.contains(UNCHECKED) => {
+            "PASS" if !name.contains('/') && printed.contains(UNCHECKED) => {
                 tally.note(name, failed("a commit was refused as stale, and a chain left unchecked"));
             }
             "PASS" => tally.note(name, Ok(())),
@@ -176,8 +176,8 @@ fn note(tally: &mut Tally, said: &str, file: &Path) {
 }
 
 /// Returns `PASS`, `FAIL` or `SKIP` with the name of each test.
-fn verdicts(said: &str) -> Vec<(&str, &str)> {
-    let told = said.lines().filter_map(|line| line.trim_start().strip_prefix("--- ")?.split_once(": "));
+fn verdicts(printed: &str) -> Vec<(&str, &str)> {
+    let told = printed.lines().filter_map(|line| line.trim_start().strip_prefix("--- ")?.split_once(": "));
     told.filter_map(|(word, rest)| Some((word, rest.split_once(" (")?.0))).collect()
 }
 
@@ -194,7 +194,8 @@ mod tests {
 
     #[test]
     fn verdicts_are_read() {
-        let said = "=== RUN   TestA\n--- FAIL: TestA (2.00s)\n    --- PASS: TestA/range/848 (1.00s)\nFAIL\n";
-        assert_eq!(verdicts(said), [("FAIL", "TestA"), ("PASS", "TestA/range/848")]);
+        let printed =
+            "=== RUN   TestA\n--- FAIL: TestA (2.00s)\n    --- PASS: TestA/range/848 (1.00s)\nFAIL\n";
+        assert_eq!(verdicts(printed), [("FAIL", "TestA"), ("PASS", "TestA/range/848")]);
     }
 }

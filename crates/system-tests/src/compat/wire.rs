@@ -99,7 +99,7 @@ fn write_vectors(path: &Path, messages: &[&Message]) -> Result<(usize, usize)> {
 }
 
 fn java(jars: &Jars, vectors: &Path, out: &Path) -> Result<Child> {
-    let source = process::root().join("crates/system-tests/programs/wire/WireJudge.java");
+    let source = process::root().join("crates/system-tests/programs/wire/WireCheck.java");
     Command::new(jars.java())
         .args(["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", &jars.class_path()])
         .args([&source, vectors, out, &jars.dir])

@@ -42,7 +42,7 @@ type Outcomes = Vec<(String, String)>;
 fn both(system: System) -> Result<(Outcomes, Outcomes)> {
     let java = Java::of("security", "Cases")?;
     let apache = Node::start(System::Apache, "apache")?;
-    let tested = Node::start(system, "judged")?;
+    let tested = Node::start(system, "tested")?;
     thread::scope(|scope| {
         let theirs = scope.spawn(|| apache.run_cases(&java));
         let ours = tested.run_cases(&java);

@@ -90,7 +90,7 @@ fn has_read(site: &Site, partitions: i32) -> Result<Program> {
     programs::until("given all records", LIMIT, || {
         consumer.works()?;
         // Skip its deprecation warning.
-        let read: BTreeSet<u32> = consumer.said().lines().filter_map(|line| line.parse().ok()).collect();
+        let read: BTreeSet<u32> = consumer.output().lines().filter_map(|line| line.parse().ok()).collect();
         Ok(read.len() == 300)
     })?;
     Ok(consumer)

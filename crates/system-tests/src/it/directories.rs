@@ -260,7 +260,7 @@ fn unreadable(cc: &Path) -> Result<()> {
     let node = place.start("second", &[("LD_PRELOAD", &*shim), ("FAIL_OPEN_BELOW", &*below)])?;
     place.serves_without("c", &spread, 1)?;
     let text = node.end("TERM")?;
-    ensure!(text.contains("Input/output error"), "what the disk said is told:\n{text}");
+    ensure!(text.contains("Input/output error"), "the disk's error is reported:\n{text}");
     no_panic(&text)?;
     let below = format!("{}/", place.dir.display());
     // Move the configuration file out of the failing directory.

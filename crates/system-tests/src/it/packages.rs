@@ -35,7 +35,7 @@ pub fn run(tally: &mut Tally) -> Result<()> {
     );
     tally.check("container: environment variables, a restart, and another cluster's directory", variables);
     tally.check("container: arguments override variables, which override a mounted file", mounted);
-    tally.check("container: the default configuration without any variables", nothing_said);
+    tally.check("container: the default configuration without any variables", no_variables);
     tally.check("container: the variables and the volume of bitnami/kafka", bitnami);
     tally.check("container: the users of bitnami/kafka, the secrets of apache/kafka", credentials);
     tally.check("container: only the advertised listeners are set", advertised_alone);
@@ -151,8 +151,8 @@ fn units() -> Result<()> {
         fs::write(&file, here)?;
         let output = run_command(Command::new("systemd-analyze").arg("verify").arg(&file))?;
         let about = |line: &&str| line.contains("ottla");
-        let said: Vec<&str> = output.stderr.lines().filter(about).collect();
-        ensure!(output.status.success() && said.is_empty(), "{name}:{}", output.tail());
+        let printed: Vec<&str> = output.stderr.lines().filter(about).collect();
+        ensure!(output.status.success() && printed.is_empty(), "{name}:{}", output.tail());
     }
     Ok(())
 }
@@ -178,7 +178,7 @@ fn notifies() -> Result<()> {
     manager.set_read_timeout(Some(LIMIT))?;
     let heard = || -> Result<String> {
         let mut bytes = [0; 256];
-        let length = manager.recv(&mut bytes).context("nothing was said")?;
+        let length = manager.recv(&mut bytes).context("no notification")?;
         Ok(String::from_utf8_lossy(&bytes[..length]).into_owned())
     };
     let outcome = (|| {
@@ -296,7 +296,7 @@ fn mounted() -> Result<()> {
     Ok(())
 }
 
-fn nothing_said() -> Result<()> {
+fn no_variables() -> Result<()> {
     let image = Image::make("container-stock")?;
     let ports = free_ports()?;
     let stock = own_config(&image.dir.join("kafka/config/kraft"), 1, ports)?;

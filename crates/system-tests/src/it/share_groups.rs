@@ -79,9 +79,9 @@ fn tools(system: System) -> Result<()> {
         let mut consumer = Program::start(&site.dir, &format!("console-{group}"), consumer)?;
         programs::until("given all records", LIMIT, || {
             consumer.works()?;
-            Ok(consumer.said().lines().map(str::to_owned).collect::<BTreeSet<_>>() == records)
+            Ok(consumer.output().lines().map(str::to_owned).collect::<BTreeSet<_>>() == records)
         })?;
-        ensure!(consumer.said().lines().count() == records.len(), "some came twice");
+        ensure!(consumer.output().lines().count() == records.len(), "some came twice");
         let members = described(system, &bootstrap, &["--describe", "--members", "--group", group])?;
         ensure!(members.contains(&format!("{TOPIC}:0,1,2")), "{members}");
         // A program stopped by a signal has a non-zero status even after a clean shutdown.

@@ -39,7 +39,7 @@ impl Script {
     pub fn compare(&self, system: System) -> Result<()> {
         let release = peers::install()?;
         let java = Java::with((self.jars)()?, "groups", self.class)?;
-        let (apache, tested) = (self.start(System::Apache, "apache")?, self.start(system, "judged")?);
+        let (apache, tested) = (self.start(System::Apache, "apache")?, self.start(system, "tested")?);
         let record = |(site, server): (Site, Server)| self.record(&site, server, &java, &release);
         let (theirs, ours) = thread::scope(|scope| {
             let theirs = scope.spawn(|| record(apache));

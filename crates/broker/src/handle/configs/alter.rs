@@ -350,12 +350,12 @@ mod tests {
     }
 
     fn messages(wanted: &[ResourceChange]) -> Vec<Option<String>> {
-        let judged = validate_as_broker(1, wanted, false, |name, _| {
+        let validated = validate_as_broker(1, wanted, false, |name, _| {
             if name.is_empty() { Ok(()) } else { Err(invalid("not this one")) }
         });
         let message =
             |result: ResourceResult| result.err().and_then(|error| error.message).unwrap_or_default();
-        judged.into_iter().map(|result| result.map(message)).collect()
+        validated.into_iter().map(|result| result.map(message)).collect()
     }
 
     #[test]
@@ -378,7 +378,7 @@ mod tests {
     #[test]
     fn brokers_validate_their_own_configs_and_forward_the_rest() {
         let set: &[(&str, i8, Option<&str>)] = &[("k", 0, Some("v"))];
-        let judged = messages(&[
+        let validated = messages(&[
             change(2, "t", set),
             change(4, "", set),
             change(4, "1", set),
@@ -396,7 +396,7 @@ mod tests {
             Some("Logger k does not exist!"),
             Some("Unknown resource type 99"),
         ];
-        assert_eq!(judged, expected.map(|text| text.map(str::to_owned)));
+        assert_eq!(validated, expected.map(|text| text.map(str::to_owned)));
     }
 
     #[test]

@@ -31,7 +31,7 @@ impl Dev {
             .arg("--data-dir")
             .arg(dir.path().join("data"))
             .stdin(Stdio::null())
-            .stdout(std::fs::File::create(dir.path().join("said"))?)
+            .stdout(std::fs::File::create(dir.path().join("stdout"))?)
             .spawn()?;
         let start = Instant::now();
         while !ready.exists() {
@@ -206,7 +206,7 @@ fn commands_on_a_cluster() -> Result<()> {
 }
 
 fn wait_messages_show_the_real_address(dev: &Dev) -> Result<()> {
-    let output_text = std::fs::read_to_string(dev.dir.path().join("said"))?;
+    let output_text = std::fs::read_to_string(dev.dir.path().join("stdout"))?;
     ensure!(dev.bootstrap.starts_with("localhost:") && !dev.bootstrap.ends_with(":0"), "{}", dev.bootstrap);
     ensure!(output_text.lines().last() == Some(&format!("ready {}", dev.bootstrap)), "{output_text}");
     Ok(())

@@ -7,7 +7,7 @@ import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.common.TopicPartition;
 
-public class EraOfDuration implements Judge.Era {
+public class EraOfDuration implements Suite.Era {
     @Override
     public ConsumerRecords<byte[], byte[]> poll(Consumer<byte[], byte[]> consumer, long ms) {
         return consumer.poll(Duration.ofMillis(ms));

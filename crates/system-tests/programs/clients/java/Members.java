@@ -18,11 +18,11 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.errors.RebalanceInProgressException;
 
 class Members {
-    private final Judge judge;
+    private final Suite suite;
     private final ConcurrentMap<String, Integer> seen = new ConcurrentHashMap<>();
 
-    Members(Judge judge) {
-        this.judge = judge;
+    Members(Suite suite) {
+        this.suite = suite;
     }
 
     final class Member implements Runnable, ConsumerRebalanceListener {
@@ -34,7 +34,7 @@ class Members {
         volatile Throwable fault;
 
         Member(String topic, String group, Properties extra) {
-            consumer = judge.consumer(group, extra);
+            consumer = suite.consumer(group, extra);
             consumer.subscribe(Collections.singletonList(topic), this);
             thread.start();
         }
@@ -43,8 +43,8 @@ class Members {
         public void run() {
             try {
                 while (!leave) {
-                    for (ConsumerRecord<byte[], byte[]> record : judge.era.poll(consumer, 50))
-                        seen.merge(Judge.text(record.value()), 1, Integer::sum);
+                    for (ConsumerRecord<byte[], byte[]> record : suite.era.poll(consumer, 50))
+                        seen.merge(Suite.text(record.value()), 1, Integer::sum);
                     try {
                         consumer.commitSync();
                     } catch (RebalanceInProgressException later) {
@@ -77,23 +77,23 @@ class Members {
         Member one = new Member(topic, group, extra);
         Member two = null;
         try {
-            Judge.eventually("the only member has both partitions", () -> one.owned.size() == 2);
+            Suite.eventually("the only member has both partitions", () -> one.owned.size() == 2);
             send(topic, 0, 50);
-            Judge.eventually("50 records read", () -> seen.size() == 50);
+            Suite.eventually("50 records read", () -> seen.size() == 50);
             Member other = new Member(topic, group, extra);
             two = other;
-            Judge.eventually("one partition for each of two", () -> one.owned.size() == 1 && other.owned.size() == 1);
+            Suite.eventually("one partition for each of two", () -> one.owned.size() == 1 && other.owned.size() == 1);
             Set<TopicPartition> all = new HashSet<>(one.owned);
             all.addAll(other.owned);
-            Judge.expect(all.size() == 2, "different partitions for the two");
+            Suite.expect(all.size() == 2, "different partitions for the two");
             send(topic, 50, 100);
-            Judge.eventually("100 records read", () -> seen.size() == 100);
+            Suite.eventually("100 records read", () -> seen.size() == 100);
             other.leave = true;
             other.thread.join(20_000);
-            Judge.eventually("both partitions for the one that stayed", () -> one.owned.size() == 2);
+            Suite.eventually("both partitions for the one that stayed", () -> one.owned.size() == 2);
             send(topic, 100, 150);
-            Judge.eventually("150 records read", () -> seen.size() == 150);
-            for (String value : seen.keySet()) Judge.expect(seen.get(value) == 1, value + " read once");
+            Suite.eventually("150 records read", () -> seen.size() == 150);
+            for (String value : seen.keySet()) Suite.expect(seen.get(value) == 1, value + " read once");
         } finally {
             for (Member member : new Member[] {one, two}) {
                 if (member == null) continue;
@@ -101,13 +101,13 @@ class Members {
                 member.thread.join(20_000);
             }
         }
-        Judge.expect(one.fault == null && two.fault == null, "no fault, but " + one.fault + " " + two.fault);
+        Suite.expect(one.fault == null && two.fault == null, "no fault, but " + one.fault + " " + two.fault);
     }
 
     private void send(String topic, int from, int to) {
-        try (KafkaProducer<byte[], byte[]> producer = judge.producer(new Properties())) {
+        try (KafkaProducer<byte[], byte[]> producer = suite.producer(new Properties())) {
             for (int i = from; i < to; i++)
-                producer.send(new ProducerRecord<>(topic, i % 2, null, Judge.bytes("member-" + i)));
+                producer.send(new ProducerRecord<>(topic, i % 2, null, Suite.bytes("member-" + i)));
         }
     }
 }

@@ -1,7 +1,7 @@
 <!-- One version of Apache Kafka's Java client (-Dclients.version=V) with a logger that says nothing below WARN. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
-  <groupId>ottla.judges</groupId>
+  <groupId>ottla.tests</groupId>
   <artifactId>java-client</artifactId>
   <version>1</version>
   <packaging>pom</packaging>

@@ -10,7 +10,7 @@ from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic, Records
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.structs import OffsetAndMetadata
 
-from judge import COPIES, HEADERS, RECORDS, expect, expect_records, fail, key, ok, value
+from suite import COPIES, HEADERS, RECORDS, expect, expect_records, fail, key, ok, value
 
 bootstrap, prefix, phase = sys.argv[1:4]
 logging.basicConfig(level=logging.CRITICAL)

@@ -8,7 +8,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, ConsumerGroupTopicPartit
 from confluent_kafka.admin import (AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic,
                                    OffsetSpec, ResourceType)
 
-from judge import COPIES, HEADERS, RECORDS, check, eventually, expect, expect_records, key, value
+from suite import COPIES, HEADERS, RECORDS, check, eventually, expect, expect_records, key, value
 
 bootstrap, prefix, phase = sys.argv[1:4]
 servers = {"bootstrap.servers": bootstrap}

@@ -9,7 +9,7 @@ from kafka import ConsumerRebalanceListener, KafkaConsumer, KafkaProducer, Topic
 from kafka.admin import ConfigResource, ConfigResourceType, KafkaAdminClient, NewPartitions, NewTopic
 from kafka.structs import OffsetAndMetadata
 
-from judge import COPIES, HEADERS, RECORDS, check, eventually, expect, expect_records, key, value
+from suite import COPIES, HEADERS, RECORDS, check, eventually, expect, expect_records, key, value
 
 bootstrap, prefix, phase = sys.argv[1:4]
 logging.basicConfig(level=logging.ERROR)

@@ -1,4 +1,4 @@
-module ottla/judges/compacted
+module ottla/tests/compacted
 
 go 1.23.8
 

@@ -1,4 +1,4 @@
-module ottla/judges/scram
+module ottla/tests/scram
 
 go 1.23.8
 

@@ -1,4 +1,4 @@
-module ottla/judges/gcs
+module ottla/tests/gcs
 
 go 1.26
 

@@ -1,4 +1,4 @@
-module ottla/judges/transactions
+module ottla/tests/transactions
 
 go 1.23.8
 

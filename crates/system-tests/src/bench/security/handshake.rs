@@ -33,25 +33,27 @@ pub fn connect(port: u16, piece_bytes: usize) -> Result<Tunnel> {
     let random = SystemRandom::new();
     let own = EphemeralPrivateKey::generate(&X25519, &random).map_err(failed)?;
     let chance = generate(&random).map_err(failed)?.expose();
-    let mut said = hello(chance, own.compute_public_key().map_err(failed)?.as_ref());
+    let mut transcript = hello(chance, own.compute_public_key().map_err(failed)?.as_ref());
     let mut wire = Wire::connect(port, piece_bytes)?;
-    wire.send_plain(HANDSHAKE, &said)?;
+    wire.send_plain(HANDSHAKE, &transcript)?;
     let (kind, answer) = wire.record()?;
     ensure!(kind == HANDSHAKE, "expected a ServerHello: {answer:?}");
-    said.extend_from_slice(answer);
+    transcript.extend_from_slice(answer);
     let early = signed(&ZEROS, &ZEROS);
     let theirs = UnparsedPublicKey::new(&X25519, key_share(answer)?);
     let secret =
         agree_ephemeral(own, theirs, Unspecified, |shared| Ok(next(&early, shared))).map_err(failed)?;
-    let (client, server) = (derived(&secret, "c hs traffic", &said), derived(&secret, "s hs traffic", &said));
+    let (client, server) =
+        (derived(&secret, "c hs traffic", &transcript), derived(&secret, "s hs traffic", &transcript));
     let mut from_server = keys(&server)?;
-    while !is_finished(&said) {
-        said.extend_from_slice(from_server.open(&mut wire)?.1);
+    while !is_finished(&transcript) {
+        transcript.extend_from_slice(from_server.open(&mut wire)?.1);
     }
-    let proof = signed(&expanded(&client, "finished", &[], ZEROS.len()), digest(&SHA384, &said).as_ref());
+    let proof =
+        signed(&expanded(&client, "finished", &[], ZEROS.len()), digest(&SHA384, &transcript).as_ref());
     keys(&client)?.seal(HANDSHAKE, &message(FINISHED, &proof), &mut wire)?;
     let secret = next(&secret, &ZEROS);
-    let keys = |label| keys(&derived(&secret, label, &said));
+    let keys = |label| keys(&derived(&secret, label, &transcript));
     Ok(Tunnel { wire, to_server: keys("c ap traffic")?, from_server: keys("s ap traffic")? })
 }
 

@@ -115,6 +115,6 @@ fn heard(answer: &[u8]) -> Result<String> {
     // The error code is followed by a nullable error message and the length-prefixed SASL bytes.
     let message = answer.get(2..4).context("truncated response")?;
     let length = i16::from_be_bytes([message[0], message[1]]).max(0) as usize;
-    let said = answer.get(8 + length..).context("truncated response")?;
-    Ok(String::from_utf8_lossy(said).into_owned())
+    let message = answer.get(8 + length..).context("truncated response")?;
+    Ok(String::from_utf8_lossy(message).into_owned())
 }

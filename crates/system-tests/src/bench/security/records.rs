@@ -61,9 +61,9 @@ pub fn consume(port: u16, topic: &str, records: u64) -> Result<u64> {
 fn answer<T>(tunnel: &mut Tunnel, frames: &mut Vec<u8>, read: impl FnOnce(&[u8]) -> Result<T>) -> Result<T> {
     tunnel.receive(frames)?;
     let length = 4 + number(&mut &frames[..])? as usize;
-    let said = read(frames.get(8..length).context("truncated response")?);
+    let result = read(frames.get(8..length).context("truncated response")?);
     frames.drain(..length);
-    said
+    result
 }
 
 /// Advances past the only partition's error code, and fails unless it is 0.

@@ -120,14 +120,14 @@ impl History {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{judged, kinds};
+    use super::super::tests::{checked, kinds};
     use super::*;
 
     /// The names of the failures and of the excused findings, with an exposure just after the event `after`.
     fn exposed(topic: &str, partition: i32, after: u64, events: &str) -> [Vec<String>; 2] {
         let time = Duration::from_millis(after * 1000 + 700);
         let exposures = vec![Exposure { topic: topic.into(), partition, time }];
-        let found = judged(events, &Incidents { exposures, ..Incidents::default() });
+        let found = checked(events, &Incidents { exposures, ..Incidents::default() });
         [kinds(&found.failures), kinds(&found.inconclusive)]
     }
 
@@ -171,7 +171,7 @@ mod tests {
                 "wait 1; acked acks1 0 0 broker-2 1 1; {second}; acked acks1 0 0 broker-3 2 1; read acks1 0 0 broker-3 2 0"
             );
             let outage = Outage { node, from: Duration::from_secs(from), until: Duration::from_secs(until) };
-            let found = judged(&events, &Incidents { outages: vec![outage], ..Incidents::default() });
+            let found = checked(&events, &Incidents { outages: vec![outage], ..Incidents::default() });
             assert_ne!(found.failures.is_empty(), found.unreplicated.is_empty(), "{found:?}");
             found.failures.is_empty()
         };

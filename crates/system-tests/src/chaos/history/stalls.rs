@@ -113,7 +113,7 @@ mod tests {
             format!("group g {coordinator} {second}000000 Reconciling 90 90 m {member} other 90 [] [t-1]\n")
         };
         let history = History::parse(&seconds.into_iter().map(line).collect::<String>()).unwrap();
-        let mut failures = history.judge(&Incidents::default()).1.failures;
+        let mut failures = history.check(&Incidents::default()).1.failures;
         failures.retain(|failure| failure.starts_with("group-stalled: m "));
         failures
     }

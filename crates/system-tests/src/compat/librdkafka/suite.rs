@@ -336,7 +336,7 @@ fn reason(log: &str, test: &str) -> String {
     });
     match row.filter(|text| !text.is_empty()) {
         Some(text) => text,
-        None => log.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("said nothing").trim().to_owned(),
+        None => log.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("no output").trim().to_owned(),
     }
 }
 

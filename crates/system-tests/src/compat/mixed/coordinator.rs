@@ -56,7 +56,7 @@ fn attached(protocol: &str, killed: bool) -> Result<()> {
     let other = programs::librdkafka_member(&dir, &bootstrap, TOPIC, "both")?;
     let given = || {
         let mut all = programs::given(&std::fs::read_to_string(&file).unwrap_or_default());
-        for (value, count) in programs::given(&other.said()) {
+        for (value, count) in programs::given(&other.output()) {
             *all.entry(value).or_insert(0) += count;
         }
         all

@@ -59,7 +59,7 @@ impl Load {
     pub(super) fn goes_on(&mut self) -> Result<()> {
         let count = |book: &str, tag: &str| book.lines().filter(|l| l.contains(tag)).count();
         let seen = |load: &Load| -> Vec<usize> {
-            let (one, other) = (load.member_book(), load.librdkafka_member.said());
+            let (one, other) = (load.member_book(), load.librdkafka_member.output());
             let tags = [" java:", " librdkafka:"];
             [&one, &other].iter().flat_map(|book| tags.map(|tag| count(book, tag))).collect()
         };
@@ -106,7 +106,7 @@ impl Load {
             programs::given(&String::from_utf8_lossy(&bytes))
         };
         programs::until("given everything to both groups", LIMIT, || {
-            let (one, other) = (member(&self.dir), programs::given(&self.librdkafka_member.said()));
+            let (one, other) = (member(&self.dir), programs::given(&self.librdkafka_member.output()));
             ensure!(one.len() >= wanted, "the Java group was given {} of {wanted}", one.len());
             ensure!(other.len() >= wanted, "librdkafka's group was given {} of {wanted}", other.len());
             Ok(true)

@@ -41,7 +41,9 @@ pub fn lines(text: &str, own: &Own, figures: bool) -> Vec<String> {
         .map(|line| denied(&line).unwrap_or(line))
         .map(|line| sorted(&line).unwrap_or(line))
         .map(|line| match line.strip_prefix("Exception in thread \"main\" joptsimple.") {
-            Some(misuse) => misuse.split_once(": ").map_or_else(|| line.clone(), |(_, said)| said.to_owned()),
+            Some(misuse) => {
+                misuse.split_once(": ").map_or_else(|| line.clone(), |(_, message)| message.to_owned())
+            }
             None => line,
         })
         .collect();
@@ -117,10 +119,10 @@ fn sorted(line: &str) -> Option<String> {
         " Valid types are: ",
     ];
     let at = BEFORE.iter().find_map(|before| line.find(before).map(|at| at + before.len()))?;
-    let (said, names) = line.split_at(at);
+    let (message, names) = line.split_at(at);
     let mut names: Vec<&str> = names.split(", ").map(|name| name.trim_matches(['[', ']'])).collect();
     names.sort_unstable();
-    Some(format!("{said}{}", names.join(", ")))
+    Some(format!("{message}{}", names.join(", ")))
 }
 
 /// `2025-01-31 12:00:00,123`, with a `T` between, with `.` or `:` before the milliseconds, or without them; and

@@ -71,7 +71,7 @@ const MAKERS: [(&str, &str); 3] =
     [("old", "kafka-python"), ("new", "confluent-kafka"), ("java", "Java client")];
 
 /// A client program and its journal file.
-struct Keeper {
+struct JournaledClient {
     maker: &'static str,
     /// The group of a member, the tag of a producer.
     name: String,
@@ -82,8 +82,8 @@ struct Keeper {
 /// All running producers and consumers.
 struct Crowd {
     dir: PathBuf,
-    producers: Vec<Keeper>,
-    members: Vec<Keeper>,
+    producers: Vec<JournaledClient>,
+    members: Vec<JournaledClient>,
 }
 
 impl Crowd {
@@ -96,7 +96,7 @@ impl Crowd {
             let words = ["produce", TOPIC, maker, &shown(&book)];
             let command = makers.command(maker, &bootstrap, &words);
             let program = Program::start(&dir, &format!("{maker}-producer"), command)?;
-            crowd.producers.push(Keeper { maker, name: maker.to_owned(), program, book });
+            crowd.producers.push(JournaledClient { maker, name: maker.to_owned(), program, book });
         }
         let own = MAKERS.iter().map(|(maker, _)| (*maker, format!("group-{maker}")));
         let together = ["old", "new"].map(|maker| (maker, TOGETHER.to_owned()));
@@ -107,7 +107,7 @@ impl Crowd {
             words.extend((maker == "java").then(|| "classic".to_owned()));
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
             let program = Program::start(&dir, &name, makers.command(maker, &bootstrap, &words))?;
-            crowd.members.push(Keeper { maker, name: group, program, book });
+            crowd.members.push(JournaledClient { maker, name: group, program, book });
         }
         Ok(crowd)
     }
@@ -130,11 +130,11 @@ impl Crowd {
     /// Waits until every producer and every group makes progress.
     fn goes_on(&mut self) -> Result<()> {
         let before = self.given();
-        let acknowledged = |keeper: &Keeper| fs::metadata(&keeper.book).map_or(0, |m| m.len());
+        let acknowledged = |client: &JournaledClient| fs::metadata(&client.book).map_or(0, |m| m.len());
         let written: Vec<u64> = self.producers.iter().map(acknowledged).collect();
         programs::until("every group and producer going on", GOES_ON, || {
-            for keeper in self.producers.iter_mut().chain(&mut self.members) {
-                keeper.program.works()?;
+            for client in self.producers.iter_mut().chain(&mut self.members) {
+                client.program.works()?;
             }
             let now = self.given();
             let slow = now

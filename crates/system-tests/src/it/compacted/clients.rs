@@ -183,7 +183,7 @@ fn java() -> Result<Command> {
 }
 
 fn in_go(library: &str) -> Result<Command> {
-    let mut command = Command::new(go::program(&source("go"), "judge-compacted")?);
+    let mut command = Command::new(go::program(&source("go"), "test-compacted")?);
     command.arg(library);
     Ok(command)
 }

@@ -158,10 +158,10 @@ fn verifiable(system: System) -> Result<()> {
         let values = text.lines().filter(|l| l.contains("producer_send_success"));
         values.filter_map(|l| json(l)?.get("value")?.as_str().map(str::to_owned)).collect()
     };
-    programs::until("a third acknowledged", SOON, || Ok(acknowledged(&producer.said()).len() > 1000))?;
+    programs::until("a third acknowledged", SOON, || Ok(acknowledged(&producer.output()).len() > 1000))?;
     let id = nodes.leader(TOPIC, 0)?;
     nodes.kill(id)?;
-    programs::until("all acknowledged", SOON * 2, || Ok(producer.said().contains("shutdown_complete")))?;
+    programs::until("all acknowledged", SOON * 2, || Ok(producer.output().contains("shutdown_complete")))?;
     let output = producer.end(false)?;
     // It never retries, so records in flight to the killed leader fail and may or may not be in the log.
     let sent = acknowledged(&output);

@@ -63,7 +63,7 @@ fn librdkafka() -> Result<Maker> {
 }
 
 fn franz() -> Result<Maker> {
-    let worker = go::program(&sources().join("franz"), "judge-franz")?;
+    let worker = go::program(&sources().join("franz"), "test-franz")?;
     Ok(Box::new(move |bootstrap, words| {
         let mut command = Command::new(&worker);
         command.arg(bootstrap).args(words);
@@ -129,7 +129,7 @@ impl Crew {
         let mut all = 0;
         for (at, (program, pace)) in self.workers.iter_mut().enumerate() {
             program.works()?;
-            let committed = committed(&program.said());
+            let committed = committed(&program.output());
             all += committed;
             pace.note(committed, now, WORKER_STANDS).with_context(|| format!("worker {at}"))?;
         }

@@ -6,7 +6,7 @@ import traceback
 
 RECORDS = 200
 # Replicas of each topic.
-COPIES = int(os.environ.get("JUDGE_COPIES", "1"))
+COPIES = int(os.environ.get("SUITE_COPIES", "1"))
 
 
 def key(i):

@@ -43,9 +43,9 @@ impl Journal for Memory {
 }
 
 /// Returns the token and error code of each completed commit.
-fn settle(keeper: &mut Keeper, log: &mut Memory) -> Vec<(Token, i16)> {
+fn settle(driver: &mut Keeper, log: &mut Memory) -> Vec<(Token, i16)> {
     let mut answers = Vec::new();
-    keeper.settle(Some(log), NOW, &mut |said| match said {
+    driver.settle(Some(log), NOW, &mut |output| match output {
         Said::Reply { token, response: Response::OffsetCommit(body) } => {
             answers.push((token, body.topics[0].partitions[0].error_code));
         }
@@ -54,7 +54,7 @@ fn settle(keeper: &mut Keeper, log: &mut Memory) -> Vec<(Token, i16)> {
     answers
 }
 
-fn commit(keeper: &mut Keeper, token: Token) {
+fn commit(driver: &mut Keeper, token: Token) {
     let partitions = vec![OffsetCommitRequestPartition { committed_offset: 7, ..Default::default() }];
     let topic = OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() };
     let request = OffsetCommitRequest {
@@ -65,21 +65,21 @@ fn commit(keeper: &mut Keeper, token: Token) {
         ..Default::default()
     };
     let client = Client { id: "c", host: "/127.0.0.1", api_version: 8 };
-    keeper.handle(NOW, client, token, Request::OffsetCommit(request));
+    driver.handle(NOW, client, token, Request::OffsetCommit(request));
 }
 
 #[test]
 fn commits_complete_at_the_high_watermark_and_survive_failover() {
     let mut log = Memory::default();
-    let mut keeper = Keeper::new(Config::default(), 3);
-    keeper.loaded(NOW);
-    assert_eq!(settle(&mut keeper, &mut log), []);
-    commit(&mut keeper, 1);
-    assert_eq!(settle(&mut keeper, &mut log), []);
-    assert!(keeper.waits());
+    let mut driver = Keeper::new(Config::default(), 3);
+    driver.loaded(NOW);
+    assert_eq!(settle(&mut driver, &mut log), []);
+    commit(&mut driver, 1);
+    assert_eq!(settle(&mut driver, &mut log), []);
+    assert!(driver.waits());
     log.high_watermark = log.end;
-    assert_eq!(settle(&mut keeper, &mut log), [(1, 0)]);
-    assert_eq!((keeper.size(), keeper.waits()), ((1, 1), false));
+    assert_eq!(settle(&mut driver, &mut log), [(1, 0)]);
+    assert_eq!((driver.size(), driver.waits()), ((1, 1), false));
 
     let mut next = Keeper::new(Config::default(), 3);
     log.high_watermark = 0;

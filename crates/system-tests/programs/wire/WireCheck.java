@@ -1,7 +1,7 @@
 // Reads a vectors file, decodes every value with the classes that Apache Kafka's build generated, encodes it again and
 // compares. Also lays out, for the one who called it, the schemas that lie in the jars and the table of APIs.
 //
-//   java -cp 'LIBS/*' WireJudge.java VECTORS OUT LIBS
+//   java -cp 'LIBS/*' WireCheck.java VECTORS OUT LIBS
 //
 // OUT/schemas/*.json: every message schema of the jars.   OUT/apis.txt: one line for each API and version.
 // The vectors: groups of  u16 length, name, i16 version, u32 count, count times (u32 length, bytes).
@@ -30,7 +30,7 @@ import org.apache.kafka.common.protocol.Message;
 import org.apache.kafka.common.protocol.MessageUtil;
 import org.apache.kafka.common.protocol.Readable;
 
-public class WireJudge {
+public class WireCheck {
     private static final String[] PACKAGES = {
         "org.apache.kafka.common.message.",
         "org.apache.kafka.common.metadata.",
@@ -44,10 +44,10 @@ public class WireJudge {
         Path out = Path.of(args[1]);
         layOutSchemas(Path.of(args[2]), out.resolve("schemas"));
         writeApis(out.resolve("apis.txt"));
-        System.exit(judge(Path.of(args[0])) ? 0 : 1);
+        System.exit(checkAll(Path.of(args[0])) ? 0 : 1);
     }
 
-    private static boolean judge(Path vectors) throws Exception {
+    private static boolean checkAll(Path vectors) throws Exception {
         int passed = 0;
         int failed = 0;
         int groups = 0;

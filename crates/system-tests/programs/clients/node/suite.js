@@ -1,4 +1,4 @@
-// kafkajs:  node judge.js BOOTSTRAP PREFIX first|second
+// kafkajs:  node suite.js BOOTSTRAP PREFIX first|second
 // One line for every check: `ok NAME` or `fail NAME: REASON`.
 'use strict'
 
@@ -8,7 +8,7 @@ const snappy = require('kafkajs-snappy')
 const zstd = require('@bokuweb/zstd-wasm')
 
 const [bootstrap, prefix, phase] = process.argv.slice(2)
-const kafka = new Kafka({ clientId: 'judge', brokers: bootstrap.split(','), logLevel: logLevel.NOTHING, retry: { retries: 8, initialRetryTime: 50 } })
+const kafka = new Kafka({ clientId: 'suite', brokers: bootstrap.split(','), logLevel: logLevel.NOTHING, retry: { retries: 8, initialRetryTime: 50 } })
 const admin = kafka.admin()
 const RECORDS = 200
 const CODECS = { none: CompressionTypes.None, gzip: CompressionTypes.GZIP, snappy: CompressionTypes.Snappy, lz4: CompressionTypes.LZ4, zstd: CompressionTypes.ZSTD }
@@ -24,7 +24,7 @@ CompressionCodecs[CompressionTypes.ZSTD] = () => ({
 })
 
 // Replicas of each topic: one on every node.
-const copies = Number(process.env.JUDGE_COPIES || 1)
+const copies = Number(process.env.SUITE_COPIES || 1)
 const topic = name => `${prefix}-${name}`
 const key = i => (i % 10 === 3 ? null : `key-${i}`)
 const value = i => (i % 10 === 7 ? null : `value-${i}` + ' the same words again and again'.repeat(i % 13))
@@ -48,7 +48,7 @@ async function check(name, body) {
     await body()
     console.log(`ok ${name}`)
   } catch (error) {
-    const where = (error.stack || '').split('\n').filter(line => line.includes('judge.js')).map(line => line.trim().split('/').pop())
+    const where = (error.stack || '').split('\n').filter(line => line.includes('suite.js')).map(line => line.trim().split('/').pop())
     console.log(`fail ${name}: ${String(error).replace(/\n/g, ' ')} ${JSON.stringify(error.partitions || '')} at ${where.join(' ')}`)
   }
 }

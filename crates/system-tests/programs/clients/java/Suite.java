@@ -1,7 +1,7 @@
 // What every version of the Java client is asked to do. It compiles against 1.0.2 and everything after; what came or went
 // in between lies in the classes beside it, and the caller names those that the version at hand has:
 //
-//   java -cp CLASSES:JARS Judge BOOTSTRAP PREFIX first|second ZSTD CLASS...
+//   java -cp CLASSES:JARS Suite BOOTSTRAP PREFIX first|second ZSTD CLASS...
 //
 // One line for every check: `ok NAME` or `fail NAME: REASON`.
 
@@ -31,7 +31,7 @@ import org.apache.kafka.common.header.Header;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-public class Judge {
+public class Suite {
     /** What changed its signature between the versions. */
     public interface Era {
         ConsumerRecords<byte[], byte[]> poll(Consumer<byte[], byte[]> consumer, long ms);
@@ -41,7 +41,7 @@ public class Judge {
 
     /** More checks, of calls that not every version has. */
     public interface Section {
-        void run(Judge judge) throws Exception;
+        void run(Suite suite) throws Exception;
     }
 
     interface Check {
@@ -56,24 +56,24 @@ public class Judge {
     Era era;
     AdminClient admin;
 
-    Judge(String bootstrap, String prefix) {
+    Suite(String bootstrap, String prefix) {
         this.bootstrap = bootstrap;
         this.prefix = prefix;
     }
 
     public static void main(String[] args) throws Exception {
-        Judge judge = new Judge(args[0], args[1]);
+        Suite suite = new Suite(args[0], args[1]);
         for (String name : Arrays.asList(args).subList(4, args.length)) {
             Object part = Class.forName(name).getDeclaredConstructor().newInstance();
-            if (part instanceof Era) judge.era = (Era) part;
-            if (part instanceof Section) judge.sections.add((Section) part);
+            if (part instanceof Era) suite.era = (Era) part;
+            if (part instanceof Section) suite.sections.add((Section) part);
         }
         Properties properties = new Properties();
-        properties.put("bootstrap.servers", judge.bootstrap);
-        judge.admin = AdminClient.create(properties);
-        if (args[2].equals("first")) judge.first(args[3].equals("true"));
-        else judge.second();
-        judge.admin.close();
+        properties.put("bootstrap.servers", suite.bootstrap);
+        suite.admin = AdminClient.create(properties);
+        if (args[2].equals("first")) suite.first(args[3].equals("true"));
+        else suite.second();
+        suite.admin.close();
         System.exit(0);
     }
 
@@ -258,7 +258,7 @@ public class Judge {
     }
 
     /** Replicas of each topic. */
-    static final short COPIES = Short.parseShort(System.getenv().getOrDefault("JUDGE_COPIES", "1"));
+    static final short COPIES = Short.parseShort(System.getenv().getOrDefault("SUITE_COPIES", "1"));
 
     String topic(String name) {
         return prefix + "-" + name;

@@ -38,9 +38,9 @@ impl Journal for Memory {
 
 const NOW: Moment = Moment { running_ms: 5, wall_ms: 1_000 };
 
-fn settle(keeper: &mut Keeper, log: &mut Memory) -> Vec<Said> {
+fn settle(driver: &mut Keeper, log: &mut Memory) -> Vec<Said> {
     let mut all = Vec::new();
-    keeper.settle(Some(log), NOW, &mut |output| all.push(output));
+    driver.settle(Some(log), NOW, &mut |output| all.push(output));
     all
 }
 
@@ -67,34 +67,34 @@ fn responses(output: &[Said]) -> Vec<(Token, i16, ProducerId, i16)> {
 }
 
 fn served(log: &mut Memory) -> Keeper {
-    let mut keeper = Keeper::new(Config::default(), 3);
+    let mut driver = Keeper::new(Config::default(), 3);
     let (bytes, end) = (log.bytes.clone(), log.end);
     if end > 0 {
-        assert_eq!(keeper.read(&mut Decompressor::new(), &bytes, 0).unwrap().1, end);
+        assert_eq!(driver.read(&mut Decompressor::new(), &bytes, 0).unwrap().1, end);
     }
-    keeper.loaded();
-    settle(&mut keeper, log);
-    keeper
+    driver.loaded();
+    settle(&mut driver, log);
+    driver
 }
 
 /// Returns a driver that has received InitProducerId for "tx" with token 1, and will assign producer id 70.
 fn with_pending_request(log: &mut Memory) -> Keeper {
-    let mut keeper = served(log);
-    keeper.stock(70);
-    keeper.handle(NOW, 1, init("tx"));
-    keeper
+    let mut driver = served(log);
+    driver.stock(70);
+    driver.handle(NOW, 1, init("tx"));
+    driver
 }
 
 #[test]
 fn response_is_sent_when_the_high_watermark_passes_its_record() {
     let mut log = Memory::default();
     assert!(served(&mut log).lacks_producer_id());
-    let mut keeper = with_pending_request(&mut log);
-    assert_eq!(responses(&settle(&mut keeper, &mut log)), []);
-    assert!(keeper.waits());
+    let mut driver = with_pending_request(&mut log);
+    assert_eq!(responses(&settle(&mut driver, &mut log)), []);
+    assert!(driver.waits());
     log.high_watermark = log.end;
-    assert_eq!(responses(&settle(&mut keeper, &mut log)), [(1, 0, 70, 0)]);
-    assert!(!keeper.waits());
+    assert_eq!(responses(&settle(&mut driver, &mut log)), [(1, 0, 70, 0)]);
+    assert!(!driver.waits());
 }
 
 #[test]
@@ -103,33 +103,33 @@ fn loaded_records_are_served_once_committed() {
     let mut before = with_pending_request(&mut log);
     settle(&mut before, &mut log);
 
-    let mut keeper = served(&mut log);
-    assert!(keeper.waits() && !keeper.lacks_producer_id());
-    keeper.handle(NOW, 2, init("tx"));
+    let mut driver = served(&mut log);
+    assert!(driver.waits() && !driver.lacks_producer_id());
+    driver.handle(NOW, 2, init("tx"));
     let loading = ErrorCode::CoordinatorLoadInProgress.code();
-    assert_eq!(responses(&settle(&mut keeper, &mut log)), [(2, loading, -1, -1)]);
+    assert_eq!(responses(&settle(&mut driver, &mut log)), [(2, loading, -1, -1)]);
     log.high_watermark = log.end;
-    settle(&mut keeper, &mut log);
-    keeper.handle(NOW, 3, init("tx"));
-    settle(&mut keeper, &mut log);
+    settle(&mut driver, &mut log);
+    driver.handle(NOW, 3, init("tx"));
+    settle(&mut driver, &mut log);
     log.high_watermark = log.end;
-    assert_eq!(responses(&settle(&mut keeper, &mut log)), [(3, 0, 70, 1)], "the next epoch, by the log");
+    assert_eq!(responses(&settle(&mut driver, &mut log)), [(3, 0, 70, 1)], "the next epoch, by the log");
 }
 
 #[test]
 fn failed_write_leaves_no_state() {
     let mut log = Memory { is_full: true, ..Memory::default() };
-    let mut keeper = with_pending_request(&mut log);
+    let mut driver = with_pending_request(&mut log);
     let unavailable = ErrorCode::CoordinatorNotAvailable.code();
-    assert_eq!(responses(&settle(&mut keeper, &mut log)), [(1, unavailable, -1, -1)]);
-    assert_eq!((keeper.size(), keeper.waits()), (0, false));
+    assert_eq!(responses(&settle(&mut driver, &mut log)), [(1, unavailable, -1, -1)]);
+    assert_eq!((driver.size(), driver.waits()), (0, false));
 }
 
 #[test]
 fn a_batch_has_the_header_that_kafkas_coordinator_writes() {
     let mut log = Memory::default();
-    let mut keeper = with_pending_request(&mut log);
-    settle(&mut keeper, &mut log);
+    let mut driver = with_pending_request(&mut log);
+    settle(&mut driver, &mut log);
     let batch = Batch::parse(&log.bytes).unwrap();
     let header = batch.header();
     assert_eq!((header.partition_leader_epoch, header.base_sequence), (3, -1));
@@ -140,32 +140,32 @@ fn a_batch_has_the_header_that_kafkas_coordinator_writes() {
 #[test]
 fn shard_stays_active_in_a_new_epoch_with_the_same_log() {
     let mut log = Memory::default();
-    let mut keeper = with_pending_request(&mut log);
-    settle(&mut keeper, &mut log);
+    let mut driver = with_pending_request(&mut log);
+    settle(&mut driver, &mut log);
     // Another leader may have overwritten the records of epoch 3.
     log.later_epoch = 1;
     log.high_watermark = log.end;
-    assert_eq!(responses(&settle(&mut keeper, &mut log)), []);
-    keeper.lead_on(4);
-    assert_eq!(keeper.leader_epoch(), 4);
-    assert_eq!(responses(&settle(&mut keeper, &mut log)), [(1, 0, 70, 0)]);
-    keeper.handle(NOW, 2, init("tx"));
-    settle(&mut keeper, &mut log);
+    assert_eq!(responses(&settle(&mut driver, &mut log)), []);
+    driver.lead_on(4);
+    assert_eq!(driver.leader_epoch(), 4);
+    assert_eq!(responses(&settle(&mut driver, &mut log)), [(1, 0, 70, 0)]);
+    driver.handle(NOW, 2, init("tx"));
+    settle(&mut driver, &mut log);
     log.high_watermark = log.end;
-    assert_eq!(responses(&settle(&mut keeper, &mut log)), [(2, 0, 70, 1)], "appended in the new epoch");
+    assert_eq!(responses(&settle(&mut driver, &mut log)), [(2, 0, 70, 1)], "appended in the new epoch");
     // Markers carry the new epoch too.
     let producer = Producer { transactional_id: "tx".into(), id: 70, epoch: 1 };
     let partitions = vec![TopicPartition::new("t", 0)];
-    keeper.handle(NOW, 3, Request::AddPartitions { producer, partitions, client_version: 2 });
-    settle(&mut keeper, &mut log);
+    driver.handle(NOW, 3, Request::AddPartitions { producer, partitions, client_version: 2 });
+    settle(&mut driver, &mut log);
     log.high_watermark = log.end;
-    settle(&mut keeper, &mut log);
+    settle(&mut driver, &mut log);
     let request =
         EndTxnRequest { transactional_id: "tx".into(), producer_id: 70, producer_epoch: 1, committed: true };
-    keeper.handle(NOW, 4, Request::EndTxn { request, client_version: 2 });
-    settle(&mut keeper, &mut log);
+    driver.handle(NOW, 4, Request::EndTxn { request, client_version: 2 });
+    settle(&mut driver, &mut log);
     log.high_watermark = log.end;
-    let output = settle(&mut keeper, &mut log);
+    let output = settle(&mut driver, &mut log);
     let marks = output.iter().filter_map(|output| match output {
         Said::Mark(markers) => Some(markers.coordinator_epoch),
         _ => None,
@@ -175,9 +175,9 @@ fn shard_stays_active_in_a_new_epoch_with_the_same_log() {
 
 #[test]
 fn appends_fail_without_a_journal() {
-    let mut keeper = with_pending_request(&mut Memory::default());
+    let mut driver = with_pending_request(&mut Memory::default());
     let mut output = Vec::new();
-    keeper.settle(None, NOW, &mut |description| output.push(description));
+    driver.settle(None, NOW, &mut |description| output.push(description));
     assert_eq!(responses(&output), [(1, ErrorCode::NotCoordinator.code(), -1, -1)]);
 }
 
@@ -186,12 +186,12 @@ fn shard_unloaded_before_its_log_commits_never_activates() {
     let mut log = Memory::default();
     let mut before = with_pending_request(&mut log);
     settle(&mut before, &mut log);
-    let mut keeper = served(&mut log);
-    keeper.unload();
+    let mut driver = served(&mut log);
+    driver.unload();
     log.high_watermark = log.end;
-    keeper.handle(NOW, 2, init("tx"));
-    assert_eq!(responses(&settle(&mut keeper, &mut log)), [(2, ErrorCode::NotCoordinator.code(), -1, -1)]);
-    assert!(!keeper.waits());
+    driver.handle(NOW, 2, init("tx"));
+    assert_eq!(responses(&settle(&mut driver, &mut log)), [(2, ErrorCode::NotCoordinator.code(), -1, -1)]);
+    assert!(!driver.waits());
 }
 
 #[test]
@@ -201,17 +201,17 @@ fn keyless_records_and_markers_are_skipped() {
     batch.append(&NewRecord::new(1, Some(b"\0\0\0\x02tx"), None));
     let mut bytes = batch.build();
     bytes.extend(ottla_records::control::end_transaction_batch(2, 0, 1, (7, 0), true, 0));
-    let mut keeper = Keeper::new(Config::default(), 3);
-    assert_eq!(keeper.read(&mut Decompressor::new(), &bytes, 0).unwrap(), (1, 3));
-    assert_eq!(keeper.keyless(), 1);
+    let mut driver = Keeper::new(Config::default(), 3);
+    assert_eq!(driver.read(&mut Decompressor::new(), &bytes, 0).unwrap(), (1, 3));
+    assert_eq!(driver.keyless(), 1);
 }
 
 #[test]
 fn other_settings_reach_the_shard() {
     let mut log = Memory::default();
-    let mut keeper = served(&mut log);
-    keeper.configure(Config { max_timeout_ms: 59_999, ..Config::default() });
-    keeper.handle(NOW, 1, init("tx"));
+    let mut driver = served(&mut log);
+    driver.configure(Config { max_timeout_ms: 59_999, ..Config::default() });
+    driver.handle(NOW, 1, init("tx"));
     let refused = ErrorCode::InvalidTransactionTimeout.code();
-    assert_eq!(responses(&settle(&mut keeper, &mut log)), [(1, refused, -1, -1)]);
+    assert_eq!(responses(&settle(&mut driver, &mut log)), [(1, refused, -1, -1)]);
 }

@@ -6,7 +6,7 @@ import java.io.DataInputStream;
 import java.util.Properties;
 import kafka.server.KafkaConfig;
 
-public class FileJudge {
+public class FileReference {
     public static void main(String[] args) throws Exception {
         DataInputStream in = new DataInputStream(System.in);
         StringBuilder out = new StringBuilder();
