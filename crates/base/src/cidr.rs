@@ -1,14 +1,12 @@
 //! Address blocks in CIDR notation (`10.0.0.0/8`, `2001:db8::/32`), as used for the hosts of ACLs (KIP-1276).
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 /// A block of IPv4 or IPv6 addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Cidr {
-    is_v6: bool,
-    network: u128,
-    mask: u128,
-}
+pub struct Cidr(IpNet);
 
 /// An error from parsing a CIDR block. The messages are Apache Kafka's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -49,47 +47,28 @@ impl Cidr {
     #[must_use]
     pub fn contains(&self, host: &str) -> bool {
         // Java appends the interface to a link-local address, after a `%`.
-        let address = host.split('%').next().unwrap_or(host).parse();
-        match address {
-            Ok(IpAddr::V4(address)) => !self.is_v6 && self.has(u32::from(address).into()),
-            Ok(IpAddr::V6(address)) => self.is_v6 && self.has(address.into()),
-            Err(_) => false,
-        }
-    }
-
-    fn has(&self, address: u128) -> bool {
-        address & self.mask == self.network
-    }
-
-    fn new(is_v6: bool, address: u128, bits: u32) -> Cidr {
-        let width = if is_v6 { 128 } else { 32 };
-        let all = u128::MAX >> (128 - width);
-        let mask = all.checked_shl(width - bits).unwrap_or(0) & all;
-        Cidr { is_v6, network: address & mask, mask }
+        let address = host.split('%').next().unwrap_or(host).parse::<IpAddr>();
+        address.is_ok_and(|address| self.0.contains(&address))
     }
 }
 
+// `ipnet`'s own parser accepts other spellings than Apache Kafka, and has other messages.
 fn v4(text: &str, address: &str, bits: &str) -> Result<Cidr, CidrError> {
     let number = |digits: &str, most_digits: usize| {
         let fits = (1..=most_digits).contains(&digits.len()) && digits.bytes().all(|b| b.is_ascii_digit());
         digits.parse::<u32>().ok().filter(|_| fits).ok_or_else(|| CidrError::Shape(text.to_owned()))
     };
-    let within = |value: u32, most: u32| {
-        if value <= most { Ok(value) } else { Err(CidrError::Range { value, most }) }
-    };
     let parts: Vec<u32> = address.split('.').map(|part| number(part, 3)).collect::<Result<_, _>>()?;
     let bits = number(bits, 2)?;
     let [a, b, c, d] = parts[..] else { return Err(CidrError::Shape(text.to_owned())) };
-    let mut address = 0;
-    for part in [a, b, c, d] {
-        address = (address << 8) | within(part, 255)?;
-    }
-    Ok(Cidr::new(false, address.into(), within(bits, 32)?))
+    let octet = |value: u32| u8::try_from(value).map_err(|_| CidrError::Range { value, most: 255 });
+    let block = Ipv4Net::new(Ipv4Addr::new(octet(a)?, octet(b)?, octet(c)?, octet(d)?), octet(bits)?);
+    Ok(Cidr(block.map_err(|_| CidrError::Range { value: bits, most: 32 })?.trunc().into()))
 }
 
 fn v6(text: &str, address: &str, bits: &str) -> Result<Cidr, CidrError> {
     let bits: i32 = bits.parse().map_err(|_| CidrError::Prefix(text.to_owned()))?;
-    let bits = u32::try_from(bits).ok().filter(|bits| *bits <= 128);
+    let bits = u8::try_from(bits).ok().filter(|bits| *bits <= 128);
     let bits = bits.ok_or_else(|| CidrError::PrefixRange(text.to_owned()))?;
     let bare = address.strip_prefix('[').and_then(|inner| inner.strip_suffix(']')).unwrap_or(address);
     let bare = bare.split('%').next().unwrap_or(bare);
@@ -97,7 +76,7 @@ fn v6(text: &str, address: &str, bits: &str) -> Result<Cidr, CidrError> {
     if found.to_ipv4_mapped().is_some() {
         return Err(CidrError::Mapped(address.to_owned()));
     }
-    Ok(Cidr::new(true, found.into(), bits))
+    Ok(Cidr(Ipv6Net::new_assert(found, bits).trunc().into()))
 }
 
 #[cfg(test)]

@@ -3,6 +3,9 @@
 //! Decoding accepts what Kafka's `Uuid.fromString` accepts: padding may be present, and the four unused
 //! bits of the last character are ignored.
 
+use base64::Engine as _;
+use base64::alphabet::URL_SAFE;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use uuid::Uuid;
 
 /// Length of the text form.
@@ -11,7 +14,7 @@ pub const TEXT_LEN: usize = 22;
 /// The topic id of `__cluster_metadata` (`AAAAAAAAAAAAAAAAAAAAAQ`). [`random`] never returns it.
 pub const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+const BASE64: GeneralPurpose = GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
 
 /// An error from parsing the text form of a UUID.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -46,13 +49,7 @@ pub enum UuidTextError {
 
 /// Returns the 22-character text form of `id`.
 pub fn encode(id: &Uuid) -> String {
-    let bits = id.as_u128();
-    let mut text = String::with_capacity(TEXT_LEN);
-    for group in 0..21 {
-        text.push(char::from(ALPHABET[((bits >> (122 - 6 * group)) & 63) as usize]));
-    }
-    text.push(char::from(ALPHABET[((bits & 3) << 4) as usize]));
-    text
+    BASE64.encode(id.as_bytes())
 }
 
 /// Parses the text form of a UUID, like Kafka's `Uuid.fromString`.
@@ -67,27 +64,12 @@ pub fn decode(text: &str) -> Result<Uuid, UuidTextError> {
     if padding > 0 && (padding > 2 || !text.len().is_multiple_of(4)) {
         return Err(illegal(unpadded.chars().count(), '='));
     }
-    let mut bits: u128 = 0;
-    for (position, character) in unpadded.chars().enumerate() {
-        let value = match character {
-            'A'..='Z' => character as u32 - 'A' as u32,
-            'a'..='z' => character as u32 - 'a' as u32 + 26,
-            '0'..='9' => character as u32 - '0' as u32 + 52,
-            '-' => 62,
-            '_' => 63,
-            _ => return Err(illegal(position, character)),
-        };
-        // The 22nd character carries two bits. Later characters only count towards the length.
-        bits = match position {
-            0..=20 => bits << 6 | u128::from(value),
-            21 => bits << 2 | u128::from(value >> 4),
-            _ => bits,
-        };
+    let mut characters = unpadded.chars().enumerate();
+    if let Some((position, character)) = characters.find(|(_, it)| !URL_SAFE.as_str().contains(*it)) {
+        return Err(illegal(position, character));
     }
-    if unpadded.len() != TEXT_LEN {
-        return Err(UuidTextError::WrongLength { text: text.into(), bytes: unpadded.len() * 3 / 4 });
-    }
-    Ok(Uuid::from_u128(bits))
+    let id = BASE64.decode(unpadded).ok().and_then(|bytes| Uuid::from_slice(&bytes).ok());
+    id.ok_or_else(|| UuidTextError::WrongLength { text: text.into(), bytes: unpadded.len() * 3 / 4 })
 }
 
 /// Builds a version 4 UUID from 16 random bytes.
@@ -118,6 +100,7 @@ mod tests {
         assert_eq!(encode(&Uuid::nil()), "AAAAAAAAAAAAAAAAAAAAAA");
         assert_eq!(encode(&METADATA_TOPIC_ID), "AAAAAAAAAAAAAAAAAAAAAQ");
         assert_eq!(encode(&Uuid::from_u128(u128::MAX)), "_____________________w");
+        assert_eq!(decode("AAAAAAAAAAAAAAAAAAAAAf"), Ok(METADATA_TOPIC_ID), "unused bits are ignored");
     }
 
     #[test]

@@ -7,30 +7,14 @@ use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 
 use crate::process;
 
 /// How long OpenSSL may take on a busy machine.
 const LIMIT: Duration = Duration::from_secs(90);
-
-/// Encodes as standard base64, or as unpadded URL-safe base64.
-pub fn base64(bytes: &[u8], for_urls: bool) -> String {
-    let last = if for_urls { b"-_" } else { b"+/" };
-    let letters: Vec<u8> = (b'A'..=b'Z').chain(b'a'..=b'z').chain(b'0'..=b'9').chain(*last).collect();
-    let mut out = String::new();
-    for part in bytes.chunks(3) {
-        let bits =
-            part.iter().fold(0u32, |bits, byte| (bits << 8) | u32::from(*byte)) << (8 * (3 - part.len()));
-        for at in 0..=part.len() {
-            out.push(letters[((bits >> (18 - 6 * at)) & 63) as usize].into());
-        }
-        if !for_urls {
-            out.extend(std::iter::repeat_n('=', 3 - part.len()));
-        }
-    }
-    out
-}
 
 pub fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs())
@@ -54,7 +38,7 @@ impl Key {
         let hex = text.trim().strip_prefix("Modulus=").context("a modulus")?;
         let bytes: Result<Vec<u8>, _> =
             (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16)).collect();
-        let key = json!({"kty": "RSA", "use": "sig", "alg": "RS256", "kid": "judge", "n": base64(&bytes?, true), "e": "AQAB"});
+        let key = json!({"kty": "RSA", "use": "sig", "alg": "RS256", "kid": "judge", "n": URL_SAFE_NO_PAD.encode(bytes?), "e": "AQAB"});
         Ok(json!({ "keys": [key] }).to_string())
     }
 
@@ -65,7 +49,7 @@ impl Key {
         for (name, value) in claims.as_object().into_iter().flatten() {
             all[name] = value.clone();
         }
-        let part = |value: &Value| base64(value.to_string().as_bytes(), true);
+        let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
         let text = format!("{}.{}", part(head), part(&all));
         let mut sign = Command::new("bash");
         let script = format!("openssl dgst -sha256 -sign '{}' | od -An -v -tx1", self.0.display());
@@ -73,7 +57,7 @@ impl Key {
         ensure!(signed.status.success(), "openssl:{}", signed.tail());
         let bytes: Result<Vec<u8>, _> =
             signed.stdout.split_whitespace().map(|byte| u8::from_str_radix(byte, 16)).collect();
-        Ok(format!("{text}.{}", base64(&bytes?, true)))
+        Ok(format!("{text}.{}", URL_SAFE_NO_PAD.encode(bytes?)))
     }
 }
 
@@ -108,7 +92,7 @@ fn answer(stream: TcpStream, key: &Key) -> Result<()> {
     }
     let mut form = vec![0; length];
     reader.read_exact(&mut form)?;
-    let secret = format!("Basic {}", base64(b"judge:issuer-secret", false));
+    let secret = format!("Basic {}", STANDARD.encode(b"judge:issuer-secret"));
     let (status, body) = if head.starts_with("GET /keys") {
         ("200 OK", key.shown()?)
     } else if head.starts_with("POST /token")

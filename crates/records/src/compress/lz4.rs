@@ -9,8 +9,8 @@ use lz4_flex::block::{
     CompressTable, compress_into_with_table, decompress_into_with_dict, get_maximum_output_size,
 };
 use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
+use twox_hash::XxHash32;
 
-use super::xxh32::xxh32;
 use super::{DecompressError, Output};
 
 const MAGIC: u32 = 0x184d_2204;
@@ -262,4 +262,9 @@ fn compress(table: &mut CompressTable, input: &[u8], out: &mut Vec<u8>) {
         out.truncate(size_at + 4 + size);
     }
     out.extend_from_slice(&[0; 4]);
+}
+
+/// The checksum of LZ4 frames.
+pub(super) fn xxh32(bytes: &[u8]) -> u32 {
+    XxHash32::oneshot(0, bytes)
 }

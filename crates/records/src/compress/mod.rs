@@ -16,8 +16,6 @@ mod lz4;
 #[cfg(feature = "snappy")]
 mod snappy;
 pub(crate) mod streaming;
-#[cfg(feature = "lz4")]
-mod xxh32;
 #[cfg(feature = "zstd")]
 mod zstd;
 

@@ -138,6 +138,15 @@ fn raw_snappy_is_read_too() {
 }
 
 #[test]
+fn lz4_checksum_has_its_check_values() {
+    let inputs = ["", "abc", "Nobody inspects the spammish repetition"];
+    assert_eq!(
+        inputs.map(|text| super::lz4::xxh32(text.as_bytes())),
+        [0x02cc_5d05, 0x32d1_53ff, 0xe229_3b2f]
+    );
+}
+
+#[test]
 fn lz4_frames_of_every_kind_are_read() {
     use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
     use std::io::Write;

@@ -3,7 +3,6 @@
 
 use std::io::{self, BufReader, Read, Write};
 use std::ops::Range;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, bail};
 use aws_lc_rs::{digest, hmac};
@@ -85,7 +84,9 @@ impl Bucket {
         body: &[u8],
     ) -> Result<impl Read + use<>> {
         const SIGNED: &str = "host;x-amz-content-sha256;x-amz-date";
-        let time = timestamp(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs());
+        let now = time::OffsetDateTime::now_utc();
+        let (date, (hour, minute, second)) = (now.date().to_string().replace('-', ""), now.to_hms());
+        let time = format!("{date}T{hour:02}{minute:02}{second:02}Z");
         let (path, scope) =
             (format!("/{}/{key}", self.name), format!("{}/{REGION}/s3/aws4_request", &time[..8]));
         let signed = format!(
@@ -124,30 +125,4 @@ fn keys(xml: &str) -> impl Iterator<Item = String> {
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// Formats a Unix time before the year 2100 as `20240229T235959Z`.
-fn timestamp(seconds: u64) -> String {
-    let (mut year, mut month, mut day) = (1970_u64, 0, seconds / 86_400);
-    loop {
-        let february = 28 + u64::from(year.is_multiple_of(4));
-        let Some(rest) = day.checked_sub([31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31][month])
-        else {
-            break;
-        };
-        (year, month, day) = (year + u64::from(month == 11), (month + 1) % 12, rest);
-    }
-    let (hour, minute) = (seconds / 3600 % 24, seconds / 60 % 60);
-    format!("{year}{:02}{:02}T{hour:02}{minute:02}{:02}Z", month + 1, day + 1, seconds % 60)
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn timestamps_cover_leap_days_and_new_year() {
-        assert_eq!(
-            [1_709_251_199, 1_735_689_600].map(super::timestamp),
-            ["20240229T235959Z", "20250101T000000Z"]
-        );
-    }
 }

@@ -1,7 +1,5 @@
 //! The contents of the shell's files, formatted like the `toString` of Kafka's classes.
 
-use std::fmt::Write as _;
-
 use ottla_metadata::image::{Acl, Broker, Controller, Partition, Provenance, ScramCredential, Token};
 use ottla_records::uuid_text;
 use uuid::Uuid;
@@ -20,36 +18,16 @@ pub(super) fn provenance(p: &Provenance) -> String {
     format!("offset {}, epoch {}, time {}", p.offset, p.epoch, utc(p.timestamp_ms))
 }
 
-/// Formats like `DateTimeFormatter.ISO_ZONED_DATE_TIME` in UTC, without trailing zeros in the fraction.
+/// Formats like `DateTimeFormatter.ISO_ZONED_DATE_TIME` in UTC, without trailing zeros in the fraction. A time beyond the
+/// year 9999 stays a number.
 fn utc(ms: i64) -> String {
-    let (days, in_day) = (ms.div_euclid(86_400_000), ms.rem_euclid(86_400_000));
-    let (year, month, day) = civil(days);
-    let (seconds, fraction) = (in_day / 1000, in_day % 1000);
-    let mut text = format!(
-        "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}",
-        seconds / 3600,
-        seconds / 60 % 60,
-        seconds % 60
-    );
-    if fraction > 0 {
-        let digits = format!("{fraction:03}");
-        let _ = write!(text, ".{}", digits.trim_end_matches('0'));
-    }
-    text + "Z[UTC]"
-}
-
-/// Year, month and day of a count of days since 1970-01-01 (the proleptic Gregorian calendar).
-fn civil(days: i64) -> (i64, i64, i64) {
-    // Years that begin in March put the leap day at their end.
-    let days = days + 719_468;
-    let era = days.div_euclid(146_097);
-    let day_of_era = days.rem_euclid(146_097);
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted + 2) / 5 + 1;
-    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
-    (year_of_era + era * 400 + i64::from(month <= 2), month, day)
+    let Ok(at) = time::OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000) else {
+        return ms.to_string();
+    };
+    let (hour, minute, second, millis) = at.to_hms_milli();
+    let fraction = format!(".{millis:03}");
+    let fraction = fraction.trim_end_matches(['0', '.']);
+    format!("{}T{hour:02}:{minute:02}:{second:02}{fraction}Z[UTC]", at.date())
 }
 
 fn endpoints(endpoints: &[ottla_metadata::image::Endpoint]) -> String {

@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 
 use super::LIMIT;
-use crate::issuer::base64;
 use crate::it::grpc;
 use crate::it::ops::{HttpResponse, send};
 use crate::process;
@@ -70,9 +71,9 @@ pub(super) fn run(screen: &str, data: &Path, port: u16) -> Result<()> {
         Ok(format!("{user}:{}", known.context("a user")?))
     };
     let basic = |user: &str| -> Result<String> {
-        Ok(format!("Authorization: Basic {}", base64(login(user)?.as_bytes(), false)))
+        Ok(format!("Authorization: Basic {}", STANDARD.encode(login(user)?)))
     };
-    let wrong = format!("Authorization: Basic {}", base64(b"alice:guess", false));
+    let wrong = format!("Authorization: Basic {}", STANDARD.encode(b"alice:guess"));
 
     // An unauthenticated client gets the login page and no cluster data.
     ensure!(ask(console, "GET /", &[])?.status == 200);

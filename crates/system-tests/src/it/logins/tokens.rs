@@ -6,11 +6,13 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::json;
 
 use super::{LIMIT, fed};
 use crate::clients::python;
-use crate::issuer::{self, Key, base64, now};
+use crate::issuer::{self, Key, now};
 use crate::machine::Need;
 use crate::process;
 use crate::server::{Server, Site, System, free_ports};
@@ -115,7 +117,7 @@ fn librdkafka(dir: &Path, address: &str, issuer: &str) -> Result<()> {
 
 fn refused(dir: &Path, address: &str, key: &Key) -> Result<()> {
     let head = json!({"alg": "RS256", "kid": "judge"});
-    let part = |value: serde_json::Value| base64(value.to_string().as_bytes(), true);
+    let part = |value: serde_json::Value| URL_SAFE_NO_PAD.encode(value.to_string());
     let body =
         part(json!({"sub": "alice", "iss": "judge", "aud": "kafka", "iat": now(), "exp": now() + 300}));
     let other = Key::new(dir.join("other.pem"))?;
