@@ -2,11 +2,13 @@
 //! `schema/README.md`. The message modules are generated from the same text, so the two always agree.
 
 mod parse;
+mod walk;
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
 pub use parse::{FieldSchema, MessageSchema, Versions, parse};
+pub use walk::{Decoded, Visitor, Walk};
 
 use crate::ApiKey;
 

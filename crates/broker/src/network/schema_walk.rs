@@ -4,10 +4,10 @@
 //! SASL messages, SCRAM credentials, token HMACs and forwarded requests, nor a configuration value.
 
 use ottla_protocol::ApiKey;
-use ottla_protocol::schema::{self, FieldSchema, MessageSchema};
+use ottla_protocol::schema::{self, Decoded, FieldSchema, MessageSchema, Visitor, Walk};
 use ottla_protocol::wire::{DecodeError, ErrorCounts, Reader};
 use ottla_records::uuid_text;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::reply::{Reply, ReplyTo};
 
@@ -18,24 +18,48 @@ const VALUE_BYTES: usize = 24;
 const HIDDEN: &str = "[hidden]";
 
 pub(super) fn request_json(api: ApiKey, version: i16, body: &[u8]) -> Value {
-    Walk::new(schema::request(api), version, body, Vec::new(), MAX_JSON_BYTES).json()
+    read(schema::request(api), version, body, Vec::new(), MAX_JSON_BYTES).0
 }
 
 pub(super) fn response_json(to: ReplyTo, reply: &Reply) -> Value {
-    Walk::of_response(to, reply, MAX_JSON_BYTES).json()
+    read_response(to, reply, MAX_JSON_BYTES).0
 }
 
-/// Counts the error codes of a response that was not encoded from a message on this node.
+/// Counts the error codes of a response that was not encoded from a message on this node. A response that cannot be read
+/// is still sent, and its errors count as far as it was read.
 pub(super) fn errors(to: ReplyTo, reply: &Reply) -> ErrorCounts {
-    let mut walk = Walk::of_response(to, reply, 0);
-    // A response that cannot be read is still sent, and its errors count as far as it was read.
-    let _ = walk.fields(&walk.message.fields);
-    walk.errors
+    read_response(to, reply, 0).1
 }
 
-struct Walk<'a> {
-    message: &'static MessageSchema,
-    reader: Reader<'a>,
+fn read_response(to: ReplyTo, reply: &Reply, budget: usize) -> (Value, ErrorCounts) {
+    let (message, head) = (schema::response(to.api), to.head_bytes());
+    let inserts = reply.inserts.iter().rev().map(|insert| insert.at.saturating_sub(head)).collect();
+    // ApiVersions responds to an unsupported version in version 0.
+    let version = if message.versions.has(to.version) { to.version } else { 0 };
+    read(message, version, reply.bytes.get(head..).unwrap_or_default(), inserts, budget)
+}
+
+fn read(
+    message: &MessageSchema,
+    version: i16,
+    body: &[u8],
+    inserts: Vec<usize>,
+    budget: usize,
+) -> (Value, ErrorCounts) {
+    let mut logged = Logged { message, inserts, budget, errors: ErrorCounts::default() };
+    let value = match Walk::read(message, version, body, &mut logged) {
+        Ok((mut value, _)) if budget > 0 && logged.budget == 0 => {
+            value["truncated"] = json!(true);
+            value
+        }
+        Ok((value, _)) => value,
+        Err(_) => json!({ "malformed": true }),
+    };
+    (value, logged.errors)
+}
+
+struct Logged<'a> {
+    message: &'a MessageSchema,
     /// The positions at which record data is inserted when the message is sent, last first.
     inserts: Vec<usize>,
     /// The JSON bytes that may still be built. The rest of the message is only read.
@@ -43,131 +67,53 @@ struct Walk<'a> {
     errors: ErrorCounts,
 }
 
-impl<'a> Walk<'a> {
-    fn new(
-        message: &'static MessageSchema,
-        version: i16,
-        body: &'a [u8],
-        inserts: Vec<usize>,
-        budget: usize,
-    ) -> Walk<'a> {
-        let reader = Reader::new(body, version, message.flexible.has(version));
-        Walk { message, reader, inserts, budget, errors: ErrorCounts::default() }
+impl Visitor for Logged<'_> {
+    type Value = Value;
+    type Error = DecodeError;
+
+    fn keeps(&mut self, name: &str) -> bool {
+        self.spend(name.len())
     }
 
-    fn of_response(to: ReplyTo, reply: &'a Reply, budget: usize) -> Walk<'a> {
-        let (message, head) = (schema::response(to.api), to.head_bytes());
-        let inserts = reply.inserts.iter().rev().map(|insert| insert.at.saturating_sub(head)).collect();
-        // ApiVersions responds to an unsupported version in version 0.
-        let version = if message.versions.has(to.version) { to.version } else { 0 };
-        Walk::new(message, version, reply.bytes.get(head..).unwrap_or_default(), inserts, budget)
-    }
-
-    fn json(mut self) -> Value {
-        match self.fields(&self.message.fields) {
-            Ok(mut value) if self.budget == 0 => {
-                value["truncated"] = json!(true);
-                value
-            }
-            Ok(value) => value,
-            Err(_) => json!({ "malformed": true }),
-        }
-    }
-
-    fn fields(&mut self, fields: &'static [FieldSchema]) -> Result<Value, DecodeError> {
-        let (version, mut object) = (self.reader.version(), Map::new());
-        let present = || fields.iter().filter(|field| field.versions.has(version));
-        for field in present().filter(|field| field.tag_in(version).is_none()) {
-            self.member(field, &mut object)?;
-        }
-        if self.reader.flexible() {
-            for _ in 0..self.reader.uvarint()? {
-                let (tag, end) = self.reader.tag()?;
-                if let Some(field) = present().find(|field| field.tag_in(version) == Some(tag)) {
-                    self.member(field, &mut object)?;
-                    self.reader.end_tag(tag, end)?;
-                } else {
-                    self.reader.skip_to(end);
-                }
-            }
-        }
-        Ok(Value::Object(object))
-    }
-
-    fn member(
-        &mut self,
-        field: &'static FieldSchema,
-        object: &mut Map<String, Value>,
-    ) -> Result<(), DecodeError> {
-        let is_kept = self.spend(field.json.len());
-        let value = if field.array { self.array(field)? } else { self.value(field)? };
-        if is_kept {
-            let suffix = if matches!(field.kind, "bytes" | "records") { "SizeInBytes" } else { "" };
-            object.insert(format!("{}{suffix}", field.json), value);
-        }
-        Ok(())
-    }
-
-    fn array(&mut self, field: &'static FieldSchema) -> Result<Value, DecodeError> {
-        let Some(count) = self.reader.count(1)? else { return Ok(Value::Null) };
-        let mut elements = Vec::new();
-        for _ in 0..count {
-            let is_kept = self.spend(0);
-            elements.extend(Some(self.value(field)?).filter(|_| is_kept));
-        }
-        Ok(Value::Array(elements))
-    }
-
-    fn value(&mut self, field: &'static FieldSchema) -> Result<Value, DecodeError> {
-        let reader = &mut self.reader;
-        Ok(match field.kind {
-            "bool" => reader.bool()?.into(),
-            "i8" => reader.i8()?.into(),
-            "i16" => {
-                let number = reader.i16()?;
-                if field.json == "errorCode" || field.json.ends_with("ErrorCode") {
-                    self.errors.record(number);
+    fn value(&mut self, field: &FieldSchema, value: Decoded<'_, Value>) -> Result<Value, DecodeError> {
+        Ok(match value {
+            Decoded::Bool(value) => value.into(),
+            Decoded::Int(number) => {
+                if field.kind == "i16" && field.name.ends_with("ErrorCode") {
+                    self.errors.record(number as i16);
                 }
                 number.into()
             }
-            "u16" => reader.u16()?.into(),
-            "i32" => reader.i32()?.into(),
-            "u32" => reader.u32()?.into(),
-            "i64" => reader.i64()?.into(),
-            "f64" => reader.f64()?.into(),
-            "uuid" => uuid_text::encode(&reader.uuid()?).into(),
-            "string" => match reader.nullable_str()? {
-                Some(_) if is_secret(self.message, field) => HIDDEN.into(),
-                Some(text) if self.spend(text.len()) => text.into(),
-                _ => Value::Null,
-            },
-            "bytes" | "records" => self.size()?.into(),
-            name => {
-                let version = reader.version();
-                let is_present = match field.tag_in(version) {
-                    _ if field.array || !field.nullable.has(version) => true,
-                    Some(_) => reader.uvarint()? > 0,
-                    None => reader.present()?,
-                };
-                let fields = self.message.fields_of(name).expect("SCHEMA-1 the schema defines every struct");
-                if is_present { self.fields(fields)? } else { Value::Null }
-            }
+            Decoded::Double(number) => number.into(),
+            Decoded::Uuid(id) => uuid_text::encode(&id).into(),
+            Decoded::Text(_) if is_secret(self.message, field) => HIDDEN.into(),
+            Decoded::Text(text) if self.spend(text.len()) => text.into(),
+            Decoded::Text(_) | Decoded::Null | Decoded::NullElement => Value::Null,
+            Decoded::Array(elements) => Value::Array(elements),
         })
     }
 
-    /// Skips a `bytes` or `records` field and returns its size.
-    fn size(&mut self) -> Result<Option<usize>, DecodeError> {
-        let length = match self.reader.flexible() {
-            true => i64::from(self.reader.uvarint()?) - 1,
-            false => i64::from(self.reader.i32()?),
+    /// Skips the content and returns its size.
+    fn bytes(&mut self, reader: &mut Reader<'_>) -> Result<Option<Value>, DecodeError> {
+        let length = match reader.flexible() {
+            true => i64::from(reader.uvarint()?) - 1,
+            false => i64::from(reader.i32()?),
         };
         let Ok(size) = usize::try_from(length) else { return Ok(None) };
-        if self.inserts.pop_if(|at| *at == self.reader.position()).is_none() {
-            self.reader.take(size)?;
+        if self.inserts.pop_if(|at| *at == reader.position()).is_none() {
+            reader.take(size)?;
         }
-        Ok(Some(size))
+        Ok(Some(size.into()))
     }
 
+    fn object(&mut self, fields: &[FieldSchema], values: Vec<(usize, Value)>) -> Value {
+        let suffix =
+            |at: usize| if matches!(fields[at].kind, "bytes" | "records") { "SizeInBytes" } else { "" };
+        values.into_iter().map(|(at, value)| (format!("{}{}", fields[at].json, suffix(at)), value)).collect()
+    }
+}
+
+impl Logged<'_> {
     /// Charges a value with `bytes` of text to the budget. Returns whether it fits.
     fn spend(&mut self, bytes: usize) -> bool {
         self.budget = self.budget.saturating_sub(bytes + VALUE_BYTES);

@@ -100,49 +100,31 @@ impl Reply {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use ottla_protocol::messages::produce_response::TopicProduceResponse;
     use ottla_protocol::messages::{FetchResponse, OffsetDeleteResponse};
+    use ottla_protocol::{APIS, schema};
 
     use super::*;
 
     /// Checks every version of every response in the schema.
     #[test]
     fn field_position_matches_the_schema() {
-        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/schema/rpc");
         let mut seen = 0;
-        for file in std::fs::read_dir(dir).unwrap() {
-            let text = std::fs::read_to_string(file.unwrap().path()).unwrap();
-            for message in text.split("\nresponse ").skip(1) {
-                let mut lines = message.lines();
-                let head: Vec<&str> = lines.next().unwrap().split(' ').collect();
-                let api = ApiKey::from_i16(head[1].parse().unwrap()).unwrap();
-                let fields: Vec<&str> = lines
-                    .take_while(|line| line.starts_with("    "))
-                    .filter(|line| !line.starts_with("     ") && !line.contains(" tag="))
-                    .map(str::trim)
-                    .collect();
-                let at = fields.iter().position(|field| field.starts_with("ThrottleTimeMs:"));
-                let since = at.and_then(|at| {
-                    let mut words = fields[at].split(' ');
-                    words.find_map(|word| word.strip_suffix('+')?.parse::<i16>().ok())
+        for api in APIS.iter().map(|api| api.key) {
+            let message = schema::response(api);
+            let fields: Vec<_> = message.fields.iter().filter(|field| field.tag.is_none()).collect();
+            let at = fields.iter().position(|field| field.name == "ThrottleTimeMs");
+            for version in message.versions.min..=message.versions.max {
+                let wanted = at.filter(|at| fields[*at].versions.has(version)).map(|at| match at {
+                    0 => FieldAt::At(0),
+                    1 if fields[0].name == "ErrorCode" => FieldAt::At(2),
+                    _ => {
+                        assert_eq!(at, fields.len() - 1, "{api:?}");
+                        FieldAt::Last
+                    }
                 });
-                let (low, high) = head[3].split_once('-').unwrap_or((head[3], head[3]));
-                for version in low.parse::<i16>().unwrap()..=high.parse().unwrap() {
-                    let wanted = match at {
-                        Some(0) => Some(FieldAt::At(0)),
-                        Some(1) if fields[0] == "ErrorCode: i16" => Some(FieldAt::At(2)),
-                        Some(at) => {
-                            assert_eq!(at, fields.len() - 1, "{api:?}");
-                            Some(FieldAt::Last)
-                        }
-                        None => None,
-                    };
-                    let wanted = wanted.filter(|_| version >= since.unwrap_or(0));
-                    assert_eq!(place(api, version), wanted, "{api:?} {version}");
-                    seen += 1;
-                }
+                assert_eq!(place(api, version), wanted, "{api:?} {version}");
+                seen += 1;
             }
         }
         assert!(seen > 200, "{seen}");

@@ -32,7 +32,7 @@ pub fn load() -> Result<Vec<(&'static str, Vec<Message>)>> {
             let mut messages = Vec::new();
             for file in files {
                 let text = fs::read_to_string(&file).with_context(|| file.display().to_string())?;
-                messages.extend(parse(&file.display().to_string(), &text)?);
+                messages.extend(parse(text));
             }
             Ok((*module, messages))
         })

@@ -1,4 +1,8 @@
 //! Parses the message schemas: the fields of each version, with the names that Kafka's JSON uses.
+//!
+//! `ottla-harness` includes this file for the code generator, so it may use only the standard library.
+
+use std::iter::Peekable;
 
 /// The versions `min..=max`; `max` is `i16::MAX` for an open range, and empty ranges have `min > max`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,22 +15,24 @@ pub struct Versions {
 }
 
 impl Versions {
-    const ALL: Versions = Versions { min: 0, max: i16::MAX };
-    const NONE: Versions = Versions { min: i16::MAX, max: -1 };
+    /// Every version.
+    pub const ALL: Versions = Versions { min: 0, max: i16::MAX };
+    /// No version.
+    pub const NONE: Versions = Versions { min: i16::MAX, max: -1 };
 
     /// Whether `version` is one of them.
     pub fn has(self, version: i16) -> bool {
         (self.min..=self.max).contains(&version)
     }
 
-    fn parse(text: &str) -> Versions {
-        let number = |text: &str| text.parse().expect("a version of the schema is a number");
-        match (text.strip_suffix('+'), text.split_once('-')) {
-            _ if text == "none" => Versions::NONE,
-            (Some(min), _) => Versions { min: number(min), max: i16::MAX },
-            (_, Some((min, max))) => Versions { min: number(min), max: number(max) },
-            _ => Versions { min: number(text), max: number(text) },
-        }
+    /// Parses `A-B`, `A+`, `A` or `none`.
+    pub fn parse(text: &str) -> Option<Versions> {
+        let (min, max) = match text.strip_suffix('+') {
+            _ if text == "none" => return Some(Versions::NONE),
+            Some(min) => return Some(Versions { min: min.parse().ok()?, max: i16::MAX }),
+            None => text.split_once('-').unwrap_or((text, text)),
+        };
+        Some(Versions { min: min.parse().ok()?, max: max.parse().ok()? })
     }
 }
 
@@ -48,6 +54,10 @@ pub struct FieldSchema {
     pub tag: Option<(u32, Versions)>,
     /// The schema's default, if it gives one.
     pub default: Option<&'static str>,
+    /// The name in the schema.
+    pub name: &'static str,
+    /// The words for the code generator, such as `ignorable` and `named=NAME`.
+    pub flags: Vec<&'static str>,
 }
 
 impl FieldSchema {
@@ -73,8 +83,14 @@ pub struct MessageSchema {
     pub flexible: Versions,
     /// Its fields, in order.
     pub fields: Vec<FieldSchema>,
-    structs: Vec<(&'static str, Vec<FieldSchema>)>,
+    /// The kinds of listeners that accept it, if it is a request.
+    pub listeners: Vec<&'static str>,
+    /// Whether its highest version is unstable.
+    pub unstable: bool,
+    pub(crate) structs: Structs,
 }
+
+type Structs = Vec<(&'static str, Vec<FieldSchema>)>;
 
 impl MessageSchema {
     /// The fields of one of its structs.
@@ -86,101 +102,103 @@ impl MessageSchema {
 /// Parses one of the schema texts of this module.
 ///
 /// # Panics
-/// If `text` is not a valid schema.
+/// If `text` is not a valid schema. The message quotes the line.
 pub fn parse(text: &'static str) -> Vec<MessageSchema> {
-    let mut lines = Lines {
-        lines: text
-            .lines()
-            .filter(|line| !line.trim().is_empty() && !line.starts_with('#'))
-            .map(|line| (line.len() - line.trim_start().len(), line.trim()))
-            .collect(),
-        at: 0,
-    };
+    let mut lines =
+        text.lines().filter(|line| !line.trim().is_empty() && !line.trim().starts_with('#')).peekable();
     let mut messages = Vec::new();
-    while let Some(head) = lines.next_at(0) {
-        let mut words = head.split(' ').peekable();
-        let kind = words.next().expect("a message has a kind");
-        let name = words.next().expect("a message has a name");
-        let key = words.next_if(|word| word.parse::<i16>().is_ok()).and_then(|word| word.parse().ok());
-        let (mut versions, mut flexible) = (Versions::NONE, Versions::NONE);
-        while let Some(word) = words.next() {
-            match word {
-                "versions" => versions = Versions::parse(words.next().expect("versions follow")),
-                "flexible" => flexible = Versions::parse(words.next().expect("versions follow")),
-                _ => {}
-            }
-        }
-        let mut structs = Vec::new();
-        let fields = parse_fields(&mut lines, 4, &mut structs);
-        messages.push(MessageSchema { kind, name, key, versions, flexible, fields, structs });
+    while let Some(line) = lines.next() {
+        let mut message = parse_head(line).unwrap_or_else(|| invalid(line));
+        message.fields = parse_fields(&mut lines, 4, &mut message.structs);
+        messages.push(message);
     }
     messages
 }
 
-struct Lines {
-    lines: Vec<(usize, &'static str)>,
-    at: usize,
+fn invalid(line: &str) -> ! {
+    panic!("SCHEMA-2 this line or its indentation is invalid; see schema/README.md:\n{line}")
 }
 
-impl Lines {
-    fn next_at(&mut self, indent: usize) -> Option<&'static str> {
-        let (_, text) = self.lines.get(self.at).filter(|(i, _)| *i == indent)?;
-        self.at += 1;
-        Some(text)
+fn parse_head(line: &'static str) -> Option<MessageSchema> {
+    let mut words = line.split(' ').peekable();
+    let mut message = MessageSchema {
+        kind: words.next().filter(|kind| !kind.is_empty())?,
+        name: words.next()?,
+        key: words.next_if(|word| word.parse::<i16>().is_ok()).and_then(|word| word.parse().ok()),
+        versions: Versions::NONE,
+        flexible: Versions::NONE,
+        fields: Vec::new(),
+        listeners: Vec::new(),
+        unstable: false,
+        structs: Vec::new(),
+    };
+    while let Some(word) = words.next() {
+        match word {
+            "versions" => message.versions = Versions::parse(words.next()?)?,
+            "flexible" => message.flexible = Versions::parse(words.next()?)?,
+            "listeners" => message.listeners = words.next()?.split(',').collect(),
+            "unstable" => message.unstable = true,
+            _ => return None,
+        }
     }
+    Some(message)
 }
 
 fn parse_fields(
-    lines: &mut Lines,
+    lines: &mut Peekable<impl Iterator<Item = &'static str>>,
     indent: usize,
-    structs: &mut Vec<(&'static str, Vec<FieldSchema>)>,
+    structs: &mut Structs,
 ) -> Vec<FieldSchema> {
     let mut fields = Vec::new();
-    while let Some(text) = lines.next_at(indent) {
-        if let Some(name) = text.strip_prefix("struct ") {
-            let inner = parse_fields(lines, indent + 4, structs);
+    while let Some(line) = lines.next_if(|line| line.len() - line.trim_start().len() == indent) {
+        let inner = parse_fields(lines, indent + 4, structs);
+        if let Some(name) = line.trim().strip_prefix("struct ") {
             structs.push((name, inner));
             continue;
         }
-        let field = parse_field(text);
-        let inner = parse_fields(lines, indent + 4, structs);
-        if !inner.is_empty() {
-            structs.push((field.kind, inner));
+        let field = parse_field(line.trim()).unwrap_or_else(|| invalid(line));
+        match field.kind.starts_with(char::is_uppercase) {
+            _ if inner.is_empty() => {}
+            true => structs.push((field.kind, inner)),
+            false => invalid(line),
         }
         fields.push(field);
     }
     fields
 }
 
-fn parse_field(text: &'static str) -> FieldSchema {
-    let (name, rest) = text.split_once(": ").expect("a field has a type");
+fn parse_field(text: &'static str) -> Option<FieldSchema> {
+    let (name, rest) = text.split_once(": ")?;
     let mut words = rest.split(' ');
-    let word = words.next().expect("a field has a type");
+    let word = words.next()?;
     let (kind, nullable) = match word.split_once('?') {
         None => (word, Versions::NONE),
         Some((kind, "")) => (kind, Versions::ALL),
-        Some((kind, versions)) => (kind, Versions::parse(versions)),
+        Some((kind, versions)) => (kind, Versions::parse(versions)?),
     };
     let (kind, array) = kind.strip_prefix("[]").map_or((kind, false), |element| (element, true));
     let mut field = FieldSchema {
-        json: name[..1].to_ascii_lowercase() + &name[1..],
+        json: name.get(..1)?.to_ascii_lowercase() + &name[1..],
         kind,
         array,
         versions: Versions::ALL,
         nullable,
         tag: None,
         default: None,
+        name,
+        flags: Vec::new(),
     };
     for word in words {
         if let Some(tag) = word.strip_prefix("tag=") {
             let (tag, versions) = tag.split_once('@').unwrap_or((tag, "0+"));
-            field.tag = Some((tag.parse().expect("a tag is a number"), Versions::parse(versions)));
+            field.tag = Some((tag.parse().ok()?, Versions::parse(versions)?));
         } else if let Some(default) = word.strip_prefix("default=") {
             field.default = Some(default);
-        } else if !matches!(word, "ignorable" | "key" | "inflexible" | "view") && !word.starts_with("named=")
-        {
-            field.versions = Versions::parse(word);
+        } else if matches!(word, "ignorable" | "key" | "inflexible" | "view") || word.starts_with("named=") {
+            field.flags.push(word);
+        } else {
+            field.versions = Versions::parse(word)?;
         }
     }
-    field
+    Some(field)
 }

@@ -26,7 +26,7 @@ pub fn messages() -> Vec<(Message, &'static Entry)> {
     let mut messages = Vec::new();
     for file in files {
         let text = fs::read_to_string(&file).expect("the schema can be read");
-        for message in schema::parse(&file.display().to_string(), &text).expect("the schema can be parsed") {
+        for message in schema::parse(text) {
             let entry =
                 entries.get(message.name.as_str()).unwrap_or_else(|| panic!("no code for {}", message.name));
             messages.push((message, *entry));

@@ -69,7 +69,8 @@ fn text_of<'v>(value: &'v Value, key: &str) -> Result<&'v str> {
 }
 
 fn versions_of(value: &Value, key: &str) -> Result<Versions> {
-    value[key].as_str().map_or(Ok(Versions::NONE), |text| Versions::parse(text.trim()))
+    let text = value[key].as_str().unwrap_or("none");
+    Versions::parse(text.trim()).with_context(|| format!("'{text}' is not a version range"))
 }
 
 /// Returns a field's versions, which default to its tagged versions.
