@@ -17,10 +17,10 @@ pub fn crc32c_of_two(head: &[u8], tail: &[u8]) -> u32 {
     digest.finalize() as u32
 }
 
-/// CRC-32 (IEEE 802.3) of `bytes`: the checksum of magic 0 and 1 messages.
+/// CRC-32 (IEEE 802.3) of `bytes`: the checksum of gzip, and of magic 0 and 1 messages.
 #[inline]
 pub fn crc32(bytes: &[u8]) -> u32 {
-    crc32fast::hash(bytes)
+    crc_fast::checksum(CrcAlgorithm::Crc32IsoHdlc, bytes) as u32
 }
 
 /// Compares the CRC implementation selected for this CPU with a bitwise one on inputs of many lengths.

@@ -7,6 +7,7 @@ use flate2::write::GzEncoder;
 use flate2::{Compress, Decompress, FlushCompress, FlushDecompress, Status};
 
 use super::{DecompressError, Output};
+use crate::crc::crc32;
 
 const MAGIC: [u8; 3] = [0x1f, 0x8b, 8];
 const FHCRC: u8 = 2;
@@ -75,7 +76,7 @@ impl Reader {
             input.split_first_chunk::<8>().ok_or_else(|| output.corrupt("trailer is truncated"))?;
         let member = &output.buffer[start..output.used];
         let (crc, size) = trailer.split_at(4);
-        if crc != crc32fast::hash(member).to_le_bytes() {
+        if crc != crc32(member).to_le_bytes() {
             return Err(output.corrupt("checksum mismatch"));
         }
         if size != (member.len() as u32).to_le_bytes() {
@@ -104,7 +105,7 @@ fn skip_header(input: &[u8]) -> Option<&[u8]> {
     if flags & FHCRC != 0 {
         let (stored, after) = rest.split_first_chunk::<2>()?;
         let header = &input[..input.len() - rest.len()];
-        if u16::from_le_bytes(*stored) != crc32fast::hash(header) as u16 {
+        if u16::from_le_bytes(*stored) != crc32(header) as u16 {
             return None;
         }
         rest = after;
@@ -157,7 +158,7 @@ impl Writer {
             }
             out.reserve((input.len() - deflate.total_in() as usize) / 2 + 256);
         }
-        out.extend_from_slice(&crc32fast::hash(input).to_le_bytes());
+        out.extend_from_slice(&crc32(input).to_le_bytes());
         out.extend_from_slice(&(input.len() as u32).to_le_bytes());
     }
 }

@@ -204,7 +204,7 @@ fn gzip_headers_with_all_optional_fields_are_read() {
     let plain = packed(Compression::Gzip, b"content");
     let mut header = vec![0x1f, 0x8b, 8, 0x1e, 1, 2, 3, 4, 0, 3, 3, 0, b'x', b'y', b'z'];
     header.extend_from_slice(b"name\0comment\0");
-    let crc = crc32fast::hash(&header) as u16;
+    let crc = crate::crc::crc32(&header) as u16;
     header.extend_from_slice(&crc.to_le_bytes());
     let mut member = [&header[..], &plain[10..]].concat();
     assert_eq!(Decompressor::new().decompress(Compression::Gzip, &member, 100), Ok(&b"content"[..]));

@@ -2,11 +2,12 @@
 //!
 //! The TLS library verifies them only if the salt is as long as the hash. OpenSSL 3.0 makes it as long as the key allows.
 
-use rsa::PublicKey;
-use rsa::pkcs1::DecodeRsaPublicKey;
 use rsa::sha2::{Digest, Sha256, Sha384, Sha512};
 use rsa::traits::SignatureScheme;
+use rsa::{BoxedUint, PublicKey};
 use rustls::pki_types::{InvalidSignature, alg_id};
+use x509_parser::prelude::FromDer;
+use x509_parser::public_key::RSAPublicKey;
 use x509_parser::signature_algorithm::RsaSsaPssParams;
 
 use crate::certificate::Certificate;
@@ -72,7 +73,15 @@ impl Pss {
 
     /// Verifies a signature with a key in PKCS #1 encoding.
     pub(super) fn verify(self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        let key = PublicKey::from_pkcs1_der(key).map_err(|_| InvalidSignature)?;
+        let Ok(([], key)) = RSAPublicKey::from_der(key) else { return Err(InvalidSignature) };
+        let positive = |bytes: &[u8]| match bytes {
+            [0, rest @ ..] | rest @ [1..0x80, ..] if !rest.is_empty() => {
+                Ok(BoxedUint::from_be_slice_vartime(rest))
+            }
+            _ => Err(InvalidSignature),
+        };
+        let key =
+            PublicKey::new(positive(key.modulus)?, positive(key.exponent)?).map_err(|_| InvalidSignature)?;
         macro_rules! verify {
             ($hash:ty) => {
                 rsa::pss::Pss::<$hash>::new_with_salt(self.salt_bytes).verify(

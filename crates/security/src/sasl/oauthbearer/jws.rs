@@ -1,16 +1,12 @@
 //! Token signatures (JWS, RFC 7515) and the issuer's public keys (JWKS, RFC 7517).
 //!
 //! Keys are read as leniently as Kafka's jose4j reads them, because issuers write numbers with base64 padding, with a sign
-//! byte, or without leading zeros. The signatures are verified by `jsonwebtoken`, except for ES512, which it lacks.
+//! byte, or without leading zeros.
 
-use std::sync::Once;
-
-use aws_lc_rs::signature::{ECDSA_P521_SHA512_FIXED, UnparsedPublicKey};
+use aws_lc_rs::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use base64::Engine as _;
 use base64::alphabet::URL_SAFE;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD, URL_SAFE_NO_PAD};
-use jsonwebtoken::DecodingKey;
-use jsonwebtoken::crypto::aws_lc::DEFAULT_PROVIDER;
 use serde_json::{Map, Value};
 use thiserror::Error;
 
@@ -133,23 +129,30 @@ impl Key {
     }
 
     fn verifies(&self, algorithm: &str, message: &[u8], signature: &str) -> bool {
-        static PROVIDER: Once = Once::new();
-        // A provider that the program has installed before stays.
-        PROVIDER.call_once(|| _ = DEFAULT_PROVIDER.install_default());
-        let key = match &self.material {
-            Material::Ec { algorithm: "ES512", point } => {
-                let key = UnparsedPublicKey::new(&ECDSA_P521_SHA512_FIXED, point);
-                return URL_SAFE_NO_PAD
-                    .decode(signature)
-                    .is_ok_and(|bytes| key.verify(message, &bytes).is_ok());
-            }
-            Material::Ec { point, .. } => DecodingKey::from_ec_der(point),
-            Material::Rsa { modulus, exponent } => DecodingKey::from_rsa_raw_components(modulus, exponent),
-            Material::Ed25519(point) => DecodingKey::from_ed_der(point),
+        let Ok(signature) = URL_SAFE_NO_PAD.decode(signature) else { return false };
+        let by_curve = |point, curve: &'static dyn VerificationAlgorithm| {
+            UnparsedPublicKey::new(curve, point).verify(message, &signature)
         };
-        algorithm.parse().is_ok_and(|algorithm| {
-            jsonwebtoken::crypto::verify(signature, message, &key, algorithm).unwrap_or(false)
-        })
+        let verified = match (&self.material, algorithm) {
+            (Material::Rsa { modulus, exponent }, _) => {
+                let parameters = match algorithm {
+                    "RS256" => &signature::RSA_PKCS1_2048_8192_SHA256,
+                    "RS384" => &signature::RSA_PKCS1_2048_8192_SHA384,
+                    "RS512" => &signature::RSA_PKCS1_2048_8192_SHA512,
+                    "PS256" => &signature::RSA_PSS_2048_8192_SHA256,
+                    "PS384" => &signature::RSA_PSS_2048_8192_SHA384,
+                    "PS512" => &signature::RSA_PSS_2048_8192_SHA512,
+                    _ => return false,
+                };
+                RsaPublicKeyComponents { n: modulus, e: exponent }.verify(parameters, message, &signature)
+            }
+            (Material::Ec { point, .. }, "ES256") => by_curve(point, &signature::ECDSA_P256_SHA256_FIXED),
+            (Material::Ec { point, .. }, "ES384") => by_curve(point, &signature::ECDSA_P384_SHA384_FIXED),
+            (Material::Ec { point, .. }, "ES512") => by_curve(point, &signature::ECDSA_P521_SHA512_FIXED),
+            (Material::Ed25519(point), "EdDSA") => by_curve(point, &signature::ED25519),
+            _ => return false,
+        };
+        verified.is_ok()
     }
 }
 

@@ -205,6 +205,36 @@ fn rsa_numbers_may_be_padded_or_have_a_sign_byte() {
 }
 
 #[test]
+fn each_algorithm_verifies_only_its_own_signatures() {
+    use aws_lc_rs::signature::*;
+
+    let pair = RsaKeyPair::generate(KeySize::Rsa2048).unwrap();
+    let key = json!({"kty": "RSA", "n": URL_SAFE.encode(&pair.public_key().as_ref()[8..265]), "e": "AQAB"});
+    let names = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"];
+    let paddings = [
+        &RSA_PKCS1_SHA256,
+        &RSA_PKCS1_SHA384,
+        &RSA_PKCS1_SHA512,
+        &RSA_PSS_SHA256,
+        &RSA_PSS_SHA384,
+        &RSA_PSS_SHA512,
+    ];
+    for (signed_as, padding) in names.into_iter().zip(paddings) {
+        for name in names {
+            let (text, mut signature) =
+                (format!("{}.{}", part(&json!({"alg": name})), part(&claims())), [0; 256]);
+            pair.sign(padding, &SystemRandom::new(), text.as_bytes(), &mut signature).unwrap();
+            let token = format!("{text}.{}", URL_SAFE_NO_PAD.encode(signature));
+            assert_eq!(verified_by(&key, &token).is_ok(), name == signed_as, "{signed_as} as {name}");
+        }
+    }
+    let issuer = Issuer(EcdsaKeyPair::generate(&ECDSA_P384_SHA384_FIXED_SIGNING).unwrap());
+    let (x, y) = issuer.0.public_key().as_ref()[1..].split_at(48);
+    let key = json!({"kty": "EC", "crv": "P-384", "x": URL_SAFE.encode(x), "y": URL_SAFE.encode(y)});
+    assert!(verified_by(&key, &issuer.token(&json!({"alg": "ES384"}), &claims())).is_ok());
+}
+
+#[test]
 fn es512_is_verified_with_coordinates_of_any_width() {
     let pair = loop {
         let pair = EcdsaKeyPair::generate(&ECDSA_P521_SHA512_FIXED_SIGNING).unwrap();
