@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 pub mod cidr;
+pub mod clock;
 pub mod ids;
 pub mod mutant;
 pub mod random;

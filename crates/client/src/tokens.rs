@@ -2,8 +2,9 @@
 //! generated unsigned for tests.
 
 use std::io;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
+use ottla_records::clock::now_ms;
 use ottla_security::jaas::Entry;
 use ottla_security::sasl::oauthbearer;
 use ottla_security::stores::Settings;
@@ -103,8 +104,7 @@ impl Tokens {
     async fn fetch(&self) -> Result<(String, Duration), String> {
         match &self.source {
             Source::Unsigned(entry) => {
-                let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-                let made = oauthbearer::unsecured(entry, i64::try_from(now.as_millis()).unwrap_or(i64::MAX));
+                let made = oauthbearer::unsecured(entry, now_ms());
                 let (token, ms) =
                     made.ok_or("failed to create an unsecured token from the options in sasl.jaas.config")?;
                 Ok((token, Duration::from_millis(ms.max(0).unsigned_abs())))

@@ -319,4 +319,9 @@ pub fn on_path(name: &str) -> Option<PathBuf> {
     std::env::split_paths(&path).map(|dir| dir.join(name)).find(|file| file.is_file())
 }
 
+/// Returns the milliseconds since 1970. The system tests link none of the product's crates, so they have their own clock.
+pub fn now_ms() -> i64 {
+    std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64)
+}
+
 const SHORT: Duration = Duration::from_secs(120);

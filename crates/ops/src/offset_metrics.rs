@@ -13,7 +13,7 @@ mod snapshot;
 pub(crate) mod tests;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
@@ -32,11 +32,6 @@ const SCRAPE_WAIT: Duration = Duration::from_millis(500);
 /// How long it waits if the previous snapshot is older than [`RECENT`], or there is none.
 const FIRST_SCRAPE_WAIT: Duration = Duration::from_secs(2);
 const RECENT: Duration = Duration::from_secs(2 * 60);
-
-/// Returns the milliseconds since the Unix epoch.
-pub(crate) fn wall_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as i64)
-}
 
 /// The latest snapshot, and a lock held during a refresh.
 pub(crate) struct OffsetCache {

@@ -2,7 +2,9 @@
 //! arrives or a timer is due.
 
 use std::thread::{Builder, JoinHandle};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
+
+use ottla_records::clock::now_ms;
 
 use crate::engine::Engine;
 use crate::handle::Handle;
@@ -71,7 +73,7 @@ impl Clock {
 
     fn now(&self) -> Time {
         let monotonic = self.0.elapsed().as_millis() as i64;
-        let wall = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
+        let wall = now_ms();
         Time { monotonic, wall }
     }
 }

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::{Builder, JoinHandle};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::{Buf, Bytes, BytesMut};
+use ottla_base::clock::now_ms;
 use ottla_quorum::snapshots::SnapshotError;
 use ottla_quorum::{
     BeginSnapshotError, Committed, Handle, Leadership, Listener, QuorumError, SnapshotHeader, SnapshotReader,
@@ -258,7 +258,7 @@ impl<M: StateMachine> Applier<M> {
 
     fn snapshot(&self, due: &PendingSnapshot, header: SnapshotHeader) -> Result<(), String> {
         let quorum = self.progress.quorum.get().ok_or("the quorum is not open yet")?;
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
+        let now = now_ms();
         let file = quorum.write_snapshot(due.id, header, due.last_timestamp, now);
         let file = file.map_err(|error| error.to_string())?;
         let mut pieces = SnapshotSink { file, piece: BytesMut::with_capacity(PIECE_BYTES) };

@@ -3,9 +3,10 @@
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_base::clock::now_ms;
 use ottla_quorum::{Driver, DriverConfig};
 use ottla_raft::VoterSet;
 use parking_lot::{Mutex, RwLock};
@@ -290,10 +291,6 @@ impl Start {
         let quorum = member.progress.quorum.get_or_init(|| quorum);
         member.check_open().inspect_err(|_| _ = quorum.shutdown(0))
     }
-}
-
-fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 
 /// The quorum's thread, if it has started, and whether the member has been stopped.

@@ -10,10 +10,10 @@ use ottla_cli::args::jopt::{ParsedOptions, Parser};
 use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{Consumer, Polled, Producer, Properties, Role, Start, ToSend, TopicPartition};
 use ottla_records::Header;
+use ottla_records::clock::now_ms;
 
 use crate::clients::{self, Signals};
 use crate::java_format::fixed;
-use crate::perf::now_ms;
 use crate::record_json::java_double;
 
 /// Runs the tool.

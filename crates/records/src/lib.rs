@@ -15,7 +15,7 @@ pub mod record;
 pub mod validate;
 pub mod varint;
 
-pub use ottla_base::{ids, mutant, random, uuid_text};
+pub use ottla_base::{clock, ids, mutant, random, uuid_text};
 
 pub use attributes::{Attributes, Compression, TimestampType};
 pub use batch::{Batch, BatchError, BatchHeader, BatchIter, BatchIterError, HEADER_SIZE, LeaderFields};

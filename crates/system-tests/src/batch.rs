@@ -1,8 +1,9 @@
 //! Hand-encoded record batches, valid and invalid, and the requests that carry them.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use ottla_harness::machine::now_ms;
 
 use crate::frame::{self, Bytes, CREATE_TOPICS, PRODUCE};
 
@@ -40,7 +41,7 @@ impl Batch {
             last_offset_delta: count - 1,
             producer: (-1, -1, -1),
             count,
-            time: SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as i64),
+            time: now_ms(),
             records,
             length_off: 0,
             crc_off: 0,

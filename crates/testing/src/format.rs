@@ -2,13 +2,13 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use ottla_log::MetaProperties;
 use ottla_log::fs::{Disk, UnsyncedDisk};
 use ottla_metadata::MetadataVersion;
 use ottla_metadata::decide::Bootstrap;
+use ottla_records::clock::now_ms;
 use ottla_records::uuid_text;
 
 use crate::Error;
@@ -24,7 +24,7 @@ pub(crate) fn format(dir: &Path, cluster_id: &str, node_id: i32) -> Result<(), E
         .map_err(|error| setup_error(&error))?;
     std::fs::create_dir_all(dir).map_err(|error| setup_error(&error))?;
     let disk: Arc<dyn Disk> = Arc::new(UnsyncedDisk);
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
+    let now_ms = now_ms();
     ottla_quorum::format::write_bootstrap(&disk, dir, &records, now_ms)
         .map_err(|error| setup_error(&error))?;
     MetaProperties::new(cluster_id, node_id, uuid_text::random())

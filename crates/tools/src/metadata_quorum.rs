@@ -4,7 +4,6 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use ottla_cli::args::argparse::{Arg, Namespace, Parser};
 use ottla_cli::config_file;
@@ -17,6 +16,7 @@ use ottla_protocol::messages::describe_quorum_response::{Node, PartitionData, Re
 use ottla_protocol::messages::{
     AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest, add_raft_voter_request::Listener,
 };
+use ottla_records::clock::now_ms;
 use ottla_records::uuid_text;
 use uuid::Uuid;
 
@@ -277,7 +277,7 @@ fn time(at: i64, human: bool, label: &str) -> Result<String, Stop> {
     if !human {
         return Ok(at.to_string());
     }
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
+    let now = now_ms();
     if at <= 0 || at > now {
         return Err(Stop::error(format!(
             "Error while computing relative time, possible drift in system clock.\nCurrent timestamp is {now}, {label} timestamp is {at}"

@@ -12,6 +12,7 @@ use ottla_cli::files;
 use ottla_cli::runtime::{self, Out, Stop, ToolException, java};
 use ottla_client::{Cluster, OffsetSpec, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
+use ottla_records::clock::now_ms;
 
 use crate::consumer_groups::server;
 use crate::consumer_groups::{plan, reset};
@@ -313,7 +314,7 @@ impl Application<'_> {
         } else if let Some(text) = opts.value("to-datetime") {
             all(ResetTarget::Time(plan::date_time(text).map_err(unwrapped)?))
         } else if let Some(text) = opts.value("by-duration") {
-            all(ResetTarget::Time(reset::now_ms().saturating_sub(plan::duration_ms(text)?)))
+            all(ResetTarget::Time(now_ms().saturating_sub(plan::duration_ms(text)?)))
         } else {
             all(ResetTarget::Earliest)
         };

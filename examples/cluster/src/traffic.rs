@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, Fetc
 use ottla_protocol::messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_protocol::wire::Records;
+use ottla_records::clock::now_ms;
 use ottla_records::{BatchBuilder, BatchIter, NewRecord};
 
 /// The connect and request timeout.
@@ -242,9 +243,8 @@ async fn produce(mut to: Route, counters: &Counters) -> Result<()> {
     let mut last: Option<Instant> = None;
     let mut number = 0;
     while !counters.finish.load(Ordering::SeqCst) {
-        let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as i64);
         let mut batch = BatchBuilder::new(0).producer(id, epoch, number);
-        batch.append(&NewRecord::new(now_ms, None, Some(number.to_string().as_bytes())));
+        batch.append(&NewRecord::new(now_ms(), None, Some(number.to_string().as_bytes())));
         let batch = Bytes::from(batch.build());
         while let Some(code) = send(&mut to, batch.clone()).await {
             ensure!(

@@ -45,8 +45,16 @@ const PURE: &[&str] = &[
     "controller",
     "security",
 ];
-const IMPURE: &[&str] =
-    &["Instant::now", "SystemTime::now", "std::net", "std::thread", "new_v4(", "std::env", "std::process"];
+const IMPURE: &[&str] = &[
+    "Instant::now",
+    "SystemTime::now",
+    "clock::now_ms",
+    "std::net",
+    "std::thread",
+    "new_v4(",
+    "std::env",
+    "std::process",
+];
 
 // Split in two, so that this file does not match itself.
 const STUBS: &[&str] = &[concat!("todo", "!("), concat!("unimplemented", "!("), concat!("dbg", "!(")];

@@ -22,7 +22,7 @@ pub(crate) struct DiskLock<T> {
 }
 
 /// Returns a monotonic time that is never zero.
-fn now_ms() -> u64 {
+fn monotonic_ms() -> u64 {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
     ORIGIN.elapsed().as_millis() as u64 + 1
 }
@@ -47,7 +47,8 @@ impl<T> DiskLock<T> {
         }
         let guard = self.try_lock_for(BRIEF);
         if guard.is_none() {
-            let _ = self.busy_since_ms.compare_exchange(0, now_ms(), Ordering::Relaxed, Ordering::Relaxed);
+            let _ =
+                self.busy_since_ms.compare_exchange(0, monotonic_ms(), Ordering::Relaxed, Ordering::Relaxed);
         }
         guard
     }
@@ -83,7 +84,7 @@ impl<T> DiskLock<T> {
     /// Returns whether one holder has had the lock for longer than any work on a healthy disk takes.
     pub(crate) fn is_stuck(&self) -> bool {
         let since_ms = self.busy_since_ms.load(Ordering::Relaxed);
-        since_ms != 0 && self.mutex.is_locked() && Duration::from_millis(now_ms() - since_ms) >= STUCK
+        since_ms != 0 && self.mutex.is_locked() && Duration::from_millis(monotonic_ms() - since_ms) >= STUCK
     }
 
     /// Waits until the lock has been seen free, without blocking the thread.

@@ -4,12 +4,13 @@ use bytes::Bytes;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::ListOffsetsRequest;
 use ottla_protocol::messages::produce_request::TopicProduceData;
+use ottla_records::clock::now_ms;
 use ottla_records::{Attributes, Batch, BatchBuilder, BatchHeader, Compression, HEADER_SIZE, NewRecord, crc};
 use uuid::Uuid;
 
 use crate::fetch::{fetch, part};
 use crate::offsets::moment;
-use crate::support::{Client, Server, batch, code, frame, large, now_ms, produce};
+use crate::support::{Client, Server, batch, code, frame, large, produce};
 
 /// Changes a batch's header and recomputes its CRC.
 fn with_header(bytes: &[u8], change: impl FnOnce(&mut BatchHeader)) -> Vec<u8> {

@@ -2,11 +2,12 @@
 
 use ottla_protocol::messages::ListOffsetsRequest;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_records::clock::now_ms;
 use rustix::fs::{Advice, fadvise};
 
 use crate::dead_letters::{Member, NODE, set};
 use crate::fetch::{fetch, part, read};
-use crate::support::{Server, batch, batch_at, now_ms};
+use crate::support::{Server, batch, batch_at};
 
 const PARTITIONS: i32 = 6;
 const BATCHES: i64 = 200;

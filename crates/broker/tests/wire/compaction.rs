@@ -4,11 +4,12 @@ use std::time::{Duration, Instant};
 
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use ottla_records::clock::now_ms;
 use ottla_records::{BatchBuilder, NewRecord};
 
 use crate::fetch::{fetch, part, read};
 use crate::metrics::metrics;
-use crate::support::{Server, TEST_TIMEOUT, batch_at, now_ms};
+use crate::support::{Server, TEST_TIMEOUT, batch_at};
 
 /// Makes the log cleaner check for work continuously.
 const EAGER: &str = "log.cleaner.backoff.ms=20";

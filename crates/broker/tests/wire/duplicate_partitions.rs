@@ -8,11 +8,12 @@ use ottla_protocol::messages::delete_records_request::{DeleteRecordsPartition, D
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::produce_response::PartitionProduceResponse;
 use ottla_protocol::messages::{AlterReplicaLogDirsRequest, DeleteRecordsRequest, ProduceRequest};
+use ottla_records::clock::now_ms;
 use ottla_records::{BatchBuilder, Compression, NewRecord};
 
 use crate::fetch::{fetch, part, read};
 use crate::offsets::moment;
-use crate::support::{Client, Server, batch, code, now_ms};
+use crate::support::{Client, Server, batch, code};
 
 /// A request that names these partitions of topics in this order.
 fn produce(acks: i16, parts: Vec<(&str, i32, Vec<u8>)>) -> ProduceRequest {

@@ -15,9 +15,10 @@ use ottla_protocol::messages::{
     FindCoordinatorRequest, ListOffsetsRequest, OffsetCommitRequest, OffsetFetchRequest,
     OffsetForLeaderEpochRequest,
 };
+use ottla_records::clock::now_ms;
 use uuid::Uuid;
 
-use crate::support::{Client, Server, TEST_TIMEOUT, batch_at, code, now_ms};
+use crate::support::{Client, Server, TEST_TIMEOUT, batch_at, code};
 
 pub(crate) fn moment(topic: &str, partition_index: i32, timestamp: i64) -> ListOffsetsRequest {
     let partition = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };

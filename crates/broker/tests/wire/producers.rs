@@ -3,9 +3,10 @@
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_producers_request::TopicRequest;
 use ottla_protocol::messages::{DescribeProducersRequest, InitProducerIdRequest};
+use ottla_records::clock::now_ms;
 use ottla_records::{BatchBuilder, NewRecord};
 
-use crate::support::{Client, Server, code, now_ms};
+use crate::support::{Client, Server, code};
 
 pub(crate) fn numbered(producer: (i64, i16), sequence: i32, count: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new(0).producer(producer.0, producer.1, sequence);

@@ -20,6 +20,7 @@ use ottla_protocol::messages::produce_response::PartitionProduceResponse;
 use ottla_protocol::messages::{CreateTopicsRequest, MetadataRequest, ProduceRequest};
 use ottla_protocol::wire::{Message, Reader, Request};
 use ottla_protocol::{ApiKey, ErrorCode};
+use ottla_records::clock::now_ms;
 use ottla_records::{BatchBuilder, BatchIter, Compression, NewRecord};
 use uuid::Uuid;
 
@@ -265,10 +266,6 @@ pub(crate) fn produce(topic: &str, index: i32, acks: i16, batch: Vec<u8>) -> Pro
     let data = PartitionProduceData { index, records: Some(Bytes::from(batch).into()) };
     let topic = TopicProduceData { name: topic.to_owned(), partition_data: vec![data], ..Default::default() };
     ProduceRequest { acks, timeout_ms: 60_000, topic_data: vec![topic], ..Default::default() }
-}
-
-pub(crate) fn now_ms() -> i64 {
-    std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis() as i64
 }
 
 /// A batch of these values, stamped now.

@@ -16,12 +16,13 @@ use ottla_protocol::messages::{
     FetchRequest, FindCoordinatorRequest, InitProducerIdRequest, ListOffsetsRequest, ListTransactionsRequest,
     MetadataRequest, OffsetFetchRequest, TxnOffsetCommitRequest,
 };
+use ottla_records::clock::now_ms;
 use ottla_records::{Batch, BatchBuilder, BatchIter, NewRecord};
 use uuid::Uuid;
 
 use crate::fetch::{fetch, part};
 use crate::offsets::find_group;
-use crate::support::{Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, batch, code, now_ms, produce};
+use crate::support::{Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, batch, code, produce};
 
 const SETTINGS: &str = "transaction.state.log.num.partitions=3\ntransaction.state.log.replication.factor=1\n\
                         transaction.state.log.min.isr=1\ntransaction.abort.timed.out.transaction.cleanup.interval.ms=50";

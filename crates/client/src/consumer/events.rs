@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::{FetchResponse, MetadataResponse};
 use ottla_protocol::wire::Records;
+use ottla_records::clock::now_ms;
 use tokio::time::Instant;
 
 use super::fetched::Part;
@@ -349,8 +350,4 @@ fn is_retriable(error: &ConsumerError) -> bool {
         Some(code) => exception::retriable(code),
         None => matches!(error, ConsumerError::Cluster(_)),
     }
-}
-
-fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }

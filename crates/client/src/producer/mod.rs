@@ -16,9 +16,10 @@ mod transaction;
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use ottla_records::Header;
+use ottla_records::clock::now_ms;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -275,8 +276,4 @@ impl Drop for FlushGuard<'_> {
     fn drop(&mut self) {
         self.0.state.lock().flushes_in_progress -= 1;
     }
-}
-
-fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }

@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::task::Poll;
 
+use ottla_platform::coarse_time_ms;
 use ottla_records::Header;
 use ottla_records::builder::NewRecord;
 use ottla_records::ids::Offset;
 use parking_lot::Mutex;
 
 use super::jobs::Threads;
-use super::{CommitLog, CommitLogError, CommitLogOptions, CommitLogRecord, Records, now_ms};
+use super::{CommitLog, CommitLogError, CommitLogOptions, CommitLogRecord, Records};
 use crate::dir::DirError;
 
 /// An async [`CommitLog`] that works on any runtime.
@@ -61,7 +62,7 @@ impl AsyncCommitLog {
     /// # Errors
     /// See [`CommitLog::append`].
     pub async fn append(&self, value: impl AsRef<[u8]>) -> Result<Offset, CommitLogError> {
-        self.append_record(&NewRecord::new(now_ms(), None, Some(value.as_ref()))).await
+        self.append_record(&NewRecord::new(coarse_time_ms(), None, Some(value.as_ref()))).await
     }
 
     /// Appends a record with its own key, timestamp and headers, and returns its offset.

@@ -23,6 +23,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_platform::coarse_time_ms;
 use ottla_records::Decompressor;
 use ottla_records::builder::NewRecord;
 use ottla_records::ids::{Offset, TimestampMs};
@@ -76,12 +77,6 @@ pub struct CommitLog {
     shared: Arc<Handle>,
 }
 
-/// Reads the coarse clock, which is cheap enough to read for every record.
-#[inline]
-fn now_ms() -> TimestampMs {
-    ottla_platform::coarse_time_ms()
-}
-
 impl CommitLog {
     /// Opens the log in `path` with default options, creating the directory if needed.
     ///
@@ -103,7 +98,7 @@ impl CommitLog {
     /// See [`CommitLog::append_record`].
     #[inline]
     pub fn append(&self, value: impl AsRef<[u8]>) -> Result<Offset, CommitLogError> {
-        self.append_record(&NewRecord::new(now_ms(), None, Some(value.as_ref())))
+        self.append_record(&NewRecord::new(coarse_time_ms(), None, Some(value.as_ref())))
     }
 
     /// Appends a record with its own key, timestamp and headers, and returns its offset.
@@ -153,7 +148,7 @@ impl CommitLog {
         let Some(work) = work else { return Ok(end) };
         let flushed = self.shared.dir.flusher().flush(work)?;
         let noted = self.shared.with_writer(|writer| {
-            writer.log.flushed(&flushed, now_ms());
+            writer.log.flushed(&flushed, coarse_time_ms());
             let segment = last_segment(&writer.log);
             // Recovery rereads the whole segment that holds the recovery point, so one checkpoint per segment
             // is enough.

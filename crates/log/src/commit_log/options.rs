@@ -4,12 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_platform::coarse_time_ms;
 use ottla_records::Compression;
 
 use super::directory::{NAME, partition_in, prepare};
 use super::shared::{Handle, Shared};
 use super::writer::Writer;
-use super::{CommitLog, CommitLogError, now_ms};
+use super::{CommitLog, CommitLogError};
 use crate::config::LogConfig;
 use crate::dir::{CheckpointKind, DirOptions, LogDir, PartitionDir};
 use crate::log::{LoadReport, Log, OpenOptions};
@@ -105,7 +106,7 @@ impl CommitLogOptions {
             recovery_point: checkpoint(CheckpointKind::RecoveryPoint)?,
             log_start: checkpoint(CheckpointKind::LogStart)?,
             high_watermark: i64::MAX,
-            ..OpenOptions::new(Arc::new(self.config.clone()), now_ms(), clean)
+            ..OpenOptions::new(Arc::new(self.config.clone()), coarse_time_ms(), clean)
         };
         let (log, report) = match &partition {
             Some(partition) => Log::open(&dir, partition, &options)?,

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use ottla_platform::coarse_time_ms;
 use ottla_records::compress::Compressor;
 use ottla_records::ids::Offset;
 use ottla_records::validate::Accepted;
 use ottla_records::{Batch, TimestampType};
 use smallvec::SmallVec;
 
+use super::CommitLogError;
 use super::accumulator::ClosedBatch;
-use super::{CommitLogError, now_ms};
 use crate::config::LogConfig;
 use crate::log::{LeaderAppend, Log};
 
@@ -123,7 +124,7 @@ impl Writer {
             next = batch.next_offset();
             batches.push(Accepted { batch, timestamp: (TimestampType::CreateTime, batch.max_timestamp) });
         }
-        self.log.append_as_leader(&LeaderAppend::from_client(now_ms(), 0), &batches)?;
+        self.log.append_as_leader(&LeaderAppend::from_client(coarse_time_ms(), 0), &batches)?;
         // There are no replicas, so every record is committed.
         self.log.set_high_watermark(Offset::MAX);
         Ok(())
@@ -145,7 +146,7 @@ impl Writer {
 
     /// Applies retention and returns the number of deleted segments.
     pub(super) fn retain(&mut self) -> Result<usize, CommitLogError> {
-        let now_ms = now_ms();
+        let now_ms = coarse_time_ms();
         let deleted = self.log.apply_retention(now_ms)?;
         self.log.dir().remove_deleted_files(now_ms)?;
         Ok(deleted.segments())

@@ -7,13 +7,14 @@ mod merge;
 use std::collections::{BTreeMap, HashMap};
 
 use ottla_client::Cluster;
+use ottla_records::clock::now_ms;
 use ottla_status::report::{HistoryReport, TopicsReport};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{ApiError, Call, Route};
 use crate::node_report::{self, MissingNode, MissingReason};
-use crate::offset_metrics::{LagPoint, wall_ms};
+use crate::offset_metrics::LagPoint;
 pub(super) use merge::NodeHistories;
 use merge::{STEP_MS, TrafficHistory};
 
@@ -107,7 +108,7 @@ async fn cluster_history(call: Call, parameters: HistoryParameters) -> Result<Cl
         sampler.with_history(|history| history.of_cluster())
     };
     let (reports, lag) = tokio::join!(node_report::fetch_each::<HistoryReport>(&cluster, wanted), lag);
-    let (mut histories, now_ms) = (call.caller.overview_cache.histories.lock().await, wall_ms());
+    let (mut histories, now_ms) = (call.caller.overview_cache.histories.lock().await, now_ms());
     let missing = histories.update(&brokers, reports, now_ms);
     let traffic = histories.merge(parameters.node, now_ms);
     Ok(ClusterHistory { now_ms, traffic, lag: LagSeries::of(&lag), missing })

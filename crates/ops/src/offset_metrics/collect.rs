@@ -7,6 +7,7 @@ use std::time::Duration;
 use ottla_admin::{Admin, GroupDescription, GroupType, TopicIndex};
 use ottla_client::{Cluster, TopicPartition};
 use ottla_protocol::messages::MetadataResponse;
+use ottla_records::clock::now_ms;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
@@ -69,7 +70,7 @@ pub(super) async fn collect(
     };
     let found = tokio::join!(offsets(EARLIEST), offsets(LATEST));
     let has_all = is_small && purpose == Purpose::Metrics;
-    snapshot.update_partitions((&wanted, has_all), found, (Instant::now(), super::wall_ms()));
+    snapshot.update_partitions((&wanted, has_all), found, (Instant::now(), now_ms()));
 
     for _ in 0..LOOKUP_ROUNDS {
         let lookups = snapshot.wanted_lookups(LOOKUPS_PER_ROUND);

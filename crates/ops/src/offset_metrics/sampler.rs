@@ -6,14 +6,15 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ottla_records::clock::now_ms;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 
+use super::OffsetSnapshot;
 use super::collect::{Purpose, collect};
 use super::lag_history::{LagHistory, STEP_MS};
 use super::snapshot::STALE;
-use super::{OffsetSnapshot, wall_ms};
 use crate::cluster_client::ClusterClient;
 
 /// How long sampling continues after the last request.
@@ -120,7 +121,7 @@ impl Shared {
             if !self.store(snapshot, linger) {
                 return;
             }
-            let until_next_ms = STEP_MS - wall_ms().rem_euclid(STEP_MS);
+            let until_next_ms = STEP_MS - now_ms().rem_euclid(STEP_MS);
             // At least a second, so that rates are not computed from two readings at almost the same time.
             let _ = timeout(
                 Duration::from_millis(until_next_ms.max(1_000).unsigned_abs()),

@@ -10,8 +10,8 @@ use ottla_cli::args::jopt::{self, ParsedOptions, Parser};
 use ottla_cli::args::shared;
 use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{Consumer, Polled, Properties, TopicPartition};
+use ottla_records::clock::now_ms;
 
-use super::now_ms;
 use crate::clients::{self, Signals};
 use crate::java_format::{DateFormat, fixed};
 

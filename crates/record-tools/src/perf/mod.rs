@@ -8,9 +8,3 @@ mod stats;
 pub(crate) mod throttle;
 
 pub use share::run as run_share;
-
-/// Milliseconds since the epoch, by the wall clock.
-pub(crate) fn now_ms() -> i64 {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    now.map_or(0, |since| since.as_millis() as i64)
-}

@@ -11,10 +11,10 @@ use ottla_cli::args::argparse::{Arg, Namespace, Parser};
 use ottla_cli::files;
 use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{Producer, ProducerError, Properties, Sent, ToSend};
+use ottla_records::clock::now_ms;
 use ottla_records::random::splitmix64;
 use ottla_records::uuid_text;
 
-use super::now_ms;
 use super::stats::Stats;
 use super::throttle::Throttle;
 use crate::clients::{self, Signals};

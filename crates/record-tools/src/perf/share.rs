@@ -11,10 +11,10 @@ use ottla_cli::args::jopt::{self, ParsedOptions, Parser};
 use ottla_cli::args::shared;
 use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{AcknowledgeType, Properties, ShareConsumer};
+use ottla_records::clock::now_ms;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::now_ms;
 use crate::clients::{self, Signals};
 use crate::java_format::{DateFormat, fixed};
 

@@ -11,8 +11,8 @@ use ottla_cli::args::argparse::{Arg, Parser};
 use ottla_cli::args::table::OptionSpec;
 use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::Properties;
+use ottla_records::clock::now_ms;
 
-use crate::perf::now_ms;
 use crate::record_json::Json;
 
 pub use share::run as run_share;

@@ -9,10 +9,10 @@ use std::time::Duration;
 use ottla_cli::args::argparse::Parser;
 use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{Delivered, Producer, ProducerError, Properties, Sent, ToSend};
+use ottla_records::clock::now_ms;
 
 use super::event;
 use crate::clients::{self, Signals};
-use crate::perf::now_ms;
 use crate::perf::throttle::Throttle;
 use crate::record_json::Json;
 

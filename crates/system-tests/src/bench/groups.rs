@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use ottla_harness::machine::now_ms;
 
 use super::Scale;
 use super::report::Figures;
@@ -118,11 +119,6 @@ fn kills(java: &Java, nodes: &mut Nodes, figures: &mut Figures) -> Result<()> {
         figures.put(&format!("{protocol} group: kill -9 of the coordinator, to the next record"), "ms", ms);
     }
     Ok(())
-}
-
-fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    since.map_or(0, |since| since.as_millis() as i64)
 }
 
 /// Returns a group id for each protocol, all mapping to the same partition of `__consumer_offsets`.

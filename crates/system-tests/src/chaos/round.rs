@@ -11,6 +11,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_harness::machine::now_ms;
 use ottla_local_cluster::Process;
 
 use super::client::{self, Client};
@@ -400,7 +401,7 @@ impl<'a> Cluster<'a> {
 
     /// Copies the round's files out of the sandbox and returns their directory.
     fn save(&self, dir: &Path, report: &Report) -> Result<PathBuf> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis();
+        let now = now_ms();
         let to = process::target().join("system-tests/chaos").join(format!("{}-{now}", report.seed));
         fs::create_dir_all(&to)?;
         let mut file = File::create(to.join("findings.txt"))?;

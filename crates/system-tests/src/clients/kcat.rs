@@ -4,9 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use ottla_harness::machine::now_ms;
 use serde_json::Value;
 
 use super::Client;
@@ -172,10 +173,9 @@ impl Kcat {
     }
 
     fn times(&self) -> Result<()> {
-        let now = || SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map(|d| d.as_millis() as i64);
         self.produce("times", &["early".to_owned()], &["-p", "0"])?;
         thread::sleep(Duration::from_millis(30));
-        let between = now()?;
+        let between = now_ms();
         thread::sleep(Duration::from_millis(30));
         self.produce("times", &["late".to_owned()], &["-p", "0"])?;
         let topic = self.topic("times");
@@ -193,7 +193,7 @@ impl Kcat {
             record["payload"] == "late" && record["tstype"] == "create",
             "the later record, not {record}"
         );
-        ensure!(record["ts"].as_i64().is_some_and(|t| t > between && t <= now().unwrap_or(0)), "its time");
+        ensure!(record["ts"].as_i64().is_some_and(|t| t > between && t <= now_ms()), "its time");
         Ok(())
     }
 

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use ottla_admin::{Admin, GroupType, OffsetReset, ResetTarget, TopicIndex, all_ok};
 use ottla_cli::args::jopt::{ParsedOptions, Parser};
@@ -11,6 +10,7 @@ use ottla_cli::runtime::{self, Out, Stop, ToolException, java};
 use ottla_client::{Cluster, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::MetadataResponse;
+use ottla_records::clock::now_ms;
 
 use super::plan::{self, Offsets};
 use super::{Failure, error_line, layout, rethrown, server};
@@ -226,12 +226,6 @@ pub(crate) async fn new_offsets(
         )?;
     }
     Ok(resets.into_iter().map(|(at, reset)| (at, reset.to)).collect())
-}
-
-/// Returns the current time in milliseconds since the epoch.
-pub(crate) fn now_ms() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(now.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// Reads a plan file.

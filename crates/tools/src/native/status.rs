@@ -5,12 +5,13 @@ mod json_output;
 use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::process::ExitCode;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use clap::Parser;
 use ottla_cli::stdio::{self, Colour};
 use ottla_client::overview::{Health, Survey};
 use ottla_client::{Cluster, ClusterError};
+use ottla_records::clock::now_ms;
 
 use super::{Output, OutputFormat, base_properties, block_on, notices, parse, unreachable};
 use crate::json_output::json;
@@ -160,11 +161,6 @@ pub(super) fn coloured(health: Health) -> String {
         Health::Down | Health::Unreachable => Colour::Red,
     };
     stdio::coloured(health.as_str(), colour)
-}
-
-pub(super) fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 fn text(view: &Survey, notices: &[String], now_ms: i64) -> String {

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use ottla_cli::config_file;
@@ -19,6 +18,7 @@ use ottla_metadata::features::{self, KRAFT_VERSION, METADATA_VERSION};
 use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_quorum::METADATA_DIRECTORY;
 use ottla_raft::{Endpoints, HostPort, ReplicaKey, VersionRange, Voter, VoterSet};
+use ottla_records::clock::now_ms;
 use ottla_records::uuid_text;
 use uuid::Uuid;
 
@@ -101,7 +101,7 @@ pub fn format(plan: &FormatPlan) -> Result<Vec<Formatted>, FormatError> {
         }
     }
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as i64);
+    let now_ms = now_ms();
     let records = plan
         .bootstrap
         .records()

@@ -7,8 +7,9 @@ use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_producers_response::ProducerState;
+use ottla_records::clock::now_ms;
 
-use super::{failed, now_ms, server};
+use super::{failed, server};
 
 /// The most partitions in one request.
 const BATCH: usize = 500;

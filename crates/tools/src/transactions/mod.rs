@@ -11,12 +11,12 @@ pub(crate) use options::parser;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use ottla_cli::args::argparse::Namespace;
 use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, TopicPartition};
 use ottla_protocol::messages::describe_producers_response::ProducerState;
+use ottla_records::clock::now_ms;
 
 use server::Marker;
 
@@ -105,11 +105,6 @@ fn failed(action: String, exception: ToolException) -> Stop {
 
 fn partition(ns: &Namespace) -> TopicPartition {
     TopicPartition::new(ns.text("topic").unwrap_or_default(), ns.integer("partition").unwrap_or_default())
-}
-
-fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 async fn list(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<(), Stop> {

@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use hyper::StatusCode;
 use ottla_admin::moves::{self, Goal, Observer, Plan, Progress};
 use ottla_client::{Cluster, TopicPartition};
+use ottla_records::clock::now_ms;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::sync::Semaphore;
@@ -188,7 +189,7 @@ impl RunState {
         let status = &mut self.status;
         status.phase = if result.is_ok() { success } else { RunPhase::Failed };
         status.error = result.err().map(|why| one_line(&why));
-        status.ended_ms = Some(now_ms());
+        status.ended_ms = Some(now_ms() as u64);
         if status.phase == RunPhase::Done {
             (status.partitions_left, status.bytes_copied) = (0, status.bytes);
         }
@@ -197,10 +198,6 @@ impl RunState {
             None => tracing::info!("the console's reassignment {} ended: {:?}", status.id, status.phase),
         }
     }
-}
-
-fn now_ms() -> u64 {
-    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_millis() as u64)
 }
 
 /// A run, shared between its thread and the handlers.
@@ -228,7 +225,7 @@ impl Run {
             user,
             phase: RunPhase::Running,
             throttle,
-            started_ms: now_ms(),
+            started_ms: now_ms() as u64,
             ended_ms: None,
             partitions: moves.len(),
             partitions_left: moves.len(),

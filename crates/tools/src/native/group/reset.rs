@@ -2,6 +2,7 @@
 
 use ottla_admin::{GroupType, Offsets, ResetTarget};
 use ottla_client::{Cluster, TopicPartition};
+use ottla_records::clock::now_ms;
 
 use super::super::OutputFormat;
 use super::{error_text, offsets, show};
@@ -60,7 +61,7 @@ pub(super) async fn run(
     found: Result<Group, String>,
     form: OutputFormat,
 ) -> Result<String, String> {
-    let to = read_target(&reset_args.to, kafka::now_ms())?;
+    let to = read_target(&reset_args.to, now_ms())?;
     let group_type = match found {
         Ok(group) if group.state != "Empty" => {
             return Err(format!(

@@ -9,6 +9,7 @@ use ottla_client::{Cluster, Consumer, OffsetSpec, Polled, Start, TopicPartition}
 use ottla_protocol::messages::ProduceRequest;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::wire::Records;
+use ottla_records::clock::now_ms;
 use ottla_records::{BatchBuilder, NewRecord};
 use ottla_remote_storage::StoredSegment;
 use ottla_tiering::{METADATA_TOPIC, MetadataCache, MetadataRecord, RemoteSegment, SegmentState};
@@ -18,7 +19,6 @@ use super::TierError;
 use super::status::{TieredPartitions, check, list_offsets};
 use super::topics::{TIMEOUT_MS, partitions_of, retry};
 use crate::native::base_properties;
-use crate::native::status::now_ms;
 
 /// The longest time without a record before the read fails.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);

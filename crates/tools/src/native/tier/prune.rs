@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use ottla_admin::moves::bytes;
 use ottla_client::Cluster;
+use ottla_records::clock::now_ms;
 use ottla_records::crc::crc32c;
 use ottla_records::uuid_text;
 use ottla_remote_storage::{FindingKind, StoredSegment};
@@ -25,7 +26,7 @@ use super::unreferenced::Unreferenced;
 use super::{PruneOptions, TierError};
 use crate::json_output;
 use crate::native::OutputFormat;
-use crate::native::status::{now_ms, plain};
+use crate::native::status::plain;
 
 #[derive(Serialize)]
 struct Plan {
