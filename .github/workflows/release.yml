@@ -26,7 +26,7 @@ jobs:
       - name: Check that the tag is the workspace's version
         if: github.ref_type == 'tag'
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - run: cargo xtask dist --static --deb --rpm --fixtures
+      - run: cargo xtask dist --lto --static --deb --rpm --fixtures
       - name: Add the architecture to the file names that lack it
         env:
           ARCH: ${{ matrix.arch }}

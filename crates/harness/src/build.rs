@@ -11,38 +11,51 @@ use crate::process;
 /// neither compile again nor wait for Cargo's lock.
 pub const PREBUILT: &str = "OTTLA_PREBUILT";
 
-const RELEASE_PROFILE: &str = "release-lto";
+/// The profile of tagged releases: link-time optimisation, and a binary that does not depend on where it was built.
+pub const TAGGED_PROFILE: &str = "release-lto";
 
 /// Returns true if the caller has already built the binary.
 pub fn is_prebuilt() -> bool {
     std::env::var_os(PREBUILT).is_some()
 }
 
-/// The Cargo profile of the binary: `release-lto`, as in a release, unless `OTTLA_PROFILE` names another.
+/// The Cargo profile of the binary: `release`, which reuses the build of `cargo run --release`, unless `OTTLA_PROFILE`
+/// names another.
 pub fn profile() -> String {
     let chosen = std::env::var(PREBUILT).or_else(|_| std::env::var("OTTLA_PROFILE"));
-    chosen.unwrap_or_else(|_| RELEASE_PROFILE.to_owned())
+    chosen.unwrap_or_else(|_| "release".to_owned())
 }
 
 /// The path of the binary for `target`, or for the host.
 pub fn path(target: Option<&str>) -> PathBuf {
-    let profile = profile();
-    let directory = if profile == "dev" { "debug" } else { &profile };
+    path_in(&profile(), target)
+}
+
+fn path_in(profile: &str, target: Option<&str>) -> PathBuf {
+    let directory = if profile == "dev" { "debug" } else { profile };
     process::target().join(target.unwrap_or_default()).join(directory).join("ottla")
 }
 
-/// Builds the binary for `target`, or for the host, and returns its path.
+/// Builds the binary for `target`, or for the host, unless it is prebuilt, and returns its path.
 pub fn binary(target: Option<&str>) -> Result<PathBuf> {
-    if target.is_some() || !is_prebuilt() {
-        let mut cargo = process::cargo();
-        cargo.args(["build", "--quiet", "--profile", &profile(), "--package", "ottla-server"]);
-        cargo.args(target.map(|target| format!("--target={target}")));
-        if profile() == RELEASE_PROFILE {
-            make_reproducible(&mut cargo);
-        }
-        process::stream(&mut cargo)?;
+    if target.is_none() && is_prebuilt() { Ok(path(None)) } else { binary_in(&profile(), target) }
+}
+
+/// Builds the binary in the given profile, and returns its path.
+pub fn binary_in(profile: &str, target: Option<&str>) -> Result<PathBuf> {
+    process::stream(&mut command(profile, target))?;
+    Ok(path_in(profile, target))
+}
+
+fn command(profile: &str, target: Option<&str>) -> Command {
+    let mut cargo = process::cargo();
+    cargo.args(["build", "--profile", profile, "--package", "ottla-server"]);
+    cargo.args(target.map(|target| format!("--target={target}")));
+    // Other compiler flags would compile everything again.
+    if profile == TAGGED_PROFILE {
+        make_reproducible(&mut cargo);
     }
-    Ok(path(target))
+    cargo
 }
 
 /// Keeps this machine's directories and the time of the build out of the binary.
@@ -65,4 +78,15 @@ fn make_reproducible(cargo: &mut Command) {
     }
     // mimalloc embeds `__DATE__` and `__TIME__`.
     cargo.env("CFLAGS", c_flags.trim()).env("SOURCE_DATE_EPOCH", "0");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_tagged_releases_have_compiler_flags_of_their_own() {
+        let has_flags = |profile| command(profile, None).get_envs().any(|(_, value)| value.is_some());
+        assert_eq!(["release", TAGGED_PROFILE].map(has_flags), [false, true]);
+    }
 }

@@ -1,8 +1,9 @@
 //! `cargo xtask dist`: creates the release tree, with Kafka's layout, in `target/dist/ottla/`, and a
 //! reproducible `.tgz` of it with checksums.
 //!
-//! Options add a Debian package, an RPM, signatures and the test fixtures for other languages. Releases are linked
-//! statically (`--static`), so that they run on any Linux of the same architecture.
+//! Options add a Debian package, an RPM, signatures and the test fixtures for other languages. The binary is that of
+//! `cargo build --release`. Tagged releases add link-time optimisation (`--lto`) and are linked statically (`--static`),
+//! so that they run on any Linux of the same architecture.
 
 pub mod deb;
 mod linked;
@@ -24,8 +25,9 @@ use ottla_harness::{build, fixtures, machine, process};
 use signed::Signer;
 
 pub const USAGE: &str = "\
-usage: cargo xtask dist [--static] [--deb] [--rpm] [--revision N] [--fixtures] [--sign KEY] | --tree
+usage: cargo xtask dist [--lto] [--static] [--deb] [--rpm] [--revision N] [--fixtures] [--sign KEY] | --tree
 
+  --lto       compile again, with link-time optimisation and without local paths; releases do this
   --static    link statically with musl, so that the binary runs on any Linux of this architecture; releases do this
   --deb       also build a Debian package
   --rpm       also build an RPM package; needs rpmbuild
@@ -40,6 +42,7 @@ usage: cargo xtask dist [--static] [--deb] [--rpm] [--revision N] [--fixtures] [
 /// The options of `cargo xtask dist`.
 #[derive(Default)]
 struct Release {
+    lto: bool,
     is_static: bool,
     debian: bool,
     rpm: bool,
@@ -55,6 +58,7 @@ impl Release {
         let mut words = words.iter();
         while let Some(word) = words.next() {
             match *word {
+                "--lto" => release.lto = true,
                 "--static" => release.is_static = true,
                 "--ordered" => eprintln!("warning: --ordered is deprecated and has no effect"),
                 "--deb" => release.debian = true,
@@ -75,7 +79,10 @@ impl Release {
 /// Builds the binary, the release tree and the packages.
 fn run(release: &Release) -> Result<()> {
     let target = release.is_static.then(linked::target).transpose()?;
-    lay_out_with(&build::binary(target.as_deref())?)?;
+    lay_out_with(&match release.lto {
+        true => build::binary_in(build::TAGGED_PROFILE, target.as_deref())?,
+        false => build::binary(target.as_deref())?,
+    })?;
     println!("{}", tree().display());
     clear()?;
     let mut packages = vec![pack()?];

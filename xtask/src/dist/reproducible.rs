@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use ottla_harness::process;
 use ottla_harness::tally::Tally;
 
-/// Runs `cargo xtask dist --static --deb` in two fresh clones of `HEAD` and compares the checksums.
+/// Runs `cargo xtask dist --lto --static --deb` in two fresh clones of `HEAD` and compares the checksums.
 pub fn check() -> Result<()> {
     let mut tally = Tally::new("reproducible");
     tally.check("two builds of one commit are identical", || {
@@ -30,7 +30,7 @@ pub fn check() -> Result<()> {
 fn checksums(origin: &Path, clone: &Path) -> Result<String> {
     process::stream(Command::new("git").args(["clone", "--quiet"]).arg(origin).arg(clone))?;
     let mut cargo = process::cargo();
-    cargo.current_dir(clone).env_remove("CARGO_TARGET_DIR").env_remove("OTTLA_PROFILE");
-    process::stream(cargo.args(["xtask", "dist", "--static", "--deb"]))?;
+    cargo.current_dir(clone).env_remove("CARGO_TARGET_DIR");
+    process::stream(cargo.args(["xtask", "dist", "--lto", "--static", "--deb"]))?;
     Ok(fs::read_to_string(clone.join("target/dist/SHA256SUMS"))?)
 }
