@@ -1,13 +1,13 @@
 //! Runs three local nodes with a producer and a consumer, kills one node after another with SIGKILL, and
 //! checks that no acknowledged record is lost, duplicated or reordered.
 //!
-//! Run it with `cargo build --release && cargo run --release -p cluster`. It exits with status 1 if a check
-//! fails. `--stay` keeps the cluster running.
+//! Run it with `cargo run -p cluster`, or with `--release`. It builds the `ottla` binary if necessary, and exits with
+//! status 1 if a check fails. `--stay` keeps the cluster running.
 
 mod traffic;
 
 use std::path::PathBuf;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// Kill the nodes of a local cluster under load, and check that no record is lost.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Path of the ottla binary [default: next to this program].
+    /// Path of the ottla binary [default: built next to this program].
     #[arg(long)]
     ottla: Option<PathBuf>,
     /// Keep the cluster running at the end, until Ctrl-C.
@@ -44,8 +44,10 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: &Arguments) -> Result<()> {
+    let binary = arguments.ottla.clone().map_or_else(build_ottla, Ok)?;
+    ensure!(binary.is_file(), "{} does not exist; use cargo run, or pass --ottla FILE", binary.display());
     let start = Instant::now();
-    let mut cluster = Cluster::ephemeral(binary(arguments)?, Topology::combined(3))?;
+    let mut cluster = Cluster::ephemeral(binary, Topology::combined(3))?;
     cluster.start_all()?;
     cluster.wait_ready(LIMIT)?;
     println!("three nodes are ready after {} ms: {}", start.elapsed().as_millis(), cluster.bootstrap());
@@ -88,15 +90,19 @@ fn run(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-fn binary(arguments: &Arguments) -> Result<PathBuf> {
-    let beside = || Some(std::env::current_exe().ok()?.parent()?.join("ottla"));
-    let binary =
-        arguments.ottla.clone().or_else(beside).context("cannot find the ottla binary; pass --ottla FILE")?;
-    ensure!(
-        binary.is_file(),
-        "{} does not exist; run cargo build --release, or pass --ottla FILE",
-        binary.display()
-    );
+/// Returns the path of the `ottla` binary next to this program. Under `cargo run`, first builds it in the same profile.
+fn build_ottla() -> Result<PathBuf> {
+    let binary = std::env::current_exe()?.with_file_name("ottla");
+    let Some(cargo) = std::env::var_os("CARGO") else { return Ok(binary) };
+    let directory = binary.parent().and_then(|directory| directory.parent().zip(directory.file_name()));
+    let (target, profile) = directory.context("this program is not in Cargo's target directory")?;
+    let mut build = Command::new(cargo);
+    build.args(["build", "--package", "ottla-server", "--target-dir"]).arg(target);
+    if profile != "debug" {
+        build.arg("--profile").arg(profile);
+    }
+    let status = build.status().context("failed to run Cargo; pass --ottla FILE")?;
+    ensure!(status.success(), "failed to build the ottla binary ({status})");
     Ok(binary)
 }
 
