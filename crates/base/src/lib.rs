@@ -5,4 +5,5 @@ pub mod clock;
 pub mod ids;
 pub mod mutant;
 pub mod random;
+pub mod sort;
 pub mod uuid_text;
