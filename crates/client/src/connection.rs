@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_protocol::ApiKey;
 use ottla_protocol::frame::{LENGTH_BYTES, RequestHead};
-use ottla_protocol::wire::{Message, Reader, Request, Writer};
+use ottla_protocol::wire::{EncodeError, Message, Reader, Request, Writer};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -19,6 +19,7 @@ use crate::handshake::{self, Versions};
 use crate::io::{self, Outgoing, Pending};
 use crate::pending_response::PendingResponse;
 use crate::security::{AuthenticationFailure, Protected, Security};
+use crate::tasks::Boxed;
 use crate::{CallError, CloseReason, ConnectError};
 
 /// The capacity of the send queue. Callers wait when it is full.
@@ -123,84 +124,89 @@ impl Connection {
         // Apache Kafka reads a non-ASCII password from its own file as ISO-8859-1, and then expects that form.
         let is_denied = first.as_ref().is_err_and(|error| error.authentication_error().is_some());
         match is_denied.then(|| security.with_latin1_credentials()).flatten() {
-            Some(other) => Box::pin(Connection::attempt(host, port, options, &other)).await.or(first),
+            Some(other) => Connection::attempt(host, port, options, &other).await.or(first),
             None => first,
         }
     }
 
-    async fn attempt(
-        host: &str,
+    fn attempt<'a>(
+        host: &'a str,
         port: u16,
-        options: &Options,
-        security: &Security,
-    ) -> Result<Connection, ConnectError> {
-        let deadline = Instant::now() + options.connect_timeout;
-        let late = || ConnectError::Timeout { host: host.to_owned(), port, after: options.connect_timeout };
-        let dialled = async {
-            if let Some(gate) = security.gate() {
-                gate.becomes(true).await;
-            }
-            dial(host, port, options.receive_buffer_bytes).await
-        };
-        let stream = match timeout_at(deadline, dialled).await {
-            Ok(stream) => stream?,
-            Err(_) => return Err(late()),
-        };
-        let address = stream.peer_addr().map_err(|error| io_error(host, port, &error))?;
-        let local_address = stream.local_addr().map_err(|error| io_error(host, port, &error))?;
-        let (stream, lifetime_ms) =
-            match timeout_at(deadline, security.enter(stream, host, &options.client_id)).await {
-                Ok(entered) => entered.map_err(|error| io_error(host, port, &error))?,
+        options: &'a Options,
+        security: &'a Security,
+    ) -> Boxed<'a, Result<Connection, ConnectError>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + options.connect_timeout;
+            let late =
+                || ConnectError::Timeout { host: host.to_owned(), port, after: options.connect_timeout };
+            let dialled = async {
+                if let Some(gate) = security.gate() {
+                    gate.becomes(true).await;
+                }
+                dial(host, port, options.receive_buffer_bytes).await
+            };
+            let stream = match timeout_at(deadline, dialled).await {
+                Ok(stream) => stream?,
                 Err(_) => return Err(late()),
             };
-        let (outgoing, requests) = mpsc::channel(OUTGOING);
-        let (ended_sender, ended) = watch::channel(None);
-        let (pending, close) = (Arc::new(Pending::default()), Arc::new(Notify::new()));
-        let max = options.max_frame_bytes;
-        let lifecycle = io::Lifecycle {
-            pending: pending.clone(),
-            ended: ended_sender,
-            close: close.clone(),
-            lifetime_ms,
-        };
-        if let Some(gate) = security.gate() {
-            let (shut, close, mut over) = (gate.becomes(false), close.clone(), ended.clone());
-            tokio::spawn(async move {
-                tokio::select! {
-                    () = shut => close.notify_one(),
-                    _ = over.wait_for(Option::is_some) => {}
+            let address = stream.peer_addr().map_err(|error| io_error(host, port, &error))?;
+            let local_address = stream.local_addr().map_err(|error| io_error(host, port, &error))?;
+            let (stream, lifetime_ms) =
+                match timeout_at(deadline, security.enter(stream, host, &options.client_id)).await {
+                    Ok(entered) => entered.map_err(|error| io_error(host, port, &error))?,
+                    Err(_) => return Err(late()),
+                };
+            let (outgoing, requests) = mpsc::channel(OUTGOING);
+            let (ended_sender, ended) = watch::channel(None);
+            let (pending, close) = (Arc::new(Pending::default()), Arc::new(Notify::new()));
+            let max = options.max_frame_bytes;
+            let lifecycle = io::Lifecycle {
+                pending: pending.clone(),
+                ended: ended_sender,
+                close: close.clone(),
+                lifetime_ms,
+            };
+            if let Some(gate) = security.gate() {
+                let (shut, close, mut over) = (gate.becomes(false), close.clone(), ended.clone());
+                tokio::spawn(async move {
+                    tokio::select! {
+                        () = shut => close.notify_one(),
+                        _ = over.wait_for(Option::is_some) => {}
+                    }
+                });
+            }
+            match stream {
+                Protected::Plain(stream) => {
+                    tokio::spawn(io::run(stream.into_split(), requests, lifecycle, max))
                 }
-            });
-        }
-        match stream {
-            Protected::Plain(stream) => tokio::spawn(io::run(stream.into_split(), requests, lifecycle, max)),
-            Protected::Tls(stream) => {
-                tokio::spawn(io::run(tokio::io::split(stream), requests, lifecycle, max))
-            }
-        };
-        let mut inner = Inner {
-            address,
-            local_address,
-            client_id: options.client_id.clone(),
-            request_timeout: options.request_timeout,
-            max_frame_bytes: max,
-            next_correlation: AtomicI32::new(0),
-            outgoing,
-            pending,
-            ended,
-            close,
-            versions: Versions::default(),
-        };
-        let first = Connection(Arc::new(inner));
-        inner = match timeout_at(deadline, handshake::handshake(&first)).await {
-            Ok(Ok(versions)) => {
-                let inner = Arc::into_inner(first.0).expect("CLIENT-3 the connection is not shared yet");
-                Inner { versions, ..inner }
-            }
-            Ok(Err(CallError::Timeout(_))) | Err(_) => return Err(late()),
-            Ok(Err(why)) => return Err(ConnectError::Handshake { host: host.to_owned(), port, why }),
-        };
-        Ok(Connection(Arc::new(inner)))
+                Protected::Tls(stream) => {
+                    tokio::spawn(io::run(tokio::io::split(stream), requests, lifecycle, max))
+                }
+            };
+            let mut inner = Inner {
+                address,
+                local_address,
+                client_id: options.client_id.clone(),
+                request_timeout: options.request_timeout,
+                max_frame_bytes: max,
+                next_correlation: AtomicI32::new(0),
+                outgoing,
+                pending,
+                ended,
+                close,
+                versions: Versions::default(),
+            };
+            let first = Connection(Arc::new(inner));
+            inner = match timeout_at(deadline, handshake::handshake(&first)).await {
+                Ok(Ok(versions)) => {
+                    let inner = Arc::into_inner(first.0).expect("CLIENT-3 the connection is not shared yet");
+                    Inner { versions, ..inner }
+                }
+                Ok(Err(CallError::Timeout(_))) | Err(_) => return Err(late()),
+                Ok(Err(why)) => return Err(ConnectError::Handshake { host: host.to_owned(), port, why }),
+            };
+            Ok(Connection(Arc::new(inner)))
+        })
     }
 
     /// Returns the remote address.
@@ -229,8 +235,7 @@ impl Connection {
     /// # Errors
     /// [`CallError`].
     pub async fn call<R: Request>(&self, request: &R) -> Result<R::Response, CallError> {
-        let version = self.version_of::<R>()?;
-        self.call_at(version, request).await
+        self.call_within(self.version_of::<R>()?, request, self.0.request_timeout).await
     }
 
     /// Returns the version that [`Connection::call`] uses for `R`.
@@ -261,9 +266,7 @@ impl Connection {
         request: &R,
         within: Duration,
     ) -> Result<R::Response, CallError> {
-        let api = api_of::<R>();
-        self.0.versions.common(api, version, version)?;
-        let body = self.exchange(api, version, request, Some(within)).await?;
+        let body = self.exchange(self.encode_supported(version, request)?, Some(within)).await?;
         // Byte fields of the response are slices of the received frame.
         Ok(R::Response::decode_response(&body, version)?)
     }
@@ -316,25 +319,13 @@ impl Connection {
         }
     }
 
-    pub(crate) async fn exchange<M: Message>(
+    /// Sends a request and returns the response body.
+    pub(crate) async fn exchange(
         &self,
-        api: ApiKey,
-        version: i16,
-        request: &M,
+        request: Encoded,
         within: Option<Duration>,
     ) -> Result<Bytes, CallError> {
-        let (correlation, pieces) = self.encode(api, version, request)?;
-        self.send_encoded(api, version, (correlation, pieces), within).await
-    }
-
-    /// Sends an encoded request and returns the response body.
-    async fn send_encoded(
-        &self,
-        api: ApiKey,
-        version: i16,
-        (correlation, pieces): (i32, Outgoing),
-        within: Option<Duration>,
-    ) -> Result<Bytes, CallError> {
+        let Encoded { api, version, correlation, pieces } = request;
         let response = self.wait(correlation, pieces, within.unwrap_or(self.0.request_timeout)).await?;
         body_of(api, version, response)
     }
@@ -385,7 +376,7 @@ impl Connection {
         version: i16,
         request: &R,
     ) -> Result<PendingResponse, CallError> {
-        let (correlation, pieces) = self.encode(api_of::<R>(), version, request)?;
+        let Encoded { correlation, pieces, .. } = self.encode(version, request)?;
         self.post(correlation, pieces).await
     }
 
@@ -395,27 +386,48 @@ impl Connection {
         version: i16,
         request: &R,
     ) -> Result<(), CallError> {
-        let (_, pieces) = self.encode(api_of::<R>(), version, request)?;
-        self.enqueue(pieces).await
+        self.enqueue(self.encode(version, request)?.pieces).await
     }
 
-    fn encode<M: Message>(
+    /// Like [`Connection::encode`], but fails if the server does not support the version.
+    pub(crate) fn encode_supported<R: Request>(
+        &self,
+        version: i16,
+        request: &R,
+    ) -> Result<Encoded, CallError> {
+        self.0.versions.common(api_of::<R>(), version, version)?;
+        self.encode(version, request)
+    }
+
+    pub(crate) fn encode<R: Request>(&self, version: i16, request: &R) -> Result<Encoded, CallError> {
+        R::check_version(version).map_err(|_| EncodeError::Version { name: R::NAME, version })?;
+        self.frame(api_of::<R>(), version, R::is_flexible(version), &|w| request.write(w))
+    }
+
+    fn frame(
         &self,
         api: ApiKey,
         version: i16,
-        request: &M,
-    ) -> Result<(i32, Outgoing), CallError> {
-        M::check_version(version)
-            .map_err(|_| ottla_protocol::wire::EncodeError::Version { name: M::NAME, version })?;
+        is_flexible: bool,
+        write: &dyn Fn(&mut Writer) -> Result<(), EncodeError>,
+    ) -> Result<Encoded, CallError> {
         let head = self.head(api, version)?;
-        let mut w = Writer::new(head.bytes, version, M::is_flexible(version));
-        request.write(&mut w)?;
+        let mut w = Writer::new(head.bytes, version, is_flexible);
+        write(&mut w)?;
         let size = w.written_bytes() - LENGTH_BYTES;
         self.check_size(size)?;
         w.buf()[..LENGTH_BYTES].copy_from_slice(&(size as i32).to_be_bytes());
         let (bytes, gathered) = w.into_parts();
-        Ok((head.correlation, io::pieces(bytes, gathered)))
+        Ok(Encoded { api, version, correlation: head.correlation, pieces: io::pieces(bytes, gathered) })
     }
+}
+
+/// A request frame. Sending it needs no code that is generic over the request type.
+pub(crate) struct Encoded {
+    api: ApiKey,
+    pub(crate) version: i16,
+    correlation: i32,
+    pieces: Outgoing,
 }
 
 struct Head {

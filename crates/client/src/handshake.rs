@@ -54,7 +54,7 @@ pub(crate) async fn handshake(connection: &Connection) -> Result<Versions, CallE
         client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
     };
     let mut version = FIRST;
-    let body = connection.exchange(ApiKey::ApiVersions, version, &request, None).await?;
+    let body = connection.exchange(connection.encode(version, &request)?, None).await?;
     let refused = body.get(..2) == Some(&ErrorCode::UnsupportedVersion.code().to_be_bytes());
     if !refused {
         return Ok(Versions::new(ApiVersionsResponse::decode_sharing(&body, version)?));
@@ -64,6 +64,6 @@ pub(crate) async fn handshake(connection: &Connection) -> Result<Versions, CallE
     version = known.common(ApiKey::ApiVersions, 0, version - 1).unwrap_or(0);
     let named = version >= SOFTWARE_NAME_FROM;
     let request = if named { request } else { ApiVersionsRequest::default() };
-    let body = connection.exchange(ApiKey::ApiVersions, version, &request, None).await?;
+    let body = connection.exchange(connection.encode(version, &request)?, None).await?;
     Ok(Versions::new(ApiVersionsResponse::decode_sharing(&body, version)?))
 }

@@ -25,6 +25,8 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use proxy::Proxies;
 
+use crate::tasks::Boxed;
+
 /// A JWKS or a token is far smaller.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 /// The deadline of a request to an issuer, including its redirects.
@@ -153,13 +155,19 @@ impl HttpEndpoint {
         outcome.map_err(HttpError::Request)
     }
 
-    async fn request(&self, authorization: Option<&str>, form: Option<&str>) -> Result<String, String> {
-        let outcome = timeout(REQUEST_TIMEOUT, self.follow(authorization, form)).await;
-        let outcome =
-            outcome.unwrap_or_else(|_| Err(format!("no response within {} s", REQUEST_TIMEOUT.as_secs())));
-        outcome.map_err(|why| match self.proxies.for_url(&self.url) {
-            Some(proxy) => format!("{self:?} (through the proxy {}): {why}", shown(proxy)),
-            None => format!("{self:?}: {why}"),
+    fn request<'a>(
+        &'a self,
+        authorization: Option<&'a str>,
+        form: Option<&'a str>,
+    ) -> Boxed<'a, Result<String, String>> {
+        Box::pin(async move {
+            let outcome = timeout(REQUEST_TIMEOUT, self.follow(authorization, form)).await;
+            let outcome = outcome
+                .unwrap_or_else(|_| Err(format!("no response within {} s", REQUEST_TIMEOUT.as_secs())));
+            outcome.map_err(|why| match self.proxies.for_url(&self.url) {
+                Some(proxy) => format!("{self:?} (through the proxy {}): {why}", shown(proxy)),
+                None => format!("{self:?}: {why}"),
+            })
         })
     }
 

@@ -18,6 +18,7 @@ pub mod properties;
 mod security;
 mod share_consumer;
 pub mod streams;
+mod tasks;
 mod tokens;
 
 pub use cluster::{
@@ -38,6 +39,7 @@ pub use producer::{Delivered, Producer, ProducerError, ProducerStats, Sent, ToSe
 pub use properties::{Properties, PropertiesError, Role, Unknown};
 pub use security::Security;
 pub use share_consumer::{AcknowledgeOutcome, AcknowledgeType, ShareConsumer, SharedRecords};
+pub use tasks::TaskSet;
 
 #[allow(deprecated)]
 pub use {

@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{ClusterError, Settings};
+use crate::tasks::Boxed;
 use crate::{CallError, ConnectError, Connection, Options, Peer, Security};
 
 /// The timeout of a DNS lookup.
@@ -64,21 +65,27 @@ pub(super) fn address(host: &str, port: u16) -> String {
 }
 
 /// Connects to all `peers` concurrently. If all fail, retries briefly as long as one of them may be starting.
-pub(super) async fn first(peers: &[Peer], settings: &Settings) -> Result<Bootstrapped, ClusterError> {
-    let until = Instant::now() + REFUSED_RETRY_TIMEOUT;
-    loop {
-        let failures = match round(peers, settings).await {
-            Ok(found) => return Ok(found),
-            Err(failures) => failures,
-        };
-        let passing =
-            |failure: &Failure| failure.2.is_refused() || matches!(failure.2, ConnectError::NotYet { .. });
-        if !failures.iter().any(passing) || Instant::now() + PAUSE > until {
-            let attempts = failures.into_iter().map(|(_, address, why)| (address, why)).collect();
-            return Err(ClusterError::Bootstrap { attempts });
+pub(super) fn first<'a>(
+    peers: &'a [Peer],
+    settings: &'a Settings,
+) -> Boxed<'a, Result<Bootstrapped, ClusterError>> {
+    Box::pin(async move {
+        let until = Instant::now() + REFUSED_RETRY_TIMEOUT;
+        loop {
+            let failures = match round(peers, settings).await {
+                Ok(found) => return Ok(found),
+                Err(failures) => failures,
+            };
+            let passing = |failure: &Failure| {
+                failure.2.is_refused() || matches!(failure.2, ConnectError::NotYet { .. })
+            };
+            if !failures.iter().any(passing) || Instant::now() + PAUSE > until {
+                let attempts = failures.into_iter().map(|(_, address, why)| (address, why)).collect();
+                return Err(ClusterError::Bootstrap { attempts });
+            }
+            sleep(PAUSE).await;
         }
-        sleep(PAUSE).await;
-    }
+    })
 }
 
 async fn round(peers: &[Peer], settings: &Settings) -> Result<Bootstrapped, Vec<Failure>> {

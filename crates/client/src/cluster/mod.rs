@@ -26,6 +26,7 @@ pub use error_codes::ErrorCodes as Answer;
 pub use offsets::{Isolation, OffsetAndTimestamp, OffsetSpec};
 
 use crate::properties::{Properties, PropertiesError};
+use crate::tasks::Boxed;
 use crate::{Backoff, ConnectError, Connection, Options, Peers, Security};
 use view::View;
 
@@ -152,42 +153,50 @@ impl Cluster {
         Cluster::enter(bootstrap, properties, true).await
     }
 
-    async fn enter(list: &str, properties: &Properties, controllers: bool) -> Result<Cluster, ClusterError> {
-        let key = if controllers { "bootstrap.controllers" } else { "bootstrap.servers" };
-        let bootstrap = bootstrap::parse(list, key)?;
-        let settings = Settings::new(properties)?;
-        let found = bootstrap::first(&bootstrap, &settings).await?;
-        bootstrap::check_listener_type(&found, controllers)?;
-        let backoff = Backoff {
-            first: properties.millis("reconnect.backoff.ms")?,
-            most: properties.millis("reconnect.backoff.max.ms")?,
-        };
-        let ways = (settings.options.clone(), settings.security.clone());
-        let peers = Peers::secured(ways, backoff, random, |peer, event| {
-            let (id, host, port) = (peer.id, &peer.host, peer.port);
-            match event {
-                crate::PeerEvent::Connected => tracing::debug!("connected to node {id} ({host}:{port})"),
-                crate::PeerEvent::Broken(reason) => {
-                    tracing::debug!("lost the connection to node {id} ({host}:{port}): {reason}");
+    fn enter<'a>(
+        list: &'a str,
+        properties: &'a Properties,
+        controllers: bool,
+    ) -> Boxed<'a, Result<Cluster, ClusterError>> {
+        Box::pin(async move {
+            let key = if controllers { "bootstrap.controllers" } else { "bootstrap.servers" };
+            let bootstrap = bootstrap::parse(list, key)?;
+            let settings = Settings::new(properties)?;
+            let found = bootstrap::first(&bootstrap, &settings).await?;
+            bootstrap::check_listener_type(&found, controllers)?;
+            let backoff = Backoff {
+                first: properties.millis("reconnect.backoff.ms")?,
+                most: properties.millis("reconnect.backoff.max.ms")?,
+            };
+            let ways = (settings.options.clone(), settings.security.clone());
+            let peers = Peers::secured(ways, backoff, random, |peer, event| {
+                let (id, host, port) = (peer.id, &peer.host, peer.port);
+                match event {
+                    crate::PeerEvent::Connected => tracing::debug!("connected to node {id} ({host}:{port})"),
+                    crate::PeerEvent::Broken(reason) => {
+                        tracing::debug!("lost the connection to node {id} ({host}:{port}): {reason}");
+                    }
+                    crate::PeerEvent::Failed(error) => {
+                        tracing::debug!("failed to connect to node {id}: {error}")
+                    }
                 }
-                crate::PeerEvent::Failed(error) => tracing::debug!("failed to connect to node {id}: {error}"),
-            }
-        });
-        let cluster = Cluster(Arc::new(Inner {
-            properties: properties.clone(),
-            settings,
-            controllers,
-            peers,
-            bootstrap,
-            failures: found.failures,
-            first: Mutex::new(Some((found.at, found.connection))),
-            view: RwLock::default(),
-            coordinators: Mutex::default(),
-            retried: Mutex::default(),
-            turn: AtomicUsize::new(random().into()),
-        }));
-        cluster.refresh().await?;
-        Ok(cluster)
+            });
+            let cluster = Cluster(Arc::new(Inner {
+                properties: properties.clone(),
+                settings,
+                controllers,
+                peers,
+                bootstrap,
+                failures: found.failures,
+                first: Mutex::new(Some((found.at, found.connection))),
+                view: RwLock::default(),
+                coordinators: Mutex::default(),
+                retried: Mutex::default(),
+                turn: AtomicUsize::new(random().into()),
+            }));
+            cluster.refresh().await?;
+            Ok(cluster)
+        })
     }
 
     /// Returns the bootstrap servers that failed although another one responded: the node id (-1 for the

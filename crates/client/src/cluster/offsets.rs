@@ -9,6 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::{Cluster, ClusterError, TopicPartition};
+use crate::tasks::Boxed;
 
 /// The offset to look up, like Kafka's `OffsetSpec`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -117,31 +118,33 @@ impl Cluster {
     }
 
     /// Sends one ListOffsets request to each leader concurrently.
-    async fn offsets_once(
-        &self,
-        left: &[(TopicPartition, OffsetSpec)],
-        leaders: &BTreeMap<TopicPartition, i32>,
+    fn offsets_once<'a>(
+        &'a self,
+        left: &'a [(TopicPartition, OffsetSpec)],
+        leaders: &'a BTreeMap<TopicPartition, i32>,
         isolation: Isolation,
-    ) -> OffsetResults {
-        let mut by_node: BTreeMap<i32, Vec<(TopicPartition, OffsetSpec)>> = BTreeMap::new();
-        for (partition, spec) in left {
-            if let Some(leader) = leaders.get(partition) {
-                by_node.entry(*leader).or_default().push((partition.clone(), *spec));
+    ) -> Boxed<'a, OffsetResults> {
+        Box::pin(async move {
+            let mut by_node: BTreeMap<i32, Vec<(TopicPartition, OffsetSpec)>> = BTreeMap::new();
+            for (partition, spec) in left {
+                if let Some(leader) = leaders.get(partition) {
+                    by_node.entry(*leader).or_default().push((partition.clone(), *spec));
+                }
             }
-        }
-        let mut calls = JoinSet::new();
-        for (node, requested) in by_node {
-            let cluster = self.clone();
-            calls.spawn(async move { cluster.offsets_of(node, requested, isolation).await });
-        }
-        let mut results = OffsetResults::new();
-        while let Some(done) = calls.join_next().await {
-            match done {
-                Ok(responses) => results.extend(responses),
-                Err(gone) => std::panic::resume_unwind(gone.into_panic()),
+            let mut calls = JoinSet::new();
+            for (node, requested) in by_node {
+                let cluster = self.clone();
+                calls.spawn(async move { cluster.offsets_of(node, requested, isolation).await });
             }
-        }
-        results
+            let mut results = OffsetResults::new();
+            while let Some(done) = calls.join_next().await {
+                match done {
+                    Ok(responses) => results.extend(responses),
+                    Err(gone) => std::panic::resume_unwind(gone.into_panic()),
+                }
+            }
+            results
+        })
     }
 
     async fn offsets_of(

@@ -2,16 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
-use ottla_protocol::wire::Request;
+use ottla_protocol::wire::{Message, Request};
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, sleep, timeout_at};
 
 use super::attempts::{Attempts, is_retriable, waits_for_coordinator};
 use super::view::NodeConnection;
 use super::{Cluster, ClusterError, CoordinatorKind, ErrorCodes, Node, bootstrap};
-use crate::{CallError, exception};
+use crate::connection::Encoded;
+use crate::tasks::Boxed;
+use crate::{CallError, Connection, exception};
 
 /// How long to retry a node that cannot be connected to. It is short because command-line users are waiting.
 const CONNECT_RETRY_TIMEOUT: Duration = Duration::from_millis(4500);
@@ -245,7 +248,7 @@ impl Cluster {
             Target::Controller { .. } => self.any_connection().await,
             Target::Node(id) => self.line(id).await,
             Target::Coordinator(kind, key) => {
-                let id = Box::pin(self.coordinator_id(kind, key)).await?;
+                let id = self.coordinator_id(kind, key).await?;
                 self.line(id).await
             }
         }
@@ -264,28 +267,52 @@ impl Cluster {
     {
         let waits_for_quota = !matches!(target, Target::Controller { waits_for_quota: false });
         let mut attempts = Attempts::new(R::KEY, R::NAME, self.0.settings.call_timeout, waits_for_quota);
+        let mut failure = None;
         loop {
-            let error = match self.connection_to(target).await {
-                Ok(line) => {
-                    attempts.unreachable_since = None;
-                    match self.once(&line, most, request, attempts.until).await {
-                        Ok(response) => match attempts.retriable_error(&|see| response.codes(see)) {
-                            Some(error) => error,
-                            None => {
-                                self.note_attempt(R::KEY, None);
-                                return Ok(response);
-                            }
-                        },
-                        Err(error) => {
-                            self.leave_first(&line.connection);
-                            error
+            let line = self.next_connection(target, &mut attempts, failure).await?;
+            let version = line.connection.version_of::<R>();
+            let frame =
+                version.and_then(|version| line.connection.encode_supported(version.min(most), request));
+            let response = self.send(&line.connection, frame, attempts.until).await;
+            failure = Some(
+                match response.and_then(|(body, version)| Ok(R::Response::decode_response(&body, version)?)) {
+                    Ok(response) => match attempts.retriable_error(&|see| response.codes(see)) {
+                        Some(error) => error,
+                        None => {
+                            self.note_attempt(R::KEY, None);
+                            return Ok(response);
                         }
+                    },
+                    Err(why) => {
+                        self.leave_first(&line.connection);
+                        failed(&line, R::NAME, why)
                     }
-                }
-                Err(error) => error,
-            };
-            self.prepare_next(target, &mut attempts, error).await?;
+                },
+            );
         }
+    }
+
+    /// Returns the connection for the next attempt. `failure` is the error of the previous one.
+    fn next_connection<'a>(
+        &'a self,
+        target: Target<'a>,
+        attempts: &'a mut Attempts,
+        mut failure: Option<ClusterError>,
+    ) -> Boxed<'a, Result<NodeConnection, ClusterError>> {
+        Box::pin(async move {
+            loop {
+                if let Some(error) = failure {
+                    self.prepare_next(target, attempts, error).await?;
+                }
+                match self.connection_to(target).await {
+                    Ok(line) => {
+                        attempts.unreachable_since = None;
+                        return Ok(line);
+                    }
+                    Err(error) => failure = Some(error),
+                }
+            }
+        })
     }
 
     /// Backs off and refreshes the metadata before a retry. Returns an error if the call must not be retried.
@@ -326,23 +353,25 @@ impl Cluster {
         }
         // The failure may be caused by stale metadata. If the refresh fails, the cached metadata is kept.
         if !matches!(target, Target::Any) && error.code() != Some(ErrorCode::ThrottlingQuotaExceeded) {
-            let _ = timeout_at(attempts.until, Box::pin(self.refresh())).await;
+            let _ = timeout_at(attempts.until, self.refresh()).await;
         }
         Ok(())
     }
 
-    async fn once<R: Request>(
-        &self,
-        line: &NodeConnection,
-        most: i16,
-        request: &R,
+    /// Makes one attempt, and returns the response body and its version.
+    fn send<'a>(
+        &'a self,
+        connection: &'a Connection,
+        frame: Result<Encoded, CallError>,
         until: Instant,
-    ) -> Result<R::Response, ClusterError> {
-        let left = until.saturating_duration_since(Instant::now());
-        let within = self.0.settings.options.request_timeout.min(left).max(Duration::from_millis(1));
-        let version = line.connection.version_of::<R>().map_err(|why| failed(line, R::NAME, why))?.min(most);
-        let response = line.connection.call_within(version, request, within).await;
-        response.map_err(|why| failed(line, R::NAME, why))
+    ) -> Boxed<'a, Result<(Bytes, i16), CallError>> {
+        Box::pin(async move {
+            let left = until.saturating_duration_since(Instant::now());
+            let within = self.0.settings.options.request_timeout.min(left).max(Duration::from_millis(1));
+            let frame = frame?;
+            let version = frame.version;
+            Ok((connection.exchange(frame, Some(within)).await?, version))
+        })
     }
 }
 

@@ -8,6 +8,7 @@ use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
 use tokio::time::{Instant, sleep};
 
 use super::{Cluster, ClusterError, TopicPartition};
+use crate::tasks::Boxed;
 
 impl Cluster {
     /// Fetches the metadata of the given topics, or of all for `None`, sorted by name and partition. Never
@@ -20,27 +21,29 @@ impl Cluster {
     }
 
     /// Like [`Cluster::metadata`]; `create` allows automatic topic creation.
-    pub(crate) async fn fetch_metadata(
-        &self,
-        topics: Option<&[&str]>,
+    pub(crate) fn fetch_metadata<'a>(
+        &'a self,
+        topics: Option<&'a [&'a str]>,
         create: bool,
-    ) -> Result<MetadataResponse, ClusterError> {
-        let named = |name: &&str| MetadataRequestTopic {
-            name: Some((*name).to_owned()),
-            ..MetadataRequestTopic::default()
-        };
-        let request = MetadataRequest {
-            topics: topics.map(|topics| topics.iter().map(named).collect()),
-            allow_auto_topic_creation: create,
-            ..MetadataRequest::default()
-        };
-        let mut response = self.any(&request).await?;
-        response.topics.sort_by(|a, b| a.name.cmp(&b.name));
-        for topic in &mut response.topics {
-            topic.partitions.sort_by_key(|partition| partition.partition_index);
-        }
-        self.update_metadata(&response);
-        Ok(response)
+    ) -> Boxed<'a, Result<MetadataResponse, ClusterError>> {
+        Box::pin(async move {
+            let named = |name: &&str| MetadataRequestTopic {
+                name: Some((*name).to_owned()),
+                ..MetadataRequestTopic::default()
+            };
+            let request = MetadataRequest {
+                topics: topics.map(|topics| topics.iter().map(named).collect()),
+                allow_auto_topic_creation: create,
+                ..MetadataRequest::default()
+            };
+            let mut response = self.any(&request).await?;
+            response.topics.sort_by(|a, b| a.name.cmp(&b.name));
+            for topic in &mut response.topics {
+                topic.partitions.sort_by_key(|partition| partition.partition_index);
+            }
+            self.update_metadata(&response);
+            Ok(response)
+        })
     }
 
     /// Returns the leader of each partition. Waits up to `default.api.timeout.ms` for leaderless partitions

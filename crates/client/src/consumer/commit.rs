@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use super::group::Identity;
 use super::{Committed, Consumer, ConsumerError, Mode, tasks};
+use crate::tasks::Boxed;
 use crate::{
     Cluster, ClusterError, CoordinatorKind, Isolation, OffsetAndTimestamp, OffsetSpec, TopicPartition,
 };
@@ -197,23 +198,26 @@ impl Consumer {
 }
 
 /// Commits offsets. After `STALE_MEMBER_EPOCH`, waits for a heartbeat to deliver the new epoch and retries.
-async fn commit(
-    cluster: &Cluster,
-    group: &str,
+fn commit<'a>(
+    cluster: &'a Cluster,
+    group: &'a str,
     mut request: OffsetCommitRequest,
     mut epochs: Option<watch::Receiver<i32>>,
-) -> Result<(), ConsumerError> {
-    loop {
-        let sent = send(cluster, group, &request).await;
-        let is_stale = sent.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::StaleMemberEpoch));
-        let Some(epochs) = epochs.as_mut().filter(|_| is_stale) else { return sent };
-        let stale = request.generation_id_or_member_epoch;
-        request.generation_id_or_member_epoch =
-            match timeout(EPOCH_WITHIN, epochs.wait_for(|epoch| *epoch > stale)).await {
-                Ok(Ok(epoch)) => *epoch,
-                _ => return Err(ConsumerError::CommitFailed),
-            };
-    }
+) -> Boxed<'a, Result<(), ConsumerError>> {
+    Box::pin(async move {
+        loop {
+            let sent = send(cluster, group, &request).await;
+            let is_stale =
+                sent.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::StaleMemberEpoch));
+            let Some(epochs) = epochs.as_mut().filter(|_| is_stale) else { return sent };
+            let stale = request.generation_id_or_member_epoch;
+            request.generation_id_or_member_epoch =
+                match timeout(EPOCH_WITHIN, epochs.wait_for(|epoch| *epoch > stale)).await {
+                    Ok(Ok(epoch)) => *epoch,
+                    _ => return Err(ConsumerError::CommitFailed),
+                };
+        }
+    })
 }
 
 async fn send(cluster: &Cluster, group: &str, request: &OffsetCommitRequest) -> Result<(), ConsumerError> {

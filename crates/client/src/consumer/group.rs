@@ -20,6 +20,7 @@ use super::ConsumerError;
 use super::assignor::{self, Member, Strategy, Subscription};
 use super::settings::GroupSettings;
 use super::tasks::Event;
+use crate::tasks::Boxed;
 use crate::{CallError, Cluster, ClusterError, CoordinatorKind, TopicPartition, exception};
 
 const CONSUMER: &str = "consumer";
@@ -64,31 +65,33 @@ enum GroupFailure {
 }
 
 /// Runs JoinGroup and SyncGroup until the member has an assignment.
-pub(super) async fn join(
+pub(super) fn join(
     cluster: Cluster,
     settings: GroupSettings,
     mut identity: Identity,
     mut subscription: Subscription,
-) -> Result<Joined, ConsumerError> {
-    let mut forgotten = false;
-    for failures in 1.. {
-        match attempt(&cluster, &settings, &mut identity, &subscription).await {
-            Ok((assignment, assigned_topics)) => {
-                return Ok(Joined { identity, assignment, assigned_topics, forgotten });
+) -> Boxed<'static, Result<Joined, ConsumerError>> {
+    Box::pin(async move {
+        let mut forgotten = false;
+        for failures in 1.. {
+            match attempt(&cluster, &settings, &mut identity, &subscription).await {
+                Ok((assignment, assigned_topics)) => {
+                    return Ok(Joined { identity, assignment, assigned_topics, forgotten });
+                }
+                Err(GroupFailure::Again { pause: false }) => continue,
+                Err(GroupFailure::Again { pause: true }) => {}
+                Err(GroupFailure::Moved) => cluster.forget_coordinator(CoordinatorKind::Group, &settings.id),
+                Err(GroupFailure::Forgotten) => {
+                    identity = Identity::unknown();
+                    (subscription.owned, subscription.generation) = (Vec::new(), -1);
+                    forgotten = true;
+                }
+                Err(GroupFailure::Fatal(error)) => return Err(error),
             }
-            Err(GroupFailure::Again { pause: false }) => continue,
-            Err(GroupFailure::Again { pause: true }) => {}
-            Err(GroupFailure::Moved) => cluster.forget_coordinator(CoordinatorKind::Group, &settings.id),
-            Err(GroupFailure::Forgotten) => {
-                identity = Identity::unknown();
-                (subscription.owned, subscription.generation) = (Vec::new(), -1);
-                forgotten = true;
-            }
-            Err(GroupFailure::Fatal(error)) => return Err(error),
+            sleep(cluster.pause(failures)).await;
         }
-        sleep(cluster.pause(failures)).await;
-    }
-    unreachable!("CLIENT-14 attempts do not run out")
+        unreachable!("CLIENT-14 attempts do not run out")
+    })
 }
 
 type Given = (Vec<TopicPartition>, Option<BTreeMap<Arc<str>, i32>>);
@@ -222,67 +225,70 @@ fn check_error_code(code: i16, group: &str) -> Result<(), GroupFailure> {
 
 /// Sends heartbeats until the member is fenced or the task is aborted. `polled` holds the milliseconds from
 /// `began` to the last poll; the member leaves the group if `max.poll.interval.ms` is exceeded (KIP-62).
-pub(super) async fn beat(
+pub(super) fn beat(
     cluster: Cluster,
     settings: GroupSettings,
     identity: Identity,
     polled: Arc<AtomicU64>,
     began: Instant,
     events: mpsc::UnboundedSender<Event>,
-) {
-    let request = HeartbeatRequest {
-        group_id: settings.id.clone(),
-        generation_id: identity.generation,
-        member_id: identity.member.clone(),
-        group_instance_id: settings.instance.clone(),
-    };
-    let mut rejoin_reported = false;
-    let mut pause = settings.heartbeat;
-    loop {
-        sleep(pause).await;
-        pause = settings.heartbeat;
-        let idle = began.elapsed().saturating_sub(Duration::from_millis(polled.load(Ordering::Relaxed)));
-        if idle > settings.max_poll {
-            tracing::warn!(
-                "leaving group {}: poll was not called for {} ms, longer than max.poll.interval.ms",
-                settings.id,
-                idle.as_millis()
-            );
-            leave(&cluster, &settings, &identity, "consumer poll timeout has expired.").await;
-            let _ = events.send(Event::Lost { generation: identity.generation, error: None });
-            return;
-        }
-        let response =
-            cluster.call_coordinator(CoordinatorKind::Group, &settings.id, &request, settings.session).await;
-        let code = match response {
-            Ok(response) => response.error_code,
-            Err(_) => ErrorCode::CoordinatorNotAvailable.code(),
+) -> Boxed<'static, ()> {
+    Box::pin(async move {
+        let request = HeartbeatRequest {
+            group_id: settings.id.clone(),
+            generation_id: identity.generation,
+            member_id: identity.member.clone(),
+            group_instance_id: settings.instance.clone(),
         };
-        let generation = identity.generation;
-        match check_error_code(code, &settings.id) {
-            Ok(()) => {}
-            Err(GroupFailure::Again { pause: false }) => {
-                // Report the rebalance once, and keep sending heartbeats until the member rejoins.
-                if !rejoin_reported {
-                    let _ = events.send(Event::Rejoin { generation });
-                    rejoin_reported = true;
+        let mut rejoin_reported = false;
+        let mut pause = settings.heartbeat;
+        loop {
+            sleep(pause).await;
+            pause = settings.heartbeat;
+            let idle = began.elapsed().saturating_sub(Duration::from_millis(polled.load(Ordering::Relaxed)));
+            if idle > settings.max_poll {
+                tracing::warn!(
+                    "leaving group {}: poll was not called for {} ms, longer than max.poll.interval.ms",
+                    settings.id,
+                    idle.as_millis()
+                );
+                leave(&cluster, &settings, &identity, "consumer poll timeout has expired.").await;
+                let _ = events.send(Event::Lost { generation: identity.generation, error: None });
+                return;
+            }
+            let response = cluster
+                .call_coordinator(CoordinatorKind::Group, &settings.id, &request, settings.session)
+                .await;
+            let code = match response {
+                Ok(response) => response.error_code,
+                Err(_) => ErrorCode::CoordinatorNotAvailable.code(),
+            };
+            let generation = identity.generation;
+            match check_error_code(code, &settings.id) {
+                Ok(()) => {}
+                Err(GroupFailure::Again { pause: false }) => {
+                    // Report the rebalance once, and keep sending heartbeats until the member rejoins.
+                    if !rejoin_reported {
+                        let _ = events.send(Event::Rejoin { generation });
+                        rejoin_reported = true;
+                    }
+                }
+                Err(GroupFailure::Again { pause: true }) => {}
+                Err(GroupFailure::Moved) => {
+                    cluster.forget_coordinator(CoordinatorKind::Group, &settings.id);
+                    pause = cluster.pause(3).min(settings.heartbeat);
+                }
+                Err(GroupFailure::Forgotten) => {
+                    let _ = events.send(Event::Lost { generation, error: None });
+                    return;
+                }
+                Err(GroupFailure::Fatal(error)) => {
+                    let _ = events.send(Event::Lost { generation, error: Some(error) });
+                    return;
                 }
             }
-            Err(GroupFailure::Again { pause: true }) => {}
-            Err(GroupFailure::Moved) => {
-                cluster.forget_coordinator(CoordinatorKind::Group, &settings.id);
-                pause = cluster.pause(3).min(settings.heartbeat);
-            }
-            Err(GroupFailure::Forgotten) => {
-                let _ = events.send(Event::Lost { generation, error: None });
-                return;
-            }
-            Err(GroupFailure::Fatal(error)) => {
-                let _ = events.send(Event::Lost { generation, error: Some(error) });
-                return;
-            }
         }
-    }
+    })
 }
 
 /// Sends LeaveGroup and ignores the result. A static member does not leave (KIP-345).

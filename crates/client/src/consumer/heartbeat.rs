@@ -16,6 +16,7 @@ use uuid::Uuid;
 use super::ConsumerError;
 use super::settings::GroupSettings;
 use super::tasks::Event;
+use crate::tasks::Boxed;
 use crate::{CallError, Cluster, ClusterError, CoordinatorKind, TopicPartition, exception};
 
 const JOIN_EPOCH: i32 = 0;
@@ -70,10 +71,12 @@ struct AssignmentState {
 
 impl Member {
     /// Sends heartbeats until the task is aborted or membership ends, which it reports to the consumer.
-    pub(super) async fn run(mut self) {
-        let error = self.beat().await.err();
-        // The consumer may be gone.
-        let _ = self.event_sender.send(Event::Expelled(error));
+    pub(super) fn run(mut self) -> Boxed<'static, ()> {
+        Box::pin(async move {
+            let error = self.beat().await.err();
+            // The consumer may be gone.
+            let _ = self.event_sender.send(Event::Expelled(error));
+        })
     }
 
     async fn beat(&mut self) -> Result<(), ConsumerError> {

@@ -23,6 +23,7 @@ pub use disk::Disk;
 pub use health::Health;
 pub use survey::Survey;
 
+use crate::tasks::Boxed;
 use crate::{CallError, Cluster, ClusterError};
 
 const TOPIC: i8 = 2;
@@ -253,18 +254,21 @@ impl View {
 }
 
 /// Probes the given brokers and returns those that do not respond.
-async fn silent(cluster: &Cluster, suspects: Vec<i32>) -> Vec<i32> {
-    let mut asked = JoinSet::new();
-    for id in suspects {
-        let cluster = cluster.clone();
-        asked.spawn(async move {
-            let response =
-                async { cluster.connection(id).await.ok()?.call(&ApiVersionsRequest::default()).await.ok() };
-            (id, matches!(timeout(PROBE_TIMEOUT, response).await, Ok(Some(_))))
-        });
-    }
-    let responses = asked.join_all().await;
-    responses.into_iter().filter(|(_, responses)| !responses).map(|(id, _)| id).collect()
+fn silent(cluster: &Cluster, suspects: Vec<i32>) -> Boxed<'_, Vec<i32>> {
+    Box::pin(async move {
+        let mut asked = JoinSet::new();
+        for id in suspects {
+            let cluster = cluster.clone();
+            asked.spawn(async move {
+                let response = async {
+                    cluster.connection(id).await.ok()?.call(&ApiVersionsRequest::default()).await.ok()
+                };
+                (id, matches!(timeout(PROBE_TIMEOUT, response).await, Ok(Some(_))))
+            });
+        }
+        let responses = asked.join_all().await;
+        responses.into_iter().filter(|(_, responses)| !responses).map(|(id, _)| id).collect()
+    })
 }
 
 /// Returns an error message if DescribeQuorum shows that there is no active controller.

@@ -13,49 +13,52 @@ use tokio::time::sleep_until;
 use super::lane::{self, RequestBatches};
 use super::state::Identity;
 use super::{ProducerError, Shared};
+use crate::tasks::Boxed;
 use crate::{ClusterError, exception};
 
 /// The minimum time between metadata refreshes while a leader is unknown.
 const LEADERS_AGAIN: Duration = Duration::from_millis(50);
 
 /// Runs until the producer is closed and nothing is left.
-pub(super) async fn run(shared: Arc<Shared>) {
-    let mut lanes: HashMap<i32, mpsc::UnboundedSender<RequestBatches>> = HashMap::new();
-    let mut compressor = Compressor::new();
-    loop {
-        if shared.wants_identity() {
-            shared.identify().await;
+pub(super) fn run(shared: Arc<Shared>) -> Boxed<'static, ()> {
+    Box::pin(async move {
+        let mut lanes: HashMap<i32, mpsc::UnboundedSender<RequestBatches>> = HashMap::new();
+        let mut compressor = Compressor::new();
+        loop {
+            if shared.wants_identity() {
+                shared.identify().await;
+            }
+            let now = Instant::now();
+            let (work, over) = {
+                let mut state = shared.state.lock();
+                let work = state.collect(&shared.settings, now);
+                let idle = state.active.is_empty() && state.in_flight.values().all(|count| *count == 0);
+                (work, state.closed && idle)
+            };
+            if over {
+                return;
+            }
+            for (node, drained) in work.requests {
+                let batches = drained
+                    .into_iter()
+                    .map(|mut drained| {
+                        let bytes = drained.batch.seal(drained.stamp, &mut compressor);
+                        drained.batch.attempts += 1;
+                        (drained, bytes)
+                    })
+                    .collect();
+                let lane = lanes.entry(node).or_insert_with(|| lane::start(shared.clone(), node));
+                // The node's task runs until this channel is dropped.
+                let _ = lane.send(RequestBatches { batches });
+            }
+            let mut next = shared.maybe_refresh_metadata(work.leaderless, now);
+            next = work.next.map_or(next, |then| then.min(next));
+            tokio::select! {
+                () = shared.wake.notified() => {}
+                () = sleep_until(next.into()) => {}
+            }
         }
-        let now = Instant::now();
-        let (work, over) = {
-            let mut state = shared.state.lock();
-            let work = state.collect(&shared.settings, now);
-            let idle = state.active.is_empty() && state.in_flight.values().all(|count| *count == 0);
-            (work, state.closed && idle)
-        };
-        if over {
-            return;
-        }
-        for (node, drained) in work.requests {
-            let batches = drained
-                .into_iter()
-                .map(|mut drained| {
-                    let bytes = drained.batch.seal(drained.stamp, &mut compressor);
-                    drained.batch.attempts += 1;
-                    (drained, bytes)
-                })
-                .collect();
-            let lane = lanes.entry(node).or_insert_with(|| lane::start(shared.clone(), node));
-            // The node's task runs until this channel is dropped.
-            let _ = lane.send(RequestBatches { batches });
-        }
-        let mut next = shared.maybe_refresh_metadata(work.leaderless, now);
-        next = work.next.map_or(next, |then| then.min(next));
-        tokio::select! {
-            () = shared.wake.notified() => {}
-            () = sleep_until(next.into()) => {}
-        }
-    }
+    })
 }
 
 impl Shared {
