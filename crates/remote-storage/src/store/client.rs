@@ -1,5 +1,6 @@
 //! Calls to the store, with timeouts, retries, counters, and errors that name the object.
 
+use std::any::Any;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -25,6 +26,8 @@ const PERSISTENT_FAILURES: u32 = 4;
 /// The time of an upload request with at least this many bytes shows the speed of the link.
 const MEASURED_BYTES: usize = 4 << 20;
 const MAX_CONCURRENT_GETS: usize = 128;
+
+type Request<'a, T> = dyn Fn(&'a dyn Store) -> BoxFuture<'a, Result<T, Error>> + Send + Sync + 'a;
 
 pub(crate) struct Client {
     pub config: StorageConfig,
@@ -81,23 +84,35 @@ impl Client {
     }
 
     /// Sends a request that transfers about `bytes` bytes, and retries it until its timeout.
-    pub(crate) async fn call<'a, T>(
+    pub(crate) fn call<'a, T>(
         &'a self,
         action: &str,
         key: &str,
         bytes: usize,
-        request: impl Fn(&'a dyn Store) -> BoxFuture<'a, Result<T, Error>>,
-    ) -> Result<T, Error> {
-        self.call_with(Retries::UntilTimeout, action, key, bytes, request).await
+        request: impl Fn(&'a dyn Store) -> BoxFuture<'a, Result<T, Error>> + Send + Sync + 'a,
+    ) -> impl Future<Output = Result<T, Error>> {
+        self.call_with(Retries::UntilTimeout, action, key, bytes, request)
     }
 
-    pub(crate) async fn call_with<'a, T>(
+    pub(crate) fn call_with<'a, T>(
         &'a self,
         retries: Retries,
         action: &str,
         key: &str,
         bytes: usize,
-        request: impl Fn(&'a dyn Store) -> BoxFuture<'a, Result<T, Error>>,
+        request: impl Fn(&'a dyn Store) -> BoxFuture<'a, Result<T, Error>> + Send + Sync + 'a,
+    ) -> impl Future<Output = Result<T, Error>> {
+        // With a boxed request, the retry loop is compiled once for each result type, and not for each caller.
+        self.send(retries, action, key, bytes, Box::new(request))
+    }
+
+    async fn send<'a, T>(
+        &'a self,
+        retries: Retries,
+        action: &str,
+        key: &str,
+        bytes: usize,
+        request: Box<Request<'a, T>>,
     ) -> Result<T, Error> {
         // File I/O goes on after a timeout, so a retry would race with it.
         let retries =
@@ -182,5 +197,9 @@ pub(crate) async fn blocking<T: Send + 'static>(
     runtime: &Handle,
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
-    runtime.spawn_blocking(work).await.unwrap_or_else(|error| Err(Error::new(ErrorKind::Unavailable, error)))
+    // Tokio's task is compiled once for each type of closure and of result.
+    let work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> = Box::new(|| Box::new(work()));
+    let result =
+        runtime.spawn_blocking(work).await.map_err(|error| Error::new(ErrorKind::Unavailable, error))?;
+    *result.downcast().expect("the result is that of `work`")
 }
