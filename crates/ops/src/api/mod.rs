@@ -9,6 +9,7 @@ mod groups;
 mod history;
 mod messages;
 pub(crate) mod nodes;
+#[cfg(test)]
 mod openapi;
 mod overview;
 mod router;

@@ -1,4 +1,4 @@
-//! Builds the OpenAPI description from the route table.
+//! Generates the OpenAPI description from the route table, and checks the committed `openapi.json`, which the API serves.
 
 use schemars::generate::SchemaSettings;
 use schemars::{Schema, SchemaGenerator};

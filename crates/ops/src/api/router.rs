@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
-use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{ApiError, Call, Change};
 use crate::guard::RouteKind;
-use crate::response::{HttpResponse, JSON, json};
+use crate::response::{HttpResponse, json};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 const DEFAULT_BODY_LIMIT: usize = 1 << 20;
@@ -23,7 +22,16 @@ pub(crate) struct Empty {}
 
 type Pending = Pin<Box<dyn Future<Output = Result<HttpResponse, ApiError>> + Send>>;
 type Handler = Box<dyn Fn(Call, Input) -> Result<Pending, ApiError> + Send + Sync>;
-type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
+#[cfg(test)]
+type SchemaOf = fn(&mut schemars::SchemaGenerator) -> schemars::Schema;
+
+#[cfg(test)]
+use schemars::JsonSchema as Described;
+/// A type in `openapi.json`. Only the test that keeps that file current generates schemas.
+#[cfg(not(test))]
+pub(super) trait Described {}
+#[cfg(not(test))]
+impl<T> Described for T {}
 
 /// The undecoded arguments of a handler.
 pub(super) struct Input {
@@ -59,9 +67,13 @@ pub(crate) struct Route {
     pub(crate) kind: RouteKind,
     pub(crate) timeout: Duration,
     pub(crate) body_limit: usize,
+    #[cfg(test)]
     pub(super) content_type: &'static str,
+    #[cfg(test)]
     pub(super) parameters: SchemaOf,
+    #[cfg(test)]
     pub(super) request: Option<SchemaOf>,
+    #[cfg(test)]
     pub(super) response: Option<SchemaOf>,
     pub(super) handler: Handler,
 }
@@ -70,8 +82,8 @@ impl Route {
     /// A GET route that returns JSON.
     pub(super) fn get<P, R, F>(path: &'static str, summary: &'static str, handler: fn(Call, P) -> F) -> Route
     where
-        P: DeserializeOwned + JsonSchema + 'static,
-        R: Serialize + JsonSchema,
+        P: DeserializeOwned + Described + 'static,
+        R: Serialize + Described,
         F: Future<Output = Result<R, ApiError>> + Send + 'static,
     {
         let handler: Handler = Box::new(move |call, input| {
@@ -88,9 +100,9 @@ impl Route {
         handler: fn(Call, P, B) -> F,
     ) -> Route
     where
-        P: DeserializeOwned + JsonSchema + 'static,
-        B: DeserializeOwned + JsonSchema + 'static,
-        R: Serialize + JsonSchema,
+        P: DeserializeOwned + Described + 'static,
+        B: DeserializeOwned + Described + 'static,
+        R: Serialize + Described,
         F: Future<Output = Result<R, ApiError>> + Send + 'static,
     {
         let handler: Handler = Box::new(move |call, input| {
@@ -100,7 +112,8 @@ impl Route {
         Route {
             kind: RouteKind::Query,
             body_limit: DEFAULT_BODY_LIMIT,
-            request: Some(SchemaGenerator::subschema_for::<B>),
+            #[cfg(test)]
+            request: Some(schemars::SchemaGenerator::subschema_for::<B>),
             ..Route::new::<P>(path, summary, handler).returning::<R>()
         }
     }
@@ -112,9 +125,9 @@ impl Route {
         handler: fn(Call, P, B) -> F,
     ) -> Route
     where
-        P: DeserializeOwned + JsonSchema + 'static,
-        B: DeserializeOwned + JsonSchema + 'static,
-        R: Serialize + JsonSchema,
+        P: DeserializeOwned + Described + 'static,
+        B: DeserializeOwned + Described + 'static,
+        R: Serialize + Described,
         F: Future<Output = Result<Change<R>, ApiError>> + Send + 'static,
     {
         Route { kind: RouteKind::Change, ..Route::query(path, summary, handler) }
@@ -124,34 +137,38 @@ impl Route {
     pub(super) fn raw<P, F>(
         path: &'static str,
         summary: &'static str,
-        content_type: &'static str,
+        #[cfg_attr(not(test), expect(unused_variables))] content_type: &'static str,
         handler: fn(Call, P) -> F,
     ) -> Route
     where
-        P: DeserializeOwned + JsonSchema + 'static,
+        P: DeserializeOwned + Described + 'static,
         F: Future<Output = Result<HttpResponse, ApiError>> + Send + 'static,
     {
         let handler: Handler = Box::new(move |call, input| Ok(Box::pin(handler(call, input.parameters()?))));
-        Route { content_type, ..Route::new::<P>(path, summary, handler) }
+        Route { #[cfg(test)] content_type, ..Route::new::<P>(path, summary, handler) }
     }
 
-    fn new<P: JsonSchema>(path: &'static str, summary: &'static str, handler: Handler) -> Route {
+    fn new<P: Described>(path: &'static str, summary: &'static str, handler: Handler) -> Route {
         Route {
             path,
             summary,
             kind: RouteKind::Read,
             timeout: DEFAULT_TIMEOUT,
             body_limit: 0,
-            content_type: JSON,
+            #[cfg(test)]
+            content_type: crate::response::JSON,
+            #[cfg(test)]
             parameters: P::json_schema,
+            #[cfg(test)]
             request: None,
+            #[cfg(test)]
             response: None,
             handler,
         }
     }
 
-    fn returning<R: JsonSchema>(self) -> Route {
-        Route { response: Some(SchemaGenerator::subschema_for::<R>), ..self }
+    fn returning<R: Described>(self) -> Route {
+        Route { #[cfg(test)] response: Some(schemars::SchemaGenerator::subschema_for::<R>), ..self }
     }
 
     /// Sets the time within which the response must begin.

@@ -11,11 +11,11 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tonic::body::Body;
 
-use super::{ApiError, Call, Empty, ROUTES, Route, openapi};
+use super::{ApiError, Call, Empty, ROUTES, Route};
 use crate::guard::RouteKind;
 use crate::health::Node;
 use crate::messages::WatchResponse;
-use crate::response::{HttpResponse, JSON, JSON_LINES, json, json_text, with_body};
+use crate::response::{HttpResponse, JSON, JSON_LINES, json_text, with, with_body};
 use crate::watch::{self, Watches};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -51,7 +51,7 @@ async fn index(_: Call, _: Empty) -> Result<Vec<RouteInfo>, ApiError> {
 }
 
 async fn description(_: Call, _: Empty) -> Result<HttpResponse, ApiError> {
-    Ok(json(StatusCode::OK, &openapi::describe(&ROUTES)))
+    Ok(with(StatusCode::OK, JSON, include_str!("../../openapi.json")))
 }
 
 /// The caller's session. It needs no request to the cluster.
