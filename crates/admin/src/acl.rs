@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use ottla_base::sort::CollectBTree;
 use ottla_protocol::messages::create_acls_request::AclCreation;
 use ottla_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use ottla_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
@@ -134,7 +135,7 @@ impl Operation {
             Resource::User => &[CreateTokens, DescribeTokens],
             Resource::Any | Resource::Unknown => &[],
         };
-        supported.iter().copied().chain([All]).collect()
+        supported.iter().copied().chain([All]).collect_btree()
     }
 }
 

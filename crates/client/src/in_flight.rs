@@ -9,13 +9,13 @@ use std::fmt;
 use std::iter::Sum;
 use std::time::Duration;
 
+use ottla_base::sort::StableSort;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::{Cluster, ClusterError, TopicPartition};
+use crate::{Cluster, ClusterError, TaskSet, TopicPartition};
 
 /// The config key to request. The first value returned is empty and shows that the broker supports the query.
 pub const IN_FLIGHT: &str = "ottla.share.in.flight";
@@ -112,7 +112,7 @@ impl InFlight {
             configuration_keys: Some(vec![IN_FLIGHT.to_owned()]),
         };
         let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-        let requests: JoinSet<_> = led
+        let requests: TaskSet<_> = led
             .keys()
             .map(|leader| {
                 let (cluster, request, leader) = (cluster.clone(), request.clone(), *leader);
@@ -126,7 +126,7 @@ impl InFlight {
             })
             .collect();
         let mut responses = requests.join_all().await;
-        responses.sort_by_key(|(leader, _)| *leader);
+        responses.stable_sort_by_key(|(leader, _)| *leader);
         let mut all = InFlight::default();
         for (leader, response) in responses {
             match response {

@@ -4,6 +4,8 @@
 //! Precedence, highest first: topic override, per-broker dynamic config, cluster-wide dynamic default,
 //! properties file, built-in default.
 
+use ottla_base::sort::StableSort;
+
 use crate::alter::Resource;
 use crate::dynamic;
 use crate::error::ConfigError;
@@ -239,7 +241,7 @@ impl BrokerConfigs {
                 out.push(self.describe_node_key(name, value.or_else(|| self.set_to(name)), true));
             }
         }
-        out.sort_by(|a, b| a.name.cmp(&b.name));
+        out.stable_sort_by(|a, b| a.name.cmp(&b.name));
         out
     }
 
@@ -355,7 +357,7 @@ impl BrokerConfigs {
                 described(name, key, value, is_sensitive, synonyms)
             })
             .collect();
-        out.sort_by(|a, b| a.name.cmp(&b.name));
+        out.stable_sort_by(|a, b| a.name.cmp(&b.name));
         out
     }
 

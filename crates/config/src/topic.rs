@@ -7,6 +7,8 @@ mod stored;
 
 use std::collections::BTreeMap;
 
+use ottla_base::sort::CollectBTree;
+
 use crate::error::ConfigError;
 use crate::keys::{suggest_topic_key, topic_key, topic_keys, topic_synonyms};
 use crate::settings::Settings;
@@ -346,7 +348,7 @@ pub fn topic_defaults(settings: &Settings) -> BTreeMap<&'static str, Value> {
     topic_keys()
         .iter()
         .filter_map(|key| default_value(settings, key.name).map(|value| (key.name, value)))
-        .collect()
+        .collect_btree()
 }
 
 struct Reader<'a>(&'a dyn Fn(&str) -> Option<Value>);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_base::sort::StableSort;
 use ottla_protocol::coordinator_records::consumer_group_member_metadata_value::{
     ClassicMemberMetadata, ClassicProtocol,
 };
@@ -71,7 +72,7 @@ pub(crate) fn upgrade(group: &Classic, topics: &dyn Topics) -> Result<(ConsumerG
 }
 
 fn as_consumer(member: &Member, mut topics: Vec<String>, rack_id: Option<String>) -> MemberMetadata {
-    topics.sort();
+    topics.stable_sort();
     topics.dedup();
     let known = |protocol: &Protocol| ClassicProtocol {
         name: protocol.name.clone(),

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use ottla_base::sort::StableSort;
 use ottla_protocol::coordinator_records::offset_commit_value::OffsetCommitValue;
 use uuid::Uuid;
 
@@ -308,7 +309,7 @@ impl Offsets {
                 ));
             }
         }
-        lines.sort();
+        lines.stable_sort();
         lines
     }
 }

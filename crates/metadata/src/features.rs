@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_base::sort::CollectBTree;
 use ottla_protocol::messages::broker_registration_request;
 
 /// The name of the feature that every cluster has.
@@ -282,7 +283,7 @@ pub fn supported() -> BTreeMap<String, LevelRange> {
 /// Like [`supported`], optionally including unstable levels.
 pub fn supported_by(offer: FeatureSet) -> BTreeMap<String, LevelRange> {
     let names = FEATURES.iter().map(|feature| feature.name).chain([METADATA_VERSION]);
-    names.map(|name| (name.to_owned(), offer.range(name))).collect()
+    names.map(|name| (name.to_owned(), offer.range(name))).collect_btree()
 }
 
 /// Returns [`supported`] in the form of a BrokerRegistration request.
@@ -357,7 +358,7 @@ pub fn defaults(version: MetadataVersion) -> BTreeMap<String, i16> {
         .filter(|feature| feature.name != KRAFT_VERSION)
         .map(|feature| (feature.name.to_owned(), feature.default_level(version)))
         .filter(|&(_, level)| level > 0)
-        .collect()
+        .collect_btree()
 }
 
 /// Deprecated name of [`FeatureSet`].

@@ -4,7 +4,6 @@
 use std::fmt::Write as _;
 
 use hyper::StatusCode;
-use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::observed::NodeStatus;
@@ -29,7 +28,8 @@ pub(crate) fn check_response(state: &str, obstacles: &[String], notices: &[Strin
 }
 
 /// The node's detailed status, as returned by `/api/node`.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Node {
     node_id: i32,
     cluster_id: String,
@@ -45,7 +45,8 @@ pub(crate) struct Node {
 }
 
 /// This node's view of the metadata quorum.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct Quorum {
     leader: Option<i32>,
     epoch: i32,

@@ -7,14 +7,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_client::Cluster;
+use ottla_base::sort::CollectBTree;
+use ottla_client::{Cluster, TaskSet};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use ottla_status::report::Report;
-use schemars::JsonSchema;
 use serde::Serialize;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -22,7 +21,8 @@ const BROKER: i8 = 4;
 const MAX_REPORT_BYTES: usize = 4 << 20;
 
 /// A node whose report is not available.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct MissingNode {
     pub(crate) node: i32,
     pub(crate) reason: MissingReason,
@@ -31,7 +31,8 @@ pub(crate) struct MissingNode {
 
 /// The reason why a report is not available: the node does not respond, the user lacks DESCRIBE_CONFIGS on the cluster,
 /// or the node runs Apache Kafka or an older Ottla.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum MissingReason {
     Unreachable,
@@ -66,12 +67,12 @@ pub(crate) async fn fetch_each<P: Report>(
     cluster: &Cluster,
     ids: Vec<i32>,
 ) -> BTreeMap<i32, Result<P, MissingNode>> {
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for id in ids {
         let cluster = cluster.clone();
         tasks.spawn(async move { (id, fetch::<P>(&cluster, id).await) });
     }
-    tasks.join_all().await.into_iter().collect()
+    tasks.join_all().await.into_iter().collect_btree()
 }
 
 /// Fetches the reports of all nodes that the client knows.

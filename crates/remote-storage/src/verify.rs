@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes, BytesMut};
 use crc_fast::{CrcAlgorithm, Digest};
 use futures_util::{StreamExt, stream};
+use ottla_base::sort::StableSort;
 use ottla_tiering::{RemoteSegment, SegmentState};
 use uuid::Uuid;
 
@@ -83,7 +84,7 @@ pub(crate) async fn verify(
     while let Some(found) = checks.next().await {
         findings.extend(found?);
     }
-    findings.sort_by(|one, other| one.key.cmp(&other.key));
+    findings.stable_sort_by(|one, other| one.key.cmp(&other.key));
     Ok(findings)
 }
 

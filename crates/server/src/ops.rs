@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock, Weak};
 
+use ottla_base::sort::StableSort;
 use ottla_broker::Node;
 use ottla_config::NodeConfig;
 use ottla_config::node::OpsListener;
@@ -69,7 +70,7 @@ impl Port {
                     .map_err(|e| error_message(e.to_string()))?;
                 let mut found: Vec<SocketAddr> = found.collect();
                 // As for client listeners, prefer the first IPv4 address of the host.
-                found.sort_by_key(SocketAddr::is_ipv6);
+                found.stable_sort_by_key(SocketAddr::is_ipv6);
                 found.truncate(1);
                 let bound = Bound::first_of(found.iter().copied()).map_err(|error| {
                     let other = "choose another port, or set ottla.ops.listener=off";

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_base::sort::StableSort;
 use ottla_cli::args::argparse::{Arg, Namespace, Parser};
 use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, ClusterError, Properties};
@@ -155,7 +156,7 @@ async fn list_endpoints(cluster: &Cluster, fenced: bool, out: &mut Out) -> Resul
         other => other?,
     };
     let mut nodes = response.brokers;
-    nodes.sort_by_key(|node| node.broker_id);
+    nodes.stable_sort_by_key(|node| node.broker_id);
     let widest = |texts: Vec<&str>, none: usize| texts.iter().map(|text| text.len()).max().unwrap_or(none);
     let host = widest(nodes.iter().map(|node| node.host.as_str()).collect(), 100);
     let rack = widest(nodes.iter().filter_map(|node| node.rack.as_deref()).collect(), 10);

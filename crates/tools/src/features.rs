@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ottla_base::sort::StableSort;
 use ottla_cli::args::argparse::{Arg, Namespace, Parser};
 use ottla_cli::runtime::{self, KAFKA_VERSION, Out, Stop, ToolException};
 use ottla_client::Cluster;
@@ -183,7 +184,7 @@ async fn describe(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<()
     };
     let mut response = response.map_err(|error| ToolException::from(error).calling("describeFeatures"))?;
     ToolException::of_item(response.error_code, None)?;
-    response.supported_features.sort_by(|a, b| a.name.cmp(&b.name));
+    response.supported_features.stable_sort_by(|a, b| a.name.cmp(&b.name));
     let epoch = response.finalized_features_epoch;
     let epoch = if epoch < 0 { "-".to_owned() } else { epoch.to_string() };
     for feature in &response.supported_features {

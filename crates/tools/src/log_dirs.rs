@@ -6,6 +6,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use ottla_admin::Admin;
+use ottla_base::sort::{CollectBTree, StableSort};
 use ottla_cli::args::jopt::Parser;
 use ottla_cli::runtime::{self, Out, Stop, java};
 use ottla_client::{Cluster, exception};
@@ -80,7 +81,7 @@ fn log_dirs(args: &[String], out: &mut Out) -> Result<(), Stop> {
         let list = found.value(name).unwrap_or_default();
         list.split(',').filter(|part| !part.is_empty()).map(str::to_owned).collect()
     };
-    let topics: BTreeSet<String> = parts("topic-list").into_iter().collect();
+    let topics: BTreeSet<String> = parts("topic-list").into_iter().collect_btree();
     let brokers: Result<BTreeSet<i32>, _> =
         parts("broker-list").iter().map(|id| java::parse_int(id)).collect();
     let brokers = brokers.map_err(Stop::error)?;
@@ -89,7 +90,7 @@ fn log_dirs(args: &[String], out: &mut Out) -> Result<(), Stop> {
     runtime::block_on(async {
         let cluster =
             runtime::open(server, &properties).await.map_err(|exception| exception.calling("listNodes"))?;
-        let live: BTreeSet<i32> = cluster.nodes().iter().map(|node| node.id).collect();
+        let live: BTreeSet<i32> = cluster.nodes().iter().map(|node| node.id).collect_btree();
         let missing: Vec<&i32> = brokers.difference(&live).collect();
         if !missing.is_empty() {
             return Err(Stop::error(format!(
@@ -141,7 +142,7 @@ fn log_dir(dir: &DescribeLogDirsResult, topics: &BTreeSet<String>) -> LogDir {
             replicas.push((&topic.name, index, replica));
         }
     }
-    replicas.sort_by(|a, b| (a.0, a.1).cmp(&(b.0, b.1)));
+    replicas.stable_sort_by(|a, b| (a.0, a.1).cmp(&(b.0, b.1)));
     let partitions = replicas.into_iter().map(|(_, _, replica)| replica).collect();
     LogDir { partitions, error, log_dir: dir.log_dir.clone() }
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use ottla_cli::args::jopt::Parser;
 use ottla_cli::runtime::{self, Out, Stop};
-use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition, exception};
+use ottla_client::{Cluster, Isolation, OffsetSpec, TaskSet, TopicPartition, exception};
 use ottla_pattern::JavaPattern;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
@@ -191,7 +191,7 @@ async fn round(
     let mut brokers: Vec<i32> = partitions.iter().flat_map(|state| &state.replicas).copied().collect();
     brokers.sort_unstable();
     brokers.dedup();
-    let mut calls = tokio::task::JoinSet::new();
+    let mut calls = TaskSet::default();
     for &broker in &brokers {
         let own: Vec<PartitionState> =
             partitions.iter().filter(|state| state.replicas.contains(&broker)).cloned().collect();

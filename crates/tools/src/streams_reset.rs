@@ -7,6 +7,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use ottla_admin::{Admin, Offsets, ResetTarget};
+use ottla_base::sort::CollectBTree;
 use ottla_cli::args::jopt::{ParsedOptions, Parser};
 use ottla_cli::files;
 use ottla_cli::runtime::{self, Out, Stop, ToolException, java};
@@ -237,7 +238,7 @@ impl Application<'_> {
         }
         let all_exist = missing_inputs.is_empty() && missing_intermediate.is_empty();
         let topics: BTreeSet<&str> =
-            inputs.iter().chain(&intermediate).copied().filter(|topic| exists(topic)).collect();
+            inputs.iter().chain(&intermediate).copied().filter(|topic| exists(topic)).collect_btree();
         if topics.is_empty() {
             return Ok(all_exist);
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::TopicPartition;
+use ottla_client::{TaskSet, TopicPartition};
 use ottla_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -22,7 +22,6 @@ use ottla_protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
     ListOffsetsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
 };
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::error::{check, only};
@@ -231,7 +230,7 @@ impl Admin {
                 ListOffsetsPartition { partition_index: at.partition, current_leader_epoch: -1, timestamp };
             by_leader.entry(*leader).or_default().push((at, entry));
         }
-        let mut requests = JoinSet::new();
+        let mut requests = TaskSet::default();
         for (leader, entries) in by_leader {
             let topics =
                 by_topic(entries).map(|(name, partitions)| ListOffsetsTopic { name, partitions }).collect();

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_base::sort::CollectBTree;
 use ottla_metadata::balance::{self, Broker, DirMove, Disk, Layout, PartitionAssignment};
 use serde_json::json;
 
@@ -54,7 +55,7 @@ impl Changes {
     /// Returns the indexes of the partitions that change.
     pub fn partitions(&self) -> BTreeSet<usize> {
         let changed = (0..self.now.len()).filter(|at| self.now[*at] != self.then[*at]);
-        changed.chain(self.dirs.iter().map(|into| into.at)).collect()
+        changed.chain(self.dirs.iter().map(|into| into.at)).collect_btree()
     }
 
     /// Returns the copies to be made of partition `at`.
@@ -111,7 +112,7 @@ impl Changes {
             }
             true
         };
-        left.iter().copied().filter(|at| fits(*at)).take(MAX_PARTITIONS_PER_ROUND).collect()
+        left.iter().copied().filter(|at| fits(*at)).take(MAX_PARTITIONS_PER_ROUND).collect_btree()
     }
 
     /// Counts the replicas that change broker, the reassigned partitions, and the replicas that change disk.
@@ -135,7 +136,7 @@ impl Changes {
         let partitions = self.partitions().into_iter().map(|at| {
             let PartitionAssignment { topic, partition, replicas, .. } = &self.then[at];
             let dirs: BTreeMap<i32, &str> =
-                self.arrivals(at).filter_map(|arrival| Some((arrival.broker, arrival.dir?))).collect();
+                self.arrivals(at).filter_map(|arrival| Some((arrival.broker, arrival.dir?))).collect_btree();
             let log_dirs = (!dirs.is_empty())
                 .then(|| replicas.iter().map(|id| dirs.get(id).copied().unwrap_or(ANY_LOG_DIR)).collect());
             (topic.as_str(), *partition, replicas.as_slice(), log_dirs)

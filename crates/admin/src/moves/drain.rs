@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use ottla_base::sort::CollectBTree;
 use ottla_client::{Cluster, TopicPartition};
 use ottla_metadata::balance::{self, Layout, Obstacle};
 use ottla_metadata::image::config::CORDONED_LOG_DIRS;
@@ -140,7 +141,7 @@ impl Plan {
 
     /// Returns the members, and the unregistered brokers that still have replicas.
     pub(super) fn known_ids(&self, members: &Members) -> BTreeSet<i32> {
-        members.ids().into_iter().chain(self.changes.brokers.iter().map(|broker| broker.id)).collect()
+        members.ids().into_iter().chain(self.changes.brokers.iter().map(|broker| broker.id)).collect_btree()
     }
 }
 
@@ -246,7 +247,7 @@ pub(super) async fn cancel(
     if partitions.is_empty() {
         return Ok(());
     }
-    let targets: BTreeMap<_, _> = partitions.iter().map(|at| (at.clone(), None)).collect();
+    let targets: BTreeMap<_, _> = partitions.iter().map(|at| (at.clone(), None)).collect_btree();
     let errors = execute::reassign(cluster, &targets, true).await?;
     // A reassignment that has just completed cannot be cancelled.
     let ongoing = execute::ongoing(cluster).await?;
@@ -271,7 +272,7 @@ async fn await_metadata(cluster: &Cluster, plan: &Plan) -> Result<(), String> {
     let sizes: BTreeMap<TopicPartition, usize> = targets
         .filter(|(at, name, _)| changed.contains(at) || plan.cancel.contains(name))
         .map(|(_, name, then)| (name, then.replicas.len()))
-        .collect();
+        .collect_btree();
     while start.elapsed() < SETTLE_TIMEOUT {
         let metadata = cluster.metadata(None).await.map_err(|error| error.to_string())?;
         let is_applied = metadata.topics.iter().all(|topic| {

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use ottla_base::sort::CollectBTree;
 use ottla_client::{Cluster, TopicPartition};
 use ottla_protocol::ErrorCode;
 
@@ -24,7 +25,7 @@ pub(super) async fn ongoing(cluster: &Cluster) -> Result<Reassignments, String> 
 
 /// Returns the partitions that are moving between brokers or between log directories.
 pub(super) async fn moving(cluster: &Cluster) -> Result<BTreeSet<TopicPartition>, String> {
-    let mut moving: BTreeSet<TopicPartition> = ongoing(cluster).await?.into_keys().collect();
+    let mut moving: BTreeSet<TopicPartition> = ongoing(cluster).await?.into_keys().collect_btree();
     for node in cluster.nodes().into_iter().filter(|node| !node.fenced) {
         // An unresponsive broker is reported later, during planning.
         for dir in Admin::new(cluster).describe_log_dirs(node.id, None).await.unwrap_or_default() {
@@ -112,11 +113,11 @@ async fn begin(
         .iter()
         .flat_map(|at| changes.arrivals(*at))
         .filter_map(|to| Some((Replica { broker: to.broker, at: name(changes, to.at) }, to.dir?.to_owned())))
-        .collect();
+        .collect_btree();
     move_dirs(cluster, &dirs).await?;
     let replicas = round.iter().filter(|at| changes.now[**at] != changes.then[**at]);
     let replicas: BTreeMap<TopicPartition, Option<Vec<i32>>> =
-        replicas.map(|at| (name(changes, *at), Some(changes.then[*at].replicas.clone()))).collect();
+        replicas.map(|at| (name(changes, *at), Some(changes.then[*at].replicas.clone()))).collect_btree();
     if replicas.is_empty() {
         return Ok(());
     }
@@ -230,7 +231,8 @@ async fn copies(cluster: &Cluster, changes: &Changes, round: &BTreeSet<usize>) -
 /// Fails unless every partition reaches its target. A reassignment also ends when another client cancels it.
 pub(super) async fn verify(cluster: &Cluster, changes: &Changes) -> Result<(), String> {
     let changed = changes.partitions().into_iter().map(|at| &changes.then[at]);
-    let targets: BTreeMap<_, _> = changed.map(|p| ((p.topic.as_str(), p.partition), &p.replicas)).collect();
+    let targets: BTreeMap<_, _> =
+        changed.map(|p| ((p.topic.as_str(), p.partition), &p.replicas)).collect_btree();
     let start = Instant::now();
     loop {
         let metadata = cluster.metadata(None).await.map_err(|error| error.to_string())?;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use ottla_base::sort::{CollectBTree, StableSort};
 use ottla_client::Cluster;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::DescribeQuorumRequest;
@@ -99,7 +100,7 @@ impl Members {
     }
 
     pub(super) fn live_brokers(&self) -> BTreeSet<i32> {
-        self.brokers.iter().filter(|(_, is_live)| **is_live).map(|(id, _)| *id).collect()
+        self.brokers.iter().filter(|(_, is_live)| **is_live).map(|(id, _)| *id).collect_btree()
     }
 
     pub(super) fn is_running(&self, id: i32) -> bool {
@@ -107,13 +108,13 @@ impl Members {
     }
 
     pub(super) fn ids(&self) -> BTreeSet<i32> {
-        self.brokers.keys().chain(self.voters.keys()).chain(&self.fetching).copied().collect()
+        self.brokers.keys().chain(self.voters.keys()).chain(&self.fetching).copied().collect_btree()
     }
 
     /// Returns the voters among `leaving` in the order in which to remove them, or why the quorum would not survive that.
     pub(super) fn removal_order(&self, leaving: &BTreeSet<i32>) -> Result<Vec<i32>, String> {
         let mut order: Vec<i32> = self.voters.keys().copied().filter(|id| leaving.contains(id)).collect();
-        order.sort_by_key(|id| self.voters[id].is_caught_up);
+        order.stable_sort_by_key(|id| self.voters[id].is_caught_up);
         let refuse =
             |why: &str, next: &str| Err(format!("cannot remove {}: {why}\n    next: {next}", named(&order)));
         if order.len() == self.voters.len() {

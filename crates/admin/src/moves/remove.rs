@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use ottla_base::sort::CollectBTree;
 use ottla_client::Cluster;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{
@@ -154,7 +155,7 @@ async fn await_stop(
     let (start, mut seen_at, mut has_asked) = (Instant::now(), Instant::now(), false);
     loop {
         let members = Members::fetch(cluster).await?;
-        let running: BTreeSet<i32> = ids.iter().copied().filter(|id| members.is_running(*id)).collect();
+        let running: BTreeSet<i32> = ids.iter().copied().filter(|id| members.is_running(*id)).collect_btree();
         if !running.is_empty() {
             seen_at = Instant::now();
         } else if seen_at.elapsed() >= STOPPED_FOR {

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use ottla_base::sort::CollectBTree;
 use ottla_client::{Cluster, TopicPartition};
 use ottla_metadata::balance::throttled_replicas::{KEYS, Owner};
 
@@ -49,7 +50,7 @@ pub(super) async fn set(
 }
 
 fn alive(cluster: &Cluster) -> BTreeSet<i32> {
-    cluster.nodes().into_iter().filter(|node| !node.fenced).map(|node| node.id).collect()
+    cluster.nodes().into_iter().filter(|node| !node.fenced).map(|node| node.id).collect_btree()
 }
 
 /// Returns the dynamic configuration of each live broker that the user may describe.

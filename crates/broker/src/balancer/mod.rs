@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::sort::CollectBTree;
 use ottla_metadata::Image;
 use ottla_metadata::balance::continuous::{
     Goal, Move, Progress, Reassignments, STATE_KEY, Settings, State, next_batch, supervise,
@@ -106,7 +107,7 @@ impl Balancer {
         let is_dead = |since: &Instant| {
             settings.rebuild_delay_ms.is_some_and(|ms| since.elapsed() >= Duration::from_millis(ms))
         };
-        self.down_since.iter().filter(|(_, since)| is_dead(since)).map(|(id, _)| *id).collect()
+        self.down_since.iter().filter(|(_, since)| is_dead(since)).map(|(id, _)| *id).collect_btree()
     }
 
     async fn start_batch(&mut self, settings: Settings, image: Arc<Image>) -> Result<(), String> {

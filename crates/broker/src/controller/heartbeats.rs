@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::sort::StableSort;
 use ottla_controller::{
     BrokerLifecycle, DirState, LifecycleEnd, LifecycleHost, LifecycleRequest, LifecycleResponse,
     LifecycleSettings, LifecycleStep,
@@ -221,7 +222,7 @@ fn registration_request(replicas: &ReplicaManager) -> BrokerRegistrationRequest 
     let listeners = resolve(&config.listeners.advertised, |name| lifecycle.bound_port(name), machine_name);
     let mut log_dirs: Vec<_> =
         replicas.dirs().iter().filter(|dir| dir.is_online()).map(|dir| dir.id()).collect();
-    log_dirs.sort_by(ottla_metadata::image::directory::compare);
+    log_dirs.stable_sort_by(ottla_metadata::image::directory::compare);
     BrokerRegistrationRequest {
         broker_id: config.node_id,
         cluster_id: lifecycle.cluster_id().to_owned(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_base::sort::CollectBTree;
 use ottla_metadata::Image;
 use ottla_metadata::image::Topic;
 use ottla_protocol::ErrorCode;
@@ -69,8 +70,12 @@ fn build_response(
         let all = image.topics.iter_by_name_from(first).filter(|topic| is_visible(&topic.name));
         page.fill(all.map(|topic| (&*topic.name, Some(topic))))
     } else {
-        let names: BTreeSet<&str> =
-            request.topics.iter().map(|topic| topic.name.as_str()).filter(|name| *name >= first).collect();
+        let names: BTreeSet<&str> = request
+            .topics
+            .iter()
+            .map(|topic| topic.name.as_str())
+            .filter(|name| *name >= first)
+            .collect_btree();
         page.fill(names.into_iter().map(|name| (name, image.topics.by_name(name))))
     };
     DescribeTopicPartitionsResponse { topics: page.topics, next_cursor, ..Default::default() }

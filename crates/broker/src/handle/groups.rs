@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_base::sort::CollectBTree;
 use ottla_groups::{Client, GroupResponse, Moment, Request, Response, Shard, Token};
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
 use ottla_protocol::messages::{
@@ -207,7 +208,7 @@ pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DeleteGroupsRequest = call.owned()?;
     // As in Kafka, a group that is named twice is deleted once.
-    let names: BTreeSet<String> = request.groups_names.into_iter().collect();
+    let names: BTreeSet<String> = request.groups_names.into_iter().collect_btree();
     let (services, to) = (call.services().clone(), call.reply_to());
     let shared = share_groups::begin_deletes(&services, &names);
     let groups = by_partition(call, names);

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_base::sort::CollectBTree;
 use ottla_groups::consumer::Partitions;
 use ottla_groups::share::{ShareRequest, ShareResponse};
 use ottla_metadata::Image;
@@ -94,7 +95,7 @@ async fn describe_group(
     let requests = places.into_iter().map(|at| (at, state::Request::Summarize)).collect();
     let found = services.persister.send_all(&group_id, requests).await;
     let found: BTreeMap<(Uuid, i32), state::StoredState> =
-        found.into_iter().filter_map(|(at, stored)| Some((at, stored.ok()?))).collect();
+        found.into_iter().filter_map(|(at, stored)| Some((at, stored.ok()?))).collect_btree();
     let high_watermarks = high_watermarks(
         services,
         &image,
@@ -254,7 +255,7 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     Ok(Outcome::Delayed(Box::pin(async move {
         let group = request.group_id;
         let topics: BTreeSet<Uuid> =
-            request.topics.iter().filter_map(|topic| image.topics.id_of(&topic.topic_name)).collect();
+            request.topics.iter().filter_map(|topic| image.topics.id_of(&topic.topic_name)).collect_btree();
         let begin = ShareRequest::BeginDelete { group: group.clone(), topics: Some(topics) };
         let error = match call_shard(&services, &group, begin).await {
             Some(ShareResponse::Gone(Ok(gone))) => Ok(gone),
@@ -281,7 +282,7 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             *of_topic = of_topic.and(outcome.map(drop));
         }
         let done: BTreeSet<Uuid> =
-            outcomes.iter().filter(|(_, outcome)| outcome.is_ok()).map(|(topic, _)| *topic).collect();
+            outcomes.iter().filter(|(_, outcome)| outcome.is_ok()).map(|(topic, _)| *topic).collect_btree();
         call_shard(&services, &group, ShareRequest::Deleted { group: group.clone(), topics: done }).await;
         let responses = request.topics.into_iter().map(|topic| {
             let topic_id = image.topics.id_of(&topic.topic_name).unwrap_or_default();

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
 
+use ottla_base::sort::CollectBTree;
 use ottla_metrics::{Count, TopicTraffic};
 use ottla_status::{Family, HistogramSink, MetricSink, bool_gauge, counter, gauge};
 
@@ -75,7 +76,7 @@ impl Services {
             gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that failed.");
         sink(&PHASE, &[], f64::from(self.lifecycle.phase() as u8));
         let mut open: BTreeMap<Arc<str>, usize> =
-            self.lifecycle.bound().iter().map(|(name, _)| (name.as_str().into(), 0)).collect();
+            self.lifecycle.bound().iter().map(|(name, _)| (name.as_str().into(), 0)).collect_btree();
         open.extend(self.admission.open());
         for (listener, count) in open {
             sink(&CONNECTIONS, &[("listener", &listener)], count as f64);

@@ -6,6 +6,7 @@
 use std::cmp::Reverse;
 use std::fmt::Display;
 
+use ottla_base::sort::StableSort;
 use ottla_config::NodeConfig;
 
 /// Returns `message` with `[hidden]` in place of each value in `config` that a config provider resolved.
@@ -19,7 +20,7 @@ pub(crate) fn hide_provided(config: &NodeConfig, message: impl Display) -> Strin
 fn hide(mut text: String, values: &[&str]) -> String {
     let parts = values.iter().flat_map(|&value| value.split(',').chain([value])).map(str::trim);
     let mut parts: Vec<&str> = parts.filter(|part| !part.is_empty()).collect();
-    parts.sort_by_key(|part| Reverse(part.len()));
+    parts.stable_sort_by_key(|part| Reverse(part.len()));
     for part in parts.into_iter().flat_map(|part| [part.to_owned(), part.to_uppercase()]) {
         let lower = text.to_ascii_lowercase();
         for (start, found) in lower.rmatch_indices(&part.to_ascii_lowercase()) {

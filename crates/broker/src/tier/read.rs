@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 use bytes::Bytes;
+use ottla_base::sort::StableSort;
 use ottla_log::{AbortedTxn, Log, Slice};
 use ottla_protocol::ErrorCode;
 use ottla_remote_storage::{Error, ErrorKind, ReadRequest, RemoteStorage, TimestampOffset};
@@ -222,7 +223,7 @@ impl RemoteLogManager {
         let Some((mut best, mut ranges)) = parts.await.ok_or(ErrorCode::KafkaStorageError)?? else {
             return Ok(None);
         };
-        ranges.sort_by_key(|(segment, _)| Reverse(segment.max_timestamp_ms));
+        ranges.stable_sort_by_key(|(segment, _)| Reverse(segment.max_timestamp_ms));
         let _permit = self.running_lookups.acquire().await;
         for (segment, offsets) in ranges {
             // The segment's largest timestamp may belong to a record outside the range. Then search for the range's own.

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ottla_base::sort::StableSort;
 use ottla_status::report::{PartitionTier, TierReport};
 use ottla_tiering::SegmentState;
 
@@ -107,7 +108,7 @@ impl RemoteLogManager {
     pub(super) fn progress(&self) -> Vec<(Arc<Partition>, Progress)> {
         let mut led = self.replicas.partitions().all();
         led.retain(|partition| partition.is_tiered() && partition.is_leader());
-        led.sort_by(|a, b| (a.topic(), a.index()).cmp(&(b.topic(), b.index())));
+        led.stable_sort_by(|a, b| (a.topic(), a.index()).cmp(&(b.topic(), b.index())));
         led.into_iter()
             .filter_map(|partition| self.progress_of(&partition).map(|it| (partition, it)))
             .collect()

@@ -1,5 +1,7 @@
 //! Java's iteration orders and number formats, where they affect tool output.
 
+use ottla_base::sort::StableSort;
+
 /// Sorts items into the iteration order of a Java `HashMap` with these string keys, inserted in this order.
 pub fn hash_order<T>(items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> {
     in_buckets(items, 16, |item| string_hash(key(item)))
@@ -21,7 +23,7 @@ fn in_buckets<T>(mut items: Vec<T>, mut capacity: u32, hash: impl Fn(&T) -> u32)
         capacity *= 2;
     }
     // A bucket keeps insertion order, also across resizes.
-    items.sort_by_key(|item| {
+    items.stable_sort_by_key(|item| {
         let hash = hash(item);
         (hash ^ (hash >> 16)) & (capacity - 1)
     });

@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use ottla_protocol::messages::DescribeClusterRequest;
 use ottla_protocol::{ApiKey, ErrorCode};
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{ClusterError, Settings};
 use crate::tasks::Boxed;
-use crate::{CallError, ConnectError, Connection, Options, Peer, Security};
+use crate::{CallError, ConnectError, Connection, Options, Peer, Security, TaskSet};
 
 /// The timeout of a DNS lookup.
 const DNS_TIMEOUT: Duration = Duration::from_secs(4);
@@ -89,7 +88,7 @@ pub(super) fn first<'a>(
 }
 
 async fn round(peers: &[Peer], settings: &Settings) -> Result<Bootstrapped, Vec<Failure>> {
-    let mut attempts = JoinSet::new();
+    let mut attempts = TaskSet::default();
     for (at, peer) in peers.iter().enumerate() {
         let (peer, options, security) = (peer.clone(), settings.options.clone(), settings.security.clone());
         attempts.spawn(async move { (at, connect(&peer, &options, &security).await) });

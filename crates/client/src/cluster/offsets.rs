@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::ListOffsetsRequest;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::{Cluster, ClusterError, TopicPartition};
+use crate::TaskSet;
 use crate::tasks::Boxed;
 
 /// The offset to look up, like Kafka's `OffsetSpec`.
@@ -131,7 +131,7 @@ impl Cluster {
                     by_node.entry(*leader).or_default().push((partition.clone(), *spec));
                 }
             }
-            let mut calls = JoinSet::new();
+            let mut calls = TaskSet::default();
             for (node, requested) in by_node {
                 let cluster = self.clone();
                 calls.spawn(async move { cluster.offsets_of(node, requested, isolation).await });

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use ottla_protocol::wire::{Message, Request};
-use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, sleep, timeout_at};
 
 use super::attempts::{Attempts, is_retriable, waits_for_coordinator};
@@ -14,7 +13,7 @@ use super::view::NodeConnection;
 use super::{Cluster, ClusterError, CoordinatorKind, ErrorCodes, Node, bootstrap};
 use crate::connection::Encoded;
 use crate::tasks::Boxed;
-use crate::{CallError, Connection, exception};
+use crate::{CallError, Connection, TaskSet, exception};
 
 /// How long to retry a node that cannot be connected to. It is short because command-line users are waiting.
 const CONNECT_RETRY_TIMEOUT: Duration = Duration::from_millis(4500);
@@ -133,7 +132,7 @@ impl Cluster {
         R::Response: ErrorCodes + Send + 'static,
     {
         let nodes: Vec<Node> = self.nodes().into_iter().filter(|node| !node.fenced).collect();
-        let mut calls = JoinSet::new();
+        let mut calls = TaskSet::default();
         for (at, node) in nodes.iter().enumerate() {
             let (cluster, request, id) = (self.clone(), request.clone(), node.id);
             calls.spawn(async move { (at, cluster.node(id, &request).await) });

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_base::sort::{CollectBTree, StableSort};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
@@ -37,9 +38,9 @@ impl Cluster {
                 ..MetadataRequest::default()
             };
             let mut response = self.any(&request).await?;
-            response.topics.sort_by(|a, b| a.name.cmp(&b.name));
+            response.topics.stable_sort_by(|a, b| a.name.cmp(&b.name));
             for topic in &mut response.topics {
-                topic.partitions.sort_by_key(|partition| partition.partition_index);
+                topic.partitions.stable_sort_by_key(|partition| partition.partition_index);
             }
             self.update_metadata(&response);
             Ok(response)
@@ -77,14 +78,14 @@ impl Cluster {
         &self,
         partitions: &[TopicPartition],
     ) -> Result<(BTreeMap<TopicPartition, i32>, Vec<TopicPartition>), ClusterError> {
-        let names: BTreeSet<&str> = partitions.iter().map(|partition| &*partition.topic).collect();
+        let names: BTreeSet<&str> = partitions.iter().map(|partition| &*partition.topic).collect_btree();
         let names: Vec<&str> = names.into_iter().collect();
         let mut response = self.metadata(Some(&names)).await?;
         for topic in &mut response.topics {
             topic.partitions.sort_unstable_by_key(|metadata| metadata.partition_index);
         }
         let topics: BTreeMap<&str, _> =
-            response.topics.iter().filter_map(|topic| Some((topic.name.as_deref()?, topic))).collect();
+            response.topics.iter().filter_map(|topic| Some((topic.name.as_deref()?, topic))).collect_btree();
         let (mut leaders, mut without) = (BTreeMap::new(), Vec::new());
         for partition in partitions {
             let Some(topic) = topics.get(&*partition.topic) else { continue };

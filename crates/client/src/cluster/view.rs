@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ottla_base::sort::StableSort;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, MetadataRequest, MetadataResponse,
@@ -112,7 +113,7 @@ impl Cluster {
             Some(known) => *known = node,
             None => {
                 view.nodes.push(node);
-                view.nodes.sort_by_key(|node| node.id);
+                view.nodes.stable_sort_by_key(|node| node.id);
             }
         }
     }
@@ -122,7 +123,7 @@ impl Cluster {
         if nodes.is_empty() {
             return;
         }
-        nodes.sort_by_key(|node| node.id);
+        nodes.stable_sort_by_key(|node| node.id);
         let mut view = self.0.view.write();
         let moved = view.nodes.iter().any(|old| {
             nodes.iter().all(|new| (new.id, &new.host, new.port) != (old.id, &old.host, old.port))

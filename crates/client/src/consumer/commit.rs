@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_base::sort::CollectBTree;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::OffsetCommitRequest;
 use ottla_protocol::messages::offset_commit_request::{
@@ -132,7 +133,7 @@ impl Consumer {
         let group = &self.membership.as_ref().ok_or(ConsumerError::NoGroup)?.settings.id;
         let stable = self.settings.isolation == Isolation::ReadCommitted;
         let mut found = tasks::committed(&self.cluster, group, partitions, stable).await?;
-        Ok(partitions.iter().map(|partition| (partition.clone(), found.remove(partition))).collect())
+        Ok(partitions.iter().map(|partition| (partition.clone(), found.remove(partition))).collect_btree())
     }
 
     /// Fetches the log start offsets (`beginningOffsets`).
@@ -164,7 +165,7 @@ impl Consumer {
     ) -> Result<BTreeMap<TopicPartition, i64>, ConsumerError> {
         let wanted: Vec<_> = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
         let found = self.look_up(&wanted).await?;
-        Ok(found.into_iter().map(|(partition, found)| (partition, found.offset)).collect())
+        Ok(found.into_iter().map(|(partition, found)| (partition, found.offset)).collect_btree())
     }
 
     /// Finds the first record at or after each timestamp, in milliseconds since the Unix epoch. A partition
@@ -181,7 +182,7 @@ impl Consumer {
         let found = self.look_up(&wanted).await?.into_iter();
         Ok(found
             .map(|(partition, found)| (partition, Some(found).filter(|found| found.offset >= 0)))
-            .collect())
+            .collect_btree())
     }
 
     async fn look_up(

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::sort::CollectBTree;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::{FetchResponse, MetadataResponse};
@@ -261,7 +262,7 @@ impl Consumer {
             Mode::Matching { .. } => None,
             mode => {
                 let mut names: BTreeSet<Arc<str>> =
-                    self.places.keys().map(|partition| partition.topic.clone()).collect();
+                    self.places.keys().map(|partition| partition.topic.clone()).collect_btree();
                 if let Mode::Topics(topics) = mode {
                     names.extend(topics.iter().cloned());
                 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ottla_base::sort::CollectBTree;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
@@ -170,7 +171,7 @@ async fn compute_assignment(
         members.push(Member { id, instance, subscription });
     }
     let names: BTreeSet<&str> =
-        members.iter().flat_map(|member| &member.subscription.topics).map(|name| &**name).collect();
+        members.iter().flat_map(|member| &member.subscription.topics).map(|name| &**name).collect_btree();
     let names: Vec<&str> = names.into_iter().collect();
     let response = match cluster.metadata(Some(&names)).await {
         Ok(response) => response,
@@ -181,7 +182,7 @@ async fn compute_assignment(
     };
     let topics = response.topics.into_iter().filter(|topic| topic.error_code == 0);
     let topics: BTreeMap<Arc<str>, i32> =
-        topics.filter_map(|topic| Some((topic.name?.into(), topic.partitions.len() as i32))).collect();
+        topics.filter_map(|topic| Some((topic.name?.into(), topic.partitions.len() as i32))).collect_btree();
     Ok((strategy.assign(&members, &topics), topics))
 }
 

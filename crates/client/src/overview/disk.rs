@@ -1,10 +1,10 @@
 //! Disk usage of the brokers' log directories.
 
-use tokio::task::JoinSet;
+use ottla_base::sort::StableSort;
 use tokio::time::timeout;
 
 use super::{Broker, Health, PROBE_TIMEOUT};
-use crate::Cluster;
+use crate::{Cluster, TaskSet};
 
 /// A broker's log directory and the usage of its disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,7 +48,7 @@ impl Disk {
 /// Sends DescribeLogDirs to every unfenced broker. Unresponsive brokers are skipped; other checks report
 /// them.
 pub(super) async fn fetch(cluster: &Cluster, brokers: &[Broker]) -> Vec<Disk> {
-    let mut asked = JoinSet::new();
+    let mut asked = TaskSet::default();
     for broker in brokers.iter().filter(|broker| !broker.fenced) {
         let (cluster, id) = (cluster.clone(), broker.id);
         asked.spawn(async move {
@@ -65,7 +65,7 @@ pub(super) async fn fetch(cluster: &Cluster, brokers: &[Broker]) -> Vec<Disk> {
         });
     }
     let mut disks: Vec<Disk> = asked.join_all().await.into_iter().flatten().flatten().collect();
-    disks.sort_by(|a, b| (a.broker, &a.dir).cmp(&(b.broker, &b.dir)));
+    disks.stable_sort_by(|a, b| (a.broker, &a.dir).cmp(&(b.broker, &b.dir)));
     disks
 }
 

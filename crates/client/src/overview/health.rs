@@ -1,5 +1,7 @@
 //! Cluster health rules, shared by the command-line tools and the console.
 
+use ottla_base::sort::StableSort;
+
 use super::{Broker, Member, PartitionHealth, Quorum, View};
 
 /// A voter counts as unavailable if it last caught up longer ago than this, by the leader's clock. Voters
@@ -97,7 +99,7 @@ impl View {
             let ids = ids.join(", ");
             out.push((health, format!("controller{s} {ids} {are} unavailable: the metadata quorum {left}")));
         }
-        out.sort_by_key(|(health, _)| std::cmp::Reverse(*health));
+        out.stable_sort_by_key(|(health, _)| std::cmp::Reverse(*health));
         out
     }
 

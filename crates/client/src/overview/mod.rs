@@ -10,13 +10,13 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_base::sort::{CollectBTree, StableSort};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{
     ApiVersionsRequest, DescribeConfigsRequest, DescribeConfigsResponse, DescribeQuorumRequest,
     DescribeQuorumResponse, MetadataResponse, describe_cluster_response::DescribeClusterResponse,
     describe_configs_request::DescribeConfigsResource, describe_quorum_request,
 };
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 pub use disk::Disk;
@@ -24,7 +24,7 @@ pub use health::Health;
 pub use survey::Survey;
 
 use crate::tasks::Boxed;
-use crate::{CallError, Cluster, ClusterError};
+use crate::{CallError, Cluster, ClusterError, TaskSet};
 
 const TOPIC: i8 = 2;
 const MIN_ISR: &str = "min.insync.replicas";
@@ -206,7 +206,7 @@ impl View {
                 let value = result.configs.iter().find(|config| config.name == MIN_ISR)?.value.as_deref()?;
                 Some((result.resource_name.as_str(), value.parse().ok()?))
             })
-            .collect();
+            .collect_btree();
         let (mut partitions, mut troubles) = (0, BTreeMap::new());
         for topic in &metadata.topics {
             let name = topic.name.as_deref().unwrap_or_default();
@@ -256,7 +256,7 @@ impl View {
 /// Probes the given brokers and returns those that do not respond.
 fn silent(cluster: &Cluster, suspects: Vec<i32>) -> Boxed<'_, Vec<i32>> {
     Box::pin(async move {
-        let mut asked = JoinSet::new();
+        let mut asked = TaskSet::default();
         for id in suspects {
             let cluster = cluster.clone();
             asked.spawn(async move {
@@ -313,8 +313,8 @@ fn quorum_of(response: &DescribeQuorumResponse) -> Option<Quorum> {
     };
     let mut voters: Vec<Member> = partition.current_voters.iter().map(member(true)).collect();
     let mut observers: Vec<Member> = partition.observers.iter().map(member(false)).collect();
-    voters.sort_by_key(|member| member.id);
-    observers.sort_by_key(|member| member.id);
+    voters.stable_sort_by_key(|member| member.id);
+    observers.stable_sort_by_key(|member| member.id);
     voters.append(&mut observers);
     Some(Quorum {
         leader: partition.leader_id,

@@ -3,6 +3,8 @@
 use std::cmp::Reverse;
 use std::ops::Deref;
 
+use ottla_base::sort::StableSort;
+
 use super::{Disk, Health, View, disk};
 use crate::{Cluster, ClusterError};
 
@@ -41,7 +43,7 @@ impl Survey {
     pub fn problems(&self) -> Vec<(Health, String)> {
         let mut all = self.view.problems();
         all.extend(self.disks.iter().filter_map(Disk::problem));
-        all.sort_by_key(|(health, _)| Reverse(*health));
+        all.stable_sort_by_key(|(health, _)| Reverse(*health));
         all
     }
 

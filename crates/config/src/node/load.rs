@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use ottla_base::sort::StableSort;
+
 use super::listeners::MAP;
 use super::{NodeConfig, advice, legacy};
 use crate::dynamic::{self, Level};
@@ -284,7 +286,7 @@ fn zookeeper_era(file: &str) -> Problem {
 
 /// Sorts problems by line number, stably. Problems without a line come last.
 fn in_file_order(problems: &mut [Problem]) {
-    problems.sort_by_key(|problem| {
+    problems.stable_sort_by_key(|problem| {
         let line = problem.place.as_deref().and_then(|place| place.rsplit_once(':'));
         line.and_then(|(_, line)| line.parse::<u32>().ok()).unwrap_or(u32::MAX)
     });

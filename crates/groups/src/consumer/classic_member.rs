@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ottla_base::sort::StableSort;
 use ottla_protocol::coordinator_records::consumer_group_member_metadata_value::{
     ClassicMemberMetadata, ClassicProtocol,
 };
@@ -105,7 +106,7 @@ impl ConsumerGroup {
         member.client_id = join.sender.client_id.to_owned();
         member.client_host = join.sender.client_host.to_owned();
         member.subscribed_topic_names = parsed.topics;
-        member.subscribed_topic_names.sort();
+        member.subscribed_topic_names.stable_sort();
         member.subscribed_topic_names.dedup();
         // The static member it replaces may have had a regex subscription; classic members have none.
         member.subscribed_topic_regex = Some(String::new());

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use ottla_base::sort::StableSort;
 use ottla_pattern::Re2Pattern;
 use ottla_protocol::error_code::ErrorCode;
 
@@ -89,7 +90,7 @@ impl Resolve {
                 |name: &&Arc<str>| regex.as_ref().is_some_and(|regex| regex.matches(name) == Ok(true));
             let found = names.iter().filter(is_meant).filter(|name| self.visible.has(name));
             let mut topics: Vec<String> = found.map(|name| name.to_string()).collect();
-            topics.sort();
+            topics.stable_sort();
             let resolved = Resolved { topics, version: self.image.version(), timestamp: wall_ms };
             (expression.clone(), resolved)
         };

@@ -1,5 +1,6 @@
 //! State changes specific to consumer groups: subscription updates, assignment and reconciliation.
 
+use ottla_base::sort::StableSort;
 use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 
 use super::change::{Change, Consumer, MemberMetadata};
@@ -58,7 +59,7 @@ impl StepBuilder<'_, Consumer> {
         }
         if let Some(names) = &request.subscribed_topic_names {
             member.subscribed_topic_names.clone_from(names);
-            member.subscribed_topic_names.sort();
+            member.subscribed_topic_names.stable_sort();
             member.subscribed_topic_names.dedup();
         }
         member.client_id = sender.client_id.to_owned();

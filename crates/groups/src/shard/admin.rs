@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_base::sort::StableSort;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::delete_groups_response::DeletableGroupResult;
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
@@ -119,7 +120,7 @@ impl Shard {
             .chain(open)
             .map(|(topic, partition)| GroupPartition { group: group.clone(), topic, partition })
             .collect();
-        places.sort();
+        places.stable_sort();
         places.dedup();
         places
     }

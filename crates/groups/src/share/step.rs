@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_base::sort::StableSort;
 use ottla_protocol::coordinator_records::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
 use ottla_protocol::messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use uuid::Uuid;
@@ -35,7 +36,7 @@ impl StepBuilder<'_, Share> {
         }
         if let Some(names) = &request.subscribed_topic_names {
             member.subscribed_topic_names.clone_from(names);
-            member.subscribed_topic_names.sort();
+            member.subscribed_topic_names.stable_sort();
             member.subscribed_topic_names.dedup();
         }
         member.client_id = sender.client_id.to_owned();

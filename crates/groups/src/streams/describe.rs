@@ -1,5 +1,6 @@
 //! StreamsGroupDescribe.
 
+use ottla_base::sort::StableSort;
 use ottla_protocol::coordinator_records::streams_group_member_metadata_value::KeyValue;
 use ottla_protocol::coordinator_records::streams_group_topology_value::{
     StreamsGroupTopologyValue, Subtopology, TopicInfo,
@@ -68,12 +69,12 @@ impl StreamsGroup {
                     .collect(),
             };
             let mut topics: Vec<describe::TopicInfo> = topics.iter().map(topic).collect();
-            topics.sort_by(|one, other| one.name.cmp(&other.name));
+            topics.stable_sort_by(|one, other| one.name.cmp(&other.name));
             topics
         };
         let sorted = |names: &[String]| {
             let mut names = names.to_vec();
-            names.sort();
+            names.stable_sort();
             names
         };
         let part = |part: &Subtopology| describe::Subtopology {
@@ -84,7 +85,7 @@ impl StreamsGroup {
             repartition_source_topics: topics(&part.repartition_source_topics),
         };
         let mut parts: Vec<describe::Subtopology> = topology.subtopologies.iter().map(part).collect();
-        parts.sort_by(|one, other| one.subtopology_id.cmp(&other.subtopology_id));
+        parts.stable_sort_by(|one, other| one.subtopology_id.cmp(&other.subtopology_id));
         describe::Topology { epoch: topology.epoch, subtopologies: Some(parts) }
     }
 }

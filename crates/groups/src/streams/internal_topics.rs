@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_base::sort::StableSort;
 use ottla_protocol::coordinator_records::streams_group_topology_value::{
     CopartitionGroup, StreamsGroupTopologyValue, Subtopology, TopicConfig, TopicInfo,
 };
@@ -56,7 +57,7 @@ pub(super) fn configure(
     topics: &dyn Topics,
 ) -> Result<Configured, RequestError> {
     let mut parts: Vec<&Subtopology> = topology.subtopologies.iter().collect();
-    parts.sort_by_key(|part| &part.subtopology_id);
+    parts.stable_sort_by_key(|part| &part.subtopology_id);
     let mut plan = Plan { parts, topics, decided: BTreeMap::new() };
     match plan.make(topology) {
         Ok(configured) => Ok(configured),
@@ -170,7 +171,7 @@ impl<'a> Plan<'a> {
             let mut all: Vec<String> =
                 given.iter().map(|(topic, count)| format!("{topic}={count}")).collect();
             all.extend(between.iter().map(|topic| format!("{}={}", topic.name, size(&topic.name))));
-            all.sort();
+            all.stable_sort();
             all.dedup();
             let detail =
                 format!("Co-partitioned topics have different partition counts: {}.", all.join(", "));

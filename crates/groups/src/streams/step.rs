@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_base::sort::StableSort;
 use ottla_protocol::coordinator_records::streams_group_member_metadata_value::{
     Endpoint, KeyValue, StreamsGroupMemberMetadataValue,
 };
@@ -210,7 +211,7 @@ impl StreamsGroup {
                 Some((part.subtopology_id.clone(), tasks, !part.state_changelog_topics.is_empty()))
             })
             .collect();
-        parts.sort_by(|one, another| one.0.cmp(&another.0));
+        parts.stable_sort_by(|one, another| one.0.cmp(&another.0));
         let nothing = PartitionEpochs::new();
         let workers = self.members.keys().map(|id| self.worker(id, &nothing));
         let workers: Vec<_> =

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_base::sort::StableSort;
 use ottla_protocol::coordinator_records::streams_group_topology_value::{
     CopartitionGroup, StreamsGroupTopologyValue, Subtopology, TopicConfig, TopicInfo,
 };
@@ -71,7 +72,7 @@ pub(super) fn stored(topology: &request::Topology) -> StreamsGroupTopologyValue 
 pub(super) fn is_same(one: &StreamsGroupTopologyValue, other: &StreamsGroupTopologyValue) -> bool {
     let by_id = |topology: &StreamsGroupTopologyValue| {
         let mut parts = topology.subtopologies.clone();
-        parts.sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
+        parts.stable_sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
         parts
     };
     one.epoch == other.epoch && by_id(one) == by_id(other)

@@ -8,6 +8,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use ottla_base::sort::{CollectBTree, StableSort};
+
 use super::disks::{Room, between};
 use super::spread::{Limits, spread_leaders, spread_replicas};
 use super::{Layout, Obstacle, PartitionAssignment, evacuate};
@@ -249,7 +251,7 @@ pub fn next_batch(settings: &Settings, layout: Layout, dead: &BTreeSet<i32>) -> 
         return batch(Goal::AwaitBroker(down.id), Vec::new());
     }
     let closed: BTreeSet<i32> =
-        brokers.iter().filter(|b| b.is_fenced || b.is_cordoned()).map(|b| b.id).collect();
+        brokers.iter().filter(|b| b.is_fenced || b.is_cordoned()).map(|b| b.id).collect_btree();
     for partition in &mut now {
         partition.is_pinned |= !partition.has_leader
             || partition.out_of_sync > 0
@@ -276,7 +278,7 @@ pub fn next_batch(settings: &Settings, layout: Layout, dead: &BTreeSet<i32>) -> 
 fn moves(now: &[PartitionAssignment], then: &[PartitionAssignment]) -> Vec<Move> {
     let mut changed: Vec<_> =
         now.iter().zip(then).filter(|(now, then)| now.replicas != then.replicas).collect();
-    changed.sort_by_key(|(now, _)| now.replicas.len().saturating_sub(now.out_of_sync));
+    changed.stable_sort_by_key(|(now, _)| now.replicas.len().saturating_sub(now.out_of_sync));
     let one = |(now, then): (&PartitionAssignment, &PartitionAssignment)| Move {
         topic: now.topic.clone(),
         partition: now.partition,
@@ -292,7 +294,7 @@ fn fits(mut room: Room, now: &[PartitionAssignment], then: &[PartitionAssignment
     for (now, then) in now.iter().zip(then) {
         added.extend(then.replicas.iter().filter(|id| !now.replicas.contains(id)).map(|id| (*id, now.bytes)));
     }
-    added.sort_by_key(|(_, bytes)| Reverse(*bytes));
+    added.stable_sort_by_key(|(_, bytes)| Reverse(*bytes));
     added.into_iter().all(|(id, bytes)| {
         let fits = room.fits(id, bytes);
         room.take(id, bytes);

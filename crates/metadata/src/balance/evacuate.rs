@@ -3,6 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use ottla_base::sort::StableSort;
+
 use super::disks::Room;
 use super::spread::Load;
 use super::{Broker, PartitionAssignment, racks};
@@ -54,7 +56,7 @@ pub fn evacuate(
         |at: &usize| !now[*at].is_pinned && now[*at].replicas.iter().any(|id| leaving.contains(id));
     let mut affected: Vec<usize> = (0..now.len()).filter(is_affected).collect();
     // Large replicas are the hardest to fit.
-    affected.sort_by_key(|at| Reverse(now[*at].bytes));
+    affected.stable_sort_by_key(|at| Reverse(now[*at].bytes));
     for at in affected {
         let partition = &now[at];
         let (mut replicas, mut obstacle) = (partition.replicas.clone(), None);

@@ -12,6 +12,7 @@ pub mod throttled_replicas;
 
 use std::collections::BTreeSet;
 
+use ottla_base::sort::{CollectBTree, StableSort};
 use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
 pub use disks::within::{DirMove, plan_dirs};
@@ -32,13 +33,14 @@ pub struct Layout {
 impl Layout {
     /// Creates a layout without disk usage. A broker that has replicas but is not in `brokers` is added as fenced.
     pub fn new(mut brokers: Vec<Broker>, mut partitions: Vec<PartitionAssignment>) -> Layout {
-        let mut unregistered: BTreeSet<i32> = partitions.iter().flat_map(|p| &p.replicas).copied().collect();
+        let mut unregistered: BTreeSet<i32> =
+            partitions.iter().flat_map(|p| &p.replicas).copied().collect_btree();
         for broker in &brokers {
             unregistered.remove(&broker.id);
         }
         brokers.extend(unregistered.into_iter().map(|id| Broker::new(id, None, true)));
-        brokers.sort_by_key(|broker| broker.id);
-        partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        brokers.stable_sort_by_key(|broker| broker.id);
+        partitions.stable_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         Layout { brokers, partitions }
     }
 
@@ -146,5 +148,5 @@ fn racks<'a>(replicas: &[i32], brokers: &'a [Broker]) -> BTreeSet<Option<&'a str
     members
         .filter(|broker| broker.rack.is_some() || !broker.is_fenced)
         .map(|broker| broker.rack.as_deref())
-        .collect()
+        .collect_btree()
 }

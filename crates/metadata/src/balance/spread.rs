@@ -8,6 +8,8 @@ use std::cmp::Reverse;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use ottla_base::sort::{CollectBTree, StableSort};
+
 use super::disks::{Room, between};
 use super::{Broker, PartitionAssignment};
 
@@ -93,9 +95,9 @@ pub(super) fn spread_replicas(
     let mut ids = live_ids(brokers);
     let tolerance = limits.tolerance(&load, &ids);
     let accepts_replicas: BTreeSet<i32> =
-        brokers.iter().filter(|broker| broker.accepts_replicas()).map(|broker| broker.id).collect();
+        brokers.iter().filter(|broker| broker.accepts_replicas()).map(|broker| broker.id).collect_btree();
     for _ in 0..limits.changes {
-        ids.sort_by_key(|id| (load.of(*id), *id));
+        ids.stable_sort_by_key(|id| (load.of(*id), *id));
         // Move from the most loaded broker to the least loaded one that can take one of its replicas.
         let pairs = ids.iter().rev().flat_map(|from| ids.iter().map(move |to| (*from, *to)));
         let found = pairs
@@ -140,7 +142,7 @@ fn best(
 /// allows. A surplus may be passed along a chain of brokers.
 pub(super) fn spread_leaders(brokers: &[Broker], placed: &mut [PartitionAssignment], limits: Limits) {
     let mut ids = live_ids(brokers);
-    let alive: BTreeSet<i32> = ids.iter().copied().collect();
+    let alive: BTreeSet<i32> = ids.iter().copied().collect_btree();
     let mut load = Load::default();
     for partition in placed.iter() {
         if let Some(first) = partition.replicas.first() {
@@ -149,7 +151,7 @@ pub(super) fn spread_leaders(brokers: &[Broker], placed: &mut [PartitionAssignme
     }
     let tolerance = limits.tolerance(&load, &ids);
     for _ in 0..limits.changes {
-        ids.sort_by_key(|id| (Reverse(load.of(*id)), *id));
+        ids.stable_sort_by_key(|id| (Reverse(load.of(*id)), *id));
         let Some(path) = ids.iter().find_map(|from| path(placed, *from, &alive, &load, tolerance)) else {
             return;
         };

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_base::cidr::Cidr;
+use ottla_base::sort::StableSort;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use ottla_protocol::messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
@@ -134,7 +135,7 @@ impl View<'_> {
             Some(name) if filter.pattern_type_filter != MATCH => {
                 let candidates = index.of_resource(name, filter.principal_filter.as_deref());
                 let mut acls: Vec<&Acl> = candidates.filter(is_match).collect();
-                acls.sort_by_key(|acl| acl.id);
+                acls.stable_sort_by_key(|acl| acl.id);
                 acls
             }
             _ => self.image.acls.values().map(Arc::as_ref).filter(is_match).collect(),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_base::sort::CollectBTree;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::messages::create_topics_response::{
@@ -161,7 +162,7 @@ impl View<'_> {
             .filter_map(|config| Some((config.name.clone(), config.value.clone()?)))
             .collect();
         let set = |(key, value): (&String, &String)| (key.clone(), Operation::Set(Some(value.clone())));
-        let operations: BTreeMap<_, _> = requested.iter().map(set).collect();
+        let operations: BTreeMap<_, _> = requested.iter().map(set).collect_btree();
         let records = if operations.is_empty() {
             Vec::new()
         } else {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_base::sort::CollectBTree;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::delete_topics_request::DeleteTopicsRequest;
 use ottla_protocol::messages::delete_topics_response::{DeletableTopicResult, DeleteTopicsResponse};
@@ -101,7 +102,7 @@ impl View<'_> {
         } else {
             // A topic given by name and by id is deleted by neither.
             let by_name: BTreeSet<Uuid> =
-                names.keys().filter_map(|name| self.image.topics.id_of(name)).collect();
+                names.keys().filter_map(|name| self.image.topics.id_of(name)).collect_btree();
             for (&name, &count) in &names {
                 self.delete_by_name(name, count, &ids, access, &mut deletions);
             }

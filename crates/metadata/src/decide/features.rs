@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_base::sort::CollectBTree;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla_protocol::messages::update_features_response::{UpdatableFeatureResult, UpdateFeaturesResponse};
@@ -53,7 +54,7 @@ impl View<'_> {
         let mut records = Vec::new();
         let mut raise = None;
         let mut proposed: BTreeMap<&str, i16> =
-            self.image.features.levels.iter().map(|(name, &level)| (name.as_str(), level)).collect();
+            self.image.features.levels.iter().map(|(name, &level)| (name.as_str(), level)).collect_btree();
         proposed.insert(METADATA_VERSION, self.image.metadata_version().level());
         for update in &request.feature_updates {
             proposed.insert(&update.feature, update.max_version_level);

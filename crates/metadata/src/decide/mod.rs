@@ -50,6 +50,7 @@ pub use tokens::{TokenTimes, is_expired};
 
 use std::collections::BTreeSet;
 
+use ottla_base::sort::CollectBTree;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_protocol::metadata_records::no_op_record::NoOpRecord;
@@ -328,7 +329,7 @@ impl View<'_> {
 /// Values given more than once in a list.
 fn duplicates<'a>(names: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {
     let mut seen = BTreeSet::new();
-    names.filter(|name| !seen.insert(*name)).collect()
+    names.filter(|name| !seen.insert(*name)).collect_btree()
 }
 
 /// Generates an unused topic id.

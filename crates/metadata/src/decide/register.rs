@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_base::sort::CollectBTree;
 use ottla_base::uuid_text;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::broker_registration_request::BrokerRegistrationRequest;
@@ -209,7 +210,7 @@ impl View<'_> {
         if directories.iter().any(|&id| directory::is_reserved(id)) {
             return invalid("Reserved directory ID in request".to_owned());
         }
-        if directories.iter().collect::<BTreeSet<_>>().len() != directories.len() {
+        if directories.iter().collect_btree::<BTreeSet<_>>().len() != directories.len() {
             return invalid("Duplicate directory ID in request".to_owned());
         }
         for other in self.image.brokers.values().filter(|other| other.id != request.broker_id) {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_base::sort::StableSort;
 use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_protocol::metadata_records::broker_registration_change_record::BrokerRegistrationChangeRecord;
 use ottla_protocol::metadata_records::clear_elr_record::ClearElrRecord;
@@ -289,7 +290,7 @@ fn registration_change(
     }
     if !record.log_dirs.is_empty() {
         broker.directories = record.log_dirs.clone();
-        broker.directories.sort_by(crate::image::directory::compare);
+        broker.directories.stable_sort_by(crate::image::directory::compare);
     }
     if let Some(cordoned) = &record.cordoned_log_dirs {
         broker.cordoned = Some(cordoned.clone());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_base::sort::StableSort;
 use ottla_protocol::metadata_records::register_broker_record::{
     BrokerEndpoint, BrokerFeature, RegisterBrokerRecord,
 };
@@ -58,7 +59,7 @@ impl Broker {
     /// The broker a record registers.
     pub fn from_record(record: &RegisterBrokerRecord) -> Broker {
         let mut directories = record.log_dirs.clone();
-        directories.sort_by(directory::compare);
+        directories.stable_sort_by(directory::compare);
         Broker {
             id: record.broker_id,
             epoch: record.broker_epoch,

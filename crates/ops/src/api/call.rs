@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use ottla_client::Cluster;
-use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{ApiError, Command};
@@ -26,8 +25,8 @@ pub(crate) struct Call {
 }
 
 /// The result of a change, or its preview.
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "ChangeOf{T}")]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ChangeOf{T}"))]
 pub(crate) struct Change<T> {
     /// The equivalent shell command.
     command: String,

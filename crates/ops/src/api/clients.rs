@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use schemars::JsonSchema;
+use ottla_base::sort::{CollectBTree, StableSort};
 use serde::{Deserialize, Serialize};
 
 use super::{ApiError, Call, Route};
@@ -16,7 +16,8 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-#[derive(Default, Deserialize, JsonSchema)]
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ClientQuery {
     /// Text that the client's `client.id` must contain, ignoring case.
     search: Option<String>,
@@ -26,7 +27,8 @@ struct ClientQuery {
     limit: Option<i64>,
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ClientPath {
     /// The client instance id.
     client: String,
@@ -51,13 +53,15 @@ const ID: &str = "client_instance_id";
 const TOPIC: &str = "topic";
 
 /// One page of the client list.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct Clients {
     all: usize,
     clients: Vec<TelemetryClient>,
 }
 
-#[derive(Debug, Default, Serialize, JsonSchema)]
+#[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct TelemetryClient {
     /// The client instance id.
     id: String,
@@ -71,13 +75,15 @@ struct TelemetryClient {
 }
 
 /// A client and its most recently pushed metrics.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ClientPage {
     client: TelemetryClient,
     metrics: Vec<ClientMetric>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ClientMetric {
     name: String,
     labels: BTreeMap<String, String>,
@@ -91,7 +97,7 @@ fn list(node: &dyn LocalNode, visible_topics: Option<&HashSet<String>>, query: &
     let rows = read(node, visible_topics, None).into_values().map(|page| page.client);
     let mut rows: Vec<TelemetryClient> =
         rows.filter(|client| client.name.to_lowercase().contains(&search)).collect();
-    rows.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
+    rows.stable_sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
     let skip = usize::try_from(query.offset.unwrap_or(0).max(0)).unwrap_or(usize::MAX);
     let limit = usize::try_from(query.limit.unwrap_or(50).clamp(1, 500)).unwrap_or(1);
     Clients { all: rows.len(), clients: rows.into_iter().skip(skip).take(limit).collect() }
@@ -149,7 +155,7 @@ fn read(
 
 fn metric(sample: &MetricSample<'_>) -> ClientMetric {
     let mut labels: BTreeMap<String, String> =
-        sample.labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        sample.labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect_btree();
     let name = labels.remove("metric").unwrap_or_default();
     labels.remove(ID);
     labels.remove("client_id");

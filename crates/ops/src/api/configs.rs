@@ -5,7 +5,6 @@ mod alter;
 use ottla_admin::{Admin, ConfigResourceType};
 use ottla_client::Cluster;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::topics::{Operation, ROUTE_TIMEOUT, TopicNamePath, found};
@@ -30,14 +29,16 @@ pub(super) fn routes() -> Vec<Route> {
     routes.into_iter().map(|route| route.timeout(ROUTE_TIMEOUT)).collect()
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ConfigNodePath {
     /// The node's ID.
     node: String,
 }
 
 /// A configuration key with its effective value.
-#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Debug, PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ConfigEntry {
     name: String,
     /// Null if it is sensitive or not set.
@@ -55,7 +56,8 @@ struct ConfigEntry {
     synonyms: Vec<ConfigSynonym>,
 }
 
-#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Debug, PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ConfigSynonym {
     name: String,
     /// Null if it is sensitive.
@@ -65,7 +67,8 @@ struct ConfigSynonym {
 
 /// The level that sets a value. `broker` is one broker's dynamic configuration, `brokers` the cluster-wide default,
 /// and `file` the properties file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 enum ConfigSource {
     Topic,

@@ -15,7 +15,6 @@ use hyper::StatusCode;
 use ottla_admin::{Error, GroupType};
 use ottla_client::exception;
 use ottla_protocol::ErrorCode;
-use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{ApiError, Route};
@@ -50,7 +49,8 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Selects a group.
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct GroupPath {
     /// The group ID, which may be empty.
     group: String,

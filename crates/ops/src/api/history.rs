@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, HashMap};
 use ottla_client::Cluster;
 use ottla_records::clock::now_ms;
 use ottla_status::report::{HistoryReport, TopicsReport};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{ApiError, Call, Route};
@@ -32,20 +31,23 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct HistoryParameters {
     /// Limits the traffic, latency and disk usage to one broker, and omits the lag.
     node: Option<i32>,
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct GroupHistoryParameters {
     #[serde(default)]
     group: String,
 }
 
 /// The cluster's last hour.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ClusterHistory {
     /// This node's clock, in milliseconds since the Unix epoch.
     now_ms: i64,
@@ -58,7 +60,8 @@ struct ClusterHistory {
 
 /// Consumer lag over time. It is sampled from the user's first request until 15 minutes after the last one, for the
 /// groups that the user may describe. Null marks a gap.
-#[derive(Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Debug, Default, PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct LagSeries {
     /// The usual interval between two samples.
     step_ms: i64,
@@ -124,7 +127,8 @@ async fn group_history(call: Call, parameters: GroupHistoryParameters) -> Result
 }
 
 /// A topic's traffic per second, averaged over up to a minute. Null if unknown.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TopicRate {
     pub(super) records_in: Option<f64>,
     pub(super) bytes_in: Option<f64>,

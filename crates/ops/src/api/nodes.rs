@@ -14,7 +14,6 @@ use std::time::Duration;
 use hyper::StatusCode;
 use ottla_client::{Cluster, exception};
 use ottla_protocol::ErrorCode;
-use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{ApiError, Route};
@@ -74,7 +73,8 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct NodePath {
     /// The node id.
     id: i32,

@@ -1,5 +1,6 @@
 //! Generates the OpenAPI description from the route table, and checks the committed `openapi.json`, which the API serves.
 
+use ottla_base::sort::StableSort;
 use schemars::generate::SchemaSettings;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
@@ -21,7 +22,7 @@ pub(super) fn describe(routes: &[Route]) -> Value {
         paths[route.path][method] = operation(route, &mut requests, &mut responses);
     }
     let mut schemas: Vec<(String, Value)> = responses.take_definitions(true).into_iter().collect();
-    schemas.sort_by(|a, b| a.0.cmp(&b.0));
+    schemas.stable_sort_by(|a, b| a.0.cmp(&b.0));
     json!({
         "openapi": "3.1.0",
         "info": {

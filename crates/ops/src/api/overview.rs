@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use ottla_client::overview::{self, PartitionHealth, Survey};
-use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -62,7 +61,8 @@ const TRAFFIC: &[(&str, &str)] = &[
 ];
 
 /// The node's status and traffic, and the cluster's health.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Overview {
     /// The logged-in user. Null if authentication is disabled.
     user: Option<String>,
@@ -75,7 +75,8 @@ pub(super) struct Overview {
 
 /// The cluster's health. On a controller-only node, which has no partition data, the fields that need it are
 /// null.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ClusterView {
     id: String,
     health: Option<&'static str>,
@@ -90,8 +91,8 @@ struct ClusterView {
     troubles: Vec<UnhealthyPartition>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "OverviewBroker")]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "OverviewBroker"))]
 struct Broker {
     id: i32,
     address: String,
@@ -102,8 +103,8 @@ struct Broker {
     behind: usize,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "OverviewQuorum")]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "OverviewQuorum"))]
 struct Quorum {
     leader: i32,
     epoch: i32,
@@ -113,8 +114,8 @@ struct Quorum {
     members: Vec<Member>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "OverviewMember")]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "OverviewMember"))]
 struct Member {
     id: i32,
     votes: bool,
@@ -123,7 +124,8 @@ struct Member {
     leads: bool,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct UnhealthyPartition {
     topic: String,
     partition: i32,

@@ -17,7 +17,8 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 const DEFAULT_BODY_LIMIT: usize = 1 << 20;
 
 /// No parameters, no request body, or no details of a change.
-#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Empty {}
 
 type Pending = Pin<Box<dyn Future<Output = Result<HttpResponse, ApiError>> + Send>>;
@@ -145,7 +146,11 @@ impl Route {
         F: Future<Output = Result<HttpResponse, ApiError>> + Send + 'static,
     {
         let handler: Handler = Box::new(move |call, input| Ok(Box::pin(handler(call, input.parameters()?))));
-        Route { #[cfg(test)] content_type, ..Route::new::<P>(path, summary, handler) }
+        Route {
+            #[cfg(test)]
+            content_type,
+            ..Route::new::<P>(path, summary, handler)
+        }
     }
 
     fn new<P: Described>(path: &'static str, summary: &'static str, handler: Handler) -> Route {
@@ -168,7 +173,11 @@ impl Route {
     }
 
     fn returning<R: Described>(self) -> Route {
-        Route { #[cfg(test)] response: Some(schemars::SchemaGenerator::subschema_for::<R>), ..self }
+        Route {
+            #[cfg(test)]
+            response: Some(schemars::SchemaGenerator::subschema_for::<R>),
+            ..self
+        }
     }
 
     /// Sets the time within which the response must begin.

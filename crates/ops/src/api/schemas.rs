@@ -7,10 +7,9 @@ mod decoding;
 use std::sync::Arc;
 use std::time::Duration;
 
-use schemars::JsonSchema;
+use ottla_client::TaskSet;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use super::{ApiError, Call, Route};
@@ -47,7 +46,8 @@ pub(super) fn routes() -> Vec<Route> {
     routes.into_iter().map(|route| route.timeout(ROUTE_TIMEOUT)).collect()
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct SubjectListParams {
     /// Only subjects whose names contain this text, in any case.
     search: Option<String>,
@@ -61,7 +61,8 @@ struct SubjectListParams {
 }
 
 /// One page of the subjects that the user may see, sorted by name.
-#[derive(Default, Serialize, JsonSchema)]
+#[derive(Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct SubjectList {
     /// The registry's URL, or null if none is configured.
     registry: Option<String>,
@@ -73,7 +74,8 @@ struct SubjectList {
 }
 
 /// A subject with its latest version.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct SubjectRow {
     subject: String,
     /// The topic that the subject is named after, if it exists.
@@ -133,7 +135,7 @@ async fn list(call: Call, params: SubjectListParams) -> Result<SubjectList, ApiE
 /// Fills in the rows whose versions arrive in time.
 async fn describe(client: &Arc<RegistryClient>, rows: &mut [SubjectRow]) {
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_ROWS));
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for (index, row) in rows.iter().enumerate() {
         let (client, permits) = (client.clone(), permits.clone());
         let (subject, version) = (row.subject.clone(), row.version);
@@ -153,7 +155,8 @@ async fn describe(client: &Arc<RegistryClient>, rows: &mut [SubjectRow]) {
     }
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct SubjectVersionParams {
     subject: String,
     /// The latest by default.
@@ -161,7 +164,8 @@ struct SubjectVersionParams {
 }
 
 /// A version of a subject.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct SubjectDetails {
     subject: String,
     /// The topic that the subject is named after, if it exists.

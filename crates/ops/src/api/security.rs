@@ -12,7 +12,6 @@ use ottla_client::{Cluster, exception};
 use ottla_protocol::ErrorCode;
 use ottla_security::Principal;
 use ottla_security::authorizer::Operation;
-use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{ApiError, Call, Empty, Route};
@@ -44,7 +43,8 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// How this node is secured. Any client can learn the same from the Kafka protocol.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct SecurityStatus {
     /// Whether `authorizer.class.name` is set.
     has_authorizer: bool,

@@ -7,7 +7,6 @@ use http_body_util::StreamBody;
 use hyper::StatusCode;
 use hyper::body::Frame;
 use hyper::header::HeaderValue;
-use schemars::JsonSchema;
 use serde::Serialize;
 use tonic::body::Body;
 
@@ -34,7 +33,8 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// An entry of the route index.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct RouteInfo {
     /// The path, after the method unless that is GET.
     path: String,
@@ -55,7 +55,8 @@ async fn description(_: Call, _: Empty) -> Result<HttpResponse, ApiError> {
 }
 
 /// The caller's session. It needs no request to the cluster.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct Session {
     /// The logged-in user. Null if authentication is disabled.
     user: Option<String>,

@@ -16,7 +16,6 @@ use ottla_admin::{Error, Results};
 use ottla_client::{Cluster, ClusterError, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::time::{sleep, timeout};
 
@@ -54,7 +53,8 @@ pub(super) fn routes() -> Vec<Route> {
     routes.into_iter().map(|route| route.timeout(ROUTE_TIMEOUT)).collect()
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TopicNamePath {
     /// The topic's name.
     pub(super) topic: String,

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_admin::{Admin, GroupDescription, GroupType, TopicIndex};
-use ottla_client::{Cluster, TopicPartition};
+use ottla_base::sort::{CollectBTree, StableSort};
+use ottla_client::{Cluster, TaskSet, TopicPartition};
 use ottla_protocol::messages::MetadataResponse;
 use ottla_records::clock::now_ms;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::snapshot::{GroupReport, Listing, OffsetSnapshot, Position};
@@ -90,7 +90,7 @@ fn leaderless(metadata: &MetadataResponse) -> BTreeSet<TopicPartition> {
     let all = metadata.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
     all.filter(|(_, partition)| partition.leader_id < 0)
         .map(|(topic, it)| TopicPartition::new(topic.name.as_deref().unwrap_or_default(), it.partition_index))
-        .collect()
+        .collect_btree()
 }
 
 /// Returns the response, or `None` if the request fails or times out.
@@ -100,7 +100,7 @@ async fn response<T, E>(request: impl Future<Output = Result<T, E>>) -> Option<T
 
 /// Fetches the groups of all coordinators concurrently.
 async fn list_groups(cluster: &Cluster, known: &Arc<TopicIndex>, purpose: Purpose) -> Listing {
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for node in cluster.nodes().into_iter().filter(|node| !node.fenced) {
         let (cluster, known) = (cluster.clone(), known.clone());
         tasks.spawn(async move { coordinated(&cluster, node.id, &known, purpose).await });
@@ -123,7 +123,7 @@ async fn coordinated(cluster: &Cluster, node: i32, known: &TopicIndex, purpose: 
     let (count, is_complete, mut listed) = (listed.groups.len(), listed.error.is_none(), listed.groups);
     listed.retain(|group| group.group_id.len() <= MAX_GROUP_ID_BYTES);
     // Sorted, so that the same groups are omitted each time.
-    listed.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+    listed.stable_sort_by(|a, b| a.group_id.cmp(&b.group_id));
     listed.truncate(if purpose == Purpose::Metrics { MAX_GROUPS } else { MAX_CONSOLE_GROUPS });
     let mut groups: Groups = (listed.into_iter())
         .map(|it| {

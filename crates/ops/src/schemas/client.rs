@@ -7,7 +7,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::StatusCode;
 use ottla_client::HttpEndpoint;
-use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -34,7 +33,8 @@ pub(crate) struct SchemaSource {
 }
 
 /// A schema that another schema imports.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct SchemaReference {
     /// The Avro type name, Protobuf import path or JSON Schema `$ref`.
     pub(crate) name: String,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_base::sort::CollectBTree;
 use ottla_cli::args::jopt::{self, ParsedOptions, Parser};
 use ottla_cli::args::shared;
 use ottla_cli::runtime::{self, Out, Stop, java};
@@ -154,7 +155,7 @@ fn properties(p: &Parser, found: &ParsedOptions) -> Result<Properties, Stop> {
     }
     let option = found.has("group").then(|| found.value("group")).flatten();
     let groups: BTreeSet<&str> =
-        [option, file.get("group.id"), extra.get("group.id")].into_iter().flatten().collect();
+        [option, file.get("group.id"), extra.get("group.id")].into_iter().flatten().collect_btree();
     if groups.len() > 1 {
         let groups = java::hash_order(groups.into_iter().collect(), |group| group);
         let groups: Vec<String> = groups.iter().map(|group| format!("'{group}'")).collect();

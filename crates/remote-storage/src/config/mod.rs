@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use self::backend::{Backend, Target};
 use self::properties::{PluginKeys, non_empty};
+use ottla_base::sort::StableSort;
+
 use crate::format::crypto::{self, KeyRing};
 use crate::format::custom::Field;
 use crate::format::keys::is_valid_key;
@@ -164,7 +166,7 @@ fn read_custom_fields(keys: &mut PluginKeys<'_>) -> Result<Vec<Field>, ConfigErr
     let fields: Option<Vec<Field>> = keys.list(KEY).into_iter().map(Field::from_name).collect();
     let mut fields =
         fields.ok_or_else(|| keys.error(KEY, "may list only REMOTE_SIZE, OBJECT_PREFIX and OBJECT_KEY"))?;
-    fields.sort();
+    fields.stable_sort();
     fields.dedup();
     Ok(fields)
 }

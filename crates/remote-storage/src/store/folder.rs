@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use ottla_base::sort::StableSort;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Semaphore};
 
@@ -191,7 +192,7 @@ fn list_folder(
         let slash = if entry.file_type()?.is_dir() { "/" } else { "" };
         keys.push(format!("{folder}{}{slash}", entry.file_name().display()));
     }
-    keys.sort();
+    keys.stable_sort();
     for key in keys {
         let contains = |other: &str| key.ends_with('/') && other.starts_with(&key);
         let wanted = (key.starts_with(prefix) || contains(prefix)) && (*key > *after || contains(after));

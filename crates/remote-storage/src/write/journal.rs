@@ -6,6 +6,7 @@ use std::{fs, io};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hashlink::LruCache;
+use ottla_base::sort::StableSort;
 use ottla_base::uuid_text;
 use ottla_tiering::{MetadataRecord, RemoteSegment};
 use serde::{Deserialize, Serialize};
@@ -145,7 +146,7 @@ Ok(())
             let mut segments: Vec<_> =
                 state.unwritten.iter().filter_map(|(_, entry)| entry.segment()).collect();
             or_warn(list(&state.dir, &mut segments), &state.dir);
-            segments.sort_by_key(|segment| segment.id);
+            segments.stable_sort_by_key(|segment| segment.id);
             segments.dedup_by_key(|segment| segment.id);
             Ok(segments)
         })

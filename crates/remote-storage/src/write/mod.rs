@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use ottla_base::sort::StableSort;
 use ottla_tiering::RemoteSegment;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
@@ -112,7 +113,7 @@ impl Writer {
         self.journal.record(segment, stem, Some(id)).await?;
         let sent = try_join_all((0..lanes).map(|_| self.send_parts(key, id, encoder))).await?;
         let mut parts: Vec<_> = sent.into_iter().flatten().collect();
-        parts.sort_by_key(|part| part.end);
+        parts.stable_sort_by_key(|part| part.end);
         let tags: Vec<String> = parts.iter().map(|part| part.tag.clone()).collect();
         // Some servers copy the parts now, so the timeout grows with the object.
         let work = segment.size as usize / 32;

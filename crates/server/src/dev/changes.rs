@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_base::sort::CollectBTree;
 use ottla_local_cluster::{Leader, View};
 
 /// The state of the cluster at one poll.
@@ -33,8 +34,8 @@ pub(super) fn lines(old: &Snapshot, new: &Snapshot) -> Vec<String> {
 }
 
 fn brokers(old: &View, new: &View, lines: &mut Vec<String>) {
-    let before: BTreeSet<i32> = old.brokers.iter().copied().collect();
-    let now: BTreeSet<i32> = new.brokers.iter().copied().collect();
+    let before: BTreeSet<i32> = old.brokers.iter().copied().collect_btree();
+    let now: BTreeSet<i32> = new.brokers.iter().copied().collect_btree();
     for id in before.difference(&now) {
         lines.push(format!("node {id} is fenced: clients and replicas use the other brokers"));
     }
@@ -46,7 +47,7 @@ fn brokers(old: &View, new: &View, lines: &mut Vec<String>) {
 /// Adds the leader changes. Partitions with the same old and new leader share a line.
 fn leaders(old: &View, new: &View, lines: &mut Vec<String>) {
     let before: BTreeMap<(&str, i32), i32> =
-        old.partitions.iter().map(|p| ((p.topic.as_str(), p.index), p.leader)).collect();
+        old.partitions.iter().map(|p| ((p.topic.as_str(), p.index), p.leader)).collect_btree();
     let mut moved: BTreeMap<(i32, i32), Vec<String>> = BTreeMap::new();
     for partition in &new.partitions {
         if let Some(leader) = before.get(&(partition.topic.as_str(), partition.index))

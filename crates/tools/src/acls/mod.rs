@@ -15,6 +15,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use ottla_admin::Admin;
+use ottla_base::sort::CollectBTree;
 use ottla_cli::args::jopt::{ParsedOptions, Parser};
 use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::Cluster;
@@ -184,7 +185,7 @@ async fn list(
 fn show(rules: &Rules, of: Option<&str>, out: &mut Out) -> Result<(), Failure> {
     for (resource, entries) in rules {
         let shown: BTreeSet<Entry> =
-            entries.iter().filter(|entry| of.is_none_or(|of| of == entry.principal)).cloned().collect();
+            entries.iter().filter(|entry| of.is_none_or(|of| of == entry.principal)).cloned().collect_btree();
         if !shown.is_empty() {
             writeln!(out, "Current ACLs for resource `{resource}`:\n{}\n", lines(&shown))?;
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use ottla_admin::{Admin, ConfigChange, ConfigEntry, ConfigResourceType};
+use ottla_base::sort::{CollectBTree, StableSort};
 use ottla_cli::runtime::Out;
 use ottla_client::Cluster;
 
@@ -57,8 +58,11 @@ pub(super) async fn alter(
     delete: &[String],
 ) -> Result<(), Failure> {
     if kind == LOGGERS {
-        let known: BTreeSet<String> =
-            configs(cluster, kind, name, false, false).await?.into_iter().map(|config| config.name).collect();
+        let known: BTreeSet<String> = configs(cluster, kind, name, false, false)
+            .await?
+            .into_iter()
+            .map(|config| config.name)
+            .collect_btree();
         let all = delete.iter().chain(add.iter().map(|(key, _)| key));
         let unknown: Vec<&str> = all.filter(|key| !known.contains(*key)).map(String::as_str).collect();
         if !unknown.is_empty() {
@@ -95,7 +99,7 @@ pub(super) async fn describe(
         None => {
             let mut named: Vec<String> = entities(cluster, kind).await?.into_iter().collect();
             if kind == BROKERS {
-                named.sort_by_key(|id| id.parse::<i32>().unwrap_or_default());
+                named.stable_sort_by_key(|id| id.parse::<i32>().unwrap_or_default());
                 named.push(String::new());
             }
             named
@@ -172,6 +176,6 @@ async fn configs(
     let mut configs =
         Admin::new(cluster).include_synonyms(synonyms).describe_configs(resource_type, name, None).await?;
     configs.retain(|config| all || own_source.is_none_or(|own| config.config_source == own));
-    configs.sort_by(|a, b| a.name.cmp(&b.name));
+    configs.stable_sort_by(|a, b| a.name.cmp(&b.name));
     Ok(configs)
 }

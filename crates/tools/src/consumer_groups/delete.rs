@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use ottla_admin::Admin;
+use ottla_base::sort::StableSort;
 use ottla_cli::args::jopt::ParsedOptions;
 use ottla_cli::runtime::{Out, Stop, java};
 use ottla_client::{Cluster, TopicPartition, exception};
@@ -115,7 +116,7 @@ async fn finish(
         .into_iter()
         .map(|(at, result)| (at, result.map_err(|code| exception::text(code, None))))
         .collect();
-    rows.sort_by_key(|(at, _)| format!("{}{}", at.topic, at.partition));
+    rows.stable_sort_by_key(|(at, _)| format!("{}{}", at.topic, at.partition));
     write!(out, "{}", layout::deleted(&rows))?;
     if rows.iter().all(|(_, result)| result.is_ok()) { Ok(()) } else { Err(Stop::quiet(1).into()) }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use ottla_admin::GroupOffsets;
+use ottla_base::sort::{CollectBTree, StableSort};
 use ottla_cli::args::jopt::ParsedOptions;
 use ottla_cli::runtime::{Out, ToolException};
 use ottla_client::{Cluster, OffsetSpec, TopicPartition, exception};
@@ -105,7 +106,7 @@ pub(crate) fn partitions_of<'a>(
     committed: &'a GroupOffsets,
 ) -> BTreeSet<&'a TopicPartition> {
     let owned = group.members.iter().flat_map(|member| &member.assignment);
-    committed.offsets.keys().chain(owned).collect()
+    committed.offsets.keys().chain(owned).collect_btree()
 }
 
 /// Returns the partitions that have a leader, and the topics that no longer exist.
@@ -113,7 +114,7 @@ pub(crate) async fn led<'a>(
     cluster: &Cluster,
     partitions: &BTreeSet<&'a TopicPartition>,
 ) -> Result<(Vec<&'a TopicPartition>, Vec<String>), ToolException> {
-    let names: BTreeSet<&str> = partitions.iter().map(|at| &*at.topic).collect();
+    let names: BTreeSet<&str> = partitions.iter().map(|at| &*at.topic).collect_btree();
     let names: Vec<&str> = names.into_iter().collect();
     let metadata = if names.is_empty() { Default::default() } else { cluster.metadata(Some(&names)).await? };
     let mut led: BTreeSet<(&str, i32)> = BTreeSet::new();
@@ -135,7 +136,7 @@ async fn ends(
     cluster: &Cluster,
     partitions: &BTreeSet<&TopicPartition>,
 ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    let names: BTreeSet<&str> = partitions.iter().map(|at| &*at.topic).collect();
+    let names: BTreeSet<&str> = partitions.iter().map(|at| &*at.topic).collect_btree();
     let metadata = server::topics(cluster, &names).await.map_err(rethrown)?;
     let mut leaderless: BTreeSet<TopicPartition> = BTreeSet::new();
     for topic in &metadata.topics {
@@ -166,11 +167,11 @@ pub(crate) fn table(
         client: owner[2].to_owned(),
     };
     let mut members: Vec<_> = group.members.iter().filter(|member| !member.assignment.is_empty()).collect();
-    members.sort_by_key(|member| std::cmp::Reverse(member.assignment.len()));
+    members.stable_sort_by_key(|member| std::cmp::Reverse(member.assignment.len()));
     let mut rows = Vec::new();
     let mut owned = BTreeSet::new();
     for member in members {
-        let assignment: BTreeSet<&TopicPartition> = member.assignment.iter().collect();
+        let assignment: BTreeSet<&TopicPartition> = member.assignment.iter().collect_btree();
         rows.extend(assignment.iter().map(|at| row(at, [&member.id, &member.host, &member.client])));
         owned.extend(assignment);
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use ottla_admin::{Admin, GroupType, OffsetReset, ResetTarget, TopicIndex, all_ok};
+use ottla_base::sort::CollectBTree;
 use ottla_cli::args::jopt::{ParsedOptions, Parser};
 use ottla_cli::files;
 use ottla_cli::runtime::{self, Out, Stop, ToolException, java};
@@ -131,7 +132,7 @@ pub(crate) async fn named(cluster: &Cluster, topics: &[&str]) -> Result<Vec<Topi
     for arg in with {
         partitions.extend(plan::topic_with_partitions(arg)?);
     }
-    let names: BTreeSet<&str> = without.into_iter().collect();
+    let names: BTreeSet<&str> = without.into_iter().collect_btree();
     for topic in server::topics(cluster, &names).await?.topics {
         let name = topic.name.unwrap_or_default();
         let own = topic.partitions.iter();
@@ -238,7 +239,7 @@ pub(crate) async fn check(
     cluster: &Cluster,
     partitions: &[TopicPartition],
 ) -> Result<MetadataResponse, ToolException> {
-    let names: BTreeSet<&str> = partitions.iter().map(|at| &*at.topic).collect();
+    let names: BTreeSet<&str> = partitions.iter().map(|at| &*at.topic).collect_btree();
     let known = server::topics(cluster, &names).await.map_err(rethrown)?;
     let mut leaders: BTreeMap<TopicPartition, i32> = BTreeMap::new();
     for topic in &known.topics {

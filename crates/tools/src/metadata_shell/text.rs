@@ -1,5 +1,6 @@
 //! The contents of the shell's files, formatted like the `toString` of Kafka's classes.
 
+use ottla_base::sort::StableSort;
 use ottla_metadata::image::{Acl, Broker, Controller, Partition, Provenance, ScramCredential, Token};
 use ottla_records::uuid_text;
 use uuid::Uuid;
@@ -32,7 +33,7 @@ fn utc(ms: i64) -> String {
 
 fn endpoints(endpoints: &[ottla_metadata::image::Endpoint]) -> String {
     let mut sorted: Vec<_> = endpoints.iter().collect();
-    sorted.sort_by(|a, b| a.name.cmp(&b.name));
+    sorted.stable_sort_by(|a, b| a.name.cmp(&b.name));
     list(sorted.into_iter().map(|e| {
         let protocol = match e.security_protocol {
             0 => "PLAINTEXT",

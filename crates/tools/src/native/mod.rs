@@ -22,6 +22,7 @@ pub(crate) use handbook::OWN;
 pub use ottla_admin::moves;
 
 use std::ffi::OsString;
+use std::pin::Pin;
 use std::process::ExitCode;
 use std::sync::OnceLock;
 
@@ -167,6 +168,8 @@ fn unreachable(bootstrap: &str, error: &ClusterError) -> String {
 
 /// Runs an async command on a single-threaded runtime.
 pub(crate) fn block_on(work: impl Future<Output = ExitCode>) -> ExitCode {
+    // Erase the type, so that the runtime code is compiled once for all commands.
+    let work: Pin<&mut dyn Future<Output = ExitCode>> = std::pin::pin!(work);
     end(runtime().map(|runtime| runtime.block_on(work)))
 }
 

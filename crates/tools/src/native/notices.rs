@@ -7,13 +7,13 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use ottla_admin::{Admin, ConfigResourceType};
+use ottla_base::sort::StableSort;
 use ottla_client::overview::Health;
-use ottla_client::{Cluster, fetch_http};
+use ottla_client::{Cluster, TaskSet, fetch_http};
 use ottla_config::describe::OPS_LISTENER;
 use ottla_config::node::fault_tolerance;
 use serde::Deserialize;
 use tokio::net::lookup_host;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -72,14 +72,14 @@ where
     F: Future<Output: Send> + Send + 'static,
 {
     let nodes = cluster.nodes().into_iter().filter(|node| !node.fenced);
-    let tasks: JoinSet<_> = nodes
+    let tasks: TaskSet<_> = nodes
         .map(|node| {
             let (id, result) = (node.id, query(cluster.clone(), node.id, node.host.clone()));
             async move { (id, result.await) }
         })
         .collect();
     let mut results = tasks.join_all().await;
-    results.sort_by_key(|(id, _)| *id);
+    results.stable_sort_by_key(|(id, _)| *id);
     results
 }
 

@@ -14,6 +14,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use ottla_admin::{Admin, Replica, Throttles};
+use ottla_base::sort::CollectBTree;
 use ottla_cli::args::jopt::ParsedOptions;
 use ottla_cli::runtime::{self, Out, Stop, java};
 use ottla_client::{Cluster, TopicPartition};
@@ -91,7 +92,7 @@ async fn generate(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Res
     let current = server::replicas_of_topics(cluster, &topics.iter().map(String::as_str).collect()).await?;
     let dirs = server::dirs(cluster, &server::replicas(&current)).await?;
     let dirs: BTreeMap<Replica, String> =
-        dirs.into_iter().filter_map(|(replica, dirs)| Some((replica, dirs.current?))).collect();
+        dirs.into_iter().filter_map(|(replica, dirs)| Some((replica, dirs.current?))).collect_btree();
     let proposed = server::propose(cluster, &current, &brokers, !opts.has("disable-rack-aware"))?;
     writeln!(out, "Current partition replica assignment\n{}\n", plan::to_json(&current, &dirs))?;
     let json = plan::to_json(&proposed, &BTreeMap::new());
@@ -110,8 +111,8 @@ async fn execute(
     if !opts.has("additional") && !ongoing.is_empty() {
         return Err(terse(EXISTING));
     }
-    let known: BTreeSet<i32> = cluster.nodes().iter().map(|node| node.id).collect();
-    let brokers: BTreeSet<i32> = proposed.values().flatten().copied().collect();
+    let known: BTreeSet<i32> = cluster.nodes().iter().map(|node| node.id).collect_btree();
+    let brokers: BTreeSet<i32> = proposed.values().flatten().copied().collect_btree();
     if let Some(unknown) = brokers.iter().find(|broker| !known.contains(broker)) {
         let known: Vec<i32> = known.into_iter().collect();
         let causes = format!("    next: the brokers of this cluster are {}", join(&known, ", "));
@@ -215,7 +216,7 @@ async fn dir_moves(
         let future = dirs.and_then(|dirs| dirs.future.as_deref());
         (replica.clone(), DirMove::of(target, current, future))
     };
-    Ok(spec.dirs.iter().map(of).collect())
+    Ok(spec.dirs.iter().map(of).collect_btree())
 }
 
 async fn verify(
@@ -226,9 +227,9 @@ async fn verify(
 ) -> Result<(), Failure> {
     let ongoing = Admin::new(cluster).list_reassignments(None).await?;
     let targets: BTreeMap<&TopicPartition, &Vec<i32>> =
-        spec.partitions.iter().map(|(at, replicas)| (at, replicas)).collect();
+        spec.partitions.iter().map(|(at, replicas)| (at, replicas)).collect_btree();
     let rest: BTreeSet<&str> =
-        targets.keys().filter(|at| !ongoing.contains_key(**at)).map(|at| &*at.topic).collect();
+        targets.keys().filter(|at| !ongoing.contains_key(**at)).map(|at| &*at.topic).collect_btree();
     let current = server::existing_replicas(cluster, &rest).await?;
     writeln!(out, "Status of partition reassignment:")?;
     for (at, target) in targets {
@@ -253,7 +254,7 @@ async fn cancel(
     out: &mut Out,
 ) -> Result<(), Failure> {
     let ongoing = Admin::new(cluster).list_reassignments(None).await?;
-    let named: BTreeSet<&TopicPartition> = spec.partitions.iter().map(|(at, _)| at).collect();
+    let named: BTreeSet<&TopicPartition> = spec.partitions.iter().map(|(at, _)| at).collect_btree();
     let active: Vec<TopicPartition> = ongoing
         .iter()
         .filter(|(at, of)| {
@@ -296,12 +297,12 @@ async fn cancel(
 /// Removes every throttle that a reassignment may have set. The source brokers are no longer known, so all
 /// brokers are cleared.
 async fn clear_throttles(cluster: &Cluster, spec: &ReassignmentSpec, out: &mut Out) -> Result<(), Failure> {
-    let mut brokers: BTreeSet<i32> = cluster.nodes().iter().map(|node| node.id).collect();
+    let mut brokers: BTreeSet<i32> = cluster.nodes().iter().map(|node| node.id).collect_btree();
     brokers.extend(spec.partitions.iter().flat_map(|(_, replicas)| replicas));
     let named: Vec<i32> = java::hash_order_by(brokers.iter().copied().collect(), |broker| *broker as u32);
     writeln!(out, "Clearing broker-level throttles on broker{} {}", plural(named.len()), join(&named, ","))?;
     server::clear_broker_throttles(cluster, &brokers).await?;
-    let topics: BTreeSet<&str> = spec.partitions.iter().map(|(at, _)| &*at.topic).collect();
+    let topics: BTreeSet<&str> = spec.partitions.iter().map(|(at, _)| &*at.topic).collect_btree();
     let named = java::hash_order(topics.iter().copied().collect(), |topic| topic);
     writeln!(out, "Clearing topic-level throttles on topic{} {}", plural(named.len()), named.join(","))?;
     server::clear_topic_throttles(cluster, &topics).await?;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin::moves::{ANY_LOG_DIR, reassignment_json};
 use ottla_admin::{Assignment, Reassignments, Replica};
+use ottla_base::sort::CollectBTree;
 use ottla_cli::runtime::{ToolException, java_list};
 use ottla_client::TopicPartition;
 use serde_json::Value;
@@ -152,7 +153,7 @@ pub(super) fn to_json(assignment: &Assignment, dirs: &BTreeMap<Replica, String>)
 
 fn duplicates<T: Ord + Clone>(items: &[T]) -> Vec<T> {
     let mut seen = BTreeSet::new();
-    let twice: BTreeSet<&T> = items.iter().filter(|item| !seen.insert(*item)).collect();
+    let twice: BTreeSet<&T> = items.iter().filter(|item| !seen.insert(*item)).collect_btree();
     twice.into_iter().cloned().collect()
 }
 

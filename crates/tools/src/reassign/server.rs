@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin::ConfigResourceType::{self, Broker, Topic};
 use ottla_admin::{Admin, Assignment, ConfigChange, Replica, Throttles};
+use ottla_base::sort::CollectBTree;
 use ottla_cli::runtime::{ToolException, java};
 use ottla_client::{Cluster, TopicPartition, exception};
 use ottla_metadata::balance::throttled_replicas::KEYS as THROTTLED_REPLICAS;
@@ -85,7 +86,7 @@ fn unknown(message: String) -> Failure {
 pub(super) fn replicas(assignment: &Assignment) -> BTreeSet<Replica> {
     let all = assignment.iter();
     all.flat_map(|(at, brokers)| brokers.iter().map(|broker| Replica { broker: *broker, at: at.clone() }))
-        .collect()
+        .collect_btree()
 }
 
 /// Fetches the replicas' log directories from their brokers. A replica that is in no online directory is
@@ -94,7 +95,7 @@ pub(super) async fn dirs(
     cluster: &Cluster,
     replicas: &BTreeSet<Replica>,
 ) -> Result<BTreeMap<Replica, Dirs>, Failure> {
-    let live: BTreeSet<i32> = cluster.nodes().iter().map(|node| node.id).collect();
+    let live: BTreeSet<i32> = cluster.nodes().iter().map(|node| node.id).collect_btree();
     let mut by_broker: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
     for replica in replicas.iter().filter(|replica| live.contains(&replica.broker)) {
         by_broker.entry(replica.broker).or_default().push(replica.at.clone());
@@ -171,7 +172,7 @@ pub(super) async fn alter(
     may_change_factor: bool,
 ) -> Result<BTreeMap<TopicPartition, String>, Failure> {
     let results = Admin::new(cluster).alter_reassignments(&targets, may_change_factor).await?;
-    Ok(results.into_iter().filter_map(|(at, result)| Some((at, result.err()?.to_string()))).collect())
+    Ok(results.into_iter().filter_map(|(at, result)| Some((at, result.err()?.to_string()))).collect_btree())
 }
 
 /// Sends AlterReplicaLogDirs and returns the replicas whose move has started.

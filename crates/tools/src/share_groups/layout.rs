@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 
 use ottla_admin::GroupOffsets;
+use ottla_base::sort::{CollectBTree, StableSort};
 use ottla_cli::runtime::{Out, Stop, ToolException, java};
 use ottla_client::exception;
 use ottla_protocol::ErrorCode;
@@ -62,7 +63,7 @@ fn or_missing(value: Option<impl ToString>) -> String {
 /// Formats a group's offsets, with a leading empty line and a trailing newline.
 pub(super) fn offsets(group: &str, offsets: &GroupOffsets, verbose: bool) -> String {
     let group_width = length(group).max(15);
-    let partitions: BTreeSet<_> = offsets.offsets.keys().chain(&offsets.unread).collect();
+    let partitions: BTreeSet<_> = offsets.offsets.keys().chain(&offsets.unread).collect_btree();
     let topic_width = widest(partitions.iter().map(|at| &*at.topic));
     let line = |cells: [&str; 6]| {
         let [group, topic, partition, epoch, start, lag] = cells;
@@ -111,7 +112,7 @@ pub(super) fn state(group: &Group, verbose: bool) -> String {
 /// Formats a group's members.
 pub(super) fn members(group: &Group, verbose: bool) -> String {
     let mut all: Vec<_> = group.members.iter().collect();
-    all.sort_by(|a, b| a.id.cmp(&b.id));
+    all.stable_sort_by(|a, b| a.id.cmp(&b.id));
     let name_width = length(&group.id).max(15);
     let id_width = widest(all.iter().map(|member| member.id.as_str()));
     let host_width = widest(all.iter().map(|member| member.host.as_str()));

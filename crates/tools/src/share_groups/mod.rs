@@ -16,6 +16,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use ottla_admin::{Admin, GroupOffsets, GroupType, TopicIndex};
+use ottla_base::sort::CollectBTree;
 use ottla_cli::args::jopt::ParsedOptions;
 use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, TopicPartition};
@@ -72,7 +73,8 @@ async fn described(cluster: &Cluster, name: &str) -> Result<Group, ToolException
 
 async fn describe(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
     let mut groups = Vec::new();
-    let names: BTreeSet<String> = command::names(cluster, GROUP_TYPE, opts).await?.into_iter().collect();
+    let names: BTreeSet<String> =
+        command::names(cluster, GROUP_TYPE, opts).await?.into_iter().collect_btree();
     for name in names {
         groups.push(described(cluster, &name).await.map_err(executed)?);
     }
@@ -162,7 +164,7 @@ pub(crate) async fn alter(
 
 async fn delete_offsets(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
     let name = opts.value("group").unwrap_or_default();
-    let topics: BTreeSet<&str> = opts.values("topic").into_iter().collect();
+    let topics: BTreeSet<&str> = opts.values("topic").into_iter().collect_btree();
     let names = topics.iter().map(|topic| (*topic).to_owned()).collect();
     let results = Admin::new(cluster).delete_share_group_offsets(name, names).await;
     let mut rows: BTreeMap<&str, Result<(), String>> = BTreeMap::new();

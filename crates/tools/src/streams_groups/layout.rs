@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use ottla_base::sort::CollectBTree;
 use ottla_cli::runtime::ToolException;
 use ottla_client::{Node, TopicPartition, streams};
 use ottla_protocol::messages::streams_group_describe_response::{Assignment, DescribedGroup, TaskIds};
@@ -55,11 +56,11 @@ pub(super) fn read_by_tasks(group: &DescribedGroup) -> Result<BTreeSet<TopicPart
 /// Returns a topology's internal topics: the repartition and changelog topics that are not also inputs.
 pub(super) fn internal_topic_names(group: &DescribedGroup) -> BTreeSet<String> {
     let parts = subtopologies(group);
-    let inputs: BTreeSet<&String> = parts.iter().flat_map(|part| &part.source_topics).collect();
+    let inputs: BTreeSet<&String> = parts.iter().flat_map(|part| &part.source_topics).collect_btree();
     let made = parts
         .iter()
         .flat_map(|part| part.repartition_source_topics.iter().chain(&part.state_changelog_topics));
-    made.map(|topic| &topic.name).filter(|topic| !inputs.contains(topic)).cloned().collect()
+    made.map(|topic| &topic.name).filter(|topic| !inputs.contains(topic)).cloned().collect_btree()
 }
 
 /// Formats a group's offsets.

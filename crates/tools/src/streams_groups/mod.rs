@@ -17,6 +17,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use ottla_admin::{Admin, GroupOffsets};
+use ottla_base::sort::{CollectBTree, StableSort};
 use ottla_cli::args::jopt::{ParsedOptions, Parser};
 use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, Node, OffsetSpec, TopicPartition, exception};
@@ -152,7 +153,7 @@ async fn lags(
             lag: end - own.unwrap_or(start),
         })
     };
-    Ok(partitions.iter().filter_map(|at| Some((at.clone(), of(at)?))).collect())
+    Ok(partitions.iter().filter_map(|at| Some((at.clone(), of(at)?))).collect_btree())
 }
 
 /// Fetches a group's committed offsets in its source and repartition topics.
@@ -163,7 +164,7 @@ async fn committed(cluster: &Cluster, group: &DescribedGroup) -> Result<GroupOff
             let between = part.repartition_source_topics.iter().map(|topic| topic.name.as_str());
             part.source_topics.iter().map(String::as_str).chain(between)
         })
-        .collect();
+        .collect_btree();
     let mut offsets = server::committed(cluster, &group.group_id).await.map_err(rethrown)?;
     offsets.offsets.retain(|at, _| sources.contains(&*at.topic));
     Ok(offsets)
@@ -173,7 +174,7 @@ async fn committed(cluster: &Cluster, group: &DescribedGroup) -> Result<GroupOff
 async fn committed_inputs(cluster: &Cluster, name: &str) -> Result<GroupOffsets, Failure> {
     let (group, _) = described(cluster, name).await.map_err(rethrown)?;
     let inputs: BTreeSet<&str> =
-        subtopologies(&group).iter().flat_map(|part| &part.source_topics).map(String::as_str).collect();
+        subtopologies(&group).iter().flat_map(|part| &part.source_topics).map(String::as_str).collect_btree();
     let mut offsets = server::committed(cluster, name).await.map_err(rethrown)?;
     offsets.offsets.retain(|at, _| inputs.contains(&*at.topic));
     Ok(offsets)
@@ -209,7 +210,7 @@ async fn delete_topics(
     topics: &[String],
 ) -> Result<Vec<(String, ToolException)>, ToolException> {
     let mut results = Admin::new(cluster).delete_topics(topics.to_vec()).await.map_err(to_exception)?;
-    results.sort_by(|one, other| one.0.cmp(&other.0));
+    results.stable_sort_by(|one, other| one.0.cmp(&other.0));
     let failed = results.into_iter().filter_map(|(name, result)| Some((name, to_exception(result.err()?))));
     Ok(failed.collect())
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
+use ottla_base::sort::CollectBTree;
 use ottla_cli::args::jopt::ParsedOptions;
 use ottla_cli::runtime::{Out, Stop};
 use ottla_client::Cluster;
@@ -82,7 +83,7 @@ fn subtopology(title: &str, nodes: &[&Node]) -> String {
 }
 
 fn sorted<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
-    let names: BTreeSet<&str> = names.into_iter().map(String::as_str).collect();
+    let names: BTreeSet<&str> = names.into_iter().map(String::as_str).collect_btree();
     Vec::from_iter(names).join(", ")
 }
 

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use ottla_admin::{Admin, ConfigEntry, Reassignment, Reassignments, all_ok};
+use ottla_base::sort::{CollectBTree, StableSort};
 use ottla_cli::args::jopt::ParsedOptions;
 use ottla_cli::runtime::{Out, ToolException, java};
 use ottla_client::{Cluster, ClusterError, TopicPartition};
@@ -173,9 +174,9 @@ async fn by_metadata(cluster: &Cluster, names: &[String]) -> Result<Vec<Topic>, 
 }
 
 fn sorted(mut topics: Vec<Topic>) -> Vec<Topic> {
-    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    topics.stable_sort_by(|a, b| a.name.cmp(&b.name));
     for topic in &mut topics {
-        topic.partitions.sort_by_key(|partition| partition.index);
+        topic.partitions.stable_sort_by_key(|partition| partition.index);
     }
     topics
 }
@@ -191,7 +192,7 @@ async fn configs(cluster: &Cluster, topics: &[Topic]) -> Result<Vec<Vec<ConfigEn
     let ordered = |(name, configs): (String, Vec<ConfigEntry>)| {
         (name, java::hash_order(configs, |config| &config.name))
     };
-    let mut by_name: BTreeMap<_, _> = results.into_iter().map(ordered).collect();
+    let mut by_name: BTreeMap<_, _> = results.into_iter().map(ordered).collect_btree();
     Ok(topics.iter().map(|topic| by_name.remove(&topic.name).unwrap_or_default()).collect())
 }
 

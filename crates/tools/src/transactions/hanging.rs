@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_base::sort::CollectBTree;
 use ottla_cli::args::argparse::Namespace;
 use ottla_cli::runtime::{self, Out, Stop, ToolException};
 use ottla_client::{Cluster, TopicPartition, exception};
@@ -97,7 +98,7 @@ pub(super) fn long_open(
 }
 
 async fn unknown_to_coordinators(cluster: &Cluster, open: Vec<Open>) -> Result<Vec<Open>, Stop> {
-    let producers: BTreeSet<i64> = open.iter().map(|open| open.producer.producer_id).collect();
+    let producers: BTreeSet<i64> = open.iter().map(|open| open.producer.producer_id).collect_btree();
     let listed = server::list(cluster, producers.iter().copied().collect(), -1, None).await;
     let listed = listed.map_err(|exception| {
         failed(format!("Failed to list transactions for {} producers", producers.len()), exception)
@@ -107,7 +108,7 @@ async fn unknown_to_coordinators(cluster: &Cluster, open: Vec<Open>) -> Result<V
         .flatten()
         .filter(|listing| producers.contains(&listing.producer_id))
         .map(|listing| (listing.producer_id, listing.transactional_id))
-        .collect();
+        .collect_btree();
     let mut known = BTreeMap::new();
     for (producer, id) in &ids {
         match server::describe(cluster, id).await {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use ottla_base::sort::CollectBTree;
 use ottla_cli::runtime::ToolException;
 use ottla_client::{Cluster, ClusterError, CoordinatorKind, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
@@ -126,7 +127,7 @@ pub(super) fn partitions(state: &Described) -> BTreeSet<TopicPartition> {
     let topics = state.topics.iter();
     topics
         .flat_map(|topic| topic.partitions.iter().map(|at| TopicPartition::new(topic.topic.as_str(), *at)))
-        .collect()
+        .collect_btree()
 }
 
 /// Fetches the partitions' producer states from their leaders, or from `broker`.

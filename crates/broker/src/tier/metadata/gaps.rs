@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use ottla_base::sort::StableSort;
 use ottla_remote_storage::ErrorKind;
 use ottla_tiering::{METADATA_TOPIC, MetadataRecord, RemoteSegment, SegmentState};
 use tokio::time::sleep;
@@ -103,7 +104,7 @@ impl RemoteLogManager {
         let state = &self.metadata.state;
         let mut lost: Vec<_> =
             state.read().gaps.get(&index).iter().flat_map(|gap| gap.unmentioned.values()).cloned().collect();
-        lost.sort_by_key(|segment| segment.end_offset);
+        lost.stable_sort_by_key(|segment| segment.end_offset);
         let mut restored = 0;
         lost.retain(|it| self.replicas.image().topics.by_id(it.partition.topic_id).is_some());
         for segment in &lost {

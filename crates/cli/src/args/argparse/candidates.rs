@@ -1,5 +1,7 @@
 //! argparse4j's "Did you mean" suggestions.
 
+use ottla_base::sort::StableSort;
+
 /// Returns the names that start with `typed`, or else those with the smallest edit distance, if it is small.
 pub(super) fn candidates<'a>(
     typed: &str,
@@ -9,7 +11,7 @@ pub(super) fn candidates<'a>(
         .into_iter()
         .map(|(body, shown)| (if body.starts_with(typed) { 0 } else { distance(typed, body) }, shown))
         .collect();
-    rated.sort();
+    rated.stable_sort();
     match rated.first() {
         Some(&(best, _)) if best < 7 => {
             rated.iter().take_while(|(distance, _)| *distance == best).map(|(_, shown)| *shown).collect()

@@ -1,5 +1,7 @@
 //! The help: a table of two columns in 80 characters, as joptsimple's `BuiltinHelpFormatter` lays it out.
 
+use ottla_base::sort::StableSort;
+
 use super::{Kind, Opt, Parser, Takes};
 use crate::args::lines::wrap;
 
@@ -10,7 +12,7 @@ impl Parser {
     /// Formats the option table, with all lines padded to the same width.
     pub fn help(&self) -> String {
         let mut shown: Vec<&Opt> = self.options.iter().filter(|opt| !opt.hidden).collect();
-        shown.sort_by_key(|opt| opt.names[0]);
+        shown.stable_sort_by_key(|opt| opt.names[0]);
         let mut rows: Vec<(String, String)> = Vec::with_capacity(shown.len() + 2);
         if shown.is_empty() {
             rows.push(("No options specified".into(), String::new()));

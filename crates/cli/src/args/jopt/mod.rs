@@ -17,6 +17,8 @@ pub use found::ParsedOptions;
 pub use parse::UsageError;
 
 pub use super::table::Kind;
+use ottla_base::sort::StableSort;
+
 use super::table::{self, OptionSpec};
 
 /// Whether an option takes a value.
@@ -199,7 +201,7 @@ impl Opt {
     /// Adds aliases.
     pub fn also(&mut self, names: &[&'static str]) -> &mut Opt {
         self.names.extend(names);
-        self.names.sort_by_key(|name| (name.len() > 1, *name));
+        self.names.stable_sort_by_key(|name| (name.len() > 1, *name));
         self
     }
 

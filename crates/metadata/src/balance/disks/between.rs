@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_base::sort::{CollectBTree, StableSort};
+
 use super::super::{Broker, PartitionAssignment};
 use super::{DiskUsage, is_worth_it};
 
@@ -17,7 +19,7 @@ pub(in super::super) fn spread(
     // Every swap reduces the imbalance, so the loop terminates. The limit cuts off a long tail of tiny gains.
     for _ in 0..then.len().min(10_000).min(limit) {
         let mut ids: Vec<i32> = loads.keys().copied().collect();
-        ids.sort_by(|a, b| loads[b].fill.share().total_cmp(&loads[a].fill.share()));
+        ids.stable_sort_by(|a, b| loads[b].fill.share().total_cmp(&loads[a].fill.share()));
         let pairs = ids.iter().flat_map(|from| ids.iter().rev().map(move |to| (*from, *to)));
         let Some(exchange) = pairs.into_iter().find_map(|pair| best(brokers, then, &loads, pair)) else {
             return;
@@ -59,7 +61,7 @@ fn loads(
         (fill.total > 0.0)
             .then(|| (broker.id, Load { fill, count, accepts_replicas: broker.accepts_replicas() }))
     };
-    brokers.iter().filter_map(of).collect()
+    brokers.iter().filter_map(of).collect_btree()
 }
 
 /// A replica move: partition index, source broker, target broker.

@@ -5,6 +5,7 @@ pub(super) mod within;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_base::sort::CollectBTree;
 use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
 use super::{Broker, PartitionAssignment};
@@ -86,7 +87,7 @@ impl Room {
             // Directories that report the same total and free space share a disk.
             let disks: BTreeMap<_, _> = open
                 .map(|disk| ((disk.total, disk.free), disk.free.saturating_sub(disk.reserve())))
-                .collect();
+                .collect_btree();
             (broker.id, (DiskUsage::of(broker.disks.iter()), disks.into_values().collect()))
         };
         Room(

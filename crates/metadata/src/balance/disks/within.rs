@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_base::sort::{CollectBTree, StableSort};
+
 use super::super::{Broker, PartitionAssignment};
 use super::{Disk, DiskUsage, is_worth_it};
 
@@ -45,8 +47,10 @@ fn of_one(broker: &Broker, then: &[PartitionAssignment]) -> Vec<DirMove> {
     let volume = |at: usize| disks.iter().position(|disk| same(disk, &disks[at])).unwrap_or(at);
     let on =
         |volume_of: usize| (0..disks.len()).filter(move |at| volume(*at) == volume_of).map(|at| &disks[at]);
-    let mut fills: BTreeMap<usize, DiskUsage> =
-        (0..disks.len()).filter(|at| volume(*at) == *at).map(|at| (at, DiskUsage::of(on(at)))).collect();
+    let mut fills: BTreeMap<usize, DiskUsage> = (0..disks.len())
+        .filter(|at| volume(*at) == *at)
+        .map(|at| (at, DiskUsage::of(on(at))))
+        .collect_btree();
     let mut replicas = Vec::new();
     for (dir, disk) in disks.iter().enumerate() {
         for (&at, &bytes) in &disk.replica_sizes {
@@ -61,7 +65,7 @@ fn of_one(broker: &Broker, then: &[PartitionAssignment]) -> Vec<DirMove> {
             && !disks.iter().any(|disk| disk.replica_sizes.contains_key(at))
     };
     let mut new: Vec<usize> = (0..then.len()).filter(is_new).collect();
-    new.sort_by_key(|at| std::cmp::Reverse(then[*at].bytes));
+    new.stable_sort_by_key(|at| std::cmp::Reverse(then[*at].bytes));
     let open: Vec<usize> = (0..disks.len()).filter(|at| disks[*at].accepts_replicas()).collect();
     for at in new {
         let share = |dir: &&usize| fills[&volume(**dir)].share();
@@ -75,7 +79,7 @@ fn of_one(broker: &Broker, then: &[PartitionAssignment]) -> Vec<DirMove> {
         let surplus =
             |(from, to): (usize, usize)| Some((fills[&from].surplus(&fills[&volume(to)])?, from, to));
         let mut pairs: Vec<(f64, usize, usize)> = pairs.filter_map(surplus).collect();
-        pairs.sort_by(|a, b| b.0.total_cmp(&a.0));
+        pairs.stable_sort_by(|a, b| b.0.total_cmp(&a.0));
         let best = |&(surplus, from, to): &(f64, usize, usize)| {
             let off = |replica: &Replica| (replica.bytes as f64 - surplus).abs();
             let there = replicas.iter().enumerate().filter(|(_, replica)| {

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin::{Admin, ConfigChange};
 use ottla_client::Cluster;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{ConfigEntry, ConfigSource, ConfigSynonym, Resource, registered};
@@ -18,7 +17,8 @@ const MAX_KEYS: usize = 500;
 /// The file from which the equivalent command reads secrets.
 const SECRETS_FILE: &str = "changes.properties";
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct ConfigNodeParameters {
     /// The broker's ID.
     node: String,
@@ -27,7 +27,8 @@ pub(super) struct ConfigNodeParameters {
 }
 
 /// Changes that are applied together or not at all.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ConfigAlteration {
     /// The keys to set, with their values.
@@ -36,14 +37,16 @@ pub(super) struct ConfigAlteration {
     reset: Option<BTreeSet<String>>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct ConfigAltered {
     changes: Vec<ConfigKeyChange>,
     /// If a value is secret: the properties file, to be written by hand, from which the command reads the new values.
     secrets_file: Option<&'static str>,
 }
 
-#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Debug, PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ConfigKeyChange {
     name: String,
     is_reset: bool,

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use hyper::StatusCode;
 use ottla_admin::{Admin, GroupDescription, GroupType, all_ok};
+use ottla_base::sort::CollectBTree;
 use ottla_client::TopicPartition;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::described::{authorize, clients, described, require_empty};
@@ -13,7 +13,8 @@ use super::{GroupPath, failure, progress, tool};
 use crate::api::{ApiError, Call, Change, Empty, authorized};
 
 /// The offsets that are deleted.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct DeletedGroupOffsets {
     /// The topics in which the group loses its offsets.
     topics: BTreeSet<String>,
@@ -21,7 +22,8 @@ pub(super) struct DeletedGroupOffsets {
     partitions: usize,
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct DeleteGroupOffsets {
     topic: String,
@@ -57,8 +59,10 @@ pub(super) async fn offsets(
     check_offsets_deletable(&group, &topic)?;
     let known = Admin::new(&cluster).topic_index().await?;
     let progress = progress::of_group(&cluster, &group, &known).await?;
-    let partitions: BTreeSet<TopicPartition> =
-        (progress.offsets.keys().chain(&progress.unread)).filter(|at| *at.topic == *topic).cloned().collect();
+    let partitions: BTreeSet<TopicPartition> = (progress.offsets.keys().chain(&progress.unread))
+        .filter(|at| *at.topic == *topic)
+        .cloned()
+        .collect_btree();
     if partitions.is_empty() {
         return Err(ApiError::not_found(format!("the group has no offsets in topic {topic}")));
     }

@@ -4,14 +4,14 @@ use hyper::StatusCode;
 use ottla_admin::{Admin, GroupDescription, GroupMember};
 use ottla_client::Cluster;
 use ottla_protocol::messages::streams_group_describe_response::TaskIds;
-use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{EMPTY, failure};
 use crate::api::{ApiError, authorized};
 
 /// The tasks of a streams group member. A task's name is its subtopology and its partition, as in `0_3`.
-#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct StreamsTasks {
     /// The ID of the application instance that runs the member.
     process: String,

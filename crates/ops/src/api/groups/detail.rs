@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin::{Admin, GroupType};
+use ottla_base::sort::CollectBTree;
 use ottla_client::TopicPartition;
 use ottla_client::in_flight::{InFlight, Records};
-use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::GroupPath;
@@ -17,7 +17,8 @@ use super::progress::{self, LOG_END, LOG_START, log_offsets};
 use crate::api::{ApiError, Call};
 
 /// A group's members, and every partition that is assigned or has a committed offset.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct GroupPage {
     name: String,
     /// classic, consumer, share or streams.
@@ -44,7 +45,8 @@ pub(super) struct GroupPage {
 }
 
 /// The unacknowledged records of a share group.
-#[derive(Debug, Clone, Copy, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct InFlightRecords {
     /// Share groups only: the records that were delivered and are not acknowledged yet.
     in_flight: i64,
@@ -61,7 +63,8 @@ impl From<Records> for InFlightRecords {
     }
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct GroupMember {
     id: String,
     /// The `group.instance.id` of a static member.
@@ -79,7 +82,8 @@ struct GroupMember {
     held: Option<InFlightRecords>,
 }
 
-#[derive(Debug, Default, Serialize, JsonSchema)]
+#[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct GroupPartition {
     pub(super) topic: String,
     pub(super) partition: i32,
@@ -106,8 +110,13 @@ pub(super) async fn one(call: Call, path: GroupPath) -> Result<GroupPage, ApiErr
     let known = Admin::new(&cluster).topic_index().await?;
     let mut progress = progress::of_group(&cluster, &group, &known).await?;
     let owners = owners(&group.members);
-    let all: BTreeSet<TopicPartition> =
-        progress.offsets.keys().chain(&progress.unread).chain(owners.keys().copied()).cloned().collect();
+    let all: BTreeSet<TopicPartition> = progress
+        .offsets
+        .keys()
+        .chain(&progress.unread)
+        .chain(owners.keys().copied())
+        .cloned()
+        .collect_btree();
     // The end offsets are read after the group's offsets, so that the group does not appear to be ahead.
     let (starts, ends, ages) = tokio::join!(
         log_offsets(&cluster, &known, &all, LOG_START),

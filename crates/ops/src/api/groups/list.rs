@@ -9,10 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_admin::{Admin, GroupDescription, GroupOffsets, GroupType, Offsets, TopicIndex};
-use ottla_client::{Cluster, TopicPartition};
-use schemars::JsonSchema;
+use ottla_base::sort::{CollectBTree, StableSort};
+use ottla_client::{Cluster, TaskSet, TopicPartition};
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
 
 use super::ages::RecordAges;
 use super::progress::{LOG_END, LOG_START, log_offsets};
@@ -22,7 +21,8 @@ use crate::api::{ApiError, Call};
 /// The number of groups that are fetched together. The port's thread is released between two batches.
 const BATCH: usize = 500;
 
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct GroupListParams {
     /// Only groups whose ID contains this text, ignoring case.
     search: Option<String>,
@@ -41,7 +41,8 @@ pub(super) struct GroupListParams {
     limit: Option<i64>,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 enum GroupSort {
     #[default]
@@ -55,7 +56,8 @@ enum GroupSort {
 }
 
 /// One page of the group list.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct GroupList {
     /// The number of groups that match the filters.
     all: usize,
@@ -64,7 +66,8 @@ pub(super) struct GroupList {
     notices: Vec<String>,
 }
 
-#[derive(Debug, Default, Serialize, JsonSchema)]
+#[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct GroupRow {
     name: String,
     state: String,
@@ -100,7 +103,7 @@ impl GroupListParams {
         let known_first =
             |a: Option<i64>, b: Option<i64>| b.is_some().cmp(&a.is_some()).then(directed(a.cmp(&b)));
         let members = |row: &GroupRow| row.members.map(|count| count as i64);
-        rows.sort_by(|a, b| {
+        rows.stable_sort_by(|a, b| {
             let order = match self.sort.unwrap_or_default() {
                 GroupSort::Name => directed(a.name.cmp(&b.name)),
                 GroupSort::Type => directed(a.r#type.cmp(&b.r#type)),
@@ -143,7 +146,7 @@ pub(super) async fn list(call: Call, params: GroupListParams) -> Result<GroupLis
             uncommitted.extend(progress.without_offset(group).filter(|at| is_wanted(at)).cloned());
         }
         let starts = log_offsets(&cluster, &known, &uncommitted, LOG_START).await;
-        let mut new: BTreeSet<TopicPartition> = uncommitted.difference(&queried).cloned().collect();
+        let mut new: BTreeSet<TopicPartition> = uncommitted.difference(&queried).cloned().collect_btree();
         for (group, progress) in details.values_mut() {
             let Some(progress) = progress else { continue };
             if let Some(group) = group {
@@ -178,8 +181,13 @@ impl GroupRow {
         let members = group.map(|group| group.members);
         self.members = members.as_ref().map(Vec::len).or((self.state == EMPTY).then_some(0));
         let assigned = members.iter().flatten().flat_map(|member| &member.assignment);
-        let topics: BTreeSet<&str> =
-            progress.offsets.keys().chain(&progress.unread).chain(assigned).map(|at| &*at.topic).collect();
+        let topics: BTreeSet<&str> = progress
+            .offsets
+            .keys()
+            .chain(&progress.unread)
+            .chain(assigned)
+            .map(|at| &*at.topic)
+            .collect_btree();
         self.topics = topics.into_iter().map(str::to_owned).collect();
         for at in progress.partitions() {
             let Some(lag) = progress.lag(at, ends.get(at)) else { continue };
@@ -249,7 +257,7 @@ async fn details(
             active.push(row.name.clone());
         }
     }
-    let mut requests = JoinSet::new();
+    let mut requests = TaskSet::default();
     for ((node, group_type), (all, active)) in batches {
         let (admin, known) = (Admin::new(cluster), known.clone());
         requests.spawn(async move {

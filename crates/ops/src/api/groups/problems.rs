@@ -1,7 +1,6 @@
 //! Finds a group's problems and explains them. No I/O.
 
 use ottla_admin::{GroupDescription, GroupType};
-use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::EMPTY;
@@ -11,7 +10,8 @@ use super::detail::GroupPartition;
 const EXAMPLES: usize = 5;
 
 /// The kinds of problem, worst first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 enum GroupProblemKind {
     BeforeLogStart,
@@ -23,7 +23,8 @@ enum GroupProblemKind {
     IdleMembers,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct GroupProblem {
     kind: GroupProblemKind,
     /// The cause and the fix, in English.

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hyper::StatusCode;
 use ottla_admin::{Admin, Offsets};
+use ottla_base::sort::CollectBTree;
 use ottla_client::{Cluster, TopicPartition};
 use ottla_protocol::ErrorCode;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::described::{authorize, described, require_empty};
@@ -17,7 +17,8 @@ use super::{failure, rejection};
 use crate::api::{ApiError, Call, Change, authorized};
 use plan::Plan;
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct GroupResetParams {
     /// The group ID, which may be empty.
     group: String,
@@ -28,7 +29,8 @@ pub(super) struct GroupResetParams {
     topic: Option<String>,
 }
 
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct GroupResetRequest {
     /// `earliest`, `latest`, an offset, or `@` and milliseconds since 1970. Offsets are clamped to the log.
@@ -40,7 +42,8 @@ pub(super) struct GroupResetRequest {
     topics: Option<Vec<GroupResetTopic>>,
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 struct GroupResetTopic {
     topic: String,
@@ -49,7 +52,8 @@ struct GroupResetTopic {
 }
 
 /// The result of an offset reset, or of its dry run.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct GroupReset {
     done: bool,
     partitions: Vec<GroupOffsetMove>,
@@ -57,7 +61,8 @@ pub(super) struct GroupReset {
     left_out: Vec<String>,
 }
 
-#[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct GroupOffsetMove {
     topic: String,
     partition: i32,
@@ -136,7 +141,7 @@ async fn resolve(
         };
         Some((at, moved))
     });
-    Ok(moves.collect())
+    Ok(moves.collect_btree())
 }
 
 const NONE_RESET: &str = "failed to reset the offsets of any partition";

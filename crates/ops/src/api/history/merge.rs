@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use ottla_status::report::HistoryReport;
-use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::node_report::{MissingNode, MissingReason};
@@ -15,7 +14,8 @@ const SPAN_MS: i64 = 3_600_000;
 type Values = [Option<f64>; 8];
 
 /// The brokers' traffic, latency and disk usage. Each list has one value per time; null marks a gap.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TrafficHistory {
     /// The start of each period of 10 seconds.
     times_ms: Vec<i64>,
@@ -34,7 +34,8 @@ pub(super) struct TrafficHistory {
 }
 
 /// The used share of a broker's fullest disk, from 0 to 1.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct DiskHistory {
     node: i32,
     used: Vec<Option<f64>>,

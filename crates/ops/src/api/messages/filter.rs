@@ -5,7 +5,6 @@ use std::fmt;
 
 use memchr::memmem::Finder;
 use ottla_records::Record;
-use schemars::JsonSchema;
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
@@ -19,7 +18,8 @@ const EXACT_DOUBLES: f64 = 9_007_199_254_740_992.0;
 
 /// A search. It also looks at text with its JSON escapes decoded, and at keys and values as the schema registry decodes
 /// them.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct RecordSearch {
     scope: SearchScope,
@@ -35,7 +35,8 @@ pub(super) struct RecordSearch {
     ignore_case: bool,
 }
 
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 enum SearchScope {
     /// The key, the value, and the names and values of the headers.

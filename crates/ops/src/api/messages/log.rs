@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use ottla_client::{Cluster, exception};
+use ottla_base::sort::CollectBTree;
+use ottla_client::{Cluster, TaskSet, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest};
-use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use super::batches::Chunk;
@@ -54,7 +54,7 @@ impl TopicLog {
             .iter()
             .filter(|partition| only.is_none_or(|only| only == partition.partition_index))
             .map(|partition| (partition.partition_index, partition.leader_id))
-            .collect();
+            .collect_btree();
         if let (Some(only), true) = (only, leaders.is_empty()) {
             let last = topic.partitions.len().saturating_sub(1);
             return Err(ApiError::not_found(format!("{name} has no partition {only}: use 0 to {last}")));
@@ -103,7 +103,7 @@ impl TopicLog {
             };
             found.insert(partition_index, Err(why));
         }
-        let mut calls = JoinSet::new();
+        let mut calls = TaskSet::default();
         for (leader, partitions) in by_leader {
             let indexes: Vec<i32> = partitions.iter().map(|query| query.partition_index).collect();
             let request = ListOffsetsRequest {
@@ -207,7 +207,7 @@ impl TopicLog {
     pub(super) async fn take_loading(&self, plan: &Plan, chunks: &mut ByPartition<Chunk>) -> Vec<i32> {
         let is_gap = |read: &&Read| matches!(chunks.get(&read.partition), Some(Ok(chunk)) if chunk.is_first && chunk.bytes.is_empty());
         let gaps: BTreeMap<i32, i64> =
-            plan.reads.iter().filter(is_gap).map(|read| (read.partition, read.from)).collect();
+            plan.reads.iter().filter(is_gap).map(|read| (read.partition, read.from)).collect_btree();
         let wanted = gaps.keys().map(|partition| (*partition, EARLIEST_LOCAL)).collect();
         let mut loading = Vec::new();
         // This follows the Fetch, because the local log start offset can advance at any time.

@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -25,7 +24,8 @@ const MAX_PAGE_BYTES: usize = 4 << 20;
 const SEARCH_STEP: Duration = Duration::from_millis(500);
 const PAGE_TIME_LIMIT: Duration = Duration::from_secs(4);
 
-#[derive(Default, Deserialize, JsonSchema)]
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct RecordsQuery {
     /// The only partition to read.
@@ -45,7 +45,8 @@ pub(super) struct RecordsQuery {
     max_bytes: Option<usize>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 enum ReadDirection {
     Forward,
@@ -53,7 +54,8 @@ enum ReadDirection {
 }
 
 /// The matching records between two cursors.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct RecordsPage {
     /// In reading order: by offset within a partition, and by timestamp between partitions.
     records: Vec<RecordRow>,

@@ -8,7 +8,6 @@ use hyper::StatusCode;
 use ottla_client::{Producer, ProducerError, ToSend};
 use ottla_protocol::ErrorCode;
 use ottla_records::Header;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -31,7 +30,8 @@ const DEFAULT_REQUEST_BYTES: usize = 1_000_000;
 /// High enough that the topic's `max.message.bytes` decides.
 const MAX_REQUEST_SIZE: &str = "67108864";
 
-#[derive(Default, Deserialize, JsonSchema)]
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct NewRecordRequest {
     /// By default, the key's hash decides.
@@ -42,14 +42,16 @@ pub(super) struct NewRecordRequest {
     headers: Vec<NewRecordHeader>,
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 struct NewRecordHeader {
     key: String,
     value: Option<RecordInput>,
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 struct RecordInput {
     format: InputFormat,
@@ -60,7 +62,8 @@ struct RecordInput {
     version: Option<i32>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 enum InputFormat {
     /// UTF-8.
@@ -79,7 +82,8 @@ enum InputFormat {
     Schema,
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ResendRequest {
     partition: i32,
@@ -93,7 +97,8 @@ pub(super) struct ResendRequest {
     include_uncommitted: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct ProducedRecord {
     topic: String,
     /// Null in a preview if the producer chooses the partition.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyper::StatusCode;
+use ottla_base::sort::CollectBTree;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
@@ -186,7 +187,7 @@ pub(super) async fn read(call: &Call, log: &TopicLog, request: PageRequest) -> R
         // It moves with the work, which goes on even if the client disconnects.
         let (mut opening, opened, schema_ids, permit) = off_thread(move || {
             let opened = merge.open(&plan, chunks);
-            let schema_ids: BTreeSet<i32> = opened.iter().flat_map(Opened::schema_ids).collect();
+            let schema_ids: BTreeSet<i32> = opened.iter().flat_map(Opened::schema_ids).collect_btree();
             (merge, opened, schema_ids, permit)
         })
         .await?;

@@ -3,7 +3,6 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ottla_records::{BatchHeader, Compression, Record, TimestampType};
-use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 
 use super::batches::{FetchedBatch, MAX_DECOMPRESSED_BYTES};
@@ -13,7 +12,8 @@ use crate::schemas::{Decoders, SchemaFormat};
 const OVERHEAD_BYTES: usize = 64;
 
 /// The outcome of the transaction that wrote a record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub(super) enum TransactionOutcome {
     Committed,
@@ -25,7 +25,8 @@ pub(super) enum TransactionOutcome {
 }
 
 /// A record, or a placeholder for a batch that cannot be read.
-#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct RecordRow {
     pub(super) partition: i32,
     pub(super) offset: i64,
@@ -54,24 +55,27 @@ pub(super) struct RecordRow {
     pub(super) unreadable: Option<UnreadableBatch>,
 }
 
-#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct UnreadableBatch {
     pub(super) last_offset: i64,
     pub(super) reason: String,
 }
 
-#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct RecordHeader {
     pub(super) key: RecordField,
     pub(super) value: Option<RecordField>,
 }
 
 /// A key, a value, or part of a header.
-#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct RecordField {
     /// The first bytes, in Base64. They are truncated if there are fewer than `size`.
     #[serde(rename = "base64", serialize_with = "as_base64")]
-    #[schemars(with = "String")]
+    #[cfg_attr(test, schemars(with = "String"))]
     pub(super) bytes: Vec<u8>,
     /// The full size in bytes.
     pub(super) size: usize,
@@ -81,7 +85,8 @@ pub(super) struct RecordField {
     decode_error: Option<String>,
 }
 
-#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct DecodedField {
     /// JSON as text, so that no number is rounded.
     json: String,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use schemars::JsonSchema;
+use ottla_base::sort::StableSort;
 use serde::{Deserialize, Serialize};
 
 use super::Origin;
@@ -21,7 +21,8 @@ const MAX_FIELD_BYTES: usize = 16 << 10;
 /// The display limit of the whole response.
 const MAX_RESPONSE_BYTES: usize = 2 << 20;
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct MessagesParameters {
     topic: String,
     /// The only partition to read.
@@ -35,7 +36,8 @@ pub(super) struct MessagesParameters {
     limit: Option<i64>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Messages {
     messages: Vec<DisplayRecord>,
     /// The number of records that were examined.
@@ -53,7 +55,8 @@ pub(super) struct Messages {
 }
 
 /// A record formatted for display.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct DisplayRecord {
     timestamp: i64,
     partition: i32,
@@ -66,13 +69,15 @@ struct DisplayRecord {
     transaction: Option<TransactionOutcome>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct DisplayHeader {
     key: String,
     value: Option<DisplayText>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 enum DisplayEncoding {
     #[serde(rename = "utf-8")]
     Utf8,
@@ -81,7 +86,8 @@ enum DisplayEncoding {
 }
 
 /// Bytes formatted for display.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct DisplayText {
     text: String,
     encoding: DisplayEncoding,
@@ -119,7 +125,8 @@ pub(super) async fn messages(call: Call, parameters: MessagesParameters) -> Resu
             None => messages.push(DisplayRecord::of(row)),
         }
     }
-    messages.sort_by_key(|record| std::cmp::Reverse((record.timestamp, record.partition, record.offset)));
+    messages
+        .stable_sort_by_key(|record| std::cmp::Reverse((record.timestamp, record.partition, record.offset)));
     Ok(Messages {
         messages,
         scanned: page.scanned,

@@ -1,7 +1,6 @@
 //! `GET /api/nodes/{id}/connections`: the clients that are connected to a node.
 
 use ottla_status::report::NodeConnections;
-use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{NodePath, check_reachable};
@@ -9,7 +8,8 @@ use crate::api::{ApiError, Call};
 use crate::node_report::{self, MissingNode};
 
 /// A node's connections, or the reason why it does not report them.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct NodeConnectionsResult {
     connections: Option<NodeConnections>,
     missing: Option<MissingNode>,

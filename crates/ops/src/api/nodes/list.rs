@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use ottla_client::Cluster;
+use ottla_base::sort::StableSort;
 use ottla_client::overview::View;
+use ottla_client::{Cluster, TaskSet};
 use ottla_metadata::features::MetadataVersion;
 use ottla_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use ottla_protocol::messages::{
@@ -13,9 +14,7 @@ use ottla_protocol::messages::{
     MetadataResponse,
 };
 use ottla_status::report::NodeReport;
-use schemars::JsonSchema;
 use serde::Serialize;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::check_code;
@@ -29,7 +28,8 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 const SILENCE_MS: i64 = 5_000;
 
 /// The nodes of the cluster.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct NodeList {
     /// Sorted by id.
     nodes: Vec<NodeRow>,
@@ -41,7 +41,8 @@ pub(super) struct NodeList {
     features: Vec<FeatureLevel>,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 enum NodeRowState {
     Up,
@@ -55,7 +56,8 @@ enum NodeRowState {
 }
 
 /// A broker, a controller, or both. Fields that are unknown or do not apply are null.
-#[derive(Default, Serialize, JsonSchema)]
+#[derive(Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct NodeRow {
     id: i32,
     is_broker: bool,
@@ -87,7 +89,8 @@ struct NodeRow {
 }
 
 /// The KRaft metadata quorum.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct NodeQuorum {
     leader: i32,
     epoch: i32,
@@ -98,7 +101,8 @@ struct NodeQuorum {
     members: Vec<NodeQuorumMember>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct NodeQuorumMember {
     id: i32,
     is_voter: bool,
@@ -108,7 +112,8 @@ struct NodeQuorumMember {
     caught_up_ago_ms: Option<i64>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct FeatureLevel {
     name: String,
     /// The finalized level. Zero means that the feature is off.
@@ -129,7 +134,7 @@ pub(super) async fn get(call: Call, _: Empty) -> Result<NodeList, ApiError> {
     let described = cluster.describe(true, false).await?;
     let features = features(&cluster).await?;
 
-    let mut probes = JoinSet::new();
+    let mut probes = TaskSet::default();
     for node in described.brokers.iter().filter(|node| !node.is_fenced) {
         probes.spawn(probe(cluster.clone(), node.broker_id));
     }
@@ -229,7 +234,7 @@ async fn features(cluster: &Cluster) -> Result<Vec<FeatureLevel>, ApiError> {
             release: release.map(MetadataVersion::name),
         });
     }
-    features.sort_by(|a, b| a.name.cmp(&b.name));
+    features.stable_sort_by(|a, b| a.name.cmp(&b.name));
     Ok(features)
 }
 

@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 
 use ottla_admin::Admin;
+use ottla_base::sort::StableSort;
 use ottla_client::{Cluster, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
-use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{NodePath, check_reachable, failure};
@@ -16,8 +16,8 @@ use crate::api::{ApiError, Call};
 const MAX_LISTED_PARTITIONS: usize = 100;
 
 /// A log directory of a broker.
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "NodeLogDir")]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "NodeLogDir"))]
 pub(super) struct LogDir {
     path: String,
     /// The error, if the directory is offline.
@@ -35,7 +35,8 @@ pub(super) struct LogDir {
     largest: Vec<LogDirReplica>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct LogDirReplica {
     topic: String,
     partition: i32,
@@ -57,7 +58,7 @@ pub(super) async fn fetch(cluster: &Cluster, id: i32, listed: usize) -> Result<V
     let dirs = Admin::new(cluster).describe_log_dirs(id, None).await;
     let dirs = dirs.map_err(|error| failure("DescribeLogDirs", error))?;
     let mut dirs: Vec<LogDir> = dirs.iter().map(|dir| LogDir::of(dir, listed)).collect();
-    dirs.sort_by(|a, b| a.path.cmp(&b.path));
+    dirs.stable_sort_by(|a, b| a.path.cmp(&b.path));
     Ok(dirs)
 }
 

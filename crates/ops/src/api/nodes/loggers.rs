@@ -2,20 +2,22 @@
 
 use ottla_admin::ConfigResourceType::BrokerLogger;
 use ottla_admin::{Admin, ConfigChange};
-use schemars::JsonSchema;
+use ottla_base::sort::StableSort;
 use serde::{Deserialize, Serialize};
 
 use super::{NodePath, check_reachable, failure};
 use crate::api::{ApiError, Call, Change, Empty};
 
 /// A logger with its effective level.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct LoggerLevel {
     name: String,
     level: String,
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct LoggerChange {
     logger: String,
@@ -31,7 +33,7 @@ pub(super) async fn list(call: Call, NodePath { id }: NodePath) -> Result<Vec<Lo
     let configs = configs.map_err(|error| failure("DescribeConfigs", error))?.into_iter();
     let mut loggers: Vec<_> =
         configs.map(|it| LoggerLevel { name: it.name, level: it.value.unwrap_or_default() }).collect();
-    loggers.sort_by(|a, b| (a.name != "root", &a.name).cmp(&(b.name != "root", &b.name)));
+    loggers.stable_sort_by(|a, b| (a.name != "root", &a.name).cmp(&(b.name != "root", &b.name)));
     Ok(loggers)
 }
 

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use hyper::StatusCode;
 use ottla_admin::Admin;
 use ottla_admin::moves::{Goal, Load, Move, Plan};
+use ottla_base::sort::{CollectBTree, StableSort};
 use ottla_client::Cluster;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::runs::{Run, Warnings};
@@ -22,7 +22,8 @@ const DRAIN_THROTTLE: i64 = 50_000_000;
 /// The largest throttle, which JavaScript still represents exactly.
 const MAX_THROTTLE: i64 = 1_000_000_000_000_000;
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct PlanRequest {
     /// The brokers to drain. Without any, the plan is a rebalance.
@@ -47,7 +48,8 @@ impl PlanRequest {
 }
 
 /// A plan that can be started within 15 minutes, by the same user on the same node.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct PlanPreview {
     id: String,
     totals: PlanTotals,
@@ -60,7 +62,8 @@ pub(super) struct PlanPreview {
     blocked_topics: Vec<String>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct PlanTotals {
     /// The number of partitions that change.
     partitions: usize,
@@ -87,7 +90,8 @@ impl PlanTotals {
     }
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct PlanBroker {
     id: i32,
     before: PlanLoad,
@@ -95,7 +99,8 @@ struct PlanBroker {
 }
 
 /// A broker's share of the topics that the plan covers.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct PlanLoad {
     replicas: usize,
     /// The number of partitions whose preferred leader it is.
@@ -109,7 +114,8 @@ impl From<Load> for PlanLoad {
     }
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct PlanMove {
     topic: String,
     partition: i32,
@@ -123,7 +129,8 @@ struct PlanMove {
     bytes: u64,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct PlanLogDir {
     broker: i32,
     path: String,
@@ -134,7 +141,7 @@ impl PlanPreview {
     fn of(plan: &Plan, warnings: Vec<String>) -> PlanPreview {
         let mut moves = plan.moves();
         let totals = PlanTotals::of(plan, &moves);
-        moves.sort_by_key(|one| Reverse(one.bytes));
+        moves.stable_sort_by_key(|one| Reverse(one.bytes));
         let moves = moves.into_iter().take(MAX_LISTED_MOVES).map(|one| PlanMove {
             topic: one.partition.topic.to_string(),
             partition: one.partition.partition,
@@ -190,7 +197,8 @@ async fn blocked_topics(cluster: &Cluster, moves: Vec<Move>) -> Result<Vec<Strin
 /// Returns a warning for each of the brokers `ids` that has topics which ACLs hide from the caller, and so from the plan.
 async fn hidden_topics(cluster: &Cluster, ids: &BTreeSet<i32>) -> Result<Vec<String>, String> {
     let metadata = cluster.metadata(None).await.map_err(|error| error.to_string())?;
-    let visible: BTreeSet<&str> = metadata.topics.iter().filter_map(|topic| topic.name.as_deref()).collect();
+    let visible: BTreeSet<&str> =
+        metadata.topics.iter().filter_map(|topic| topic.name.as_deref()).collect_btree();
     let mut warnings = Vec::new();
     for id in metadata.brokers.iter().map(|broker| broker.node_id).filter(|id| ids.contains(id)) {
         // The plan already has a warning about a broker that does not respond.
@@ -205,7 +213,8 @@ async fn hidden_topics(cluster: &Cluster, ids: &BTreeSet<i32>) -> Result<Vec<Str
     Ok(warnings)
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct RunRequest {
     /// The id of the plan.

@@ -5,11 +5,9 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use ottla_admin::{Admin, ConfigResourceType, moves};
-use ottla_client::{Cluster, TopicPartition};
-use schemars::JsonSchema;
+use ottla_client::{Cluster, TaskSet, TopicPartition};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::runs::{RunStatus, Undo, Warnings};
@@ -24,7 +22,8 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(4);
 const DYNAMIC_BROKER_CONFIG: i8 = 2;
 
 /// The reassignments in progress.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct ReassignmentStatus {
     /// The last rebalance or drain that this node has started since its own start.
     run: Option<RunStatus>,
@@ -38,7 +37,8 @@ pub(super) struct ReassignmentStatus {
     error: Option<String>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct MovingPartition {
     topic: String,
     partition: i32,
@@ -130,7 +130,7 @@ async fn replica_sizes(
     partitions: &[MovingPartition],
 ) -> BTreeMap<TopicPartition, BTreeMap<i32, u64>> {
     let names: Vec<TopicPartition> = partitions.iter().map(MovingPartition::name).collect();
-    let mut calls = JoinSet::new();
+    let mut calls = TaskSet::default();
     for node in cluster.nodes() {
         if !node.fenced
             && partitions.iter().any(|one| one.from.contains(&node.id) || one.to.contains(&node.id))
@@ -169,7 +169,8 @@ async fn is_throttled(cluster: &Cluster, own: i32) -> Result<bool, ApiError> {
     moves::is_throttled(cluster).await.map_err(|why| ApiError::new(StatusCode::BAD_GATEWAY, why))
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct CancelReassignments {
     /// The id of this node's run. Without it, no run may be in progress, and every ongoing reassignment is cancelled.
@@ -177,7 +178,8 @@ pub(super) struct CancelReassignments {
 }
 
 /// The effect of a cancellation. Replicas that have finished moving stay where they are.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct CancelledReassignments {
     /// The number of reassignments that are cancelled.
     partitions: usize,

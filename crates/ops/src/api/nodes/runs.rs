@@ -9,7 +9,6 @@ use hyper::StatusCode;
 use ottla_admin::moves::{self, Goal, Observer, Plan, Progress};
 use ottla_client::{Cluster, TopicPartition};
 use ottla_records::clock::now_ms;
-use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
@@ -139,7 +138,8 @@ impl Undo {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 enum RunPhase {
     Running,
@@ -150,7 +150,8 @@ enum RunPhase {
 }
 
 /// A rebalance or a drain that this node has started.
-#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct RunStatus {
     id: String,
     /// The brokers that it drains. Empty for a rebalance.
@@ -172,7 +173,8 @@ pub(super) struct RunStatus {
     error: Option<String>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct RunMessage {
     text: String,
     is_warning: bool,

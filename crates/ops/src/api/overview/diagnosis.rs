@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use hyper::StatusCode;
+use ottla_base::sort::StableSort;
 use ottla_status::report::NodeReport;
-use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -22,7 +22,8 @@ use crate::offset_metrics::{GroupLag, LagPoint, OffsetSnapshot};
 const QUERY_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// The cluster's problems, fault tolerance and key figures, as far as the user may describe them.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Diagnosis {
     cluster_id: String,
     /// Whether this node is only a controller, which has no data about brokers, partitions or groups.
@@ -38,7 +39,8 @@ pub(super) struct Diagnosis {
     missing: Vec<MissingNode>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ClusterFigures {
     brokers: usize,
     brokers_up: usize,
@@ -58,7 +60,8 @@ struct ClusterFigures {
 }
 
 /// The current lag of the groups.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ClusterLag {
     groups: usize,
     /// The sum over all groups.
@@ -67,7 +70,8 @@ struct ClusterLag {
     slowest: Vec<LaggingGroup>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct LaggingGroup {
     group: String,
     records: i64,
@@ -150,7 +154,7 @@ impl ClusterFigures {
 impl ClusterLag {
     fn of(snapshot: &OffsetSnapshot) -> ClusterLag {
         let mut lags: Vec<_> = snapshot.group_lags().collect();
-        lags.sort_by_key(|(_, lag)| Reverse((lag.seconds, lag.records)));
+        lags.stable_sort_by_key(|(_, lag)| Reverse((lag.seconds, lag.records)));
         let slowest =
             lags.iter().filter(|(_, lag)| lag.records > 0).take(MAX_NAMED).map(|(id, lag)| LaggingGroup {
                 group: (*id).to_owned(),

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use ottla_base::sort::{CollectBTree, StableSort};
 use ottla_status::report::{DiskLevel, NodeDisk, NodeReport};
-use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::facts::{Facts, PartitionFacts};
@@ -18,7 +18,8 @@ pub(super) const MAX_NAMED: usize = 5;
 const FILLING_SECONDS: u64 = 6 * 3_600;
 
 /// The severity of a problem. With a critical one, clients' requests fail now.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub(super) enum ProblemSeverity {
     Critical,
@@ -27,14 +28,16 @@ pub(super) enum ProblemSeverity {
 }
 
 /// A problem of the cluster. New kinds may be added.
-#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Debug, PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct ClusterProblem {
     pub(super) severity: ProblemSeverity,
     pub(super) details: ProblemDetails,
 }
 
 /// The kind and the parameters of a problem.
-#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Debug, PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub(super) enum ProblemDetails {
     /// This node cannot query the cluster.
@@ -83,7 +86,8 @@ pub(super) enum ProblemDetails {
 }
 
 /// The partitions that have one problem, and the brokers whose replicas of them are out of sync.
-#[derive(Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Debug, Default, PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct AffectedPartitions {
     pub(super) count: usize,
     pub(super) topic_count: usize,
@@ -166,12 +170,12 @@ pub(super) fn find(facts: &Facts, growing: Vec<(&str, GroupLag, LagGrowth)>) -> 
     all.extend(of_partitions(facts));
     all.extend(super::tier::problems(facts));
     all.extend(of_groups(growing));
-    let versions: BTreeSet<String> = reports().map(|(_, report)| report.version.clone()).collect();
+    let versions: BTreeSet<String> = reports().map(|(_, report)| report.version.clone()).collect_btree();
     if versions.len() > 1 {
         all.push(ProblemDetails::MixedVersions { versions: versions.into_iter().collect() });
     }
     let mut all: Vec<ClusterProblem> = all.into_iter().map(ProblemDetails::rated).collect();
-    all.sort_by_key(|problem| problem.severity);
+    all.stable_sort_by_key(|problem| problem.severity);
     all
 }
 
@@ -233,7 +237,7 @@ fn of_partitions(facts: &Facts) -> impl Iterator<Item = ProblemDetails> + use<> 
 }
 
 fn of_groups(mut growing: Vec<(&str, GroupLag, LagGrowth)>) -> Vec<ProblemDetails> {
-    growing.sort_by_key(|(_, lag, _)| (lag.members == Some(0), std::cmp::Reverse(lag.seconds)));
+    growing.stable_sort_by_key(|(_, lag, _)| (lag.members == Some(0), std::cmp::Reverse(lag.seconds)));
     let more = growing.len().saturating_sub(MAX_NAMED);
     let named = growing.into_iter().take(MAX_NAMED).map(|(group, lag, growth)| ProblemDetails::LagGrowing {
         group: group.to_owned(),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use ottla_base::sort::CollectBTree;
 use ottla_status::report::{PartitionTier, TierReport};
 
 use super::facts::Facts;
@@ -50,7 +51,7 @@ pub(super) fn problems(facts: &Facts) -> Vec<ProblemDetails> {
 }
 
 fn affected(partitions: &[&PartitionTier]) -> AffectedPartitions {
-    let topics: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect();
+    let topics: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect_btree();
     let (count, topic_count) = (partitions.len(), topics.len());
     AffectedPartitions { count, topic_count, topics: first_topics(topics), ..AffectedPartitions::default() }
 }

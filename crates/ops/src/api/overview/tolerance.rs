@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use schemars::JsonSchema;
+use ottla_base::sort::CollectBTree;
 use serde::Serialize;
 
 use super::facts::Facts;
 use super::problems::first_topics;
 
 /// The effects of one further failure. Partitions that are already unavailable are not counted again.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct FaultTolerance {
     /// One entry for each running broker and voter.
     pub(super) nodes: Vec<FailureEffect>,
@@ -24,7 +25,8 @@ pub(super) struct FaultTolerance {
 }
 
 /// The effect of the failure of a node or rack. The cluster survives it if there is none.
-#[derive(Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Debug, Default, PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct FailureEffect {
     /// The node id or the rack.
     pub(super) name: String,
@@ -41,7 +43,7 @@ pub(super) struct FailureEffect {
 impl FaultTolerance {
     pub(super) fn of(facts: &Facts) -> FaultTolerance {
         let brokers = facts.brokers.keys().copied().filter(|id| facts.is_up(*id));
-        let running: BTreeSet<i32> = brokers.chain(facts.quorum.up()).collect();
+        let running: BTreeSet<i32> = brokers.chain(facts.quorum.up()).collect_btree();
         let rack_of = |id: i32| facts.brokers.get(&id)?.rack.as_deref();
         FaultTolerance {
             nodes: effects(facts, &running, Some),
@@ -60,9 +62,9 @@ fn effects<D: Ord + Copy + ToString>(
     domain_of: impl Fn(i32) -> Option<D>,
 ) -> Vec<FailureEffect> {
     let mut domains: BTreeMap<D, (FailureEffect, BTreeSet<&str>)> =
-        running.iter().filter_map(|id| Some((domain_of(*id)?, Default::default()))).collect();
+        running.iter().filter_map(|id| Some((domain_of(*id)?, Default::default()))).collect_btree();
     for partition in facts.partitions().filter(|partition| partition.has_leader) {
-        for domain in partition.isr.iter().filter_map(|id| domain_of(*id)).collect::<BTreeSet<D>>() {
+        for domain in partition.isr.iter().filter_map(|id| domain_of(*id)).collect_btree::<BTreeSet<D>>() {
             let Some((effect, topics)) = domains.get_mut(&domain) else { continue };
             let left = partition.isr.iter().filter(|id| domain_of(**id) != Some(domain)).count();
             if left == 0 {

@@ -11,9 +11,9 @@
 use std::collections::{BTreeSet, HashMap};
 
 use hyper::StatusCode;
+use ottla_base::sort::CollectBTree;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::api::authorized::{self, ALTER, ALTER_CONFIGS, READ, WRITE};
@@ -25,7 +25,8 @@ const NAME_BATCH: usize = 1_000;
 const MAX_TOPIC_BYTES: usize = 249;
 
 /// The part of a topic's records that a subject describes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub(super) enum SubjectRole {
     Key,
@@ -88,7 +89,7 @@ impl Access {
     /// Fetches what is missing to decide whether the user may see these subjects too.
     pub(super) async fn extend(&mut self, call: &Call, subjects: Vec<&str>) -> Result<(), ApiError> {
         let hidden = subjects.into_iter().filter(|subject| !self.may_read(subject));
-        let names = Vec::from_iter(hidden.filter_map(resource_of).collect::<BTreeSet<_>>());
+        let names = Vec::from_iter(hidden.filter_map(resource_of).collect_btree::<BTreeSet<_>>());
         for batch in names.chunks(NAME_BATCH) {
             let cluster = call.brokers().await?;
             self.add(authorized::topics(&cluster, Some(batch)).await?);

@@ -1,7 +1,6 @@
 //! Changes to the schema registry. Their equivalent command is `curl`.
 
 use hyper::StatusCode;
-use schemars::JsonSchema;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -11,7 +10,8 @@ use super::{compatibility, optional, versions};
 use crate::api::{ApiError, Call, Change, Command};
 use crate::schemas::{RegistryClient, SchemaFormat, SchemaReference, SchemaSource, subject_path};
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct SubjectParams {
     subject: String,
 }
@@ -55,7 +55,8 @@ impl Request {
 }
 
 /// A schema to register as a subject's next version.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewSchema {
     format: SchemaFormat,
@@ -64,7 +65,8 @@ pub(super) struct NewSchema {
     references: Vec<SchemaReference>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct SchemaRegistration {
     /// The version that the schema was checked against, or null for a new subject.
     previous_version: Option<i32>,
@@ -135,7 +137,8 @@ async fn check_compatible(
 }
 
 /// The rule by which the registry accepts a new version.
-#[derive(Clone, Copy, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 enum CompatibilityLevel {
     Backward,
@@ -147,13 +150,15 @@ enum CompatibilityLevel {
     None,
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewCompatibility {
     level: CompatibilityLevel,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct CompatibilityChange {
     /// The level before the change.
     previous: Option<String>,
@@ -174,14 +179,16 @@ pub(super) async fn set_compatibility(
     Ok(call.change(request.command(&client), CompatibilityChange { previous }))
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct SchemaDeletion {
     /// The version to delete. Without it, the whole subject is deleted.
     version: Option<i32>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct DeletedSchemaVersions {
     versions: Vec<i32>,
 }

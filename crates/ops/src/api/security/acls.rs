@@ -7,9 +7,9 @@ use std::sync::Arc;
 use hyper::StatusCode;
 use ottla_admin::Admin;
 use ottla_admin::acl::{Pattern, Resource, ResourcePattern};
+use ottla_base::sort::CollectBTree;
 use ottla_client::Cluster;
 use ottla_security::authorizer::Authorizer;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::binding::{AclBinding, AclOperation, AclPermission, AclResourceType, commands};
@@ -50,7 +50,8 @@ pub(super) async fn fetch(
     })
 }
 
-#[derive(Clone, Copy, Default, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 enum AclSort {
     #[default]
@@ -58,7 +59,8 @@ enum AclSort {
     Resource,
 }
 
-#[derive(Default, Deserialize, JsonSchema)]
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct AclFilter {
     /// Text in the principal, the resource name or the host, in any case.
     search: Option<String>,
@@ -74,7 +76,8 @@ pub(super) struct AclFilter {
     limit: Option<usize>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct AclList {
     /// The number of ACLs that match the filter.
     all: usize,
@@ -108,14 +111,16 @@ fn select(mut acls: Vec<AclBinding>, filter: &AclFilter) -> AclList {
     AclList { all, acls }
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct AclChangeRequest {
     /// From 1 to 100 ACLs.
     acls: Vec<AclBinding>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct AclChange {
     /// The ACLs that are added or deleted.
     acls: Vec<AclBinding>,
@@ -191,7 +196,7 @@ async fn plan(
     let existing = fetch(cluster, None).await?;
     let (principal, addresses) = (own_principal(call), own_addresses(call, cluster));
     in_background(move || {
-        let known: BTreeSet<&AclBinding> = existing.iter().collect();
+        let known: BTreeSet<&AclBinding> = existing.iter().collect_btree();
         let (acls, unchanged): (Vec<_>, Vec<_>) = BTreeSet::from_iter(requested)
             .into_iter()
             .partition(|acl| known.contains(acl) == (edit == Edit::Delete));

@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use ottla_admin::acl;
 use ottla_protocol::metadata_records::AccessControlEntryRecord;
 use ottla_security::authorizer::{Operation, Resource, acl_host};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{in_sequence, validate_name};
@@ -20,7 +19,8 @@ pub(super) const WILDCARD: &str = "*";
 macro_rules! acl_enum {
     ($(#[$doc:meta])* $name:ident { $($variant:ident = $code:literal $text:literal,)* }) => {
         $(#[$doc])*
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        #[cfg_attr(test, derive(schemars::JsonSchema))]
         #[repr(i8)]
         pub(super) enum $name {
             $(#[serde(rename = $text)] $variant = $code,)*
@@ -122,7 +122,8 @@ impl AclResourceType {
 }
 
 /// One ACL.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct AclBinding {
     /// `User:NAME`, or `User:*` for every user.

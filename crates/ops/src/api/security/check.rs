@@ -6,7 +6,6 @@ use std::sync::Arc;
 use ottla_protocol::ApiKey;
 use ottla_security::authorizer::{Access, Acls, Authorizer, Operation, Rule, acl_host};
 use ottla_security::{Principal, SuperUsers};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::acls::{authorizer, fetch};
@@ -20,7 +19,8 @@ use crate::api::{ApiError, Call};
 /// The most related ACLs in a response.
 const MAX_RELATED: usize = 100;
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct AccessQuery {
     /// `User:NAME`.
     principal: String,
@@ -33,7 +33,8 @@ pub(super) struct AccessQuery {
 }
 
 /// The kind of rule that decides a request.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 enum AccessReason {
     /// The principal is in `super.users`.
@@ -48,7 +49,8 @@ enum AccessReason {
     NoMatchingAcl,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct AccessDecision {
     allowed: bool,
     reason: AccessReason,

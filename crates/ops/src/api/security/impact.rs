@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use ottla_base::sort::CollectBTree;
 use ottla_security::Principal;
 use ottla_security::authorizer::{Acls, Authorizer, Operation, Rule, acl_host};
-use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::binding::{AclBinding, AclOperation, AclPatternType, AclResourceType};
@@ -19,7 +19,8 @@ pub(super) enum Edit {
 }
 
 /// The resources that an ACL names.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct AclResource {
     resource_type: AclResourceType,
     resource_name: String,
@@ -27,14 +28,16 @@ struct AclResource {
 }
 
 /// Operations that the caller may no longer perform.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct AclLoss {
     resource: AclResource,
     operations: Vec<AclOperation>,
 }
 
 /// The side effects of an ACL change.
-#[derive(Debug, Default, Serialize, JsonSchema)]
+#[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct AclImpact {
     /// Whether the caller loses the right to view or change ACLs, and so cannot undo the change.
     locks_out: bool,
@@ -77,7 +80,7 @@ impl AclImpact {
         });
 
         let mut impact = AclImpact::default();
-        for resource in resources.collect::<BTreeSet<_>>() {
+        for resource in resources.collect_btree::<BTreeSet<_>>() {
             let on = resource.resource_type.resource(&resource.resource_name);
             let is_lost = |operation: Operation| {
                 own.iter().any(|[before, after]| {

@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use ottla_admin::Admin;
 use ottla_admin::quota::{Entity, EntityType};
 use ottla_client::Cluster;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{TextFilter, failure, in_background, own_principal, paginate, validate_name};
@@ -17,7 +16,8 @@ const MAX_VALUE: f64 = ((1_u64 << 53) - 1) as f64;
 /// More than Kafka has keys for one entity.
 const MAX_KEYS: usize = 16;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 enum QuotaEntityType {
     User,
@@ -46,7 +46,8 @@ impl QuotaEntityType {
 }
 
 /// One part of a quota's entity. An entity is a user, a client ID, both, or an IP address.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 struct QuotaEntityPart {
     #[serde(rename = "type")]
@@ -56,7 +57,8 @@ struct QuotaEntityPart {
     name: Option<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct QuotaRow {
     entity: Vec<QuotaEntityPart>,
     /// The limits on each broker, by Kafka's key, such as `producer_byte_rate`.
@@ -85,7 +87,8 @@ async fn fetch(cluster: &Cluster, entity: &[QuotaEntityPart]) -> Result<Vec<Quot
     Ok(rows.collect())
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct QuotaFilter {
     /// Text in a name of the entity, in any case.
     search: Option<String>,
@@ -96,7 +99,8 @@ pub(super) struct QuotaFilter {
     limit: Option<usize>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct QuotaList {
     /// The number of entities that match the filter.
     all: usize,
@@ -118,7 +122,8 @@ pub(super) async fn list(call: Call, filter: QuotaFilter) -> Result<QuotaList, A
     .await
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct QuotaChangeRequest {
     entity: Vec<QuotaEntityPart>,
@@ -157,14 +162,16 @@ fn validate_new(entity: &[QuotaEntityPart]) -> Result<(), ApiError> {
     Ok(())
 }
 
-#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Debug, PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct QuotaValueChange {
     key: String,
     before: Option<f64>,
     after: Option<f64>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct QuotaChange {
     changes: Vec<QuotaValueChange>,
     /// Whether a limit is set for an entity that matches the caller's console session.

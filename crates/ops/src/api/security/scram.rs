@@ -8,9 +8,9 @@ use std::ops::RangeInclusive;
 use hyper::StatusCode;
 use ottla_admin::scram::{Credential, credential};
 use ottla_admin::{Admin, all_ok};
+use ottla_base::sort::CollectBTree;
 use ottla_client::Cluster;
 use ottla_security::sasl::scram::{DEFAULT_ITERATIONS, Hash};
-use schemars::JsonSchema;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -21,7 +21,8 @@ use crate::api::{ApiError, Call, Change, Command, Empty};
 const ITERATIONS: RangeInclusive<i32> = DEFAULT_ITERATIONS..=16_384;
 const MAX_PASSWORD_BYTES: usize = 1024;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 enum ScramMechanism {
     #[serde(rename = "SCRAM-SHA-256")]
     Sha256,
@@ -46,13 +47,15 @@ impl ScramMechanism {
     }
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ScramCredentialInfo {
     mechanism: ScramMechanism,
     iterations: i32,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ScramUser {
     name: String,
     credentials: Vec<ScramCredentialInfo>,
@@ -74,10 +77,11 @@ async fn fetch(cluster: &Cluster, name: Option<&str>) -> Result<Vec<ScramUser>, 
 
 async fn mechanisms_of(cluster: &Cluster, name: &str) -> Result<BTreeSet<ScramMechanism>, ApiError> {
     let credentials = fetch(cluster, Some(name)).await?.into_iter().flat_map(|user| user.credentials);
-    Ok(credentials.map(|credential| credential.mechanism).collect())
+    Ok(credentials.map(|credential| credential.mechanism).collect_btree())
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct ScramUserFilter {
     /// Text in the name, in any case.
     search: Option<String>,
@@ -86,7 +90,8 @@ pub(super) struct ScramUserFilter {
     limit: Option<usize>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct ScramUserList {
     /// The number of users that match the filter.
     all: usize,
@@ -115,11 +120,12 @@ impl<'de> Deserialize<'de> for Password {
     }
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ScramPasswordRequest {
     name: String,
-    #[schemars(with = "String")]
+    #[cfg_attr(test, schemars(with = "String"))]
     password: Password,
     /// The mechanisms whose credentials are set.
     mechanisms: BTreeSet<ScramMechanism>,
@@ -148,13 +154,15 @@ impl ScramPasswordRequest {
     }
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ScramDeleteRequest {
     name: String,
 }
 
-#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Debug, PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct ScramChange {
     /// The mechanisms that get their first credential.
     created: Vec<ScramMechanism>,

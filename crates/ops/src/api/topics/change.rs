@@ -6,7 +6,6 @@ use std::time::Duration;
 use ottla_admin::{Admin, NewPartitions, NewTopic};
 use ottla_client::Cluster;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::details::{Detail, Details};
@@ -19,7 +18,8 @@ pub(super) fn admin(cluster: &Cluster) -> Admin {
     Admin::new(cluster).broker_timeout(Duration::from_millis(4_500)).without_quota_retries()
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct TopicCreation {
     /// `num.partitions` by default.
@@ -30,7 +30,8 @@ pub(super) struct TopicCreation {
     configs: Option<BTreeMap<String, String>>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TopicCreated {
     partitions: i32,
     replication_factor: i16,
@@ -91,14 +92,16 @@ pub(super) async fn create(
     Ok(call.change(command, created))
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct TopicGrowth {
     /// The new total number of partitions.
     partitions: i32,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TopicGrown {
     partitions_before: usize,
     partitions: i32,
@@ -129,11 +132,13 @@ pub(super) async fn grow(
 }
 
 /// No options. A stray field, such as a misplaced `dry_run`, is rejected.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct TopicDeletion {}
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TopicDeleted {
     partitions: usize,
     /// Only in a preview.

@@ -4,12 +4,10 @@ use std::collections::BTreeMap;
 
 use hyper::StatusCode;
 use ottla_admin::Offsets;
-use ottla_client::{Cluster, TopicPartition};
+use ottla_client::{Cluster, TaskSet, TopicPartition};
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tokio::task::JoinSet;
 
 use super::change::{admin, user_topic};
 use super::details::{Detail, Details};
@@ -17,7 +15,8 @@ use super::{Operation, TopicNamePath, fan_out, may_delete, name_of, piped};
 use crate::api::{ApiError, Call, Change};
 
 /// The records to delete. Exactly one of `all`, `before_offset` and `before_ms` is required.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct RecordDeletion {
     /// All partitions by default.
@@ -33,14 +32,16 @@ pub(super) struct RecordDeletion {
     previewed_offsets: Option<BTreeMap<String, String>>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct RecordsDeleted {
     /// The number of offsets that are deleted in all partitions.
     records: i64,
     partitions: Vec<RecordsDeletedInPartition>,
 }
 
-#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Debug, PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct RecordsDeletedInPartition {
     partition: i32,
     #[serde(skip)]
@@ -208,7 +209,7 @@ async fn execute(
             .or_default()
             .insert(TopicPartition::new(name, row.partition), row.new_start_offset);
     }
-    let mut calls = JoinSet::new();
+    let mut calls = TaskSet::default();
     for (leader, before) in by_leader {
         let admin = admin(cluster);
         calls.spawn(async move { admin.delete_records_on(leader, &before).await });

@@ -5,7 +5,6 @@ use std::collections::HashMap;
 use ottla_admin::Admin;
 use ottla_client::Cluster;
 use ottla_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::fan_out::{self, ByPartition, EARLIEST, Gaps, LATEST, TopicData, TopicGap, TopicGapReason};
@@ -21,7 +20,8 @@ const POLICY_KEYS: [&str; 5] =
 const CONFIG_BATCH: usize = 1_000;
 
 /// A topic's summary.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TopicRow {
     name: String,
     pub(super) is_internal: bool,

@@ -4,15 +4,14 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use ottla_admin::{Admin, LogDir};
-use ottla_client::{Cluster, ClusterError, exception};
+use ottla_base::sort::StableSort;
+use ottla_client::{Cluster, ClusterError, TaskSet, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::ListOffsetsRequest;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use ottla_protocol::wire::Request;
-use schemars::JsonSchema;
 use serde::Serialize;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::{admin_cause_of, cause_of, name_of};
@@ -29,7 +28,8 @@ pub(super) type ByPartition<T> = HashMap<String, HashMap<i32, T>>;
 pub(super) type ByBroker = BTreeMap<i32, Vec<(String, Vec<i32>)>>;
 
 /// Data that is missing from a response.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TopicGap {
     pub(super) data: TopicData,
     pub(super) reason: TopicGapReason,
@@ -38,7 +38,8 @@ pub(super) struct TopicGap {
     pub(super) detail: String,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub(super) enum TopicData {
     Sizes,
@@ -49,7 +50,8 @@ pub(super) enum TopicData {
     Tier,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub(super) enum TopicGapReason {
     Denied,
@@ -127,7 +129,7 @@ where
     R: Request + Send + Sync + 'static,
     R::Response: Send + 'static,
 {
-    let mut calls = JoinSet::new();
+    let mut calls = TaskSet::default();
     for (node, request) in requests {
         let cluster = cluster.clone();
         calls.spawn(async move {
@@ -148,7 +150,7 @@ pub(super) async fn log_dirs(
     hosted: ByBroker,
     gaps: &mut Gaps,
 ) -> Vec<(i32, Result<Vec<LogDir>, ErrorCode>)> {
-    let mut calls = JoinSet::new();
+    let mut calls = TaskSet::default();
     for (node, topics) in hosted {
         let admin = Admin::new(cluster);
         let call = async move {
@@ -170,9 +172,12 @@ async fn in_time<T>(node: i32, call: impl Future<Output = Result<T, String>>) ->
     timeout(BROKER_TIMEOUT, call).await.unwrap_or_else(late)
 }
 
-async fn responses<T: 'static>(calls: JoinSet<(i32, Result<T, String>)>, gaps: &mut Gaps) -> Vec<(i32, T)> {
+async fn responses<T: Send + 'static>(
+    calls: TaskSet<(i32, Result<T, String>)>,
+    gaps: &mut Gaps,
+) -> Vec<(i32, T)> {
     let mut results = calls.join_all().await;
-    results.sort_by_key(|(node, _)| *node);
+    results.stable_sort_by_key(|(node, _)| *node);
     let mut responses = Vec::new();
     for (node, result) in results {
         match result {

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::details::{Detail, Details, TopicRow, replication_factor, unhealthy};
@@ -12,7 +11,8 @@ use super::{is_internal, name_of};
 use crate::api::{ApiError, Call, page};
 use crate::node_report::MissingNode;
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TopicListParameters {
     /// Text that the name must contain, in any case.
     search: Option<String>,
@@ -28,7 +28,8 @@ pub(super) struct TopicListParameters {
     limit: Option<i64>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 enum TopicSort {
     Name,
@@ -45,7 +46,8 @@ enum TopicSort {
     BytesOut,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub(super) enum TopicOrder {
     Asc,
@@ -53,7 +55,8 @@ pub(super) enum TopicOrder {
 }
 
 /// One page of the topic list.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TopicList {
     /// The number of matching topics.
     all: usize,

@@ -1,7 +1,6 @@
 //! One topic and its partitions.
 
 use ottla_records::uuid_text;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::details::{Details, TopicRow};
@@ -12,7 +11,8 @@ use super::tier::TopicPartitionTier;
 use crate::api::{ApiError, Call, page};
 use crate::node_report::MissingNode;
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TopicPageParameters {
     topic: String,
     sort: Option<TopicPartitionSort>,
@@ -25,7 +25,8 @@ pub(super) struct TopicPageParameters {
     limit: Option<i64>,
 }
 
-#[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 enum TopicPartitionSort {
     Partition,
@@ -38,7 +39,8 @@ enum TopicPartitionSort {
 }
 
 /// A topic and one page of its partitions.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TopicPage {
     name: String,
     id: String,
@@ -53,7 +55,8 @@ pub(super) struct TopicPage {
     missing_rates: Vec<MissingNode>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct TopicPartitionRow {
     partition: i32,
     /// -1 if the partition is offline.

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
+use ottla_base::sort::StableSort;
 use ottla_client::Cluster;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_producers_request::TopicRequest;
@@ -11,7 +12,6 @@ use ottla_protocol::messages::describe_transactions_response::TransactionState;
 use ottla_protocol::messages::{
     DescribeProducersRequest, DescribeTransactionsRequest, ListTransactionsRequest,
 };
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::fan_out::{self, Gaps, TopicData, TopicGap, TopicGapReason};
@@ -21,7 +21,8 @@ use crate::api::{ApiError, Call, page};
 /// The most open transactions in a response.
 const MAX_TRANSACTIONS: usize = 200;
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TopicProducerParameters {
     topic: String,
     #[allow(dead_code, reason = "`page` reads it from the request")]
@@ -31,7 +32,8 @@ pub(super) struct TopicProducerParameters {
     limit: Option<i64>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TopicProducers {
     /// The number of producers.
     all: usize,
@@ -44,7 +46,8 @@ pub(super) struct TopicProducers {
     gaps: Vec<TopicGap>,
 }
 
-#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct TopicProducer {
     producer_id: i64,
     /// Null for a producer that is only idempotent, or whose transactional ID the caller may not describe.
@@ -54,7 +57,8 @@ struct TopicProducer {
     partitions: Vec<TopicProducerPartition>,
 }
 
-#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct TopicProducerPartition {
     partition: i32,
     producer_epoch: i32,
@@ -64,7 +68,8 @@ struct TopicProducerPartition {
     transaction_start_offset: Option<i64>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct TopicTransaction {
     producer_id: i64,
     /// Null, like the coordinator's other fields, if no coordinator reports the producer to the caller.
@@ -133,7 +138,7 @@ pub(super) async fn list(
 
 /// Merges the producer states of partitions, and sorts the producers by their last write, descending.
 fn by_producer(mut states: Vec<(i32, ProducerState)>) -> Vec<TopicProducer> {
-    states.sort_by_key(|(partition, _)| *partition);
+    states.stable_sort_by_key(|(partition, _)| *partition);
     let mut producers = BTreeMap::new();
     for (partition, state) in states {
         let producer = producers.entry(state.producer_id).or_insert_with(|| TopicProducer {
@@ -152,7 +157,7 @@ fn by_producer(mut states: Vec<(i32, ProducerState)>) -> Vec<TopicProducer> {
         });
     }
     let mut producers: Vec<TopicProducer> = producers.into_values().collect();
-    producers.sort_by_key(|producer| Reverse(producer.last_timestamp));
+    producers.stable_sort_by_key(|producer| Reverse(producer.last_timestamp));
     producers
 }
 

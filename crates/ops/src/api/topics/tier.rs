@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use ottla_base::sort::CollectBTree;
 use ottla_client::Cluster;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use ottla_status::report::TierReport;
-use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::fan_out::{ByPartition, Gaps, TopicData, TopicGapReason};
@@ -13,7 +13,8 @@ use super::name_of;
 use crate::node_report::{self, MissingReason};
 
 /// The totals of a tiered topic.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TopicTier {
     /// The store's location, such as `s3://bucket/prefix/`.
     store: String,
@@ -37,7 +38,8 @@ pub(super) struct TopicTier {
 }
 
 /// The local and remote data of a partition. Sizes and lag are defined as for the topic.
-#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TopicPartitionTier {
     log_start_offset: i64,
     /// The first offset on the leader's disk. Earlier records are read from the store.
@@ -66,7 +68,7 @@ impl Tiers {
     /// Queries the leaders of these tiered topics.
     pub(super) async fn fetch(cluster: &Cluster, topics: &[&MetadataResponseTopic]) -> (Tiers, Gaps) {
         let leaders = leaders(topics);
-        let ids: BTreeSet<i32> = leaders.values().copied().filter(|id| *id >= 0).collect();
+        let ids: BTreeSet<i32> = leaders.values().copied().filter(|id| *id >= 0).collect_btree();
         let (mut tiers, mut gaps) = (Tiers::default(), Gaps::of(TopicData::Tier));
         for (node, report) in
             node_report::fetch_each::<Option<TierReport>>(cluster, Vec::from_iter(ids)).await

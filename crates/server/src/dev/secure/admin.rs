@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_base::sort::StableSort;
 use ottla_client::{Cluster, ClusterError, Properties};
 use ottla_local_cluster::{Leader, Partition, View};
 use ottla_protocol::messages::create_acls_request::AclCreation;
@@ -74,7 +75,7 @@ impl Admin {
             }));
         }
         view.brokers.sort_unstable();
-        view.partitions.sort_by(|a, b| (&a.topic, a.index).cmp(&(&b.topic, b.index)));
+        view.partitions.stable_sort_by(|a, b| (&a.topic, a.index).cmp(&(&b.topic, b.index)));
         Some(view)
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
+use ottla_base::sort::{CollectBTree, StableSort};
 use ottla_cli::args::nearest::nearest;
 use ottla_config::key::{Support, Update};
 use ottla_config::{Key, keys};
@@ -50,10 +51,10 @@ pub(super) fn run(arguments: &Explain) -> Result<ExitCode, String> {
 fn suggestion(name: &str) -> String {
     let tables =
         [keys::node_keys(), keys::topic_keys(), keys::group_keys(), keys::client_metrics_keys()].into_iter();
-    let known: BTreeSet<&str> = tables.flatten().map(|key| key.name).collect();
+    let known: BTreeSet<&str> = tables.flatten().map(|key| key.name).collect_btree();
     let mut longer: Vec<&str> =
         known.iter().copied().filter(|known| name.len() >= 3 && known.contains(name)).collect();
-    longer.sort_by_key(|known| (!known.starts_with(name), known.len()));
+    longer.stable_sort_by_key(|known| (!known.starts_with(name), known.len()));
     longer.truncate(MAX_SUGGESTIONS);
     if longer.len() > 1 {
         return format!("matching keys: {}", longer.join(", "));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_base::sort::CollectBTree;
 use ottla_client::Cluster;
 use ottla_config::NodeConfig;
 
@@ -94,8 +95,9 @@ fn assess(findings: &mut Findings, reports: &[(i32, TierReport)]) {
             findings.warn(format_args!("broker {id}: uploads of {topic}-{partition} are {minutes} minutes behind, so its local log grows{NEXT}"));
         }
     }
-    let stores =
-        Vec::from_iter(reports.iter().map(|(_, report)| report.store.as_str()).collect::<BTreeSet<_>>());
+    let stores = Vec::from_iter(
+        reports.iter().map(|(_, report)| report.store.as_str()).collect_btree::<BTreeSet<_>>(),
+    );
     if stores.len() > 1 {
         findings.warn(format_args!(
             "the brokers name different stores, but each must read the others' uploads: {}",

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 use ottla_admin::{Admin, GroupOffsets, GroupType};
+use ottla_base::sort::StableSort;
 use ottla_cli::runtime::ToolException;
 use ottla_cli::stdio;
 use ottla_client::in_flight::InFlight;
@@ -129,7 +130,7 @@ async fn render(cluster: &Cluster, arguments: &Arguments, form: OutputFormat) ->
     match &arguments.command {
         Command::List => {
             let mut groups = server::list(cluster, &[], &[], None).await.map_err(error_text)?;
-            groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+            groups.stable_sort_by(|a, b| a.group_id.cmp(&b.group_id));
             Ok(show::list(&groups, form))
         }
         Command::Describe { names } => {

@@ -1,6 +1,7 @@
 //! `ottla group reset`: computes and commits new offsets for a group.
 
 use ottla_admin::{GroupType, Offsets, ResetTarget};
+use ottla_base::sort::StableSort;
 use ottla_client::{Cluster, TopicPartition};
 use ottla_records::clock::now_ms;
 
@@ -116,7 +117,7 @@ async fn scope(
     }
     let topics: Vec<&str> = reset_args.topic.iter().map(String::as_str).collect();
     let mut partitions = kafka::named(cluster, &topics).await.map_err(error_text)?;
-    partitions.sort();
+    partitions.stable_sort();
     partitions.dedup();
     Ok(partitions)
 }

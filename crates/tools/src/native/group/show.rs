@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use ottla_base::sort::CollectBTree;
 use ottla_client::TopicPartition;
 use ottla_client::in_flight::{InFlight, Records};
 use ottla_protocol::messages::list_groups_response::ListedGroup;
@@ -40,7 +41,7 @@ impl GroupDescription {
     /// partition shared by several members counts once.
     pub(super) fn total_lag(&self) -> (i64, usize, usize) {
         let each: BTreeMap<_, _> =
-            self.rows.iter().map(|row| ((&row.topic, row.partition), self.lag(row))).collect();
+            self.rows.iter().map(|row| ((&row.topic, row.partition), self.lag(row))).collect_btree();
         let known = each.values().flatten();
         (known.clone().sum(), each.len() - known.count(), each.len())
     }

@@ -16,6 +16,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::Duration;
 
 use clap::Parser;
+use ottla_base::sort::StableSort;
 use ottla_client::Cluster;
 
 use super::{base_properties, block_on, end, parse};
@@ -128,7 +129,7 @@ async fn fetch_names(bootstrap: &str, names: Names) -> Vec<String> {
         },
     };
     found.retain(|name| can_be_completed(name));
-    found.sort();
+    found.stable_sort();
     cluster.close();
     found
 }

@@ -9,6 +9,7 @@ use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+use ottla_base::sort::CollectBTree;
 
 use super::rebalance::rate;
 use super::{block_on, end, parse};
@@ -51,7 +52,7 @@ struct Nodes {
 
 impl Nodes {
     fn ids(&self) -> BTreeSet<i32> {
-        self.ids.iter().copied().collect()
+        self.ids.iter().copied().collect_btree()
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin::{Admin, ConfigResourceType};
+use ottla_base::sort::CollectBTree;
 use ottla_client::Cluster;
 use ottla_config::key::Fallback;
 use ottla_config::keys::node_key;
@@ -37,7 +38,7 @@ pub(super) async fn show(cluster: &Cluster) -> Result<(), String> {
     } else {
         let down =
             layout.brokers.iter().filter(|broker| broker.is_fenced && settings.rebuild_delay_ms.is_some());
-        let down: BTreeSet<i32> = down.map(|broker| broker.id).collect();
+        let down: BTreeSet<i32> = down.map(|broker| broker.id).collect_btree();
         for id in &down {
             let seconds = settings.rebuild_delay_ms.unwrap_or(0) / 1_000;
             println!("broker {id} is down; this plan applies once it has been down for {seconds} s");
@@ -62,5 +63,5 @@ async fn configs(cluster: &Cluster, broker: i32) -> Result<BTreeMap<String, Stri
         Admin::new(cluster).describe_configs(ConfigResourceType::Broker, &broker.to_string(), None).await;
     let configs =
         configs.map_err(|error| format!("DescribeConfigs failed on broker {broker}: {error}"))?.into_iter();
-    Ok(configs.filter_map(|config| Some((config.name, config.value?))).collect())
+    Ok(configs.filter_map(|config| Some((config.name, config.value?))).collect_btree())
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ottla_base::sort::StableSort;
 use ottla_client::producer::partition_for_key;
 use ottla_client::{Cluster, Consumer, OffsetSpec, Polled, Start, TopicPartition};
 use ottla_protocol::messages::ProduceRequest;
@@ -174,7 +175,7 @@ pub(super) async fn record_uploads(
     mut segments: Vec<Arc<RemoteSegment>>,
 ) -> Result<(), TierError> {
     // A leader with an empty log starts it at the first segment that it learns of.
-    segments.sort_by_key(|segment| segment.start_offset);
+    segments.stable_sort_by_key(|segment| segment.start_offset);
     // Apache Kafka accepts a new segment only as started. A leader would delete one that stayed in that state.
     let records = |segment: &Arc<RemoteSegment>| {
         let mut started = RemoteSegment::clone(segment);

@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use ottla_admin::{Admin, ConfigEntry};
+use ottla_base::sort::CollectBTree;
 use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition};
 use ottla_config::Resource;
 use ottla_protocol::ErrorCode;
@@ -202,7 +203,7 @@ pub(super) async fn tiered_partitions(
         .iter()
         .filter_map(|topic| Some((topic.name.as_ref()?, topic)))
         .filter(|(name, _)| only.is_empty() || only.contains(name))
-        .collect();
+        .collect_btree();
     if let Some(unknown) = only.iter().find(|name| !topics.contains_key(name)) {
         return Err(TierError(not_found::no_topic(cluster, unknown).await));
     }
@@ -243,7 +244,7 @@ pub(super) async fn list_offsets(
     spec: OffsetSpec,
 ) -> Result<BTreeMap<TopicPartition, Result<i64, ErrorCode>>, TierError> {
     let mut offsets: BTreeMap<_, _> =
-        partitions.keys().map(|key| (key.clone(), Err(ErrorCode::LeaderNotAvailable))).collect();
+        partitions.keys().map(|key| (key.clone(), Err(ErrorCode::LeaderNotAvailable))).collect_btree();
     let led = partitions.iter().filter(|(_, (_, leader))| *leader >= 0);
     let wanted: Vec<_> = led.map(|(key, _)| (key.clone(), spec)).collect();
     if !wanted.is_empty() {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
 use ottla_admin::Admin;
+use ottla_base::sort::CollectBTree;
 use ottla_client::{Cluster, OffsetSpec, TopicPartition};
 use ottla_config::Resource;
 use ottla_protocol::ErrorCode;
@@ -66,7 +67,7 @@ pub(super) async fn offsets_of(
     let log_starts = all_offsets(cluster, partitions, OffsetSpec::Earliest).await?;
     let offsets =
         |key| Offsets { log_start: log_starts[key], local_start: local_starts[key], end: ends[key] };
-    Ok(partitions.keys().map(|key| (key.partition, offsets(key))).collect())
+    Ok(partitions.keys().map(|key| (key.partition, offsets(key))).collect_btree())
 }
 
 /// Returns a topic's own settings, as this broker or any has them.
@@ -80,7 +81,7 @@ pub(super) async fn settings_of(
     let configs =
         configs.map_err(|error| failed(&error, format_args!("DescribeConfigs for topic {name}")))?;
     let own = configs.into_iter().filter(|entry| entry.config_source == DYNAMIC_TOPIC_CONFIG);
-    Ok(own.filter_map(|entry| Some((entry.name, entry.value?))).collect())
+    Ok(own.filter_map(|entry| Some((entry.name, entry.value?))).collect_btree())
 }
 
 /// Returns whether a topic with these settings is being filled by `ottla tier recover`.

@@ -1,5 +1,6 @@
 //! Computes the replica assignment for a new replication factor. No I/O.
 
+use ottla_base::sort::StableSort;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 
 /// Returns each partition with its new replicas. Keeps the leader and in-sync replicas first, and adds the brokers with the
@@ -22,7 +23,7 @@ pub(super) fn place(
     for partition in &topic.partitions {
         let mut replicas = partition.replica_nodes.clone();
         // Order: leader, in-sync replicas, others. Replicas are dropped from the end.
-        replicas.sort_by_key(|id| (*id != partition.leader_id, !partition.isr_nodes.contains(id)));
+        replicas.stable_sort_by_key(|id| (*id != partition.leader_id, !partition.isr_nodes.contains(id)));
         for gone in replicas.drain(replication_factor.min(replicas.len())..) {
             if let Some(entry) = load.iter_mut().find(|(_, broker)| *broker == gone) {
                 entry.0 -= 1;

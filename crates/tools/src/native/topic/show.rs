@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use ottla_base::sort::StableSort;
 use ottla_protocol::messages::metadata_response::{
     MetadataResponse, MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -45,7 +46,7 @@ struct Partition<'a> {
 pub(super) fn list(metadata: &MetadataResponse, all: bool, form: OutputFormat) -> String {
     let mut topics: Vec<&MetadataResponseTopic> =
         metadata.topics.iter().filter(|topic| all || !topic.is_internal).collect();
-    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    topics.stable_sort_by(|a, b| a.name.cmp(&b.name));
     let replicas = |topic: &MetadataResponseTopic| {
         topic.partitions.iter().map(|partition| partition.replica_nodes.len()).max().unwrap_or(0)
     };

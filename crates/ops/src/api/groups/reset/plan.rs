@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla_admin::{GroupDescription, GroupType, Offsets, ResetTarget, TopicIndex};
+use ottla_base::sort::CollectBTree;
 use ottla_client::TopicPartition;
 use time::OffsetDateTime;
 
@@ -74,7 +75,7 @@ impl Plan<'_> {
             _ => params.topic.as_ref().is_none_or(|wanted| wanted == topic),
         };
         let scope: BTreeSet<TopicPartition> =
-            self.old.keys().filter(|at| is_wanted(&at.topic)).cloned().collect();
+            self.old.keys().filter(|at| is_wanted(&at.topic)).cloned().collect_btree();
         if scope.is_empty() {
             let in_topic = params.topic.as_ref().map_or(String::new(), |topic| format!(" in {topic}"));
             return Err(ApiError::not_found(format!(
