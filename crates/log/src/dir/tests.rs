@@ -43,20 +43,25 @@ fn a_directory_has_one_user_at_a_time() {
 
 #[test]
 fn the_process_that_holds_the_lock_is_named() {
+    const HOLD: &str = "OTTLA_TEST_HOLD_LOCK";
+    // The test runs itself as the other process, which takes the lock the way a JVM does.
+    if let Some(path) = std::env::var_os(HOLD) {
+        let file = std::fs::File::create(path).unwrap();
+        rustix::fs::fcntl_lock(&file, rustix::fs::FlockOperation::LockExclusive).unwrap();
+        eprint!("held");
+        std::io::stdin().read_line(&mut String::new()).unwrap();
+        return;
+    }
     let temp = tempfile::tempdir().unwrap();
-    // Another process takes the lock the way a JVM does.
-    let script = "import fcntl,sys,time\nf=open(sys.argv[1],'w')\nfcntl.lockf(f,fcntl.LOCK_EX)\nprint('held',flush=True)\ntime.sleep(600)";
-    let mut child = match Command::new("python3")
-        .args(["-c", script])
-        .arg(temp.path().join(LOCK_FILE))
-        .stdout(std::process::Stdio::piped())
+    let mut child = Command::new(std::env::current_exe().unwrap())
+        .args(["--nocapture", "the_process_that_holds_the_lock_is_named"])
+        .env(HOLD, temp.path().join(LOCK_FILE))
+        .stdin(std::process::Stdio::piped())
+        .stdout(std::process::Stdio::null())
+        .stderr(std::process::Stdio::piped())
         .spawn()
-    {
-        Ok(child) => child,
-        Err(error) => return eprintln!("not run: python3 cannot be started: {error}"),
-    };
-    let mut output = [0; 4];
-    std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut output).unwrap();
+        .unwrap();
+    std::io::Read::read_exact(child.stderr.as_mut().unwrap(), &mut [0; 4]).unwrap();
     let error = open(temp.path()).unwrap_err();
     child.kill().unwrap();
     let pid = child.id();

@@ -162,9 +162,21 @@ fn recovers_slowly(timeout_seconds: u32) -> Result<()> {
     cluster.kill(1)?;
     // A write lease makes every other process that opens the file wait, which is a slow disk without any privileges.
     let segment = cluster.node(1).data().join("slow-0/00000000000000000000.log");
-    let script = "$SIG{IO} = 'IGNORE'; $| = 1; open(F, '+<', $ARGV[0]) && fcntl(F, 1024, 1) or die $!; print 'x'; sleep 3 + $ARGV[1]";
-    let mut lease = Command::new("perl")
-        .args(["-e", script])
+    let source = r"#define _GNU_SOURCE
+        #include <fcntl.h>
+        #include <signal.h>
+        #include <stdlib.h>
+        #include <unistd.h>
+        int main(int count, char **words) {
+            signal(SIGIO, SIG_IGN);
+            if (fcntl(open(words[1], O_RDWR), F_SETLEASE, F_WRLCK) != 0 || write(1, words[2], 1) != 1) return 1;
+            return sleep(3 + atoi(words[2]));
+        }";
+    let scratch = tempfile::tempdir()?;
+    std::fs::write(scratch.path().join("lease.c"), source)?;
+    let compiled = Command::new("cc").args(["lease.c", "-o", "lease"]).current_dir(&scratch).status()?;
+    ensure!(compiled.success(), "failed to compile lease.c");
+    let mut lease = Command::new(scratch.path().join("lease"))
         .arg(segment)
         .arg(timeout_seconds.to_string())
         .stdout(Stdio::piped())

@@ -12,9 +12,13 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 fn exists(pid: u32) -> bool {
     // A zombie has exited and only waits to be reaped.
-    let output =
-        Command::new("ps").args(["-o", "stat=", "-p", &pid.to_string()]).output().expect("ps is installed");
-    let state = String::from_utf8_lossy(&output.stdout);
+    let state = if cfg!(target_os = "linux") {
+        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+        stat.rsplit(')').next().unwrap_or_default().to_owned()
+    } else {
+        let output = Command::new("ps").args(["-o", "stat=", "-p", &pid.to_string()]).output().expect("ps");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
     state.trim().chars().next().is_some_and(|state| !matches!(state, 'Z' | 'X'))
 }
 
