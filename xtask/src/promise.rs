@@ -34,6 +34,7 @@ const DESCRIBE: &str = "-Z unstable-options --output-format=json --document-priv
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 pub fn run() -> Result<()> {
+    let tool = install::cargo_program("cargo-semver-checks", "0.51.0")?;
     let work = process::target().join("promise");
     let current = work.join("current");
     describe(&process::root(), &packages::libraries(&process::root())?, &current)?;
@@ -52,9 +53,10 @@ pub fn run() -> Result<()> {
         }
         // A release never changes, but the JSON format depends on the compiler.
         install::once(&baseline, &compiler, || describe(&tree, &crates, &baseline))?;
+        let released = Names::new(&baseline);
         for name in &crates {
             tally.check(&format!("ottla-{name} keeps its API of {release}"), || {
-                compare(name, &baseline, &current, &names, kept)
+                compare(&tool, name, &released, &names, kept)
             });
         }
     }
@@ -114,11 +116,11 @@ fn describe(tree: &Path, crates: &[String], to: &Path) -> Result<()> {
     Ok(())
 }
 
-fn compare(name: &str, before: &Path, now: &Path, names: &Names, kept: &[Kept]) -> Result<()> {
-    let mut tool = Command::new("cargo-semver-checks");
+fn compare(tool: &Path, name: &str, before: &Names, now: &Names, kept: &[Kept]) -> Result<()> {
+    let mut tool = Command::new(tool);
     tool.args(["semver-checks", "--release-type", "minor", "--color", "never", "--package"]);
-    tool.arg(format!("ottla-{name}")).arg("--baseline-rustdoc").arg(description(name, before));
-    tool.arg("--current-rustdoc").arg(description(name, now));
+    tool.arg(format!("ottla-{name}")).arg("--baseline-rustdoc").arg(description(name, &before.described_in));
+    tool.arg("--current-rustdoc").arg(description(name, &now.described_in));
     let output = process::capture(&mut tool, TIMEOUT)?;
     let found = breaks(&output.stdout);
     ensure!(
@@ -132,8 +134,14 @@ fn compare(name: &str, before: &Path, now: &Path, names: &Names, kept: &[Kept]) 
         // The report of a missing macro does not name its crate.
         let root = format!("ottla_{}::", name.replace('-', "_"));
         let root = if it.lint == "declarative_macro_missing" { root.as_str() } else { "" };
-        let is_elsewhere = it.missing().is_some_and(|path| names.resolves(&format!("{root}{path}")));
-        if !is_elsewhere && !kept.iter().any(|kept| kept.of == name && kept.covers(&it.lint, &it.message)) {
+        if let Some(path) = it.missing().map(|path| format!("{root}{path}"))
+            && let Some(members) = now.members(&path)
+        {
+            let released = before.members(&path).unwrap_or_default();
+            complaints.extend(
+                released.difference(&members).map(|lost| format!("{path} has moved, and lost `{lost}`")),
+            );
+        } else if !kept.iter().any(|kept| kept.of == name && kept.covers(&it.lint, &it.message)) {
             complaints.push(format!("{}: {}", it.lint, it.message));
         }
     }

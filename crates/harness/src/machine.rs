@@ -47,7 +47,6 @@ pub enum Need {
     Fish,
     Dpkg,
     SystemdAnalyze,
-    SemverChecks,
     CargoDeny,
     /// `prometheus`, with `promtool` beside it.
     Prometheus,
@@ -85,7 +84,6 @@ impl Need {
             Need::Fish => "fish (apt-get install fish)",
             Need::Dpkg => "dpkg (part of Debian and Ubuntu; elsewhere, the package dpkg)",
             Need::SystemdAnalyze => "systemd-analyze (apt-get install systemd)",
-            Need::SemverChecks => "cargo-semver-checks (cargo install --locked cargo-semver-checks)",
             Need::CargoDeny => "cargo-deny (cargo install --locked cargo-deny)",
             Need::Prometheus => "Prometheus and promtool (apt-get install prometheus)",
             Need::Buildah => "buildah (apt-get install buildah)",
@@ -128,7 +126,6 @@ impl Need {
             Need::Fish => on_path("fish").or_else(|| install("fish")),
             Need::Dpkg => on_path("dpkg"),
             Need::SystemdAnalyze => on_path("systemd-analyze"),
-            Need::SemverChecks => on_path("cargo-semver-checks"),
             Need::CargoDeny => on_path("cargo-deny"),
             Need::Prometheus => on_path("prometheus").or_else(|| install("prometheus")),
             Need::Buildah => on_path("buildah").or_else(|| install("buildah")),

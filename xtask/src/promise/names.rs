@@ -1,12 +1,13 @@
 //! Resolves re-exports (`pub use`) across crates. `cargo semver-checks` reads one crate at a time and reports
-//! such items as removed.
+//! such items as removed, so their members are compared here.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 /// The parts of a crate's rustdoc JSON that name resolution needs.
@@ -29,6 +30,29 @@ struct Inner {
     module: Option<Module>,
     #[serde(rename = "use")]
     import: Option<Import>,
+    #[serde(alias = "enum", alias = "trait", rename = "struct")]
+    container: Option<Value>,
+    #[serde(rename = "impl")]
+    implementation: Option<Implementation>,
+    function: Option<Function>,
+    type_alias: Option<Value>,
+}
+
+#[derive(Deserialize)]
+struct Implementation {
+    #[serde(rename = "trait")]
+    of_trait: Option<IgnoredAny>,
+    items: Vec<u32>,
+}
+
+#[derive(Deserialize)]
+struct Function {
+    sig: Signature,
+}
+
+#[derive(Deserialize)]
+struct Signature {
+    inputs: Vec<IgnoredAny>,
 }
 
 #[derive(Deserialize)]
@@ -53,7 +77,7 @@ type ItemRef = (Rc<Crate>, u32);
 
 /// Resolves public paths in the crates of a workspace.
 pub struct Names {
-    described_in: PathBuf,
+    pub described_in: PathBuf,
     read: RefCell<HashMap<String, Option<Rc<Crate>>>>,
 }
 
@@ -62,11 +86,36 @@ impl Names {
         Names { described_in: described_in.to_owned(), read: RefCell::default() }
     }
 
-    /// Returns true if `path` (for example `ottla_log::Log`) names a public item.
-    pub fn resolves(&self, path: &str) -> bool {
+    /// Returns the public fields, variants and methods of the item `path` (for example `ottla_log::Log`), and the number of
+    /// parameters of each function. Returns `None` if there is no such public item.
+    pub fn members(&self, path: &str) -> Option<BTreeSet<String>> {
         let mut names = path.split("::");
         let root = names.next().and_then(|name| self.root(name));
-        names.fold(root, |at, name| self.public(&at?, name)).is_some()
+        let (mut of, mut id) = names.fold(root, |at, name| self.public(&at?, name))?;
+        while let Some(aliased) = of.index[&id].inner.type_alias.as_ref()
+            && let Some(aliased) = aliased["type"]["resolved_path"]["id"].as_u64()
+            && let Some(target) = self.target(&of, u32::try_from(aliased).ok()?)
+        {
+            (of, id) = target;
+        }
+        let item = &of.index[&id];
+        let listed = |key: &str| -> Vec<u32> {
+            let list = item.inner.container.as_ref().and_then(|container| container.pointer(key));
+            list.and_then(|list| Vec::deserialize(list).ok()).unwrap_or_default()
+        };
+        let mut ids = ["/kind/plain/fields", "/variants", "/items"].map(listed).concat();
+        for block in listed("/impls").iter().filter_map(|id| of.index.get(id)?.inner.implementation.as_ref())
+        {
+            ids.extend(block.items.iter().filter(|_| block.of_trait.is_none()));
+        }
+        // Variants and the items of a trait have the visibility `default`.
+        let is_public = |item: &&Item| item.visibility == "public" || item.visibility == "default";
+        let parameters = |item: &Item| {
+            item.inner.function.as_ref().map(|it| format!("({} parameters)", it.sig.inputs.len()))
+        };
+        let members = ids.iter().filter_map(|id| of.index.get(id)).filter(is_public);
+        let shown = |item: &Item| Some(item.name.clone()? + &parameters(item).unwrap_or_default());
+        Some(members.filter_map(shown).chain(parameters(item)).collect())
     }
 
     fn root(&self, name: &str) -> Option<ItemRef> {
