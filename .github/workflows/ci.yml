@@ -12,30 +12,27 @@ concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: true
 
-env:
-  CARGO_INCREMENTAL: "0"
-  CARGO_PROFILE_DEV_DEBUG: "false"
-
 jobs:
-  stage:
-    strategy:
-      fail-fast: false
-      matrix:
-        stage: [tidy, unit, sim, lint, it, chaos, wire, disk, mixed, console, rustdoc, features, members, sim-long, fuzz, packages, promise, deny, docs, it-features, it-clusters, console-pages, portable, config, clients, tiered-faults, tiered-kafka, newer-kafka]
+  # Without the setup action and without root, as a newcomer runs it.
+  test:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
+      - run: cargo xtask test
+
+  gate:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
         with:
-          # Some stages clone this repository or compare it with earlier commits.
+          # The API is compared with that of earlier commits.
           fetch-depth: 0
       - uses: ./.github/actions/setup
         with:
-          stage: ${{ matrix.stage }}
-      # These stages mount file systems or create network namespaces, which needs root.
-      - if: contains(fromJSON('["it", "chaos", "docs", "it-features", "it-clusters", "portable", "tiered-faults"]'), matrix.stage)
-        run: echo "AS_ROOT=true" >> "$GITHUB_ENV"
-      - run: ${AS_ROOT:+sudo -E env "PATH=$PATH"} cargo xtask ci ${{ matrix.stage }}
+          stage: gate
+      - run: sudo -E env "PATH=$PATH" cargo xtask gate
 
   # Developers run `ottla dev` and the test fixtures on laptops.
   macos:

@@ -9,13 +9,28 @@ permissions:
   contents: read
 
 jobs:
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: cargo build --release
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ottla
+          path: target/release/ottla
+
   stage:
+    needs: build
     strategy:
       fail-fast: false
       matrix:
-        stage: [mutants, sim-random, reproducible, it-long, tutorials, chaos-long, mixed-long, tools, franz-go, librdkafka]
+        stage: [sim-long, it-long, deployment, librdkafka, chaos-long, kafka-long, tutorials, console-pages, tools, clients, franz-go, mutants, reproducible, features, packages, benchmarks, fuzz, deny]
     runs-on: ubuntu-24.04
     timeout-minutes: 330
+    env:
+      # The stages test the binary of the build job.
+      OTTLA_PREBUILT: release
     steps:
       - uses: actions/checkout@v4
         with:
@@ -24,7 +39,12 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           stage: ${{ matrix.stage }}
+      - uses: actions/download-artifact@v4
+        with:
+          name: ottla
+          path: target/release
+      - run: chmod +x target/release/ottla
       # These stages mount file systems or create network namespaces, which needs root.
-      - if: contains(fromJSON('["it-long", "tutorials", "chaos-long"]'), matrix.stage)
+      - if: contains(fromJSON('["it-long", "deployment", "tutorials", "chaos-long", "features"]'), matrix.stage)
         run: echo "AS_ROOT=true" >> "$GITHUB_ENV"
       - run: ${AS_ROOT:+sudo -E env "PATH=$PATH"} cargo xtask ci ${{ matrix.stage }}

@@ -22,7 +22,10 @@ use ottla_harness::build;
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
-  test [--all]        run the default test stages, or all of them (docs/TESTING.md)
+  test                run the tests that need only Rust and a C compiler (docs/TESTING.md)
+  gate                run the tests that need root and outside programs, such as Apache Kafka
+  test --all          run every stage that has not yet passed at this commit; this takes hours
+  test --status       print which stages have passed at this commit, and which are still open
   ci STAGE            run one test stage, such as tidy, lint, unit, sim, it or chaos
   tidy                check the project's rules: layers, file headers and lengths, stubs, private paths
   codegen [--check]   generate the protocol messages from their schema
@@ -68,8 +71,13 @@ fn main() -> ExitCode {
 
 fn run(words: &[&str]) -> Result<()> {
     match words {
-        ["test"] => test::run(false),
-        ["test", "--all"] => test::run(true),
+        ["test"] => test::run(test::Tier::Test),
+        ["gate"] => test::run(test::Tier::Gate),
+        ["test", "--all"] => test::run_all(),
+        ["test", "--status"] => {
+            test::print_status();
+            Ok(())
+        }
         ["ci", stage] => test::run_stage(stage),
         ["ci", "--execute", stage] => test::execute(stage),
         ["tidy"] => tidy::run(),

@@ -34,19 +34,11 @@ uuid.workspace = true
 "#;
 const TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Packages every published crate; [`run`] builds them.
-pub fn pack() -> Result<()> {
+/// Runs a Cargo command on the published crates.
+fn on_published(arguments: &[&str]) -> Result<()> {
     let mut cargo = process::cargo();
-    cargo.args(["package", "--quiet", "--workspace", "--no-verify", "--allow-dirty"]);
-    exclude_unpublished(&mut cargo);
-    process::stream(&mut cargo)
-}
-
-/// Excludes the unpublished crates from a Cargo command.
-pub fn exclude_unpublished(cargo: &mut Command) {
-    for own in UNPUBLISHED {
-        cargo.args(["--exclude", own]);
-    }
+    cargo.args(arguments).args(["--quiet", "--workspace"]).env("RUSTDOCFLAGS", "--deny warnings");
+    process::stream(cargo.args(UNPUBLISHED.iter().flat_map(|name| ["--exclude", name])))
 }
 
 pub fn run() -> Result<()> {
@@ -57,8 +49,9 @@ pub fn run() -> Result<()> {
         fs::remove_dir_all(&place)?;
     }
     let crates = place.join("crates");
+    tally.check("cargo doc", || on_published(&["doc", "--no-deps", "--keep-going"]));
     tally.check("every crate is packed", || {
-        pack()?;
+        on_published(&["package", "--no-verify", "--allow-dirty"])?;
         unpack(&crates)
     });
     let packaged = ExternalWorkspace {

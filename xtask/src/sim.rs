@@ -18,15 +18,13 @@ pub fn short() -> Result<()> {
     seeds("sim", &process::target().join("debug/ottla-sim"), 20, 150)
 }
 
-/// Runs more seeds with a fully optimised simulator.
+/// Runs more seeds with a fully optimised simulator, and then newly drawn ones for two hours.
 pub fn long() -> Result<()> {
-    seeds("sim-long", &build(false)?, 50, 400)
-}
-
-/// Runs newly drawn seeds for two hours.
-pub fn random() -> Result<()> {
-    let mut tally = Tally::new("sim-random");
-    tally.check("new seeds", || run(&["--random", "--minutes", "120"]));
+    let program = build(false)?;
+    seeds("sim-long", &program, 50, 400)?;
+    let mut tally = Tally::new("sim-long");
+    tally
+        .check("new seeds", || process::stream(Command::new(program).args(["--random", "--minutes", "120"])));
     tally.close()
 }
 

@@ -36,7 +36,7 @@ runs:
         sudo apt-get update -q
         sudo apt-get install -y -q kcat musl-tools rpm librdkafka-dev libssl-dev libcurl4-openssl-dev libzstd-dev
     # For the tests of the packages, the images, the Helm chart and the alert rules, and for the guides that use them.
-    - if: contains(fromJSON('["docs", "it-features", "it-long"]'), inputs.stage)
+    - if: contains(fromJSON('["gate", "deployment"]'), inputs.stage)
       shell: bash
       run: |
         sudo apt-get install -y -q --no-install-recommends buildah debian-archive-keyring mmdebstrap prometheus
@@ -50,6 +50,6 @@ runs:
       with:
         tool: cargo-deny
     - uses: taiki-e/install-action@v2
-      if: inputs.stage == 'promise'
+      if: inputs.stage == 'gate'
       with:
         tool: cargo-semver-checks

@@ -10,9 +10,13 @@ use crate::{build, process};
 /// Holds the path of the `xtask` binary that started this process.
 pub const XTASK: &str = "OTTLA_XTASK";
 
-/// The directory of the packages. `cargo xtask test` uses its own, so that a test build never replaces a release.
+/// The directory of the packages. Each test stage has its own, so that it replaces neither a release nor another stage's tree.
 pub fn directory() -> PathBuf {
-    process::target().join(if build::is_prebuilt() { "system-tests/dist" } else { "dist" })
+    if !build::is_prebuilt() {
+        return process::target().join("dist");
+    }
+    process::target()
+        .join(format!("system-tests/dist{}", std::env::var(process::PORT_BASE).unwrap_or_default()))
 }
 
 /// The release tree, which [`lay_out`] creates.

@@ -10,6 +10,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
+/// Holds the start of a test run's port range. Runs with different values can share a machine and a checkout.
+pub const PORT_BASE: &str = "OTTLA_TEST_PORT_BASE";
+
 /// Returns the workspace root.
 pub fn root() -> PathBuf {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));

@@ -44,7 +44,7 @@ fn run(words: &[&str]) -> Result<()> {
         ["chaos", "--short"] => chaos::stage(),
         ["chaos", rest @ ..] => chaos::run(rest),
         ["it"] => it::run_sets(&["basic", "features", "clusters"]),
-        ["it", "--set", set] => it::run_sets(&[set]),
+        ["it", "--set", sets @ ..] => it::run_sets(sets),
         ["it", "--prove-on-apache"] => it::prove_on_apache(None, None),
         ["it", "--prove-on-apache", group] => it::prove_on_apache(Some(group), None),
         ["it", "--prove-on-apache", group, word] => it::prove_on_apache(Some(group), Some(word)),

@@ -4,13 +4,15 @@ use std::net::TcpListener;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::process::PORT_BASE;
+
 /// Returns `N` currently free ports below the ephemeral port range.
 pub fn free_ports<const N: usize>() -> Result<[u16; N]> {
     let mut found = [0; N];
     let mut held = Vec::new();
     // Concurrent test runs start at different ports, so that one run's producers never reach another's nodes.
-    let mut port = match std::env::var("OTTLA_TEST_PORT_BASE") {
-        Ok(base) => base.parse().context("OTTLA_TEST_PORT_BASE")?,
+    let mut port = match std::env::var(PORT_BASE) {
+        Ok(base) => base.parse().context(PORT_BASE)?,
         Err(_) => 20_000 + (std::process::id() % 1_000) as u16 * 10,
     };
     for slot in &mut found {

@@ -1,43 +1,58 @@
-//! `cargo xtask test` and `cargo xtask ci STAGE`: builds once, then runs the test stages side by side.
+//! `cargo xtask test`, `gate` and `ci STAGE`: builds once, then runs the test stages side by side.
 
 mod checks;
+mod pool;
+mod results;
 mod stages;
+mod unit;
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
-use std::sync::mpsc;
-use std::thread;
+use std::process::Command;
+use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use ottla_harness::{build, machine, process, tally};
 
 use crate::system_tests;
-use stages::{Action, Build, Lane, STAGES, Stage, Tier};
+use results::Results;
+pub use stages::Tier;
+use stages::{Action, Build, MERGED, STAGES, Stage};
 
-/// Each lane with the start of its own port range.
-const LANES: [(Lane, u16); 3] = [(Lane::Compute, 20_000), (Lane::ReleaseTree, 23_000), (Lane::Peers, 26_000)];
+/// The start of the port range of each stage that runs at the same time.
+const FIRST_PORTS: [u16; 3] = [20_000, 23_000, 26_000];
 
-/// Runs the default stages, or all of them. A missing prerequisite is a failure with `all`, and if `CI` is set.
-pub fn run(all: bool) -> Result<()> {
+/// Runs the stages of one tier.
+pub fn run(tier: Tier) -> Result<()> {
     let start = Instant::now();
-    let mut outcomes = run_side_by_side(|stage| stage.tier == Tier::Default)?;
-    if all {
-        outcomes.extend(run_side_by_side(|stage| stage.tier != Tier::Default)?);
-    }
-    let seconds: Vec<String> =
-        outcomes.iter().map(|it| format!("{} {}", it.name, it.took.as_secs())).collect();
-    println!("\nseconds per stage: {}", seconds.join(", "));
-    println!("total: {:.1} minutes", start.elapsed().as_secs_f64() / 60.0);
-    summarize(&outcomes, all || std::env::var_os("CI").is_some())
+    let outcomes = run_side_by_side(tier, &Results::of_checkout(), false)?;
+    print_times(&outcomes, start);
+    summarize(&outcomes)
 }
 
-/// Runs one stage and streams its output. A missing prerequisite is a failure.
+/// Runs every stage that has not passed at this commit, and prints what is still open.
+pub fn run_all() -> Result<()> {
+    let (start, results) = (Instant::now(), Results::of_checkout());
+    print_status();
+    let mut outcomes = Vec::new();
+    for tier in Tier::ALL {
+        outcomes.extend(run_side_by_side(tier, &results, true)?);
+    }
+    print_times(&outcomes, start);
+    print_status();
+    summarize(&outcomes)
+}
+
+/// Prints which stages have passed at this commit.
+pub fn print_status() {
+    println!("{}", Results::of_checkout().status(&names()));
+}
+
+/// Runs one stage and streams its output.
 pub fn run_stage(name: &str) -> Result<()> {
-    let stage = find(name)?;
+    let (stage, results) = (find(name)?, Results::of_checkout());
     prepare(stage.build)?;
-    summarize(&[spawn(stage, None)?], true)
+    summarize(&[spawn(stage, None, &results)?])
 }
 
 /// Does the work of a stage in this process. [`spawn`] starts that process after the stage's build.
@@ -56,47 +71,57 @@ pub fn execute(name: &str) -> Result<()> {
     }
 }
 
+fn names() -> Vec<&'static str> {
+    STAGES.iter().map(|stage| stage.name).collect()
+}
+
 fn find(name: &str) -> Result<&'static Stage> {
-    STAGES.iter().find(|stage| stage.name == name).with_context(|| {
-        let names: Vec<&str> = STAGES.iter().map(|stage| stage.name).collect();
-        format!("unknown stage '{name}'; choose one of {}", names.join(", "))
-    })
+    if let Some((_, merged)) = MERGED.iter().find(|(old, _)| *old == name) {
+        eprintln!("warning: the stage name `{name}` is deprecated; running `{merged}`, which includes it");
+        return find(merged);
+    }
+    let stage = STAGES.iter().find(|stage| stage.name == name);
+    stage.with_context(|| format!("unknown stage '{name}'; choose one of {}", names().join(", ")))
+}
+
+/// Turns off incremental compilation and debug information, unless the caller has set them. Both slow down a build of the whole
+/// workspace, and a panic names its line without them.
+fn with_build_defaults(command: &mut Command) -> &mut Command {
+    let defaults = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false")];
+    command.envs(defaults.into_iter().filter(|(name, _)| std::env::var_os(name).is_none()))
 }
 
 fn prepare(build: Build) -> Result<()> {
+    const SYSTEM_TESTS: &[&str] = &["--package", system_tests::PACKAGE];
     let commands: &[&[&str]] = match build {
         Build::Nothing => &[],
         // The same packages and features as `cargo test --workspace`, which then has nothing left to compile.
         Build::Workspace => &[&["--workspace", "--bins", "--tests", "--examples"]],
-        Build::Release => {
-            &[&["--package", system_tests::PACKAGE], &["--release", "--package", "ottla-server"]]
-        }
+        // The hosted workflow builds the binary once for all of its jobs.
+        Build::Release if build::is_prebuilt() && build::profile() == "release" => &[SYSTEM_TESTS],
+        Build::Release => &[SYSTEM_TESTS, &["--release", "--package", "ottla-server"]],
     };
     for arguments in commands {
         let start = Instant::now();
         println!("=== cargo build {}", arguments.join(" "));
-        process::stream(process::cargo().args(["build", "--quiet"]).args(*arguments))?;
+        process::stream(with_build_defaults(&mut process::cargo()).arg("build").args(*arguments))?;
         println!("built in {} s", start.elapsed().as_secs());
     }
     Ok(())
 }
 
-fn run_side_by_side(is_selected: impl Fn(&Stage) -> bool) -> Result<Vec<Outcome>> {
-    let stages: Vec<&Stage> = STAGES.iter().filter(|stage| is_selected(stage)).collect();
-    // The workspace build comes last, because both builds write the binary of the system tests.
+fn run_side_by_side(tier: Tier, results: &Results, resume: bool) -> Result<Vec<Outcome>> {
+    let is_open = |stage: &&Stage| stage.tier == tier && !(resume && results.has_passed(stage.name));
+    let stages: Vec<&Stage> = STAGES.iter().filter(is_open).collect();
     for build in [Build::Release, Build::Workspace] {
         if stages.iter().any(|stage| stage.build == build) {
             prepare(build)?;
         }
     }
-    let run_lane = |lane: Lane, ports: u16| -> Result<Vec<Outcome>> {
-        stages.iter().filter(|stage| stage.lane == lane).map(|stage| spawn(stage, Some(ports))).collect()
-    };
-    let lanes = thread::scope(|scope| {
-        let threads = LANES.map(|(lane, ports)| scope.spawn(move || run_lane(lane, ports)));
-        threads.map(|thread| thread.join().expect("a lane does not panic"))
-    });
-    Ok(lanes.into_iter().collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
+    // Most of the long stages keep a small machine busy by themselves.
+    let workers = if tier == Tier::Long { 2 } else { FIRST_PORTS.len() };
+    let run = |worker: usize, stage: &Stage| spawn(stage, Some(FIRST_PORTS[worker]), results);
+    pool::map(stages, workers, run).into_iter().collect()
 }
 
 /// The result of one stage.
@@ -107,11 +132,24 @@ struct Outcome {
     output: String,
 }
 
-/// Runs a stage in a child process. In a lane (`first_port` is set) the output is printed in one piece at the end.
-fn spawn(stage: &Stage, first_port: Option<u16>) -> Result<Outcome> {
-    let is_in_lane = first_port.is_some();
+impl Outcome {
+    fn missing(&self) -> impl Iterator<Item = &str> {
+        self.output.lines().filter_map(|line| line.strip_prefix(machine::MISSING))
+    }
+
+    /// Returns true if every test of the stage ran and passed.
+    fn passed(&self) -> bool {
+        self.succeeded && tally::totals(&self.output).1 == 0 && self.missing().next().is_none()
+    }
+}
+
+/// Runs a stage in a child process. Beside others (`first_port` is set), its output is printed in one piece at the end.
+fn spawn(stage: &Stage, first_port: Option<u16>, results: &Results) -> Result<Outcome> {
+    let is_alone = first_port.is_none();
     let mut command = Command::new(crate::own_path());
-    if let Some(nice) = machine::on_path("nice").filter(|_| is_in_lane && stage.lane == Lane::Compute) {
+    // The stages that are functions need the CPU, while system tests mostly wait for nodes that must not starve.
+    let is_cpu_bound = matches!(stage.action, Action::Function(_));
+    if let Some(nice) = machine::on_path("nice").filter(|_| is_cpu_bound && !is_alone) {
         command = Command::new(nice);
         command.args(["-n", "5"]).arg(crate::own_path());
     }
@@ -120,58 +158,56 @@ fn spawn(stage: &Stage, first_port: Option<u16>) -> Result<Outcome> {
         Build::Workspace => command.env(build::PREBUILT, "dev"),
         Build::Release => command.env(build::PREBUILT, "release"),
     };
-    command.envs(first_port.map(|port| ("OTTLA_TEST_PORT_BASE", port.to_string())));
+    command.envs(first_port.map(|port| (process::PORT_BASE, port.to_string())));
+    with_build_defaults(&mut command).args(["ci", "--execute", stage.name]);
     println!("=== {} started", stage.name);
     let start = Instant::now();
-    let (reader, writer) = std::io::pipe()?;
-    command
-        .args(["ci", "--execute", stage.name])
-        .stdin(Stdio::null())
-        .stdout(writer.try_clone()?)
-        .stderr(writer);
-    let mut child = command.spawn().with_context(|| format!("failed to start the stage {}", stage.name))?;
-    drop(command);
-    let (sender, lines) = mpsc::channel();
-    thread::spawn(move || {
-        for line in BufReader::new(reader).split(b'\n').map_while(Result::ok) {
-            let line = String::from_utf8_lossy(&line).into_owned();
-            if !is_in_lane {
-                println!("{line}");
+    let (mut child, lines) = pool::spawn_merged(command)?;
+    let mut output = String::new();
+    loop {
+        match lines.recv_timeout(pool::LAST_OUTPUT) {
+            Ok(line) => {
+                if is_alone {
+                    println!("{line}");
+                }
+                output += &(line + "\n");
             }
-            let _ = sender.send(line + "\n");
+            Err(RecvTimeoutError::Timeout) if child.try_wait()?.is_none() => {}
+            // A process that the stage left behind may keep the pipe open.
+            Err(_) => break,
         }
-    });
-    let succeeded = child.wait()?.success();
-    // A process that the stage left behind may keep the pipe open.
-    let output: String = std::iter::from_fn(|| lines.recv_timeout(Duration::from_secs(10)).ok()).collect();
-    let took = start.elapsed();
-    if is_in_lane {
-        let result = if succeeded { "finished" } else { "FAILED" };
-        println!("\n=== {} {result} after {} s\n{output}", stage.name, took.as_secs());
     }
-    Ok(Outcome { name: stage.name, succeeded, took, output })
+    let outcome =
+        Outcome { name: stage.name, succeeded: child.wait()?.success(), took: start.elapsed(), output };
+    results.record(stage.name, outcome.passed())?;
+    if !is_alone {
+        let result = if outcome.passed() { "finished" } else { "FAILED" };
+        println!("\n=== {} {result} after {} s\n{}", stage.name, outcome.took.as_secs(), outcome.output);
+    }
+    Ok(outcome)
 }
 
-fn summarize(outcomes: &[Outcome], missing_is_failure: bool) -> Result<()> {
+fn print_times(outcomes: &[Outcome], start: Instant) {
+    let seconds: Vec<String> =
+        outcomes.iter().map(|it| format!("{} {}", it.name, it.took.as_secs())).collect();
+    println!("\nseconds per stage: {}", seconds.join(", "));
+    println!("total: {:.1} minutes", start.elapsed().as_secs_f64() / 60.0);
+}
+
+fn summarize(outcomes: &[Outcome]) -> Result<()> {
     let (mut passed, mut failed) = (0, 0);
     for outcome in outcomes {
         let counts = tally::totals(&outcome.output);
         passed += counts.0;
         // A stage that fails before it has counted anything counts as one failure.
-        failed += counts.1.max(usize::from(!outcome.succeeded));
+        failed += counts.1.max(usize::from(!outcome.passed()));
     }
-    let lines = outcomes.iter().flat_map(|outcome| outcome.output.lines());
-    let missing: BTreeSet<&str> = lines.filter_map(|line| line.strip_prefix(machine::MISSING)).collect();
-    for prerequisite in &missing {
-        println!("Some tests were skipped. To run them, install {prerequisite}");
+    for prerequisite in outcomes.iter().flat_map(Outcome::missing).collect::<BTreeSet<&str>>() {
+        println!("Some tests could not run. Install {prerequisite}");
     }
     println!("{passed} passed, {failed} failed");
-    let broken: Vec<&str> = outcomes.iter().filter(|it| !it.succeeded).map(|it| it.name).collect();
+    let broken: Vec<&str> = outcomes.iter().filter(|it| !it.passed()).map(|it| it.name).collect();
     ensure!(failed == 0, "failed stages: {}; run one again with `cargo xtask ci STAGE`", broken.join(", "));
-    ensure!(
-        missing.is_empty() || !missing_is_failure,
-        "prerequisites are missing; install those listed above"
-    );
     Ok(())
 }
 
@@ -185,14 +221,19 @@ mod tests {
 
     #[test]
     fn a_stage_that_fails_without_a_count_fails_the_run() {
-        assert!(summarize(&outcome(true, "unit: 3 passed, 0 failed (1 s)"), true).is_ok());
-        assert!(summarize(&outcome(false, "error: failed to compile"), false).is_err());
+        assert!(summarize(&outcome(true, "unit: 3 passed, 0 failed (1 s)")).is_ok());
+        assert!(summarize(&outcome(false, "error: failed to compile")).is_err());
     }
 
     #[test]
-    fn a_missing_prerequisite_fails_only_a_strict_run() {
-        let skipped = outcome(true, &format!("{}kcat", machine::MISSING));
-        assert!(summarize(&skipped, false).is_ok());
-        assert!(summarize(&skipped, true).is_err());
+    fn a_missing_prerequisite_fails_the_run() {
+        assert!(summarize(&outcome(true, &format!("{}kcat", machine::MISSING))).is_err());
+    }
+
+    #[test]
+    fn the_name_of_a_merged_stage_still_works() {
+        for (old, merged) in MERGED {
+            assert_eq!(find(old).unwrap().name, *merged);
+        }
     }
 }

@@ -1,42 +1,34 @@
-//! The table of test stages. `docs/TESTING.md` and the hosted workflows list the same stages; a test checks that.
+//! The table of test stages. `docs/TESTING.md` and the nightly workflow list the same stages; a test checks that.
 
 use anyhow::Result;
 use ottla_harness::machine::Need;
 
-use super::checks;
+use super::{checks, unit};
 use crate::{dist, packages, promise, sim};
 
 /// A group of tests that runs in a process of its own.
 pub struct Stage {
     pub name: &'static str,
     pub tier: Tier,
-    pub lane: Lane,
     pub build: Build,
-    /// The stage is skipped without these. A stage reports the prerequisites of single tests itself.
+    /// The stage cannot start without these. A stage reports the prerequisites of single tests itself.
     pub needs: &'static [Need],
     pub action: Action,
 }
 
-/// When a stage runs.
+/// The command that runs a stage. `cargo xtask test --all` runs every tier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tier {
-    /// In `cargo xtask test`, and for every pull request.
-    Default,
-    /// In `cargo xtask test --all`, and for every pull request.
-    Full,
-    /// In `cargo xtask test --all`, and every night.
-    Nightly,
+    /// `cargo xtask test`, which needs only Rust and a C compiler.
+    Test,
+    /// `cargo xtask gate`, which needs root and outside programs.
+    Gate,
+    /// The nightly workflow.
+    Long,
 }
 
-/// The stages of one lane run in sequence, and the lanes run side by side.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Lane {
-    /// CPU-bound stages. They run at a lower priority, because the other lanes mostly wait for nodes.
-    Compute,
-    /// Stages that use the release tree and Kafka's default ports.
-    ReleaseTree,
-    /// Stages that start other clusters and clients.
-    Peers,
+impl Tier {
+    pub const ALL: [Tier; 3] = [Tier::Test, Tier::Gate, Tier::Long];
 }
 
 /// The build that must be complete before a stage starts.
@@ -61,19 +53,12 @@ const JAVA: &[Need] = &[Need::Jdk, Need::Maven];
 const JAVA_AND_KCAT: &[Need] = &[Need::Jdk, Need::Maven, Need::Kcat];
 
 const fn compute(name: &'static str, tier: Tier, run: fn() -> Result<()>) -> Stage {
-    Stage {
-        name,
-        tier,
-        lane: Lane::Compute,
-        build: Build::Nothing,
-        needs: &[],
-        action: Action::Function(run),
-    }
+    Stage { name, tier, build: Build::Nothing, needs: &[], action: Action::Function(run) }
 }
 
-const fn system(name: &'static str, tier: Tier, lane: Lane, commands: &'static [&'static str]) -> Stage {
-    let build = if matches!(tier, Tier::Default) { Build::Workspace } else { Build::Release };
-    Stage { name, tier, lane, build, needs: &[], action: Action::SystemTests(commands) }
+const fn system(name: &'static str, tier: Tier, commands: &'static [&'static str]) -> Stage {
+    let build = if matches!(tier, Tier::Long) { Build::Release } else { Build::Workspace };
+    Stage { name, tier, build, needs: &[], action: Action::SystemTests(commands) }
 }
 
 impl Stage {
@@ -86,63 +71,30 @@ impl Stage {
     }
 }
 
-/// Every stage. Within a lane they run in this order.
+/// Every stage. They start in this order, so the slow ones of a tier come first.
 pub const STAGES: &[Stage] = {
-    use Lane::{Compute, Peers, ReleaseTree};
-    use Tier::{Default, Full, Nightly};
+    use Tier::{Gate, Long, Test};
     &[
-        compute("tidy", Default, checks::tidy),
-        compute("unit", Default, checks::unit),
-        compute("sim", Default, sim::short).after(Build::Workspace),
-        compute("lint", Default, checks::lint),
-        system("it", Default, ReleaseTree, &["it --set basic"]),
-        system("chaos", Default, ReleaseTree, &["chaos --short"]),
-        system("wire", Default, Peers, &["compat wire"]).needs(JAVA),
-        system("disk", Default, Peers, &["compat disk"]).needs(JAVA),
-        system("mixed", Default, Peers, &["compat mixed --short"]).needs(JAVA_AND_KCAT),
-        system("console", Default, ReleaseTree, &["it --set console"]),
-        compute("rustdoc", Full, checks::rustdoc),
-        compute("features", Full, checks::features),
-        compute("members", Full, checks::members),
-        compute("sim-long", Full, sim::long),
-        system("fuzz", Full, Compute, &["fuzz --seconds 15"]).after(Build::Nothing).needs(&[Need::Compiler]),
-        compute("packages", Full, packages::run),
-        compute("promise", Full, promise::run).needs(&[Need::SemverChecks]),
-        compute("deny", Full, checks::deny).needs(&[Need::CargoDeny]),
-        system("docs", Full, ReleaseTree, &["docs --check"]),
-        system("it-features", Full, ReleaseTree, &["it --set features"]),
-        system("it-clusters", Full, ReleaseTree, &["it --set clusters"]),
-        system("console-pages", Full, ReleaseTree, &["it --set console-pages"]),
-        Stage { lane: ReleaseTree, ..compute("portable", Full, checks::portable) },
-        system("config", Full, Peers, &["compat config"]).after(Build::Workspace).needs(JAVA),
-        system("clients", Full, Peers, &["compat clients"]),
-        system("tiered-faults", Full, ReleaseTree, &["it --set tiered-faults"]),
-        system("tiered-kafka", Full, ReleaseTree, &["it --set tiered-kafka"]),
-        system(
-            "newer-kafka",
-            Full,
-            Peers,
-            &["KAFKA_VERSION=4.4.0 compat disk", "KAFKA_VERSION=4.4.0 compat mixed --short"],
-        )
-        .needs(JAVA_AND_KCAT),
-        compute("mutants", Nightly, sim::mutants),
-        compute("sim-random", Nightly, sim::random),
-        compute("reproducible", Nightly, dist::reproducible::check),
-        system("it-long", Nightly, ReleaseTree, &["it --set long"]),
-        system("tutorials", Nightly, ReleaseTree, &["it --set tutorials"]),
-        system(
-            "chaos-long",
-            Nightly,
-            ReleaseTree,
-            &["chaos --minutes 30 --spare-acks1", "chaos --self-test"],
-        ),
-        system("mixed-long", Nightly, Peers, &["compat mixed"]).needs(JAVA_AND_KCAT),
-        system("tools", Nightly, Peers, &["compat tools"]).needs(JAVA),
-        system("franz-go", Nightly, Peers, &["compat franz-go"]).needs(&[Need::NewerGo]),
+        compute("unit", Test, unit::workspace).after(Build::Workspace),
+        system("it", Test, &["it --set basic"]),
+        compute("tidy", Test, checks::tidy),
+        compute("lint", Test, checks::lint),
+        compute("sim", Test, sim::short).after(Build::Workspace),
+        compute("promise", Gate, promise::run),
+        system("it-clusters", Gate, &["it --set clusters"]),
+        system("kafka", Gate, &["compat wire", "compat config", "compat disk", "compat mixed --short"])
+            .needs(JAVA_AND_KCAT),
+        system("docs", Gate, &["docs --check"]),
+        system("tiered-faults", Gate, &["it --set tiered-faults"]),
+        system("it-features", Gate, &["it --set features"]),
+        system("console", Gate, &["it --set console"]),
+        system("chaos", Gate, &["chaos --short"]),
+        compute("sim-long", Long, sim::long),
+        system("it-long", Long, &["it --set long"]),
+        system("deployment", Long, &["it --set deployment"]),
         system(
             "librdkafka",
-            Nightly,
-            Peers,
+            Long,
             &[
                 "compat librdkafka --nodes 3",
                 "compat librdkafka --nodes 3 --consumer",
@@ -151,8 +103,47 @@ pub const STAGES: &[Stage] = {
             ],
         )
         .needs(&[Need::Jdk, Need::Maven, Need::Compiler]),
+        system("chaos-long", Long, &["chaos --minutes 30 --spare-acks1", "chaos --self-test"]),
+        system(
+            "kafka-long",
+            Long,
+            &[
+                "compat mixed",
+                "KAFKA_VERSION=4.4.0 compat disk",
+                "KAFKA_VERSION=4.4.0 compat mixed --short",
+                "it --set tiered-kafka",
+            ],
+        )
+        .needs(JAVA_AND_KCAT),
+        system("tutorials", Long, &["it --set tutorials"]),
+        system("console-pages", Long, &["it --set console-pages"]),
+        system("tools", Long, &["compat tools"]).needs(JAVA),
+        system("clients", Long, &["compat clients"]),
+        system("franz-go", Long, &["compat franz-go"]).needs(&[Need::NewerGo]),
+        compute("mutants", Long, sim::mutants),
+        compute("reproducible", Long, dist::reproducible::check),
+        compute("features", Long, checks::features),
+        compute("packages", Long, packages::run),
+        compute("benchmarks", Long, checks::benchmarks),
+        system("fuzz", Long, &["fuzz --seconds 15"]).after(Build::Nothing).needs(&[Need::Compiler]),
+        compute("deny", Long, checks::deny).needs(&[Need::CargoDeny]),
     ]
 };
+
+/// Deprecated names of stages, each with the stage that includes it now.
+pub const MERGED: &[(&str, &str)] = &[
+    ("wire", "kafka"),
+    ("config", "kafka"),
+    ("disk", "kafka"),
+    ("mixed", "kafka"),
+    ("mixed-long", "kafka-long"),
+    ("newer-kafka", "kafka-long"),
+    ("tiered-kafka", "kafka-long"),
+    ("sim-random", "sim-long"),
+    ("members", "features"),
+    ("portable", "features"),
+    ("rustdoc", "packages"),
+];
 
 #[cfg(test)]
 mod tests {
@@ -164,23 +155,19 @@ mod tests {
         std::fs::read_to_string(process::root().join(name)).expect(name)
     }
 
-    fn names(tiers: &[Tier]) -> Vec<&'static str> {
-        STAGES.iter().filter(|stage| tiers.contains(&stage.tier)).map(|stage| stage.name).collect()
+    fn names(tier: Tier) -> Vec<&'static str> {
+        STAGES.iter().filter(|stage| stage.tier == tier).map(|stage| stage.name).collect()
     }
 
     #[test]
-    fn the_hosted_workflows_run_every_stage() {
-        for (file, tiers) in [("ci.yml", &[Tier::Default, Tier::Full][..]), ("nightly.yml", &[Tier::Nightly])]
-        {
-            let workflow = read(&format!(".github/workflows/{file}"));
-            let list =
-                workflow.lines().find_map(|line| line.trim().strip_prefix("stage: [")?.strip_suffix(']'));
-            assert_eq!(
-                list.expect("a list of stages").split(", ").collect::<Vec<_>>(),
-                names(tiers),
-                "{file}"
-            );
+    fn the_ci_script_and_the_hosted_workflows_run_every_stage() {
+        for file in [".ci/run", ".github/workflows/ci.yml"] {
+            let text = read(file);
+            assert!(text.contains("cargo xtask test\n") && text.contains("cargo xtask gate\n"), "{file}");
         }
+        let nightly = read(".github/workflows/nightly.yml");
+        let list = nightly.lines().find_map(|line| line.trim().strip_prefix("stage: [")?.strip_suffix(']'));
+        assert_eq!(list.expect("a list of stages").split(", ").collect::<Vec<_>>(), names(Tier::Long));
     }
 
     #[test]
@@ -190,6 +177,6 @@ mod tests {
         let listed: Vec<Vec<&str>> = tables
             .map(|rows| rows.lines().filter_map(|row| row.strip_prefix("| `")?.split('`').next()).collect())
             .collect();
-        assert_eq!(listed, [Tier::Default, Tier::Full, Tier::Nightly].map(|tier| names(&[tier])));
+        assert_eq!(listed, Tier::ALL.map(names));
     }
 }

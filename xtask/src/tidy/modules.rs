@@ -11,7 +11,7 @@ type Module = (&'static str, &'static [&'static str]);
 const CRATES: &[(&str, &[Module])] = &[("crates/broker", BROKER), ("crates/system-tests", SYSTEM_TESTS)];
 
 /// The broker's modules, from the foundations through state and cluster communication to request handling and
-/// node assembly. `docs/ARCHITECTURE.md` describes each.
+/// node assembly. `docs/CODE.md` describes each.
 const BROKER: &[Module] = &[
     ("start_error", &[]),
     ("lifecycle", &[]),

@@ -95,7 +95,7 @@ pub fn run(choice: &Choice) -> Result<()> {
 }
 
 /// Tests that can fail because Ottla responds sooner than they assume. They are reported as failed, but do not fail
-/// the run. `docs/TESTING.md` gives the reason for each.
+/// the run. `docs/SYSTEM-TESTS.md` gives the reason for each.
 const TIMING_DEPENDENT: [&str; 5] = [
     "0045_subscribe_many_updates",
     "0097_ssl_verify",
@@ -207,7 +207,7 @@ fn compare(suite: &Suite, apache: Option<&[String]>, ottla: &Verdicts, choice: &
     let (known, unexpected): (Vec<&String>, Vec<&String>) =
         failed.iter().partition(|name| TIMING_DEPENDENT.iter().any(|known| name.starts_with(known)));
     if !known.is_empty() {
-        println!("known to depend on the broker's response time (docs/TESTING.md): {}", names(&known));
+        println!("known to depend on the broker's response time (docs/SYSTEM-TESTS.md): {}", names(&known));
     }
     if !unexpected.is_empty() {
         bail!(

@@ -29,17 +29,9 @@ pub fn run(tally: &mut Tally) -> Result<()> {
         lost,
     );
     tally.check("a move between directories survives concurrent writes and a kill -9", moved);
-    match machine::on_path("cc") {
-        Some(cc) => {
-            tally.check("a failed flush is not acknowledged and takes only its directory offline", || {
-                flush(&cc)
-            });
-            tally.check("directories that cannot be read at the start: EIO", || unreadable(&cc));
-        }
-        None => {
-            println!("skipped: a failed flush, a directory with EIO\n{}a C compiler", crate::machine::MISSING)
-        }
-    }
+    let cc = machine::on_path("cc").context("the C compiler `cc` is not on the path")?;
+    tally.check("a failed flush is not acknowledged and takes only its directory offline", || flush(&cc));
+    tally.check("directories that cannot be read at the start: EIO", || unreadable(&cc));
     Ok(())
 }
 

@@ -23,10 +23,6 @@ fn watch(port: u16, name: &str, options: &[&str]) -> Result<Background> {
 
 /// Tests health, reflection and the cluster watch on a node without authentication.
 pub(super) fn open(at: u16, port: u16) -> Result<()> {
-    if Need::Python.find().is_none() {
-        println!("skipped: the gRPC client\n{}{}", crate::machine::MISSING, Need::Python.how());
-        return Ok(());
-    }
     let mut sees = watch(port, "open", &[])?;
     sees.until("that was change 1\n")?;
     let text = sees.text();

@@ -97,6 +97,8 @@ const fn group(name: &'static str, run: fn(&mut Tally, System), needs: &'static 
 const KCAT: &[Need] = &[Need::Kcat];
 
 const CLUSTERS: &[ClusterGroup] = &[
+    group("as-root", as_root, &[Need::Mount]),
+    group("grpc", ops::run_grpc, &[Need::Python]),
     group("compaction", compaction::run, KCAT),
     group("compaction-clients", compacted::clients, compacted::CLIENTS_NEED),
     group("compaction-programs", compacted::programs, compacted::PROGRAMS_NEED),
@@ -143,6 +145,12 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("seeds", seeds::run, seeds::NEEDS),
 ];
 
+/// The checks of one node that need root.
+fn as_root(tally: &mut Tally, _: System) {
+    tally.check("a full disk is logged clearly, and acknowledged records are kept", recovery::full);
+    tally.check("as a user who owns nothing of the tree", scripts::as_any_user);
+}
+
 /// The groups of each test stage. Every group is in exactly one set.
 const SETS: &[(&str, &[&str])] = &[
     (
@@ -160,66 +168,53 @@ const SETS: &[(&str, &[&str])] = &[
             "ops",
             "frames",
             "batches",
-            "compaction",
-            "tiered",
-            "cluster-kills",
-            "cluster-rolling",
-            "cluster-dev",
         ],
     ),
-    (
-        "features",
-        &[
-            "packages",
-            "compaction-clients",
-            "compaction-programs",
-            "security",
-            "quotas",
-            "logins",
-            "consumer-groups",
-            "share-groups",
-            "fixtures",
-            "streams-groups",
-            "telemetry",
-            "logs",
-            "monitoring",
-            "chart",
-        ],
-    ),
+    ("features", &["as-root", "grpc", "compaction", "security", "consumer-groups"]),
     (
         "clusters",
         &[
-            "cluster-topologies",
+            "cluster-dev",
+            "cluster-kills",
+            "cluster-rolling",
             "cluster-outages",
-            "cluster-pause",
             "cluster-wipe",
             "cluster-strangers",
             "cluster-full-disk",
-            "cluster-disks",
             "cluster-transactions",
-            "isolation",
             "nodes",
         ],
     ),
+    ("tiered-faults", &["tiered", "tiered-faults"]),
+    ("console", &["console"]),
     (
         "long",
         &[
-            "console-registry",
-            "console-scale",
-            "cases",
+            "compaction-clients",
+            "compaction-programs",
             "compaction-registry",
+            "quotas",
+            "logins",
+            "cases",
+            "share-groups",
+            "streams-groups",
+            "telemetry",
+            "logs",
+            "fixtures",
+            "isolation",
+            "tiered-clouds",
+            "cluster-topologies",
+            "cluster-pause",
+            "cluster-disks",
             "cluster-history",
             "cluster-networks",
             "cluster-standalone",
             "cluster-coordinator",
             "cluster-tools",
-            "images",
-            "kubernetes",
         ],
     ),
-    ("console", &["console"]),
-    ("console-pages", &["console-pages"]),
-    ("tiered-faults", &["tiered-faults", "tiered-clouds"]),
+    ("deployment", &["packages", "monitoring", "chart", "images", "kubernetes"]),
+    ("console-pages", &["console-pages", "console-registry", "console-scale"]),
     ("tiered-kafka", &["tiered-kafka"]),
     ("tutorials", &["seeds"]),
 ];
@@ -452,6 +447,12 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_basic_set_needs_no_outside_program() {
+        assert_eq!(SETS[0].0, "basic");
+        assert!(SETS[0].1.iter().all(|group| needs_of(group).is_empty()));
+    }
 
     #[test]
     fn every_group_is_in_exactly_one_set() {

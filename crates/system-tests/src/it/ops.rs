@@ -37,7 +37,6 @@ pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("/metrics has the standard metric names and correct values", || metrics(port));
     tally.check("the API returns topics, partitions and records; HTML stays text", || api(port));
     tally.check("/api/watch streams the cluster state and then its changes", || watched(at, port));
-    tally.check("gRPC: health, reflection, and the cluster as it changes", || grpc::open(at, port));
     tally.check("the console is one page that loads nothing from elsewhere", || page(port));
     tally.check("foreign Host headers, cross-origin requests and writes are rejected", || strangers(port));
     tally.check("endless headers are rejected, and 40 idle connections block no other client", || {
@@ -46,6 +45,14 @@ pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("the record browser does not decompress a compression bomb", || bomb(&server, port));
     tally.check("/readyz reports a quorum that has not formed, and one that was lost", waiting);
     Ok(())
+}
+
+/// Runs the group `grpc`, whose client is written in Python.
+pub fn run_grpc(tally: &mut Tally, _: System) {
+    tally.check("gRPC: health, reflection, and the cluster as it changes", || {
+        let (server, port) = node_with_records("it-grpc")?;
+        grpc::open(server.site.port, port)
+    });
 }
 
 /// Returns the last operations port that the node logged.

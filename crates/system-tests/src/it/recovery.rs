@@ -8,7 +8,6 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use super::{batch, expect_failure, own_config, run_ok, script};
-use crate::machine::Need;
 use crate::process;
 use crate::server::{CLUSTER, Server, Site, System};
 use crate::tally::Tally;
@@ -22,10 +21,6 @@ pub fn run(tally: &mut Tally) -> Result<()> {
         "a corrupt metadata log: names the file and position, exits with status 1, changes nothing",
         metadata,
     );
-    match Need::Mount.find() {
-        Some(_) => tally.check("a full disk is logged clearly, and acknowledged records are kept", full),
-        None => println!("skipped: a full disk\n{}{}", crate::machine::MISSING, Need::Mount.how()),
-    }
     Ok(())
 }
 
@@ -122,7 +117,7 @@ fn metadata() -> Result<()> {
 
 /// Fills a small tmpfs with records. Without permission to mount, only the log crate's simulated disk covers
 /// this case.
-fn full() -> Result<()> {
+pub(super) fn full() -> Result<()> {
     let dir = super::scratch("full")?;
     let data = dir.join("data");
     fs::create_dir_all(&data)?;

@@ -20,7 +20,6 @@ use crate::tally::Tally;
 
 pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("from any directory, through links, with spaces, by sh and bash", anywhere);
-    tally.check("as a user who owns nothing of the tree", as_any_user);
     tally.check("-daemon: returns when it serves; LOG_DIR; the stop script ends it", daemon);
     tally.check("-daemon that cannot start: exit 1 with the reason", daemon_refused);
     tally.check("the stop script with nothing to stop", || {
@@ -63,12 +62,7 @@ fn anywhere() -> Result<()> {
     Ok(())
 }
 
-fn as_any_user() -> Result<()> {
-    let root = process::checked(Command::new("id").arg("-u"), LIMIT)?.trim() == "0";
-    if !root {
-        // This process is already unprivileged.
-        return Ok(());
-    }
+pub(super) fn as_any_user() -> Result<()> {
     let base = std::env::temp_dir().join(format!("ottla-it-{}", std::process::id()));
     let _guard = Removed(base.clone());
     let tree = base.join("kafka");
