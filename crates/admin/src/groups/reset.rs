@@ -35,7 +35,8 @@ pub struct OffsetReset {
     pub requested: i64,
     /// The new offset: `requested`, or the start or end of the log if that is outside it.
     pub to: i64,
-    /// The log start offset and the high watermark. They are not looked up if [`ResetTarget::Current`] keeps the offset.
+    /// The log start offset and the high watermark. They are `None` for [`ResetTarget::Earliest`], which must work while
+    /// a new leader has no high watermark, and if [`ResetTarget::Current`] keeps the offset.
     pub log: Option<(i64, i64)>,
     /// Whether no record is at or after the time of [`ResetTarget::Time`].
     pub is_after_last_record: bool,
@@ -45,7 +46,7 @@ impl OffsetReset {
     /// Returns the number of offsets in the log that are skipped or, if it is negative, read again.
     pub fn skipped(&self) -> Option<i64> {
         let from = self.from?;
-        Some(self.to - self.log.map_or(from, |log| within(from, log)))
+        Some(self.to - self.log.map_or(from.max(self.to), |log| within(from, log)))
     }
 }
 
@@ -60,13 +61,14 @@ fn resolve(
     from: Option<i64>,
     lookup: &dyn Fn(OffsetSpec) -> Result<i64>,
 ) -> Result<OffsetReset> {
-    if let (ResetTarget::Current, Some(to)) = (target, from) {
-        return Ok(OffsetReset { from, requested: to, to, log: None, is_after_last_record: false });
-    }
-    let (start, end) = (lookup(OffsetSpec::Earliest)?, lookup(OffsetSpec::Latest)?);
+    let exactly = |to| Ok(OffsetReset { from, requested: to, to, log: None, is_after_last_record: false });
     let requested = match target {
-        ResetTarget::Earliest => Some(start),
-        ResetTarget::Latest | ResetTarget::Current => Some(end),
+        ResetTarget::Earliest => return exactly(lookup(OffsetSpec::Earliest)?),
+        ResetTarget::Current => match from {
+            Some(from) => return exactly(from),
+            None => Some(lookup(OffsetSpec::Latest)?),
+        },
+        ResetTarget::Latest => Some(lookup(OffsetSpec::Latest)?),
         ResetTarget::Offset(offset) => Some(offset),
         ResetTarget::Time(ms) => Some(lookup(OffsetSpec::Timestamp(ms))?).filter(|found| *found >= 0),
         ResetTarget::Shift(shift) => {
@@ -75,6 +77,7 @@ fn resolve(
             Some(from.ok_or_else(missing)?.saturating_add(shift))
         }
     };
+    let (start, end) = (lookup(OffsetSpec::Earliest)?, lookup(OffsetSpec::Latest)?);
     let (is_after_last_record, requested) = (requested.is_none(), requested.unwrap_or(end));
     Ok(OffsetReset {
         from,
@@ -99,11 +102,14 @@ impl Admin {
         for (at, target) in targets {
             match *target {
                 ResetTarget::Current if current.contains_key(at) => continue,
-                ResetTarget::Time(ms) => times.push((at.clone(), OffsetSpec::Timestamp(ms))),
+                // ListOffsets gives negative times other meanings: -1 would skip every record.
+                ResetTarget::Time(ms) => times.push((at.clone(), OffsetSpec::Timestamp(ms.max(0)))),
                 _ => {}
             }
             starts.push((at.clone(), OffsetSpec::Earliest));
-            ends.push((at.clone(), OffsetSpec::Latest));
+            if !matches!(target, ResetTarget::Earliest) {
+                ends.push((at.clone(), OffsetSpec::Latest));
+            }
         }
         // The bounds are read last, so that a record that is found by its time is below the end.
         let times = self.look_up(times).await?;
@@ -161,5 +167,17 @@ mod tests {
         assert_eq!(of(Offset(0), Some(15), (21, 20), None), Some((21, Some(0), true)));
         assert_eq!(of(Current, Some(2), (10, 20), None), Some((2, Some(0), false)));
         assert_eq!(of(Current, None, (10, 20), None), Some((20, None, false)));
+    }
+
+    #[test]
+    fn a_reset_to_the_start_needs_no_high_watermark() {
+        let lookup = |spec| match spec {
+            OffsetSpec::Earliest => Ok(10),
+            _ => Err(Error::rejected(ErrorCode::OffsetNotAvailable, None)),
+        };
+        for (from, skipped) in [(15, -5), (2, 0)] {
+            let reset = resolve(Earliest, Some(from), &lookup).unwrap();
+            assert_eq!((reset.to, reset.skipped()), (10, Some(skipped)));
+        }
     }
 }

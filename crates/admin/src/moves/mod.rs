@@ -337,6 +337,7 @@ impl Admin {
     }
 
     /// Cordons brokers and moves replicas until they have none. It resumes an interrupted run, and [`undrain`] undoes it.
+    /// An unknown id has no replicas to move; [`Plan::fetch`] reports it.
     pub async fn drain(
         &self,
         ids: &BTreeSet<i32>,

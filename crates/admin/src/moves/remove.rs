@@ -67,6 +67,8 @@ impl Admin {
         wait: bool,
         observer: &mut dyn Observer,
     ) -> crate::Result<bool> {
+        // Nothing is moved for a removal that the quorum would not survive.
+        removable_voters(&self.cluster, ids).await.map_err(Error::failed)?;
         self.drain(ids, allow_fewer_racks, throttle, observer).await?;
         let removed = remove_voters(&self.cluster, ids, observer).await.map_err(Error::failed)?;
         if !await_stop(&self.cluster, ids, &removed, !wait, observer).await.map_err(Error::failed)? {

@@ -113,6 +113,7 @@ fn groups_lag_and_offset_resets() -> Result<()> {
             (ResetTarget::Shift(-1), 5),
             (ResetTarget::Shift(-6), 2),
             (ResetTarget::Time(0), 2),
+            (ResetTarget::Time(-1), 2),
             (ResetTarget::Time(i64::MAX), 10),
         ] {
             let plan = all_ok(admin.plan_offset_reset(&[(at(0), target)].into(), &current).await?)?;
