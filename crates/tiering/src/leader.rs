@@ -114,6 +114,16 @@ impl LeaderView {
     /// Returns the log start offset that `retention.ms`, `retention.bytes` and the recorded deletions call for. It passes
     /// local segments that are not uploaded too, so that they expire while the store is down.
     pub fn retained_start(&self, remote: &RemoteLog, now_ms: i64) -> Offset {
+        let start = self.start_within_limits(remote, now_ms);
+        if !self.lacks_epochs() {
+            return start;
+        }
+        // The epochs of records that were deleted before their upload cannot be restored.
+        let unknown_end = self.lineage.known_from().min(self.local_start());
+        start.max(self.deleted_from(remote, self.log_start).min(unknown_end))
+    }
+
+    fn start_within_limits(&self, remote: &RemoteLog, now_ms: i64) -> Offset {
         let mut start = self.log_start;
         let mut surplus =
             u64::try_from(self.retention_bytes).ok().and_then(|limit| self.size(remote).checked_sub(limit));
@@ -155,7 +165,10 @@ impl LeaderView {
     /// Returns the end of the offsets from `start` on whose deletion is recorded.
     fn deleted_from(&self, remote: &RemoteLog, start: Offset) -> Offset {
         let unrecognised = remote.finished_from(start).take_while(|_| self.lacks_epochs());
-        unrecognised.map(|segment| segment.start_offset).fold(remote.deleted_end(), Offset::min).max(start)
+        // A segment's first epoch begins at its uploader's log start offset, if that was inside the segment.
+        let first_kept =
+            |it: &Arc<RemoteSegment>| it.leader_epochs.first().map_or(it.start_offset, |(_, first)| *first);
+        unrecognised.map(first_kept).fold(remote.deleted_end(), Offset::min).max(start)
     }
 
     /// Returns the size of the log. Offsets that are both local and remote, or in several segments, count once.

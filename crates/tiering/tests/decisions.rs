@@ -232,6 +232,18 @@ fn the_log_start_passes_a_gap_only_for_a_recorded_deletion_or_the_size_limit() {
 }
 
 #[test]
+fn the_log_start_passes_records_that_were_deleted_before_their_upload() {
+    let (deleted, kept) = (segment(20..38, &[(0, 20)]), segment(27..50, &[(0, 38)]));
+    let (mut view, mut cache) = (leader(&[(0, 38)], &[50, 60]), cache(&[deleted.clone(), kept.clone()]));
+    view.log_start = 27;
+    assert_eq!(view.retained_start(&log_of(&cache), NOW), 27);
+    delete(&mut cache, &deleted);
+    assert_eq!(view.retained_start(&log_of(&cache), NOW), 38);
+    // Without a recorded deletion, they may be batches of the old formats.
+    assert_eq!(view.retained_start(&log_of(&self::cache(&[kept])), NOW), 27);
+}
+
+#[test]
 fn local_segments_expire_without_an_upload() {
     let (remote, mut view) = (in_epoch_0(&[0..50, 50..100]), leader(&[(0, 0)], &[100, 200, 300, 310]));
     (view.retention_ms, view.max_timestamps) = (10, vec![NOW, NOW + 5]);
