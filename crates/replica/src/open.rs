@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_config::TopicRules;
 use ottla_log::{ClosedLogs, Error, LoadReport, Log, LogConfig, LogDir, OpenOptions, PartitionDir, Repair};
 use ottla_records::mutant;
 use uuid::Uuid;
@@ -77,6 +78,18 @@ impl Opening<'_> {
             }
             opened => opened,
         }
+    }
+
+    /// Like [`Opening::open_whole`], but a log of a tiered `topic` is also damaged if it has lost the producer state of its
+    /// remote records. The files alone do not tell: after a crash, any log may seem to start before its first segment.
+    ///
+    /// # Errors
+    /// As [`Opening::open_whole`].
+    pub fn open_for(&self, topic: &TopicRules) -> Result<Opened, Error> {
+        if let Some(found) = self.found.filter(|_| topic.remote.enabled) {
+            Log::check_remote_producers(self.dir, &self.partition, found.log_start.unwrap_or(0))?;
+        }
+        self.open_whole()
     }
 
     fn open_log(&self, must_be_whole: bool) -> Result<Opened, Error> {

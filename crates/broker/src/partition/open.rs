@@ -74,7 +74,7 @@ impl Partition {
                     }));
                 }
             }
-            let other = match opening.open_whole() {
+            let other = match opening.open_for(&config) {
                 Ok(Opened::Log(log, report)) => break (*log, report),
                 Ok(Opened::OfAnother { topic_id: other }) => other,
                 Err(error @ Error::Corrupt { .. }) => {

@@ -138,6 +138,9 @@ impl Partition {
     /// id.
     pub(crate) fn open_future_log(&self, relocation: &Relocation, dir: &Dir) -> Result<Option<Log>, Error> {
         let (name, config) = (&relocation.name, self.future_log_config());
+        let is_tiered = self.state.lock().replica.config().remote.enabled;
+        let lacks_producers = is_tiered
+            && matches!(Log::check_remote_producers(dir.log(), name, 0), Err(Error::Corrupt { .. }));
         let mut copy = dir.open_future_log(name, config.clone())?;
         if copy.topic_id().is_some_and(|id| id != self.topic_id) {
             return Ok(None);
@@ -145,7 +148,7 @@ impl Partition {
         // Start over for a compacted topic. While the destination disk was offline, compaction may have
         // removed the tombstones and markers of records in the copy. Also, a compaction gap in the copy
         // cannot be told from data lost in a power failure.
-        if copy.topic_id().is_none() || (config.compact && copy.size() > 0) {
+        if copy.topic_id().is_none() || lacks_producers || (config.compact && copy.size() > 0) {
             drop(copy);
             dir.discard_future_log(name);
             self.create_future_log(relocation, dir)?;

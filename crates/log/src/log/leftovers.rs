@@ -49,6 +49,17 @@ fn list(dir: &LogDir, path: &Path) -> Result<Vec<String>, Error> {
     Ok(files.filter_map(|entry| entry.name.into_string().ok()).collect())
 }
 
+/// Returns the base offset of the first log file.
+pub(super) fn first_segment(dir: &LogDir, path: &Path) -> Result<Option<Offset>, Error> {
+    let files = list(dir, path)?;
+    Ok(files
+        .iter()
+        .filter_map(|name| offset_of(name))
+        .filter(|(_, rest)| *rest == "log")
+        .map(|(base, _)| base)
+        .min())
+}
+
 /// Completes or rolls back interrupted operations, and returns the remaining files.
 pub(super) fn resolve(dir: &LogDir, path: &Path, report: &mut LoadReport) -> Result<Names, Error> {
     let mut files = list(dir, path)?;

@@ -3,11 +3,15 @@
 //! Its log start offset and leader epochs reach back before its first segment. Recovery cannot rebuild those epochs or
 //! the producer state at that segment, so both are durable before a segment is deleted.
 
+use std::path::Path;
+
 use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
 use ottla_records::{Entry, mutant};
 
-use super::{Log, ReadUpTo};
-use crate::dir::{decode_pairs, encode_pairs};
+use super::identity::unless_corrupt;
+use super::{Log, ReadUpTo, leftovers, snapshot_path};
+use crate::dir::{LogDir, PartitionDir, decode_pairs, encode_pairs};
+use crate::epochs::Epochs;
 use crate::error::Error;
 use crate::fs::{read_file, replace_file};
 use crate::index::FileKind;
@@ -51,7 +55,39 @@ pub struct ExportedSegment {
     pub prefix: LogPrefix,
 }
 
+/// Reads a producer snapshot, unless it is missing or damaged.
+fn valid_snapshot(dir: &LogDir, path: &Path) -> Result<Option<Vec<u8>>, Error> {
+    let stored = read_file(&**dir.disk(), path).map_err(|source| Error::io("read", path, source))?;
+    Ok(stored.filter(|bytes| snapshot::decode(bytes).is_ok()))
+}
+
 impl Log {
+    /// Checks that a log of a tiered topic has the producer state of its remote records. Call it before [`Log::open_tiered`],
+    /// whose recovery would otherwise rebuild the transaction indexes without the transactions that began in them.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] if there are remote records, and the snapshot at the first segment is missing or damaged.
+    pub fn check_remote_producers(
+        dir: &LogDir,
+        partition: &PartitionDir,
+        log_start: Offset,
+    ) -> Result<(), Error> {
+        let path = dir.partition_path(partition);
+        let Some(base) = leftovers::first_segment(dir, &path)? else { return Ok(()) };
+        let epochs =
+            unless_corrupt(Epochs::load(&**dir.disk(), &path))?.filter(|epochs| !epochs.is_partial());
+        let first_epoch =
+            epochs.map_or(0, |it| it.entries().first().map_or(base, |first| first.start_offset));
+        let file = snapshot_path(&path, base);
+        if log_start.max(first_epoch) >= base || valid_snapshot(dir, &file)?.is_some() {
+            return Ok(());
+        }
+        let reason = format!(
+            "the file is missing or damaged, and cannot be rebuilt because the records before offset {base} are in tiered storage"
+        );
+        Err(Error::corrupt(&file, 0, reason))
+    }
+
     /// Returns whether the offsets from [`Log::log_start`] to [`Log::local_log_start`] are in remote storage.
     #[inline]
     pub fn is_tiered(&self) -> bool {
@@ -173,10 +209,7 @@ impl Log {
     /// Returns the log's state at `end`, the base offset of a segment. A producer snapshot that is missing or damaged is
     /// rebuilt from the batches.
     pub fn prefix(&mut self, end: Offset, now_ms: i64) -> Result<LogPrefix, Error> {
-        let path = self.snapshot_path(end);
-        let stored =
-            read_file(&**self.dir.disk(), &path).map_err(|source| Error::io("read", &path, source))?;
-        let producer_snapshot = match stored.filter(|bytes| snapshot::decode(bytes).is_ok()) {
+        let producer_snapshot = match valid_snapshot(&self.dir, &self.snapshot_path(end))? {
             Some(bytes) => bytes,
             None => self.producers_at(end, now_ms)?.encode(),
         };
@@ -300,11 +333,17 @@ impl Log {
         let limit = uploaded_end.min(self.high_watermark).min(flushed);
         let mut count = self.segments[1..].partition_point(|next| next.base <= limit).min(count);
         // If the deletion is interrupted, any of these segments becomes the first.
-        while let Some(at) = (1..=count).find(|at| !self.has_durable_snapshot(*at)) {
+        for at in 1..=count {
+            if self.has_durable_snapshot(at)? {
+                continue;
+            }
             let prefix = self.prefix(self.segments[at].base, now_ms)?;
             match self.write_durable_snapshot(&prefix) {
                 // Deleting the earlier segments makes space for the next attempt.
-                Err(error) if error.is_transient() && at > 1 => count = at - 1,
+                Err(error) if error.is_transient() && at > 1 => {
+                    count = at - 1;
+                    break;
+                }
                 written => written?,
             }
         }
@@ -313,8 +352,10 @@ impl Log {
         Ok(count)
     }
 
-    fn has_durable_snapshot(&self, segment: usize) -> bool {
+    fn has_durable_snapshot(&self, segment: usize) -> Result<bool, Error> {
         let base = self.segments[segment].base;
-        self.snapshots.binary_search(&base).is_ok() && !self.unsynced_snapshots.contains(&base)
+        let is_synced =
+            self.snapshots.binary_search(&base).is_ok() && !self.unsynced_snapshots.contains(&base);
+        Ok(is_synced && valid_snapshot(&self.dir, &self.snapshot_path(base))?.is_some())
     }
 }

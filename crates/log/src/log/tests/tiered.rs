@@ -24,6 +24,7 @@ fn filled(bench: &Bench) -> Log {
 }
 
 fn recover(bench: &Bench) -> Log {
+    Log::check_remote_producers(&bench.dir(), &partition(), 0).unwrap();
     Log::open_tiered(&bench.dir(), &partition(), &bench.options(false), None).unwrap().0
 }
 
@@ -140,6 +141,40 @@ fn epochs_and_producers_of_deleted_segments_survive_a_power_loss() {
     let delete = |log: &mut Log| log.delete_uploaded(3, END, NOW).and_then(|_| log.flush(NOW)).map(drop);
     assert_eq!(with_power_loss(filled, delete, &[END]).local_log_start(), 30);
     assert_eq!(with_power_loss(without_snapshots, delete, &[END]).local_log_start(), 30);
+}
+
+#[test]
+fn a_damaged_producer_snapshot_is_rebuilt_before_the_segments_below_it_are_deleted() {
+    let bench = bench();
+    let mut log = filled(&bench);
+    log.flush(NOW).unwrap();
+    bench.overwrite("00000000000000000020.snapshot", b"damaged");
+    assert_eq!(log.delete_uploaded(2, END, NOW).unwrap(), 2);
+    drop(log);
+    assert_whole(&recover(&bench), "rebuilt");
+}
+
+#[test]
+fn a_log_without_the_producer_state_of_its_remote_records_is_damaged() {
+    let bench = bench();
+    let mut log = filled(&bench);
+    log.flush(NOW).unwrap();
+    log.delete_uploaded(2, END, NOW).unwrap();
+    let (snapshot, epochs) = (log.snapshot_path(20), log.path().join(crate::epochs::FILE));
+    drop(log);
+    let is_damaged = |log_start| match Log::check_remote_producers(&bench.dir(), &partition(), log_start) {
+        Err(Error::Corrupt { path, .. }) => path == snapshot,
+        checked => checked.map(|()| false).unwrap(),
+    };
+    assert!(!is_damaged(0));
+    bench.overwrite("00000000000000000020.snapshot", b"");
+    assert!(is_damaged(0));
+    bench.disk.remove(&snapshot).unwrap();
+    assert_eq!([OpenOptions::LOST, 19, 20].map(is_damaged), [true, true, false]);
+    bench.overwrite(crate::epochs::FILE, b"0\n1\n2 20\n");
+    assert!(!is_damaged(0), "the first leader epoch shows that no record is remote");
+    bench.disk.remove(&epochs).unwrap();
+    assert!(is_damaged(0));
 }
 
 #[test]
