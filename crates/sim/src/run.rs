@@ -126,6 +126,7 @@ fn live_cluster(world: &mut Cluster) {
             "invariant 10 broken: clients cannot write after the faults ended: {}",
             world.summary()
         );
+        world.close_gaps_if_store_is_full(healed);
         world.run_until(world.now() + 250);
     }
     let before = (world.commits_of_groups(), world.commits_of_workers());
@@ -148,6 +149,7 @@ fn live_cluster(world: &mut Cluster) {
     while !world.is_whole() {
         let alive = world.now() - served < WHOLE_MS;
         assert!(alive, "invariant 10 broken: not all replicas are in sync: {}", world.summary());
+        world.close_gaps_if_store_is_full(healed);
         world.run_until(world.now() + 250);
     }
     while !world.transactions_are_over() {

@@ -28,6 +28,11 @@ pub struct Damage {
 pub type DamagedLogs = BTreeSet<Key>;
 
 impl Damage {
+    /// Records the content of a file before a fault, if it can be read.
+    pub fn before(disk: &SimDisk, path: &Path) -> Option<Damage> {
+        Some(Damage { path: path.to_owned(), original: try_read(disk, path).ok()? })
+    }
+
     /// Returns whether the file is in the directory `dir`.
     pub fn is_in(&self, dir: &Path) -> bool {
         self.path.parent() == Some(dir)
@@ -41,11 +46,15 @@ fn list(disk: &SimDisk, dir: &Path) -> Vec<PathBuf> {
     paths
 }
 
+fn try_read(disk: &SimDisk, path: &Path) -> std::io::Result<Vec<u8>> {
+    let file = disk.open(path, OpenMode::Read)?;
+    let mut bytes = vec![0; file.len()? as usize];
+    file.read_at(&mut bytes, 0)?;
+    Ok(bytes)
+}
+
 fn read(disk: &SimDisk, path: &Path) -> Vec<u8> {
-    let file = disk.open(path, OpenMode::Read).expect("SIM: a file");
-    let mut bytes = vec![0; file.len().expect("SIM: a file") as usize];
-    file.read_at(&mut bytes, 0).expect("SIM: a file");
-    bytes
+    try_read(disk, path).expect("SIM: a file")
 }
 
 /// Durably replaces or removes a file.
@@ -198,7 +207,12 @@ impl World {
         if is_due && self.reset_lost_recovery_points(node) {
             return;
         }
-        if let Some(Damage { path, original }) = self.nodes[node].damage.take_if(|_| is_due) {
+        let host = &mut self.nodes[node];
+        let mut damaged = host.process.iter().flat_map(|it| &it.damaged).filter(|_| is_due);
+        let damage = host.damage.take_if(|_| is_due);
+        if let Some(Damage { path, original }) =
+            damage.or_else(|| damaged.find_map(|key| host.lost_epochs.remove(key)))
+        {
             self.note(format_args!("{} has {} restored", node + 1, path.display()));
             write(&self.nodes[node].disk, &path, Some(&original));
             self.leave(node);

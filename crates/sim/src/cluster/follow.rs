@@ -1,6 +1,7 @@
 //! Handles the quorum's outputs and applies committed metadata: partitions are opened, led, followed and
 //! deleted.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use ottla_controller::{DamagedLog, LocalBroker, LocalRole, QuorumEvent};
@@ -132,7 +133,8 @@ impl World {
         process.know(image);
         process.lifecycle.look(&process.image);
         self.configure_shards(node, &delta);
-        let super::node::Node { process: Some(process), unflushed, tier, damage, .. } = &mut self.nodes[node]
+        let super::node::Node { process: Some(process), unflushed, tier, damage, lost_epochs, .. } =
+            &mut self.nodes[node]
         else {
             return;
         };
@@ -160,9 +162,11 @@ impl World {
         for (local, role) in roles.partitions {
             let key = (local.topic_id, local.index);
             if !process.partitions.contains_key(&key) {
-                match open_or_replace(process, (id, damage.as_ref()), &local, &self.plan, time) {
+                let faults = (damage.as_ref(), lost_epochs.contains_key(&key));
+                match open_or_replace(process, id, faults, &local, &self.plan, time) {
                     Ok(None) => continue,
                     Ok(Some(partition)) => {
+                        lost_epochs.remove(&key);
                         if let Some(before) = unflushed.remove(&key) {
                             before.are_whole_in(partition.log());
                         }
@@ -268,7 +272,8 @@ fn discard(
 /// Opens a partition. Returns `None` if its log stays offline because of the injected `damage`.
 fn open_or_replace(
     process: &mut Process,
-    (id, damage): (i32, Option<&Damage>),
+    id: i32,
+    (damage, has_lost_epochs): (Option<&Damage>, bool),
     local: &LocalPartition,
     plan: &Plan,
     time: Time,
@@ -279,8 +284,11 @@ fn open_or_replace(
         // Without a recovery point, a torn segment cannot be told from a damaged one.
         let is_injected = damage.is_some_and(|it| it.is_in(&process.dir.partition_path(&name)))
             || process.unopened.get(&local.topic, local.index).recovery_point < 0;
+        // Without its leader epochs, a log that has just restarted at an offset seems to have lost the snapshot there.
+        let is_explained =
+            |file: &Path| is_injected || (has_lost_epochs && file.extension() == Some("snapshot".as_ref()));
         match open(process, local, plan, time) {
-            Err(ottla_log::Error::Corrupt { .. }) if is_injected => process.damaged.insert(key),
+            Err(ottla_log::Error::Corrupt { path, .. }) if is_explained(&path) => process.damaged.insert(key),
             opened => return opened.map(Some),
         };
     }
@@ -317,7 +325,9 @@ fn open(
         found: is_held.then_some(checkpointed),
         closed: None,
     };
-    let Opened::Log(log, _) = opening.open_whole()? else { panic!("SIM: topic names are never reused") };
+    // A broker that has caught up with the quorum knows that the topic is tiered.
+    let topic = plan.tiered_config().unwrap_or_else(|| config.clone());
+    let Opened::Log(log, _) = opening.open_for(&topic)? else { panic!("SIM: topic names are never reused") };
     process.checkpoints.borrow_mut().opened(&checkpointed, &log, &local.topic, local.index)?;
     process.unopened.take(&local.topic, local.index);
     if is_held {

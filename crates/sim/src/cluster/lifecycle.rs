@@ -223,13 +223,18 @@ impl World {
         reached: bool,
         act: impl FnOnce(&mut Replica, &ReplicaHost<'_>),
     ) {
-        self.with(node, key, |partition, around| {
+        let is_below_local = self.with(node, key, |partition, around| {
             let is_awaited = partition.in_flight.take_if(|(asked, _)| *asked == number).is_some();
             if is_awaited && !reached {
                 partition.rests_until = around.now_ms + BACKOFF_MS;
             }
+            let local_start = partition.log().local_log_start();
             act(&mut partition.replica, around);
+            partition.log().log_end() < local_start
         });
+        if is_below_local == Some(true) {
+            self.check_truncation_into_tier(node, key);
+        }
         self.go_on_fetching(node, key);
     }
 

@@ -97,6 +97,8 @@ pub struct Node {
     pub tier: NodeTier,
     /// The file that a fault has damaged, until all logs are open again.
     pub damage: Option<Damage>,
+    /// The leader epoch files that a fault has removed, until their logs are open again.
+    pub lost_epochs: BTreeMap<Key, Damage>,
     /// The index of the last disk call that was scheduled to fail.
     failing_call: Option<u64>,
 }
@@ -179,6 +181,7 @@ impl Node {
             unflushed: BTreeMap::new(),
             tier: NodeTier::default(),
             damage: None,
+            lost_epochs: BTreeMap::new(),
             failing_call: None,
         })
     }

@@ -15,6 +15,8 @@ use crate::cluster::world::World;
 
 /// The time that tiered storage gets to finish its work.
 const SETTLE_MS: i64 = 60_000;
+/// The time that an operator takes to respond to an alarm.
+const OPERATOR_MS: i64 = 15_000;
 /// More than any clock skew, plus the age at which an upload counts as abandoned.
 const LATER_MS: i64 = 3 * 3_600_000;
 
@@ -92,6 +94,16 @@ impl World {
         }
     }
 
+    /// Checks a follower that was truncated below its local records. Its next request would correct a wrong log start offset,
+    /// but it may be elected before that.
+    pub(in crate::cluster) fn check_truncation_into_tier(&mut self, node: usize, key: Key) -> Option<()> {
+        let (history, log) = (self.rules.tier.get(&key)?, self.replica_on(node, key)?.log());
+        history.check_replica(node, log);
+        let end = log.log_end();
+        self.note(format_args!("{} tier: truncates -{} below its local records, to {end}", node + 1, key.1));
+        Some(())
+    }
+
     /// Waits until the uploads are done, and again, hours later by the wall clocks, until the deletions are.
     pub fn settle_tier(&mut self) {
         if self.plan.tier.is_some() {
@@ -116,15 +128,23 @@ impl World {
         while let Some(work) = self.rules.tier.keys().find_map(|key| pending(self, *key)) {
             hold!(55, self.now < deadline, "{work}: {}", self.summary());
             self.run_until(self.now + 250);
-            self.rules
-                .tier
-                .keys()
-                .copied()
-                .collect::<Vec<Key>>()
-                .into_iter()
-                .for_each(|key| _ = self.close_gap(key));
+            self.close_gaps();
         }
         self.audit(true);
+    }
+
+    fn close_gaps(&mut self) {
+        for key in self.rules.tier.keys().copied().collect::<Vec<Key>>() {
+            self.close_gap(key);
+        }
+    }
+
+    /// Responds to the alarm for a leader's gap while the store is full. A follower can start only after a remote segment that
+    /// follows the gap, and none can be uploaded.
+    pub fn close_gaps_if_store_is_full(&mut self, healed: i64) {
+        if self.remote.is_full && self.now - healed > OPERATOR_MS {
+            self.close_gaps();
+        }
     }
 
     fn leader_log(&self, key: Key) -> Option<&ottla_log::Log> {

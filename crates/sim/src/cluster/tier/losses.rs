@@ -10,6 +10,8 @@ use uuid::Uuid;
 use super::NodeTier;
 use super::remote::{Remote, remote_log};
 use super::tasks::Running;
+use crate::cluster::damage::Damage;
+use crate::cluster::node::Node;
 use crate::cluster::partition::{Partition, PartitionEvent};
 use crate::cluster::plan::FaultKind;
 use crate::cluster::rpc::Key;
@@ -49,8 +51,11 @@ impl World {
                     return;
                 };
                 self.down(node);
-                let disk = &self.nodes[node].disk;
-                let _ = disk.remove(&dir.join("leader-epoch-checkpoint")).and_then(|()| disk.sync_dir(&dir));
+                let (Node { disk, lost_epochs, .. }, file) =
+                    (&mut self.nodes[node], dir.join("leader-epoch-checkpoint"));
+                let Some(damage) = Damage::before(disk, &file) else { return };
+                lost_epochs.insert(key, damage);
+                let _ = disk.remove(&file).and_then(|()| disk.sync_dir(&dir));
             }
             FaultKind::LostReplicas => {
                 for node in self.plan.controllers..self.nodes.len() {
