@@ -58,8 +58,7 @@ fn first_record(system: System) -> Result<f64> {
 
 fn under_load(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
     let mut nodes = three(system, "bench-cluster")?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     thread::sleep(Duration::from_secs(5));
     let target = target(&nodes);
     figures.put("three nodes: RSS idle", "MiB", target.resident_mib()?);
@@ -94,8 +93,7 @@ fn killed(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
     let mut creations = Vec::new();
     for round in 0..3 {
         let mut nodes = three(system, "bench-killed")?;
-        nodes.start_all()?;
-        nodes.ready()?;
+        nodes.start_and_wait()?;
         let topic = format!("killed-{round}");
         // Each node leads one partition of the ledger's topic, so any kill affects it.
         let ledger = Ledger::open(&nodes, &format!("book-{round}"), 3, COPIES)?;

@@ -36,11 +36,8 @@ pub fn measure(system: System, scale: Scale, only: Option<&str>, figures: &mut F
     let at_once = [("group.streams.initial.rebalance.delay.ms", "0")];
     let (heap, shape) = (peers::HEAP_OF_SERVER, Shape::Combined(3));
     let mut nodes = Nodes::of_kinds(&[system], heap, "bench-groups", shape, Voters::Static, &at_once)?;
-    nodes.start_all()?;
-    nodes.ready()?;
-    let code = wire::create_topic(nodes.ports()[0], TOPIC, PARTITIONS, 3)?;
-    ensure!(code == 0, "CreateTopics: error {code}");
-    nodes.whole(TOPIC)?;
+    nodes.start_and_wait()?;
+    nodes.create_in_sync(TOPIC, PARTITIONS, 3)?;
     let write = java.command(&nodes.bootstrap(), &["write", TOPIC, &PARTITIONS.to_string()]);
     let mut writer = Program::start(nodes.dir(), "writer", write)?;
     let [of_joins, of_kills] = PARTS.map(|part| only.is_none_or(|only| only == part));

@@ -25,8 +25,7 @@ pub fn measure(system: System, scale: Scale, figures: &mut Figures) -> Result<()
     let count = scale.partitions * TIMES;
     let what = |text: &str| format!("{count} partitions on three nodes: {text}");
     let mut nodes = Nodes::make(system, "bench-scale", Shape::Combined(3), Voters::Static)?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     thread::sleep(Duration::from_secs(3));
     let empty = resident(&nodes)?;
 

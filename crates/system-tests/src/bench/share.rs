@@ -27,8 +27,7 @@ pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()>
     on(&Target::one(&server), load, figures)?;
     server.stop()?;
     let mut nodes = cluster::three(system, "bench-share-cluster")?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     let mut plain = Figures::quiet();
     on(&cluster::target(&nodes), load, &mut plain)?;
     for (name, unit, value) in plain.into_rows() {

@@ -135,6 +135,14 @@ impl Ledger {
         }
     }
 
+    /// Like [`Ledger::close`], and prints the verdict.
+    pub fn close_and_report(self, nodes: &Nodes) -> Result<()> {
+        let Verdict { records, silence } = self.close(nodes)?;
+        let gap = format!("the longest gap between acknowledgements was {} ms", silence.as_millis());
+        println!("      {records} records acknowledged and read back; {gap}");
+        Ok(())
+    }
+
     fn read_back(&self, nodes: &Nodes, books: &BTreeMap<i32, Book>) -> Result<Verdict> {
         let kcat = Need::Kcat.find().with_context(|| format!("lacking: {}", Need::Kcat.how()))?;
         let mut command = Command::new(kcat);

@@ -291,6 +291,19 @@ impl Nodes {
         ids.into_iter().try_for_each(|id| self.start(id))
     }
 
+    /// Starts the stopped nodes and waits until the cluster is ready.
+    pub fn start_and_wait(&mut self) -> Result<()> {
+        self.start_all()?;
+        self.ready().map(drop)
+    }
+
+    /// Starts a stopped node and waits until every partition of `topic` has a full ISR again.
+    pub fn rejoin(&mut self, id: i32, topic: &str) -> Result<()> {
+        self.start(id)?;
+        self.ready()?;
+        self.whole(topic).map(drop)
+    }
+
     /// kill -9.
     pub fn kill(&mut self, id: i32) -> Result<()> {
         let mut process = self.at(id).process.take().with_context(|| format!("node {id} is not running"))?;
@@ -366,8 +379,22 @@ impl Nodes {
         let node = self.at(id);
         ensure!(node.process.is_none(), "node {id} is running");
         fs::remove_dir_all(node.data())?;
-        let node = self.all.iter().find(|n| n.id == id).expect("a node of this cluster");
-        self.format(node, &[])
+        self.format(self.node(id), &[])
+    }
+
+    // ---- topics
+
+    /// Creates a topic through the first running broker. The first attempt must succeed.
+    pub fn create_topic(&self, topic: &str, partitions: i32, copies: i16) -> Result<()> {
+        let code = wire::create_topic(self.ports()[0], topic, partitions, copies)?;
+        ensure!(code == 0, "CreateTopics of {topic}: error {code}");
+        Ok(())
+    }
+
+    /// Like [`Nodes::create_topic`], and waits until every partition has a full ISR.
+    pub fn create_in_sync(&self, topic: &str, partitions: i32, copies: i16) -> Result<()> {
+        self.create_topic(topic, partitions, copies)?;
+        self.whole(topic).map(drop)
     }
 
     // ---- cluster state

@@ -176,8 +176,7 @@ impl Servers {
         let shape = Shape::Combined(choice.nodes);
         let mut nodes =
             Nodes::of_kinds(&[choice.against], HEAP_OF_SERVER, &name, shape, Voters::Static, &settings)?;
-        nodes.start_all()?;
-        nodes.ready()?;
+        nodes.start_and_wait()?;
         Ok(Servers::Several(nodes))
     }
 

@@ -78,8 +78,7 @@ pub fn run(choice: &Choice) -> Result<()> {
     let (name, shape) = (format!("franz-go-{:?}-{copies}", choice.against), Shape::Combined(choice.nodes));
     let mut nodes =
         Nodes::of_kinds(&[choice.against], HEAP_OF_SERVER, &name, shape, Voters::Static, &settings)?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     let mut tally = Tally::new("compat franz-go");
     let (chains, others): (Vec<&str>, Vec<&str>) =
         built.tests.iter().map(String::as_str).partition(|test| CHAINS.contains(test) || *test == RACY);

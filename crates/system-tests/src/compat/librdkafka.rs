@@ -148,8 +148,7 @@ fn on_both_scenarios(suite: &Suite, system: System, choice: &Choice, units: &[Un
         let shape = Shape::Combined(nodes);
         let mut several =
             Nodes::of_kinds(&[system], HEAP_OF_SERVER, &name, shape, Voters::Static, &settings)?;
-        several.start_all()?;
-        several.ready()?;
+        several.start_and_wait()?;
         verdicts.extend(suite.run(&endpoint(several.bootstrap()), several.dir(), &units)?);
         let ids: Vec<i32> = several.all.iter().map(|node| node.id).collect();
         let alive = ids.into_iter().all(|id| several.is_there(id));

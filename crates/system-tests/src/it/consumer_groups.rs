@@ -177,11 +177,8 @@ fn kills(system: System) -> Result<()> {
     let shape = Shape::Combined(3);
     let mut nodes =
         Nodes::of_kinds(&[system], HEAP_OF_SERVER, "consumer-groups-kills", shape, Voters::Static, &SESSION)?;
-    nodes.start_all()?;
-    nodes.ready()?;
-    let code = wire::create_topic(nodes.ports()[0], TOPIC, PARTITIONS, 3)?;
-    ensure!(code == 0, "CreateTopics: error {code}");
-    nodes.whole(TOPIC)?;
+    nodes.start_and_wait()?;
+    nodes.create_in_sync(TOPIC, PARTITIONS, 3)?;
     let (dir, bootstrap) = (nodes.dir().to_owned(), nodes.bootstrap());
     let mut producer = Librdkafka::produce(&dir, &bootstrap, TOPIC, "p")?;
     let mut members = Vec::new();

@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use super::cluster::nodes::{Nodes, Shape, Voters};
-use super::cluster::wire;
 use super::{Background, config, contents, expect_failure, own_config, run_ok, scratch, script};
 use crate::programs::until;
 use crate::server::{CLUSTER, System, free_ports};
@@ -41,9 +40,7 @@ fn expect_contains(log: &str, words: &[&str]) -> Result<()> {
 }
 
 fn created(nodes: &Nodes, topic: &str, copies: i16) -> Result<()> {
-    let code = wire::create_topic(nodes.ports()[0], topic, 1, copies)?;
-    ensure!(code == 0, "CreateTopics: error {code}");
-    Ok(())
+    nodes.create_topic(topic, 1, copies)
 }
 
 fn other_cluster() -> Result<()> {
@@ -135,8 +132,7 @@ fn unlike_voters() -> Result<()> {
     let at = |id: i32| nodes.node(id).controller_port.map(|port| format!("{id}@localhost:{port}"));
     let (Some(one), Some(three)) = (at(1), at(3)) else { anyhow::bail!("controllers") };
     nodes.configure(3, &[("controller.quorum.voters", &format!("{one},{three}"))])?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     created(&nodes, "one", 3)?;
     nodes.whole("one")?;
     let controller = nodes.controller()?;

@@ -57,8 +57,7 @@ fn open(format: u32) -> Result<()> {
         }
         Ok(())
     };
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     read_all()?;
     let group =
         run_ok(ottla("kafka-consumer-groups --describe --group readers --bootstrap-server").arg(&bootstrap))?;
@@ -78,8 +77,7 @@ fn open(format: u32) -> Result<()> {
 
     // What this release has made of the data opens too.
     nodes.stop(1)?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     read_all()?;
     for (path, bytes) in &objects {
         ensure!(fs::read(path).is_ok_and(|now| now == *bytes), "{} has changed", path.display());

@@ -129,11 +129,8 @@ fn kills(system: System) -> Result<()> {
     let (shape, settings) = (Shape::Combined(3), [&SHORT[..], &PATIENT].concat());
     let mut nodes =
         Nodes::of_kinds(&[system], HEAP_OF_SERVER, "share-groups-kills", shape, Voters::Static, &settings)?;
-    nodes.start_all()?;
-    nodes.ready()?;
-    let code = wire::create_topic(nodes.ports()[0], TOPIC, PARTITIONS, 3)?;
-    ensure!(code == 0, "CreateTopics: error {code}");
-    nodes.whole(TOPIC)?;
+    nodes.start_and_wait()?;
+    nodes.create_in_sync(TOPIC, PARTITIONS, 3)?;
     let mut members = ShareMembers::start(nodes.dir(), &nodes.bootstrap())?;
     members.go_on().context("before any fault")?;
     members.kill_one()?;
@@ -144,9 +141,7 @@ fn kills(system: System) -> Result<()> {
         killed.insert(leader);
         nodes.kill(leader)?;
         members.go_on().with_context(|| format!("after kill -9 of node {leader}, which led {what}"))?;
-        nodes.start(leader)?;
-        nodes.ready()?;
-        nodes.whole(what)?;
+        nodes.rejoin(leader, what)?;
     }
     let found = members.end()?;
     println!("      {found}; nodes {killed:?} were killed");

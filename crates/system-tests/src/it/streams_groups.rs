@@ -43,12 +43,9 @@ fn kills(system: System) -> Result<()> {
     let shape = Shape::Combined(3);
     let mut nodes =
         Nodes::of_kinds(&[system], HEAP_OF_SERVER, "streams-groups-kills", shape, Voters::Static, &SHORT)?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     for topic in TOPICS {
-        let code = wire::create_topic(nodes.ports()[0], topic, 3, 3)?;
-        ensure!(code == 0, "CreateTopics: error {code}");
-        nodes.whole(topic)?;
+        nodes.create_in_sync(topic, 3, 3)?;
     }
     let bootstrap = nodes.bootstrap();
     let mut words = WordCount::start(nodes.dir(), &bootstrap, SOON)?;

@@ -49,11 +49,6 @@ fn format(name: &str, size: usize, store: &Path) -> Result<Nodes> {
     Nodes::of_kinds(&[System::Ottla], &[], name, Shape::Combined(size), Voters::Static, &settings)
 }
 
-fn start(nodes: &mut Nodes) -> Result<()> {
-    nodes.start_all()?;
-    nodes.ready().map(drop)
-}
-
 fn ottla(nodes: &Nodes, line: &str) -> Command {
     let mut command = Command::new(binary());
     command.args(line.split(' ')).env("OTTLA_BOOTSTRAP", nodes.bootstrap());
@@ -113,12 +108,12 @@ fn verify(nodes: &Nodes, topic: &Topic, hidden: &[i64]) -> Result<()> {
 
 /// Fills a topic in two leader epochs. Returns it with the offset of an aborted batch.
 fn fill(nodes: &mut Nodes) -> Result<(Topic, i64)> {
-    start(nodes)?;
+    nodes.start_and_wait()?;
     let mut topic = Topic::create(nodes, "events", &[1], &[TIERED, OFFLOAD, SMALL_SEGMENTS])?;
     topic.write(2)?;
     let aborted = topic.transaction(false, |topic| topic.write(SEGMENT_BATCHES))?;
     nodes.stop(1)?;
-    start(nodes)?;
+    nodes.start_and_wait()?;
     topic.transaction(true, |topic| topic.write(1))?;
     topic.write(SEGMENT_BATCHES)?;
     Ok((topic, aborted))
@@ -134,7 +129,7 @@ fn lost_metadata() -> Result<()> {
         fs::remove_dir_all(nodes.node(1).data().join(format!("__remote_log_metadata-{partition}")))?;
     }
     fs::remove_file(nodes.node(1).data().join("ottla-tier-metadata.snapshot"))?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
 
     let originals = objects(&store);
     let first = originals.keys().next().context("no object")?;
@@ -213,7 +208,7 @@ fn lost_cluster() -> Result<()> {
         fs::remove_dir_all(nodes.node(id).data())?;
         nodes.format_as(id, OTHER_CLUSTER, &[])?;
     }
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     expect_failure(&mut ottla(&nodes, "tier recover --execute"), &["belongs to cluster", "--take-over"])?;
     // The first run is interrupted by a damaged object, after it has created the topic and copied another.
     let (damaged, bytes) = originals
@@ -255,7 +250,7 @@ fn lost_cluster() -> Result<()> {
         nodes.stop(leader)?;
         topic.write(1)?;
         verify(&nodes, &topic, &hidden).with_context(|| format!("after leader change {turn}"))?;
-        start(&mut nodes)?;
+        nodes.start_and_wait()?;
     }
     let (mut offset, mut epoch) = (0, 0);
     while offset < topic.end() {

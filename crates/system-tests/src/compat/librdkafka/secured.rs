@@ -66,8 +66,7 @@ pub(super) fn at(suite: &Suite, system: System, units: &[Unit], each: bool) -> R
     for id in 1..=3 {
         configure(&mut nodes, id, &dir, &ports, &issuer)?;
     }
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     let mut alter = System::Apache.program("kafka-configs")?;
     alter.args(["--bootstrap-server", &nodes.bootstrap(), "--alter", "--entity-type", "users"]);
     alter.args(["--entity-name", "ann", "--add-config", "SCRAM-SHA-512=[password=ann-secret]"]);

@@ -55,11 +55,8 @@ impl Question {
 pub fn run(tally: &mut Tally) {
     let made = || -> Result<Nodes> {
         let mut nodes = cluster("answers", &[A, O, O], Shape::Combined(3), Voters::Static)?;
-        nodes.start_all()?;
-        nodes.ready()?;
-        let code = wire::create_topic(nodes.ports()[0], TOPIC, 1, 3)?;
-        ensure!(code == 0, "CreateTopics: error {code}");
-        nodes.whole(TOPIC)?;
+        nodes.start_and_wait()?;
+        nodes.create_in_sync(TOPIC, 1, 3)?;
         Ok(nodes)
     };
     let mut nodes = match made() {
@@ -131,8 +128,7 @@ fn led_by(nodes: &mut Nodes, wanted: System) -> Result<()> {
         } else {
             nodes.controller()?;
         }
-        nodes.start_all()?;
-        nodes.ready()?;
+        nodes.start_and_wait()?;
     }
     anyhow::bail!("no node of {} was elected", wanted.name())
 }

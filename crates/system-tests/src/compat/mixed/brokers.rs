@@ -24,8 +24,7 @@ pub fn run(tally: &mut Tally) {
             let shape = Shape::Split(2, 1);
             let mut nodes =
                 Nodes::of_kinds(&kinds, HEAP, &format!("mixed-{name}"), shape, Voters::Static, &settings)?;
-            nodes.start_all()?;
-            nodes.ready()?;
+            nodes.start_and_wait()?;
             let ledger = Ledger::open(&nodes, TOPIC, 4, 2)?;
             nodes.whole(TOPIC)?;
             for node in nodes.all.iter().filter(|n| n.port.is_some()) {
@@ -38,8 +37,7 @@ pub fn run(tally: &mut Tally) {
             for id in [1, 2] {
                 life(&mut nodes, &ledger, id)?;
             }
-            let verdict = ledger.close(&nodes)?;
-            println!("      {} records acknowledged and read back", verdict.records);
+            ledger.close_and_report(&nodes)?;
             agree::everything(&nodes, &[TOPIC])
         });
     }
@@ -61,9 +59,7 @@ fn life(nodes: &mut Nodes, ledger: &Ledger, id: i32) -> Result<()> {
     nodes.kill(id)?;
     programs::until("fenced after kill -9", Duration::from_secs(90), || Ok(!listed()?))?;
     ledger.until_more(SOME)?;
-    nodes.start(id)?;
-    nodes.ready()?;
-    nodes.whole(TOPIC)?;
+    nodes.rejoin(id, TOPIC)?;
     ledger.until_more(SOME)?;
     // A controlled shutdown: it leads nothing when it goes.
     lead(nodes, id)?;
@@ -73,9 +69,7 @@ fn life(nodes: &mut Nodes, ledger: &Ledger, id: i32) -> Result<()> {
     let led: Vec<_> = view.partitions.iter().filter(|(_, p)| p.leader == id || p.leader < 0).collect();
     ensure!(led.is_empty(), "it has gone and leads {led:?}");
     ledger.until_more(SOME)?;
-    nodes.start(id)?;
-    nodes.ready()?;
-    nodes.whole(TOPIC)?;
+    nodes.rejoin(id, TOPIC)?;
     ledger.until_more(SOME)
 }
 

@@ -23,8 +23,7 @@ pub fn run(tally: &mut Tally) {
             let java = Java::new()?;
             let first = kinds[0].name().replace(' ', "-");
             let mut nodes = cluster(&format!("changes-{first}"), &kinds, Shape::Combined(3), Voters::Static)?;
-            nodes.start_all()?;
-            nodes.ready()?;
+            nodes.start_and_wait()?;
             let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
             nodes.whole(TOPIC)?;
             for wanted in [A, O] {
@@ -41,8 +40,7 @@ pub fn run(tally: &mut Tally) {
                     ensure!(left.is_empty(), "node {} still has {left:?}", node.id);
                 }
             }
-            let verdict = ledger.close(&nodes)?;
-            println!("      {} records acknowledged and read back", verdict.records);
+            ledger.close_and_report(&nodes)?;
             agree::everything(&nodes, &[TOPIC])
         });
     }

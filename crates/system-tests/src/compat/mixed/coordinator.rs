@@ -31,8 +31,7 @@ pub fn run(tally: &mut Tally) {
 
 fn start(name: &str) -> Result<(Nodes, Ledger)> {
     let mut nodes = cluster(name, &[A, O, O], Shape::Combined(3), Voters::Static)?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
     nodes.whole(TOPIC)?;
     Ok((nodes, ledger))
@@ -79,9 +78,7 @@ fn attached(protocol: &str, killed: bool) -> Result<()> {
         }
         ledger.until_more(SOME)?;
         goes_on().with_context(|| format!("after node {id} went"))?;
-        nodes.start(id)?;
-        nodes.ready()?;
-        nodes.whole(OFFSETS)?;
+        nodes.rejoin(id, OFFSETS)?;
         nodes.whole(TOPIC)?;
         elect(&nodes)?;
         if met.contains(&A) && met.contains(&O) && met.len() > 3 {
@@ -176,9 +173,7 @@ fn kept() -> Result<()> {
     ensure!(with_ours == before, "with ours: {with_ours:?}, not {before:?}");
     nodes.stop(1)?;
     ledger.until_more(SOME)?;
-    nodes.start(1)?;
-    nodes.ready()?;
-    nodes.whole(OFFSETS)?;
+    nodes.rejoin(1, OFFSETS)?;
     reassign(&nodes, (OFFSETS, partition), &[1, 2, 3])?;
     let after = offsets().context("with Apache Kafka again")?;
     ensure!(after == before, "with Apache Kafka again: {after:?}, not {before:?}");

@@ -10,7 +10,6 @@ use anyhow::{Context, Result, ensure};
 
 use super::{A, HEAP, O, QUICK, kind, programs};
 use crate::cluster::nodes::{Nodes, Shape, Voters};
-use crate::cluster::wire;
 use crate::machine::Need;
 use crate::peers;
 use crate::process;
@@ -37,12 +36,9 @@ fn rejected() -> Result<()> {
     let shape = Shape::Combined(3);
     let mut nodes =
         Nodes::of_kinds(&[A, O, O], HEAP, "mixed-dead-letters", shape, Voters::Static, &settings)?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     let bootstrap = nodes.bootstrap();
-    let code = wire::create_topic(nodes.ports()[0], TOPIC, PARTITIONS, 3)?;
-    ensure!(code == 0, "CreateTopics: error {code}");
-    nodes.whole(TOPIC)?;
+    nodes.create_in_sync(TOPIC, PARTITIONS, 3)?;
     let config = format!(
         "share.auto.offset.reset=earliest,errors.deadletterqueue.copy.record.enable=true,\
          errors.deadletterqueue.topic.name={QUEUE}"

@@ -48,8 +48,7 @@ fn raised(kinds: &[System], versions: &Versions) -> Result<()> {
     let name = format!("mixed-features-{}", kinds[0].name().replace(' ', "-"));
     let first = Some(versions.first.1);
     let mut nodes = Nodes::at_release(first, kinds, HEAP, &name, Shape::Combined(3), Voters::Static, QUICK)?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
     nodes.whole(TOPIC)?;
     for leads in [A, O] {
@@ -76,8 +75,7 @@ fn raised(kinds: &[System], versions: &Versions) -> Result<()> {
         lowered.unwrap_or_default()
     );
     ledger.until_more(SOME)?;
-    let verdict = ledger.close(&nodes)?;
-    println!("      {} records acknowledged and read back", verdict.records);
+    ledger.close_and_report(&nodes)?;
     agree::everything(&nodes, &[TOPIC])
 }
 

@@ -10,7 +10,6 @@ use super::programs::{self, Java, Program};
 use super::{A, O, agree, kind, quorum};
 use crate::cluster::ledger::Ledger;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
-use crate::cluster::wire;
 use crate::server::System;
 use crate::tally::Tally;
 
@@ -59,11 +58,8 @@ fn measured(leads: System) -> Result<()> {
     let kinds = if leads == O { [O, O, A] } else { [A, O, A] };
     let place = format!("mixed-{name}");
     let mut nodes = Nodes::of_kinds(&kinds, HEAP, &place, Shape::Combined(3), Voters::Static, SETTINGS)?;
-    nodes.start_all()?;
-    nodes.ready()?;
-    let created = wire::create_topic(nodes.ports()[0], MANY, PARTITIONS, 3)?;
-    ensure!(created == 0, "CreateTopics: error {created}");
-    nodes.whole(MANY)?;
+    nodes.start_and_wait()?;
+    nodes.create_in_sync(MANY, PARTITIONS, 3)?;
     let ledger = Ledger::open(&nodes, WRITTEN, 3, 3)?;
     nodes.whole(WRITTEN)?;
     // The active controller must not be the swapped node.
@@ -146,9 +142,7 @@ fn step(nodes: &mut Nodes, java: &Java, to: System) -> Result<Step> {
     nodes.stop(NODE)?;
     let stopped = start.elapsed();
     nodes.give(NODE, to)?;
-    nodes.start(NODE)?;
-    nodes.ready()?;
-    nodes.whole(MANY)?;
+    nodes.rejoin(NODE, MANY)?;
     nodes.whole(WRITTEN)?;
     let whole = start.elapsed();
     acknowledges(&book, 200)?;

@@ -9,7 +9,6 @@ use super::load::{Load, TOPIC};
 use super::programs::{self, ClientConfig, Java};
 use super::{A, O, agree, cluster, kind};
 use crate::cluster::nodes::{Nodes, Shape, Voters};
-use crate::cluster::wire;
 use crate::frame;
 use crate::process;
 use crate::server::System;
@@ -61,11 +60,8 @@ fn moved(name: &str, voters: Voters, how: How) -> Result<()> {
     for id in 1..=3 {
         nodes.configure(id, &[("metadata.log.max.record.bytes.between.snapshots", "500")])?;
     }
-    nodes.start_all()?;
-    nodes.ready()?;
-    let created = wire::create_topic(nodes.ports()[0], TOPIC, PARTITIONS, 3)?;
-    ensure!(created == 0, "CreateTopics: error {created}");
-    nodes.whole(TOPIC)?;
+    nodes.start_and_wait()?;
+    nodes.create_in_sync(TOPIC, PARTITIONS, 3)?;
     let client_config = ClientConfig::from(&nodes.bootstrap());
     let mut load = Load::start(&nodes, &java, [&client_config; 3])?;
     for to in [O, A] {

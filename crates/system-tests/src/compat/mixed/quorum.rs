@@ -51,9 +51,7 @@ fn led(name: &str, kinds: &[System], voters: Voters) -> Result<()> {
         ledger.until_more(SOME)?;
         nodes.kill(id)?;
         ledger.until_more(SOME)?;
-        nodes.start(id)?;
-        nodes.ready()?;
-        nodes.whole(TOPIC)?;
+        nodes.rejoin(id, TOPIC)?;
     }
     finish(&nodes, ledger)
 }
@@ -77,9 +75,7 @@ fn filled(name: &str, kinds: &[System], voters: Voters) -> Result<()> {
                 forget(&nodes, id)?;
             }
             ledger.until_more(SOME)?;
-            nodes.start(id)?;
-            nodes.ready()?;
-            nodes.whole(TOPIC)?;
+            nodes.rejoin(id, TOPIC)?;
             let first = first_offset(&agree::batches(nodes.node(id), agree::METADATA)?);
             ensure!(first > 0, "node {id} has the log from its beginning: it took no snapshot");
             if kind(&nodes, leader) == leads && nodes.controller()? == leader {
@@ -120,8 +116,7 @@ fn first_offset(batches: &agree::Batches) -> i64 {
 
 fn started(name: &str, kinds: &[System], voters: Voters) -> Result<(Nodes, Ledger)> {
     let mut nodes = cluster(name, kinds, Shape::Combined(3), voters)?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
     nodes.whole(TOPIC)?;
     ledger.until_more(SOME)?;
@@ -129,12 +124,7 @@ fn started(name: &str, kinds: &[System], voters: Voters) -> Result<(Nodes, Ledge
 }
 
 fn finish(nodes: &Nodes, ledger: Ledger) -> Result<()> {
-    let verdict = ledger.close(nodes)?;
-    println!(
-        "      {} records acknowledged and read back; the longest gap between acknowledgements was {} ms",
-        verdict.records,
-        verdict.silence.as_millis()
-    );
+    ledger.close_and_report(nodes)?;
     agree::everything(nodes, &[TOPIC])
 }
 
@@ -156,8 +146,7 @@ pub fn elect(nodes: &mut Nodes, ledger: &Ledger, wanted: System) -> Result<i32> 
         if others.is_empty() {
             ledger.until_more(SOME)?;
         }
-        nodes.start_all()?;
-        nodes.ready()?;
+        nodes.start_and_wait()?;
         nodes.whole(ledger.topic())?;
         ledger.until_more(SOME)?;
     }

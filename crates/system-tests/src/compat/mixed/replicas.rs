@@ -10,7 +10,6 @@ use anyhow::{Context, Result, bail, ensure};
 use super::{A, O, agree, cluster, programs, shown};
 use crate::cluster::ledger::Ledger;
 use crate::cluster::nodes::{Node, Nodes, Shape, Voters};
-use crate::cluster::wire;
 use crate::machine::Need;
 use crate::process;
 use crate::server::System;
@@ -30,9 +29,7 @@ pub fn run(tally: &mut Tally) {
                 leads(&nodes, id, TOPIC)?;
                 nodes.kill(id)?;
                 ledger.until_more(SOME)?;
-                nodes.start(id)?;
-                nodes.ready()?;
-                nodes.whole(TOPIC)?;
+                nodes.rejoin(id, TOPIC)?;
                 ledger.until_more(SOME)?;
             }
             finish(&nodes, ledger, &[TOPIC])
@@ -41,9 +38,7 @@ pub fn run(tally: &mut Tally) {
             &format!("{}: a dead leader's unreplicated records are truncated when it follows", shown(&kinds)),
             || {
                 let (mut nodes, ledger) = started(&kinds, "truncation")?;
-                let code = wire::create_topic(nodes.ports()[0], UNREPLICATED, 3, 3)?;
-                ensure!(code == 0, "CreateTopics: error {code}");
-                nodes.whole(UNREPLICATED)?;
+                nodes.create_in_sync(UNREPLICATED, 3, 3)?;
                 // Node 1 is the only one of its implementation, so this covers each as follower and as
                 // leader.
                 for id in [1, 2] {
@@ -59,8 +54,7 @@ pub fn run(tally: &mut Tally) {
 fn started(kinds: &[System], name: &str) -> Result<(Nodes, Ledger)> {
     let first = kinds[0].name().replace(' ', "-");
     let mut nodes = cluster(&format!("replicas-{name}-{first}"), kinds, Shape::Combined(3), Voters::Static)?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
     nodes.whole(TOPIC)?;
     ledger.until_more(SOME)?;
@@ -68,12 +62,7 @@ fn started(kinds: &[System], name: &str) -> Result<(Nodes, Ledger)> {
 }
 
 fn finish(nodes: &Nodes, ledger: Ledger, topics: &[&str]) -> Result<()> {
-    let verdict = ledger.close(nodes)?;
-    println!(
-        "      {} records acknowledged and read back; the longest gap between acknowledgements was {} ms",
-        verdict.records,
-        verdict.silence.as_millis()
-    );
+    ledger.close_and_report(nodes)?;
     agree::everything(nodes, topics)
 }
 
@@ -89,10 +78,6 @@ fn leads(nodes: &Nodes, id: i32, topic: &str) -> Result<()> {
         Ok(mine.iter().all(|(_, p)| p.leader == p.replicas[0]) && mine.iter().any(|(_, p)| p.leader == id))
     };
     programs::until("leading", LIMIT, led)
-}
-
-fn node(nodes: &Nodes, id: i32) -> &Node {
-    nodes.all.iter().find(|n| n.id == id).expect("a node of this cluster")
 }
 
 /// Checks that node `id` truncates a record that it alone accepted as the leader.
@@ -121,9 +106,9 @@ fn try_truncation(nodes: &mut Nodes, id: i32, value: &str) -> Result<bool> {
     }
     // Let the followers' pending fetches expire, or the leader would return the record in them.
     thread::sleep(Duration::from_millis(1200));
-    produce(node(nodes, id), *partition, value)?;
+    produce(nodes.node(id), *partition, value)?;
     nodes.kill(id)?;
-    let alone = agree::batches(node(nodes, id), &name)?;
+    let alone = agree::batches(nodes.node(id), &name)?;
     for other in &others {
         nodes.pause(*other, false)?;
     }
@@ -133,18 +118,16 @@ fn try_truncation(nodes: &mut Nodes, id: i32, value: &str) -> Result<bool> {
         Ok(leader != id)
     })?;
     // The two logs now have different records at the same offset.
-    produce(node(nodes, leader), *partition, "a record of the new leader")?;
-    let kept = agree::batches(node(nodes, leader), &name)?;
+    produce(nodes.node(leader), *partition, "a record of the new leader")?;
+    let kept = agree::batches(nodes.node(leader), &name)?;
     let only = |batch: &[u8]| batch.windows(value.len()).any(|w| w == value.as_bytes());
     ensure!(alone.values().any(|b| only(b)), "the leader did not append it, so the check proves nothing");
-    nodes.start(id)?;
-    nodes.ready()?;
-    nodes.whole(TOPIC)?;
+    nodes.rejoin(id, TOPIC)?;
     nodes.whole(UNREPLICATED)?;
     if kept.values().any(|b| only(b)) {
         return Ok(false);
     }
-    let now = agree::batches(node(nodes, id), &name)?;
+    let now = agree::batches(nodes.node(id), &name)?;
     ensure!(!now.values().any(|b| only(b)), "it still has the record");
     Ok(true)
 }

@@ -35,8 +35,7 @@ pub fn run(tally: &mut Tally) {
 fn moved() -> Result<()> {
     let java = Java::new()?;
     let (mut nodes, ports) = formatted()?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     let mut people =
         People { dir: nodes.dir().to_path_buf(), ports, come_in: Vec::new(), token: String::new() };
     let client_configs = people.settle()?;

@@ -1,12 +1,11 @@
 //! A share group (KIP-932) whose coordinators move between the implementations while its members consume.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
 use super::coordinator::{OFFSETS, reassign};
 use super::{A, HEAP, O, QUICK, agree, kind};
 use crate::cluster::coordinators::partition_of;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
-use crate::cluster::wire;
 use crate::share_members::{GROUP, PARTITIONS, PATIENT, SHORT, ShareMembers, TOPIC};
 use crate::tally::Tally;
 
@@ -21,11 +20,8 @@ fn moved() -> Result<()> {
         [QUICK, &SHORT, &PATIENT, &[("share.coordinator.state.topic.num.partitions", "1")]].concat();
     let mut nodes =
         Nodes::of_kinds(&[A, O, O], HEAP, "mixed-shares", Shape::Combined(3), Voters::Static, &settings)?;
-    nodes.start_all()?;
-    nodes.ready()?;
-    let code = wire::create_topic(nodes.ports()[0], TOPIC, PARTITIONS, 3)?;
-    ensure!(code == 0, "CreateTopics: error {code}");
-    nodes.whole(TOPIC)?;
+    nodes.start_and_wait()?;
+    nodes.create_in_sync(TOPIC, PARTITIONS, 3)?;
     let mut members = ShareMembers::start(nodes.dir(), &nodes.bootstrap())?;
     members.go_on().context("at first")?;
     for replicas in [[1, 2, 3], [2, 3, 1], [1, 2, 3]] {

@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
 use super::coordinator::{OFFSETS, reassign};
 use super::{A, HEAP, O, QUICK, agree, kind};
 use crate::cluster::coordinators::partition_of;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
-use crate::cluster::wire;
 use crate::tally::Tally;
 use crate::word_count::{GROUP, SHORT, TOPICS, WordCount};
 
@@ -24,12 +23,9 @@ pub fn run(tally: &mut Tally) {
 fn start(name: &str) -> Result<(Nodes, WordCount)> {
     let settings = [QUICK, &SHORT].concat();
     let mut nodes = Nodes::of_kinds(&[A, O, O], HEAP, name, Shape::Combined(3), Voters::Static, &settings)?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     for topic in TOPICS {
-        let code = wire::create_topic(nodes.ports()[0], topic, 3, 3)?;
-        ensure!(code == 0, "CreateTopics: error {code}");
-        nodes.whole(topic)?;
+        nodes.create_in_sync(topic, 3, 3)?;
     }
     let mut words = WordCount::start(nodes.dir(), &nodes.bootstrap(), TRANSACTION_TIMEOUT)?;
     words.goes_on().context("at first")?;
@@ -60,9 +56,7 @@ fn killed() -> Result<()> {
         words.goes_on().with_context(|| format!("with the coordinator on node {id}, {name}"))?;
         nodes.kill(id)?;
         words.goes_on().with_context(|| format!("after kill -9 of node {id}, {name}"))?;
-        nodes.start(id)?;
-        nodes.ready()?;
-        nodes.whole(OFFSETS)?;
+        nodes.rejoin(id, OFFSETS)?;
     }
     let lines = words.end()?;
     println!("      {lines} lines");

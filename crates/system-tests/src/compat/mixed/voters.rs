@@ -103,8 +103,7 @@ fn joins(old: System, new: System) -> Result<()> {
         Ok(quorum("--status")?.contains(&at) && status(4)? != "Observer")
     })?;
     ledger.until_more(SOME)?;
-    let verdict = ledger.close(&nodes)?;
-    println!("      {} records acknowledged and read back", verdict.records);
+    ledger.close_and_report(&nodes)?;
     agree::everything(&nodes, &[])
 }
 
@@ -114,8 +113,7 @@ fn raised(leads: System) -> Result<()> {
     let kinds = if leads == A { [A, O, O] } else { [O, A, A] };
     let name = format!("raised-by-{}", leads.name().replace(' ', "-"));
     let mut nodes = cluster(&name, &kinds, Shape::Combined(3), Voters::Static)?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
     nodes.whole(TOPIC)?;
     quorum::elect(&mut nodes, &ledger, leads)?;
@@ -169,13 +167,10 @@ fn raised(leads: System) -> Result<()> {
         let old =
             text.lines().find(|line| line.starts_with("controller.quorum.voters=")).context("voters")?;
         std::fs::write(&file, text.replace(old, &format!("controller.quorum.bootstrap.servers={servers}")))?;
-        nodes.start(id)?;
-        nodes.ready()?;
-        nodes.whole(TOPIC)?;
+        nodes.rejoin(id, TOPIC)?;
     }
     ledger.until_more(SOME)?;
-    let verdict = ledger.close(&nodes)?;
-    println!("      {} records acknowledged and read back", verdict.records);
+    ledger.close_and_report(&nodes)?;
     agree::everything(&nodes, &[TOPIC])
 }
 

@@ -313,11 +313,8 @@ fn lags(bootstrap: &str, groups: &[String]) -> Result<()> {
 fn kills(system: System) -> Result<()> {
     let makers = Makers::new()?;
     let mut nodes = Nodes::make(system, "cluster-coordinator", Shape::Combined(3), Voters::Static)?;
-    nodes.start_all()?;
-    nodes.ready()?;
-    let code = wire::create_topic(nodes.ports()[0], TOPIC, 3, 3)?;
-    ensure!(code == 0, "CreateTopics: error {code}");
-    nodes.whole(TOPIC)?;
+    nodes.start_and_wait()?;
+    nodes.create_in_sync(TOPIC, 3, 3)?;
     let mut crowd = Crowd::start(&nodes, &makers)?;
     crowd.goes_on().context("before any fault")?;
     nodes.whole(OFFSETS)?;
@@ -339,9 +336,7 @@ fn kills(system: System) -> Result<()> {
         if hit.len() == 1 {
             lags(&nodes.bootstrap(), &crowd.groups()).context("with a dead server in the list")?;
         }
-        nodes.start(id)?;
-        nodes.ready()?;
-        nodes.whole(TOPIC)?;
+        nodes.rejoin(id, TOPIC)?;
         nodes.whole(OFFSETS)?;
     }
     // Restore the preferred leaders immediately.
@@ -368,10 +363,8 @@ fn coordinator(nodes: &Nodes, group: &str) -> Result<i32> {
 fn without_controller(system: System) -> Result<()> {
     let makers = Makers::new()?;
     let mut nodes = Nodes::make(system, "cluster-only-controller", Shape::Split(2, 1), Voters::Static)?;
-    nodes.start_all()?;
-    nodes.ready()?;
-    let code = wire::create_topic(nodes.ports()[0], TOPIC, 3, 2)?;
-    ensure!(code == 0, "CreateTopics: error {code}");
+    nodes.start_and_wait()?;
+    nodes.create_topic(TOPIC, 3, 2)?;
     let mut crowd = Crowd::start(&nodes, &makers)?;
     crowd.goes_on().context("before any fault")?;
     let controller = nodes.controller()?;

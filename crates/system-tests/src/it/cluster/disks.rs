@@ -51,8 +51,7 @@ fn cluster(system: System, name: &str, count: usize) -> Result<Nodes> {
     let shape = Shape::Combined(count);
     let kinds = [system];
     let mut nodes = Nodes::of_kinds(&kinds, HEAP_OF_SERVER, name, shape, Voters::Static, TWO_DIRS)?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     Ok(nodes)
 }
 
@@ -213,9 +212,7 @@ fn vanished(system: System, is_target: bool) -> Result<()> {
     // With the disk restored, the node recovers all replicas.
     nodes.kill(1)?;
     fs::rename(away.with_extension("away"), &away)?;
-    nodes.start(1)?;
-    nodes.ready()?;
-    nodes.whole(TOPIC)?;
+    nodes.rejoin(1, TOPIC)?;
     if !is_target {
         replaced(&mut nodes, &big)?;
     }
@@ -229,9 +226,7 @@ fn replaced(nodes: &mut Nodes, records: &[u8]) -> Result<()> {
     ensure!(count(&kept, TOPIC) < 4, "some partitions lie in {} alone", new.display());
     fs::remove_dir_all(&new)?;
     nodes.format_as(1, CLUSTER, &["-g"])?;
-    nodes.start(1)?;
-    nodes.ready()?;
-    nodes.whole(TOPIC)?;
+    nodes.rejoin(1, TOPIC)?;
     let bytes = |id: i32, partition: i32| -> u64 {
         let dirs = nodes.node(id).dirs().into_iter().map(|dir| dir.join(format!("{TOPIC}-{partition}")));
         let files = dirs.flat_map(|dir| fs::read_dir(dir).into_iter().flatten().flatten());
@@ -265,8 +260,7 @@ fn rebalanced() -> Result<()> {
         }
         nodes.format_as(id, CLUSTER, &[])?;
     }
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     create(&nodes, TOPIC, "1,1,1,1,1,1,1,1")?;
     let port = nodes.node(1).port.context("a port")?;
     let big = batch::Batch::of(batch::record(0, &[b'x'; 900_000]), 1).bytes();

@@ -47,9 +47,7 @@ struct Clients {
 
 impl Clients {
     fn start(nodes: &Nodes) -> Result<Clients> {
-        let code = wire::create_topic(nodes.ports()[0], CLIENTS, 3, 3)?;
-        ensure!(code == 0, "CreateTopics: error {code}");
-        nodes.whole(CLIENTS)?;
+        nodes.create_in_sync(CLIENTS, 3, 3)?;
         let (dir, bootstrap) = (nodes.dir(), nodes.bootstrap());
         let java = match machine::lacking(&[Need::Jdk, Need::Maven]).first() {
             Some(need) => {
@@ -130,11 +128,9 @@ fn cluster(system: System, name: &str, small: &[i32]) -> Result<(Nodes, Ledger, 
         disks.push(Mounted::at(&data, 128)?);
         nodes.format_as(*id, CLUSTER, &[])?;
     }
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
-    let code = wire::create_topic(nodes.ports()[0], BALLAST, 1, 3)?;
-    ensure!(code == 0, "CreateTopics: error {code}");
+    nodes.create_topic(BALLAST, 1, 3)?;
     nodes.whole(TOPIC)?;
     nodes.whole(BALLAST)?;
     Ok((nodes, ledger, disks))
@@ -167,17 +163,10 @@ fn some(system: System, small: &[i32]) -> Result<()> {
         for other in [1, 2, 3].into_iter().filter(|id| id != one) {
             nodes.kill(other)?;
             ledger.until_more(SOME)?;
-            nodes.start(other)?;
-            nodes.ready()?;
-            nodes.whole(TOPIC)?;
+            nodes.rejoin(other, TOPIC)?;
         }
     }
-    let verdict = ledger.close(&nodes)?;
-    println!(
-        "      {} records acknowledged and read back; the longest gap between acknowledgements was {} ms",
-        verdict.records,
-        verdict.silence.as_millis()
-    );
+    ledger.close_and_report(&nodes)?;
     clients.verify(&nodes)?;
     drop(disks);
     nodes.no_panic()
@@ -194,16 +183,14 @@ fn all(system: System) -> Result<()> {
     for id in everybody {
         nodes.kill(id)?;
     }
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     until("the ballast can be read", &nodes, || Ok(batch::end_offset(leader_port(&nodes)?, BALLAST)? > 0))?;
     make_room(&mut nodes, &everybody)?;
     nodes.whole(TOPIC)?;
     ledger.until_more(SOME)?;
     clients.go_on(&nodes)?;
     clients.verify(&nodes)?;
-    let verdict = ledger.close(&nodes)?;
-    println!("      {} records acknowledged and read back", verdict.records);
+    ledger.close_and_report(&nodes)?;
     drop(disks);
     nodes.no_panic()
 }

@@ -101,9 +101,7 @@ pub fn outages(tally: &mut Tally, system: System) {
             let id = nodes.leader(TOPIC, partition)?;
             nodes.kill(id)?;
             ledger.until_more(SOME)?;
-            nodes.start(id)?;
-            nodes.ready()?;
-            nodes.whole(TOPIC)?;
+            nodes.rejoin(id, TOPIC)?;
         }
         finish(nodes, ledger)
     });
@@ -124,8 +122,7 @@ pub fn outages(tally: &mut Tally, system: System) {
         for id in 1..=3 {
             nodes.kill(id)?;
         }
-        nodes.start_all()?;
-        nodes.ready()?;
+        nodes.start_and_wait()?;
         ledger.until_more(SOME)?;
         nodes.whole(TOPIC)?;
         finish(nodes, ledger)
@@ -156,9 +153,7 @@ pub fn rolling(tally: &mut Tally, system: System) {
         for id in 1..=3 {
             nodes.stop(id)?;
             ledger.until_more(SOME)?;
-            nodes.start(id)?;
-            nodes.ready()?;
-            nodes.whole(TOPIC)?;
+            nodes.rejoin(id, TOPIC)?;
         }
         finish(nodes, ledger)
     });
@@ -172,16 +167,12 @@ pub fn wipe(tally: &mut Tally, system: System) {
         nodes.stop(id)?;
         nodes.wipe(id)?;
         ledger.until_more(SOME)?;
-        nodes.start(id)?;
-        nodes.ready()?;
-        nodes.whole(TOPIC)?;
+        nodes.rejoin(id, TOPIC)?;
         // It has refetched everything, so the cluster must survive the loss of each other node.
         for other in (1..=3).filter(|other| *other != id) {
             nodes.kill(other)?;
             ledger.until_more(SOME)?;
-            nodes.start(other)?;
-            nodes.ready()?;
-            nodes.whole(TOPIC)?;
+            nodes.rejoin(other, TOPIC)?;
         }
         finish(nodes, ledger)
     });
@@ -190,8 +181,7 @@ pub fn wipe(tally: &mut Tally, system: System) {
 /// Starts three combined nodes and a ledger.
 fn three(system: System, name: &str) -> Result<(Nodes, Ledger)> {
     let mut nodes = Nodes::make(system, &format!("cluster-{name}"), THREE, Voters::Static)?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     let ledger = Ledger::open(&nodes, TOPIC, PARTITIONS, 3)?;
     nodes.whole(TOPIC)?;
     ledger.until_more(SOME)?;
@@ -204,9 +194,7 @@ fn killed(system: System, name: &str, choose: impl Fn(&Nodes) -> Result<i32>) ->
     let id = choose(&nodes)?;
     nodes.kill(id)?;
     ledger.until_more(SOME)?;
-    nodes.start(id)?;
-    nodes.ready()?;
-    nodes.whole(TOPIC)?;
+    nodes.rejoin(id, TOPIC)?;
     ledger.until_more(SOME)?;
     finish(nodes, ledger)
 }
@@ -230,11 +218,6 @@ fn produce(nodes: &Nodes, topic: &str, partition: i32, records: &[u8]) -> Result
 }
 
 fn finish(nodes: Nodes, ledger: Ledger) -> Result<()> {
-    let verdict = ledger.close(&nodes)?;
-    println!(
-        "      {} records acknowledged and read back; the longest gap between acknowledgements was {} ms",
-        verdict.records,
-        verdict.silence.as_millis()
-    );
+    ledger.close_and_report(&nodes)?;
     nodes.no_panic()
 }

@@ -74,9 +74,7 @@ fn any_may_go(mut nodes: Nodes) -> Result<()> {
         ledger.until_more(SOME)?;
         let other = nodes.controller()?;
         ensure!(other != id, "node {id} leads and is dead");
-        nodes.start(id)?;
-        nodes.ready()?;
-        nodes.whole(TOPIC)?;
+        nodes.rejoin(id, TOPIC)?;
     }
     super::finish(nodes, ledger)
 }
@@ -96,8 +94,7 @@ fn by_hand(system: System) -> Result<()> {
 
 fn by_themselves(system: System) -> Result<()> {
     let mut nodes = one_and_two(system, "themselves", &[("controller.quorum.auto.join.enable", "true")])?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     voters(&nodes, &[1, 2, 3])?;
     any_may_go(nodes)
 }

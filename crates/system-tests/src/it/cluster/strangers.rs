@@ -47,8 +47,7 @@ pub fn run(tally: &mut Tally, system: System) {
 
 fn all(system: System) -> Result<()> {
     let mut nodes = Nodes::make(system, "cluster-strangers", Shape::Combined(3), Voters::Static)?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
     nodes.whole(TOPIC)?;
     for (name, key, version) in AMONG_NODES {
@@ -65,8 +64,7 @@ fn all(system: System) -> Result<()> {
     // The epoch is now high enough to have earlier epochs to test with.
     controller(&nodes)?;
     ledger.until_more(SOME)?;
-    let code = super::wire::create_topic(nodes.ports()[0], "afterwards", 1, 3)?;
-    ensure!(code == 0, "CreateTopics: error {code}");
+    nodes.create_topic("afterwards", 1, 3)?;
     nodes.ready()?;
     nodes.whole(TOPIC)?;
     let there: Vec<bool> = (1..=3).map(|id| nodes.is_there(id)).collect();

@@ -175,8 +175,7 @@ impl Env {
 
 /// Starts the stopped nodes and waits until they serve.
 pub fn start(nodes: &mut Nodes) -> Result<()> {
-    nodes.start_all()?;
-    nodes.ready().map(drop)
+    nodes.start_and_wait()
 }
 
 /// Returns the command `ottla LINE FILE`, with node 1's configuration file and environment.

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 
 use super::nodes::{Nodes, Shape, Voters};
-use super::wire;
 use crate::cluster::checker::{Operation, Outcome, What, anomalies};
 use crate::server::System;
 use crate::tally::Tally;
@@ -34,11 +33,8 @@ pub fn run(tally: &mut Tally, system: System) {
 fn trouble(system: System, seed: u64) -> Result<()> {
     let mut nodes =
         Nodes::make(system, &format!("cluster-history-{seed}"), Shape::Combined(3), Voters::Static)?;
-    nodes.start_all()?;
-    nodes.ready()?;
-    let code = wire::create_topic(nodes.ports()[0], TOPIC, PARTITIONS, 3)?;
-    ensure!(code == 0, "CreateTopics: error {code}");
-    nodes.whole(TOPIC)?;
+    nodes.start_and_wait()?;
+    nodes.create_in_sync(TOPIC, PARTITIONS, 3)?;
     let at = |port: u16| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let places: Places = nodes.all.iter().filter_map(|n| Some((n.id, at(n.port?)))).collect();
     let workload = Workload::start(&places, TOPIC, PARTITIONS, PROCESSES);
@@ -80,8 +76,7 @@ fn trouble(system: System, seed: u64) -> Result<()> {
                 }
             }
         }
-        nodes.start_all()?;
-        nodes.ready()?;
+        nodes.start_and_wait()?;
         nodes.whole(TOPIC)?;
         workload.until_more(50, SOON)?;
     }

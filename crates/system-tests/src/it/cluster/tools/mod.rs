@@ -10,7 +10,6 @@ use anyhow::{Context, Result, ensure};
 
 use super::ledger::Ledger;
 use super::nodes::{Nodes, Shape, Voters};
-use super::wire;
 use crate::machine::Need;
 use crate::peers;
 use crate::process;
@@ -49,8 +48,7 @@ fn cluster_of(system: System, name: &str, shape: Shape, settings: &[(&str, &str)
     let name = format!("cluster-tools-{name}");
     let heap: &[&str] = &["-Xmx384m", "-XX:TieredStopAtLevel=1"];
     let mut nodes = Nodes::of_kinds(&[system], heap, &name, shape, Voters::Static, settings)?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     Ok(nodes)
 }
 
@@ -145,9 +143,7 @@ fn cluster(system: System) -> Result<()> {
 fn verifiable(system: System) -> Result<()> {
     let mut nodes = cluster_of(system, "verifiable", Shape::Combined(3), &[])?;
     let bootstrap = nodes.bootstrap();
-    let code = wire::create_topic(nodes.ports()[0], TOPIC, 3, 3)?;
-    ensure!(code == 0, "CreateTopics: error {code}");
-    nodes.whole(TOPIC)?;
+    nodes.create_in_sync(TOPIC, 3, 3)?;
     let jars = peers::install()?;
     let count = "3000";
     let mut command = peers::tool(&jars, "kafka-verifiable-producer")?;
@@ -202,11 +198,6 @@ fn json(line: &str) -> Option<serde_json::Value> {
 }
 
 fn finish(nodes: &Nodes, ledger: Ledger) -> Result<()> {
-    let verdict = ledger.close(nodes)?;
-    println!(
-        "      {} records acknowledged and read back; the longest gap between acknowledgements was {} ms",
-        verdict.records,
-        verdict.silence.as_millis()
-    );
+    ledger.close_and_report(nodes)?;
     nodes.no_panic()
 }

@@ -112,9 +112,7 @@ pub fn elections(system: System) -> Result<()> {
     let id = nodes.leader(TOPIC, 0)?;
     nodes.kill(id)?;
     ledger.until_more(SOME)?;
-    nodes.start(id)?;
-    nodes.ready()?;
-    nodes.whole(TOPIC)?;
+    nodes.rejoin(id, TOPIC)?;
     ensure!(nodes.leader(TOPIC, 0)? != id, "the leadership came back by itself, so the check proves nothing");
     elect(&["--election-type", "preferred", "--all-topic-partitions"])?;
     programs::until("led by the preferred", SOON, || {
@@ -167,8 +165,6 @@ pub fn elections(system: System) -> Result<()> {
             ensure!(logs.contains(line), "no node has logged `{line}`");
         }
     }
-    nodes.start(2)?;
-    nodes.ready()?;
-    nodes.whole(TOPIC)?;
+    nodes.rejoin(2, TOPIC)?;
     finish(&nodes, ledger)
 }

@@ -87,8 +87,7 @@ pub fn change(system: System) -> Result<()> {
     let heap: &[&str] = &["-Xmx384m", "-XX:TieredStopAtLevel=1"];
     let (shape, voters) = (Shape::Split(1, 3), Voters::First(2));
     let mut nodes = Nodes::of_kinds(&[system], heap, "cluster-tools-voters", shape, voters, &[])?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     let ledger = Ledger::open(&nodes, TOPIC, 2, 1)?;
     roles(&nodes, 1, 1, 2)?;
     let bootstrap = nodes.bootstrap();
@@ -100,8 +99,7 @@ pub fn change(system: System) -> Result<()> {
     ledger.until_more(SOME)?;
     // The new voter must count: with an old one down, the majority needs it.
     nodes.kill(2)?;
-    let code = super::wire::create_topic(nodes.ports()[0], "needs-the-new-voter", 1, 1)?;
-    ensure!(code == 0, "CreateTopics: error {code}");
+    nodes.create_topic("needs-the-new-voter", 1, 1)?;
     nodes.start(2)?;
     roles(&nodes, 1, 2, 1)?;
     let meta = std::fs::read_to_string(nodes.node(4).data().join("meta.properties"))?;

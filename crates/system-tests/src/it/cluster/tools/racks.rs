@@ -7,7 +7,6 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use super::super::nodes::{Nodes, Shape, Voters};
-use super::super::wire;
 use super::SOON;
 use crate::machine::Need;
 use crate::process;
@@ -29,11 +28,8 @@ pub fn run(system: System) -> Result<()> {
         text.push_str(&format!("broker.rack=rack-{}\n", node.id));
         std::fs::write(node.file(), text)?;
     }
-    nodes.start_all()?;
-    nodes.ready()?;
-    let code = wire::create_topic(nodes.ports()[0], TOPIC, 1, 3)?;
-    ensure!(code == 0, "CreateTopics: error {code}");
-    nodes.whole(TOPIC)?;
+    nodes.start_and_wait()?;
+    nodes.create_in_sync(TOPIC, 1, 3)?;
     let file = nodes.dir().join("lines");
     let line = |n: usize| format!("{n} {}\n", "x".repeat(1000));
     std::fs::write(&file, (0..RECORDS).map(line).collect::<String>())?;
@@ -70,9 +66,7 @@ pub fn run(system: System) -> Result<()> {
     let leader = nodes.leader(TOPIC, 0)?;
     let found = most(&format!("rack-{near}"))?;
     ensure!(found == leader, "without node {near}: read from node {found}, and {leader} leads");
-    nodes.start(near)?;
-    nodes.ready()?;
-    nodes.whole(TOPIC)?;
+    nodes.rejoin(near, TOPIC)?;
     let found = most(&format!("rack-{near}"))?;
     ensure!(found == near, "rack-{near} again: read from node {found}, and {leader} leads");
     nodes.no_panic()

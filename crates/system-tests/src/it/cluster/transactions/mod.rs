@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 
 use super::nodes::{Nodes, Shape, Voters};
-use super::wire;
 use crate::machine::Need;
 use crate::peers::HEAP_OF_SERVER;
 use crate::programs::{self, Librdkafka};
@@ -53,13 +52,10 @@ fn kills(system: System, libraries: &[&'static Library]) -> Result<()> {
     let shape = Shape::Combined(3);
     let mut nodes =
         Nodes::of_kinds(&[system], HEAP_OF_SERVER, "cluster-transactions", shape, Voters::Static, SETTINGS)?;
-    nodes.start_all()?;
-    nodes.ready()?;
+    nodes.start_and_wait()?;
     let outputs = libraries.iter().map(|library| (library.output, 3));
     for (topic, partitions) in outputs.chain([(INPUT, 6)]) {
-        let code = wire::create_topic(nodes.ports()[0], topic, partitions, 3)?;
-        ensure!(code == 0, "CreateTopics of {topic}: error {code}");
-        nodes.whole(topic)?;
+        nodes.create_in_sync(topic, partitions, 3)?;
     }
     let (dir, bootstrap) = (nodes.dir().to_owned(), nodes.bootstrap());
     let mut feeder = Librdkafka::produce(&dir, &bootstrap, INPUT, "order")?;
