@@ -20,6 +20,7 @@ pub mod peers;
 mod ports;
 pub mod programs;
 pub mod results;
+mod retry;
 pub mod server;
 pub mod share_members;
 pub mod store;

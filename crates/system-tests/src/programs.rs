@@ -9,12 +9,13 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::machine::Need;
 use crate::peers::{self, Jars};
+use crate::retry::retry;
 use crate::{install, process};
 
 /// How long a program may take to exit after it is asked to stop.
@@ -306,16 +307,8 @@ pub fn acknowledged(book: &Path) -> Result<Vec<(usize, i32, i64)>> {
 
 /// Polls `ready` until it returns true. Errors are retried until `limit` expires.
 pub fn until(what: &str, limit: Duration, mut ready: impl FnMut() -> Result<bool>) -> Result<()> {
-    let start = Instant::now();
-    loop {
-        let last = ready();
-        match last {
-            Ok(true) => return Ok(()),
-            Ok(false) if start.elapsed() > limit => {
-                bail!("timed out waiting for: {what} ({} s)", limit.as_secs())
-            }
-            Err(error) if start.elapsed() > limit => return Err(error.context(what.to_owned())),
-            _ => thread::sleep(Duration::from_millis(100)),
-        }
-    }
+    retry(limit, 100, || {
+        ensure!(ready().context(what.to_owned())?, "timed out waiting for: {what} ({} s)", limit.as_secs());
+        Ok(())
+    })
 }

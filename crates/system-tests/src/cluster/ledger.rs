@@ -20,6 +20,7 @@ use crate::batch::{self, Batch};
 use crate::frame;
 use crate::machine::Need;
 use crate::process;
+use crate::retry::retry;
 
 /// How long a producer retries one record. It is generous because a JVM can take half a minute to start on a
 /// busy machine.
@@ -126,13 +127,7 @@ impl Ledger {
                 book.with_context(|| format!("the writer of partition {partition}"))?,
             );
         }
-        let start = Instant::now();
-        loop {
-            match self.read_back(nodes, &books) {
-                Err(_) if start.elapsed() < SHOWN => thread::sleep(Duration::from_millis(200)),
-                verdict => return verdict,
-            }
-        }
+        retry(SHOWN, 200, || self.read_back(nodes, &books))
     }
 
     /// Like [`Ledger::close`], and prints the verdict.
@@ -298,15 +293,8 @@ fn request(topic: &str, partition: i32, records: &[u8]) -> Vec<u8> {
 }
 
 /// Retries until the attempt succeeds.
-fn until<T>(what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let start = Instant::now();
-    loop {
-        match attempt() {
-            Ok(value) => return Ok(value),
-            Err(error) if start.elapsed() > RETRY_TIMEOUT => return Err(error.context(what.to_owned())),
-            Err(_) => thread::sleep(Duration::from_millis(20)),
-        }
-    }
+fn until<T>(what: &str, attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    retry(RETRY_TIMEOUT, 20, attempt).context(what.to_owned())
 }
 
 #[cfg(test)]

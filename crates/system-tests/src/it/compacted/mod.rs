@@ -7,12 +7,13 @@ mod streams;
 mod tester;
 
 use std::fs;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
 use super::{no_panic, ops};
 use crate::machine::Need;
+use crate::retry::retry;
 use crate::server::{Server, Site, System};
 use crate::tally::Tally;
 
@@ -86,12 +87,6 @@ fn ask(port: u16, method: &str, path: &str, body: &str) -> Result<String> {
 }
 
 /// Retries until `attempt` succeeds. After `limit`, returns its last error.
-fn eventually(limit: Duration, mut attempt: impl FnMut() -> Result<()>) -> Result<()> {
-    let started = Instant::now();
-    loop {
-        match attempt() {
-            Err(_) if started.elapsed() < limit => std::thread::sleep(Duration::from_millis(100)),
-            ended => return ended,
-        }
-    }
+fn eventually(limit: Duration, attempt: impl FnMut() -> Result<()>) -> Result<()> {
+    retry(limit, 100, attempt)
 }

@@ -6,14 +6,14 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 use crate::it::{Background, run_command, run_ok};
 use crate::process::{self, Output, scratch};
+use crate::retry::retry;
 use crate::server::no_panic;
 use crate::{dist, machine};
 
@@ -78,14 +78,8 @@ pub(in crate::it) fn strings(list: &Value) -> Vec<String> {
 }
 
 /// Calls `attempt` until it succeeds, and returns its last error if it never does.
-pub(in crate::it) fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let start = Instant::now();
-    loop {
-        match attempt() {
-            Err(_) if start.elapsed() < TIMEOUT / 2 => thread::sleep(Duration::from_millis(200)),
-            outcome => return outcome,
-        }
-    }
+pub(in crate::it) fn eventually<T>(attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    retry(TIMEOUT / 2, 200, attempt)
 }
 
 /// A network namespace, which lives as long as this value.

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::command_output::CommandOutput;
 use crate::process;
+use crate::retry::retry;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -297,15 +298,6 @@ pub fn tail(text: &str) -> String {
 /// Polls until the condition holds, and returns how long that took.
 pub fn until(what: &str, limit: Duration, mut look: impl FnMut() -> Result<bool>) -> Result<Duration> {
     let start = Instant::now();
-    loop {
-        let last = look();
-        if matches!(last, Ok(true)) {
-            return Ok(start.elapsed());
-        }
-        if start.elapsed() > limit {
-            return Err(last.err().unwrap_or_else(|| anyhow::anyhow!("the condition is false")))
-                .with_context(|| format!("not within {limit:?}: {what}"));
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    retry(limit, 50, || look()?.then(|| start.elapsed()).context("the condition is false"))
+        .with_context(|| format!("not within {limit:?}: {what}"))
 }
