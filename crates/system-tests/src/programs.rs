@@ -111,6 +111,23 @@ pub fn tool(name: &str, arguments: &[&str]) -> Result<String> {
     process::checked(tool.args(arguments), TOOL)
 }
 
+/// Runs a command that must exit with status 1 and print each of `words` on either stream.
+pub fn expect_failure(command: &mut Command, words: &[&str]) -> Result<()> {
+    let output = process::capture(command, Duration::from_secs(60))?;
+    ensure!(
+        output.status.code() == Some(1),
+        "expected exit status 1, got {}{}",
+        output.status,
+        output.tail()
+    );
+    let all = format!("{}{}", output.stdout, output.stderr);
+    for word in words {
+        ensure!(all.contains(word), "the output lacks `{word}`:{}", output.tail());
+    }
+    ensure!(!all.contains("panicked at"), "it panicked:{}", output.tail());
+    Ok(())
+}
+
 /// A background program that runs until its standard input is closed. It is killed on drop.
 pub struct Program {
     name: String,

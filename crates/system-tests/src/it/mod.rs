@@ -54,6 +54,7 @@ use crate::batch;
 use crate::dist;
 use crate::machine::{self, Need};
 use crate::process::{self, Output, scratch};
+use crate::programs::expect_failure;
 use crate::server::{Server, Site, System, no_panic};
 use crate::tally::Tally;
 
@@ -327,23 +328,6 @@ fn run_ok(command: &mut Command) -> Result<String> {
     process::checked(command, LIMIT)
 }
 
-/// Runs a command that must exit with status 1 and print each of `words` on either stream.
-fn expect_failure(command: &mut Command, words: &[&str]) -> Result<()> {
-    let output = run_command(command)?;
-    ensure!(
-        output.status.code() == Some(1),
-        "expected exit status 1, got {}{}",
-        output.status,
-        output.tail()
-    );
-    let all = format!("{}{}", output.stdout, output.stderr);
-    for word in words {
-        ensure!(all.contains(word), "the output lacks `{word}`:{}", output.tail());
-    }
-    ensure!(!all.contains("panicked at"), "it panicked:{}", output.tail());
-    Ok(())
-}
-
 /// Writes a copy of the default configuration with these properties overridden.
 fn config(dir: &Path, changes: &[(&str, &str)]) -> Result<PathBuf> {
     let stock = fs::read_to_string(dist::tree().join("config/kraft/server.properties"))?;
@@ -380,8 +364,12 @@ struct Background {
 
 impl Background {
     fn spawn(command: &mut Command, log: PathBuf) -> Result<Background> {
+        Background::with_input(command, Stdio::null(), log)
+    }
+
+    fn with_input(command: &mut Command, input: Stdio, log: PathBuf) -> Result<Background> {
         let file = File::create(&log)?;
-        command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
+        command.stdin(input).stdout(file.try_clone()?).stderr(file);
         let child = command.spawn().with_context(|| process::shown(command))?;
         Ok(Background { child, log })
     }

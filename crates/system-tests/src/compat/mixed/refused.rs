@@ -14,7 +14,7 @@ use crate::batch::{Batch, record, signed};
 use crate::cluster::wire;
 use crate::frame::Bytes;
 use crate::peers;
-use crate::process::{self, Output};
+use crate::process;
 use crate::server::{Server, Site, System};
 use crate::tally::Tally;
 
@@ -243,19 +243,7 @@ fn kraft_version(level: u8) -> Batch {
 fn start_refused(site: &Site, words: &[&str]) -> Result<()> {
     let mut start = System::Ottla.program("kafka-server-start")?;
     start.arg(site.properties()).current_dir(&site.dir).env("LOG_DIR", site.dir.join("logs"));
-    let output: Output = process::capture(&mut start, LIMIT)?;
-    ensure!(
-        output.status.code() == Some(1),
-        "expected exit status 1, got {}{}",
-        output.status,
-        output.tail()
-    );
-    let all = format!("{}{}", output.stdout, output.stderr);
-    for word in words {
-        ensure!(all.contains(word), "the output lacks `{word}`:{}", output.tail());
-    }
-    ensure!(!all.contains("panicked at"), "it panicked:{}", output.tail());
-    Ok(())
+    programs::expect_failure(&mut start, words)
 }
 
 /// Kills each implementation at various points of its first start on the other's directory. Both must be able

@@ -1,15 +1,14 @@
 //! `ottla dev` with three nodes: the README's failover exercise and the messages it prints.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::Write as _;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::super::{contents, expect_failure, no_panic, ops, scratch};
+use super::super::{Background, contents, expect_failure, ops, scratch};
 use super::wire;
 use crate::machine::Need;
 use crate::server::{binary, free_ports};
@@ -29,62 +28,22 @@ pub fn run(tally: &mut Tally) {
     tally.check("the number of nodes in an existing directory cannot be changed", held);
 }
 
-/// An `ottla dev` process with a pipe to its standard input.
-struct Dev {
-    child: Child,
-    out: std::path::PathBuf,
+/// Starts `ottla dev` with a pipe to its standard input, and waits until it serves.
+fn start(dir: &Path, port: u16) -> Result<Background> {
+    let mut command = Command::new(binary());
+    command.args(["dev", "--nodes", "3", "--port", &port.to_string()]).current_dir(dir);
+    let mut dev = Background::with_input(&mut command, Stdio::piped(), dir.join("out"))?;
+    dev.until("Ctrl-C")?;
+    Ok(dev)
 }
 
-impl Dev {
-    fn start(dir: &Path, port: u16) -> Result<Dev> {
-        let out = dir.join("out");
-        let file = File::create(&out)?;
-        let mut command = Command::new(binary());
-        command.args(["dev", "--nodes", "3", "--port", &port.to_string()]).current_dir(dir);
-        command.stdin(Stdio::piped()).stdout(file.try_clone()?).stderr(file);
-        let mut dev = Dev { child: command.spawn()?, out };
-        dev.until("Ctrl-C")?;
-        Ok(dev)
-    }
-
-    fn text(&self) -> String {
-        fs::read_to_string(&self.out).unwrap_or_default()
-    }
-
-    fn until(&mut self, word: &str) -> Result<()> {
-        let start = Instant::now();
-        while !self.text().contains(word) {
-            let ended = self.child.try_wait()?;
-            ensure!(ended.is_none(), "the process exited without printing `{word}`:\n{}", self.text());
-            ensure!(start.elapsed() < LIMIT, "no `{word}` within {} s:\n{}", LIMIT.as_secs(), self.text());
-            thread::sleep(Duration::from_millis(5));
-        }
-        Ok(())
-    }
-
-    /// Returns the node ids and pids in its output.
-    fn pids(&self) -> Vec<(i32, u32)> {
-        let text = self.text();
-        let line = |line: &str| {
-            let (node, rest) = line.trim().strip_prefix("node ")?.split_once("pid ")?;
-            Some((node.trim().parse().ok()?, rest.split_whitespace().next()?.parse().ok()?))
-        };
-        text.lines().filter_map(line).collect()
-    }
-
-    fn end(mut self) -> Result<()> {
-        process::signal(self.child.id(), "INT");
-        let status = process::wait(&mut self.child, LIMIT)?.context("still there after Ctrl-C")?;
-        ensure!(status.success(), "the process exited with {status}:\n{}", self.text());
-        no_panic(&self.text())
-    }
-}
-
-impl Drop for Dev {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+/// Returns the node ids and pids in its output.
+fn pids(dev: &Background) -> Vec<(i32, u32)> {
+    let line = |line: &str| {
+        let (node, rest) = line.trim().strip_prefix("node ")?.split_once("pid ")?;
+        Some((node.trim().parse().ok()?, rest.split_whitespace().next()?.parse().ok()?))
+    };
+    dev.text().lines().filter_map(line).collect()
 }
 
 /// Returns the first of six consecutive free ports.
@@ -130,8 +89,8 @@ fn until_polled(dir: &Path, port: u16) -> Result<()> {
 fn exercise() -> Result<()> {
     let dir = scratch("cluster-dev")?;
     let port = port()?;
-    let mut dev = Dev::start(&dir, port)?;
-    let pids = dev.pids();
+    let mut dev = start(&dir, port)?;
+    let pids = pids(&dev);
     ensure!(pids.len() == 3, "three nodes with their pids:\n{}", dev.text());
     ensure!(dev.text().lines().count() <= 24, "one screen:\n{}", dev.text());
     let code = wire::create_topic(port, TOPIC, 1, 3)?;
@@ -154,28 +113,25 @@ fn exercise() -> Result<()> {
     dev.child.stdin.as_mut().context("its input")?.write_all(b"\n")?;
     dev.until(&format!("node {leader} starts again"))?;
     dev.until(&format!("node {leader} is back and serves clients"))?;
-    dev.end()?;
+    dev.end("INT")?;
     let running = pids.iter().filter(|(_, pid)| process::signal(*pid, "0"));
     ensure!(running.count() == 0, "a node is still there");
 
-    let dev = Dev::start(&dir, port)?;
+    let dev = start(&dir, port)?;
     let read = kcat(port, &["-C", "-e", "-q"], None)?;
     ensure!(read == fs::read_to_string(&lines)?, "the same data again, not:\n{read}");
-    dev.end()
+    dev.end("INT").map(drop)
 }
 
 fn orphans() -> Result<()> {
     let dir = scratch("cluster-dev-orphans")?;
-    let dev = Dev::start(&dir, port()?)?;
-    let pids = dev.pids();
+    let dev = start(&dir, port()?)?;
+    let pids = pids(&dev);
     ensure!(pids.len() == 3, "three nodes:\n{}", dev.text());
     drop(dev);
-    let start = Instant::now();
-    while pids.iter().any(|(_, pid)| process::signal(*pid, "0")) {
-        ensure!(start.elapsed() < LIMIT, "a node outlives dev");
-        thread::sleep(Duration::from_millis(10));
-    }
-    Ok(())
+    programs::until("the nodes end with dev", LIMIT, || {
+        Ok(pids.iter().all(|(_, pid)| !process::signal(*pid, "0")))
+    })
 }
 
 fn held() -> Result<()> {
