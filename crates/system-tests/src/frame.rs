@@ -66,6 +66,41 @@ impl Bytes {
     }
 }
 
+/// A cursor over a response.
+pub struct Reader<'b>(pub &'b [u8]);
+
+impl<'b> Reader<'b> {
+    pub fn take(&mut self, count: usize) -> Result<&'b [u8]> {
+        let (taken, rest) = self.0.split_at_checked(count).context("the response is truncated")?;
+        self.0 = rest;
+        Ok(taken)
+    }
+
+    pub fn i16(&mut self) -> Result<i16> {
+        let bytes = self.take(2)?;
+        Ok(i16::from_be_bytes([bytes[0], bytes[1]]))
+    }
+
+    pub fn i32(&mut self) -> Result<i32> {
+        let bytes = self.take(4)?;
+        Ok(i32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]))
+    }
+
+    pub fn i64(&mut self) -> Result<i64> {
+        Ok(i64::from_be_bytes(self.take(8)?.try_into()?))
+    }
+
+    /// Reads a nullable string; null is empty.
+    pub fn string(&mut self) -> Result<&'b str> {
+        let length = self.i16()?.max(0) as usize;
+        Ok(str::from_utf8(self.take(length)?)?)
+    }
+
+    pub fn ids(&mut self) -> Result<Vec<i32>> {
+        (0..self.i32()?).map(|_| self.i32()).collect()
+    }
+}
+
 /// Returns a length-prefixed request with header v1, or v2 if `flexible`.
 pub fn request(key: i16, version: i16, correlation: i32, flexible: bool, body: Bytes) -> Vec<u8> {
     let header = Bytes::new().i16(key).i16(version).i32(correlation).string("judge");

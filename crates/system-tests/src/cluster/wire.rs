@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
-use crate::frame::{self, Bytes, CREATE_TOPICS, METADATA};
+use crate::frame::{self, Bytes, CREATE_TOPICS, METADATA, Reader};
 
 const FIND_COORDINATOR: i16 = 10;
 const DELETE_TOPICS: i16 = 20;
@@ -32,38 +32,6 @@ pub struct View {
     /// The clients' port of each broker that is not fenced.
     pub brokers: BTreeMap<i32, u16>,
     pub partitions: BTreeMap<(String, i32), Partition>,
-}
-
-/// A cursor over a response.
-struct Reader<'b>(&'b [u8]);
-
-impl<'b> Reader<'b> {
-    fn take(&mut self, count: usize) -> Result<&'b [u8]> {
-        let (taken, rest) = self.0.split_at_checked(count).context("the response is truncated")?;
-        self.0 = rest;
-        Ok(taken)
-    }
-
-    fn i16(&mut self) -> Result<i16> {
-        Ok(i16::from_be_bytes(self.take(2)?.try_into()?))
-    }
-
-    fn i32(&mut self) -> Result<i32> {
-        Ok(i32::from_be_bytes(self.take(4)?.try_into()?))
-    }
-
-    fn i64(&mut self) -> Result<i64> {
-        Ok(i64::from_be_bytes(self.take(8)?.try_into()?))
-    }
-
-    fn string(&mut self) -> Result<String> {
-        let length = usize::try_from(self.i16()?).unwrap_or(0);
-        Ok(String::from_utf8_lossy(self.take(length)?).into_owned())
-    }
-
-    fn ids(&mut self) -> Result<Vec<i32>> {
-        (0..self.i32()?).map(|_| self.i32()).collect()
-    }
 }
 
 /// Returns the metadata of the broker at `port`, with the short polling timeout.
@@ -95,7 +63,7 @@ fn view_within(at: SocketAddr, timeout: Duration) -> Result<View> {
     at.i32()?;
     for _ in 0..at.i32()? {
         at.i16()?;
-        let name = at.string()?;
+        let name = at.string()?.to_owned();
         at.take(1)?;
         for _ in 0..at.i32()? {
             at.i16()?;

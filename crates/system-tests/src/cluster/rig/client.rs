@@ -13,7 +13,7 @@ use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::net::{AddressFamily, SocketType, sockopt};
 
 use super::{TIMEOUT, wait_for};
-use crate::frame::{self, API_VERSIONS, Bytes, CREATE_TOPICS, FETCH, METADATA, PRODUCE};
+use crate::frame::{self, API_VERSIONS, Bytes, CREATE_TOPICS, FETCH, METADATA, PRODUCE, Reader};
 
 const LIST_OFFSETS: i16 = 2;
 const OFFSET_COMMIT: i16 = 8;
@@ -31,40 +31,7 @@ const REQUEST_TIMEOUT_MS: i32 = 100_000;
 /// The bytes of a record batch before its first record.
 pub const BATCH_HEADER: usize = 61;
 
-/// A cursor over a response.
-pub struct Reader<'b>(&'b [u8]);
-
 impl<'b> Reader<'b> {
-    fn take(&mut self, count: usize) -> Result<&'b [u8]> {
-        let (taken, rest) = self.0.split_at_checked(count).context("the response is truncated")?;
-        self.0 = rest;
-        Ok(taken)
-    }
-
-    fn i16(&mut self) -> Result<i16> {
-        let bytes = self.take(2)?;
-        Ok(i16::from_be_bytes([bytes[0], bytes[1]]))
-    }
-
-    fn i32(&mut self) -> Result<i32> {
-        let bytes = self.take(4)?;
-        Ok(i32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]))
-    }
-
-    fn i64(&mut self) -> Result<i64> {
-        Ok(i64::from_be_bytes(self.take(8)?.try_into()?))
-    }
-
-    /// Reads a nullable string; null is empty.
-    fn string(&mut self) -> Result<&'b str> {
-        let length = self.i16()?.max(0) as usize;
-        Ok(str::from_utf8(self.take(length)?)?)
-    }
-
-    fn ids(&mut self) -> Result<Vec<i32>> {
-        (0..self.i32()?).map(|_| self.i32()).collect()
-    }
-
     /// Reads an error code, which must be 0.
     fn success(&mut self, request: &str) -> Result<()> {
         let code = self.i16()?;
