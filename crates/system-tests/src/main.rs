@@ -3,8 +3,8 @@
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 
-use anyhow::{Result, bail};
-use ottla_system_tests::{bench, chaos, compat, docs, fuzz, it, peers};
+use anyhow::Result;
+use ottla_system_tests::run;
 
 /// Restarts this program if it ignores SIGINT, as the background jobs of a script do. A JVM would inherit that, and not react
 /// when a test interrupts it.
@@ -30,29 +30,5 @@ fn main() -> ExitCode {
             eprintln!("error: {error:#}");
             ExitCode::FAILURE
         }
-    }
-}
-
-fn run(words: &[&str]) -> Result<()> {
-    match words {
-        ["compat", "mixed", "--short"] => compat::mixed::short(),
-        ["compat", rest @ ..] => compat::run(rest),
-        ["bench", "--serve-echo"] => bench::serve_echo(),
-        ["bench", "--serve-floor", port, data] => bench::serve_floor(port, data),
-        ["bench", rest @ ..] => bench::run(rest),
-        ["fuzz", rest @ ..] => fuzz::run(rest),
-        ["chaos", "--short"] => chaos::stage(),
-        ["chaos", rest @ ..] => chaos::run(rest),
-        ["it"] => it::run_sets(&["basic", "features", "clusters"]),
-        ["it", "--set", sets @ ..] => it::run_sets(sets),
-        ["it", "--prove-on-apache"] => it::prove_on_apache(None, None),
-        ["it", "--prove-on-apache", group] => it::prove_on_apache(Some(group), None),
-        ["it", "--prove-on-apache", group, word] => it::prove_on_apache(Some(group), Some(word)),
-        ["it", "--relay", outside, inside, ports @ ..] => it::relay(outside, inside, ports),
-        ["it", group] => it::run_group(group, None),
-        ["it", group, word] => it::run_group(group, Some(word)),
-        ["docs", rest @ ..] => docs::run(rest),
-        ["peers", rest @ ..] => peers::run(rest),
-        _ => bail!("unknown command '{}'; see `cargo xtask --help`", words.join(" ")),
     }
 }
