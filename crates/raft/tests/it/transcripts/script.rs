@@ -1,6 +1,5 @@
 //! The commands of a transcript.
 
-use std::collections::HashMap;
 use std::str::FromStr;
 
 use bytes::Bytes;
@@ -12,38 +11,10 @@ use ottla_raft::{
 };
 use uuid::Uuid;
 
+use crate::transcripts::golden::{Line, Stage};
 use crate::transcripts::words;
 
-/// One command line: a verb and `key=value` arguments.
-struct Line<'a> {
-    verb: &'a str,
-    args: HashMap<&'a str, &'a str>,
-}
-
-impl<'a> Line<'a> {
-    fn parse(line: &'a str) -> Self {
-        let mut parts = line.split_whitespace();
-        let verb = parts.next().expect("a verb");
-        let args = parts.map(|part| part.split_once('=').unwrap_or((part, ""))).collect();
-        Self { verb, args }
-    }
-
-    fn has(&self, key: &str) -> bool {
-        self.args.contains_key(key)
-    }
-
-    fn text(&self, key: &str) -> Option<&'a str> {
-        self.args.get(key).copied()
-    }
-
-    fn get<T: FromStr>(&self, key: &str) -> Option<T> {
-        self.text(key).map(|text| text.parse().unwrap_or_else(|_| panic!("{key}={text} is not right")))
-    }
-
-    fn or<T: FromStr>(&self, key: &str, default: T) -> T {
-        self.get(key).unwrap_or(default)
-    }
-
+impl Line<'_> {
     fn list(&self, key: &str) -> Vec<i32> {
         let text = self.text(key).unwrap_or_default();
         text.split(',').filter(|id| !id.is_empty()).map(|id| id.parse().expect("ids")).collect()
@@ -56,25 +27,6 @@ impl<'a> Line<'a> {
     }
 }
 
-pub fn play(text: &str) -> String {
-    let mut stage = Stage { node: None, now: 0, sent: Vec::new(), requests: 0, tokens: Vec::new() };
-    let mut out = Vec::new();
-    for block in text.trim_end().split("\n\n") {
-        let commands: Vec<&str> = block.lines().take_while(|line| *line != "---").collect();
-        let mut lines: Vec<String> = commands.iter().map(|line| (*line).to_owned()).collect();
-        let acting: Vec<&&str> = commands.iter().filter(|line| !line.starts_with('#')).collect();
-        if !acting.is_empty() {
-            lines.push("---".to_owned());
-            for command in acting {
-                stage.act(&Line::parse(command), &mut lines);
-            }
-            lines.push(stage.summary());
-        }
-        out.push(lines.join("\n"));
-    }
-    out.join("\n\n") + "\n"
-}
-
 pub fn voter(id: i32) -> Voter {
     Voter {
         key: ReplicaKey::new(id, Uuid::from_u128(id as u128)),
@@ -83,7 +35,8 @@ pub fn voter(id: i32) -> Voter {
     }
 }
 
-struct Stage {
+#[derive(Default)]
+pub struct OneNode {
     node: Option<Node>,
     now: i64,
     /// Requests that await a response: (peer, correlation).
@@ -92,7 +45,7 @@ struct Stage {
     tokens: Vec<u64>,
 }
 
-impl Stage {
+impl Stage for OneNode {
     fn act(&mut self, line: &Line, out: &mut Vec<String>) {
         self.now = line.or("at", self.now);
         match line.verb {
@@ -169,6 +122,26 @@ impl Stage {
         self.drain(out);
     }
 
+    fn summary(&mut self) -> String {
+        let now = self.now;
+        let node = self.node();
+        let wake = match node.next_timeout() {
+            i64::MAX => "never".to_owned(),
+            at => format!("in {} ms", at - now),
+        };
+        let hw = node.high_watermark().map_or("-".to_owned(), |hw| hw.to_string());
+        format!(
+            "= {} epoch {} leader {} log {}..{} hw {hw} wake {wake}",
+            node.role().name(),
+            node.epoch(),
+            node.leader().map_or("-".to_owned(), |id| id.to_string()),
+            node.log().start(),
+            node.log().end(),
+        )
+    }
+}
+
+impl OneNode {
     fn node(&mut self) -> &mut Node {
         self.node.as_mut().expect("`new` comes first")
     }
@@ -377,24 +350,6 @@ impl Stage {
                 Err(rejection) => format!("read {id}: {rejection}"),
             });
         }
-    }
-
-    fn summary(&mut self) -> String {
-        let now = self.now;
-        let node = self.node();
-        let wake = match node.next_timeout() {
-            i64::MAX => "never".to_owned(),
-            at => format!("in {} ms", at - now),
-        };
-        let hw = node.high_watermark().map_or("-".to_owned(), |hw| hw.to_string());
-        format!(
-            "= {} epoch {} leader {} log {}..{} hw {hw} wake {wake}",
-            node.role().name(),
-            node.epoch(),
-            node.leader().map_or("-".to_owned(), |id| id.to_string()),
-            node.log().start(),
-            node.log().end(),
-        )
     }
 }
 

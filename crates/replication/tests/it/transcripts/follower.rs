@@ -7,7 +7,7 @@ use ottla_replication::follower::{
 };
 use ottla_replication::{EpochEnd, Follower};
 
-use crate::transcripts::line::{Line, Stage};
+use crate::transcripts::golden::{Line, Stage};
 
 #[derive(Default)]
 pub struct Following {
@@ -200,7 +200,7 @@ impl Stage for Following {
         }
     }
 
-    fn summary(&self) -> String {
+    fn summary(&mut self) -> String {
         let follower = self.follower.as_ref().expect("a follower");
         let state = match follower.state() {
             State::Fetching => "fetching".to_owned(),

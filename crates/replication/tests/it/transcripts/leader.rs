@@ -7,7 +7,8 @@ use ottla_replication::leader::{
 };
 use ottla_replication::{Broker, BrokerId, Leader};
 
-use crate::transcripts::line::{Line, Stage, ids};
+use crate::transcripts::golden::{Line, Stage};
+use crate::transcripts::line::ids;
 
 pub struct Leading {
     leader: Option<Leader>,
@@ -185,7 +186,7 @@ impl Stage for Leading {
         }
     }
 
-    fn summary(&self) -> String {
+    fn summary(&mut self) -> String {
         let leader = self.leader.as_ref().expect("a leader");
         let brokers = |id| self.brokers.get(&id).copied();
         let mut out = format!(

@@ -1,42 +1,10 @@
-//! One command line: a verb and `key=value` arguments.
+//! The arguments that only these transcripts use.
 
-use std::collections::HashMap;
 use std::str::FromStr;
 
-pub trait Stage {
-    fn act(&mut self, line: &Line, out: &mut Vec<String>);
-    fn summary(&self) -> String;
-}
+use super::golden::Line;
 
-pub struct Line<'a> {
-    pub verb: &'a str,
-    args: HashMap<&'a str, &'a str>,
-}
-
-impl<'a> Line<'a> {
-    pub fn parse(line: &'a str) -> Self {
-        let mut parts = line.split_whitespace();
-        let verb = parts.next().expect("a verb");
-        let args = parts.map(|part| part.split_once('=').unwrap_or((part, ""))).collect();
-        Self { verb, args }
-    }
-
-    pub fn has(&self, key: &str) -> bool {
-        self.args.contains_key(key)
-    }
-
-    pub fn text(&self, key: &str) -> Option<&'a str> {
-        self.args.get(key).copied()
-    }
-
-    pub fn get<T: FromStr>(&self, key: &str) -> Option<T> {
-        self.text(key).map(|text| text.parse().unwrap_or_else(|_| panic!("{key}={text} is not right")))
-    }
-
-    pub fn or<T: FromStr>(&self, key: &str, default: T) -> T {
-        self.get(key).unwrap_or(default)
-    }
-
+impl Line<'_> {
     pub fn need<T: FromStr>(&self, key: &str) -> T {
         self.get(key).unwrap_or_else(|| panic!("{} needs {key}=", self.verb))
     }
