@@ -11,7 +11,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{APIS, ApiKey, ErrorCode};
 
 use crate::metrics::metrics;
-use crate::support::{Client, Server, TEST_TIMEOUT, batch, code, decode, frame, framed};
+use crate::support::{Client, Server, TEST_TIMEOUT, batch, code, decode, frame, framed, wait_until};
 
 /// Starts a node with SASL on the listener `LOGIN`, and TLS plus SASL on `BOTH`.
 fn server(more: &str) -> Server {
@@ -71,7 +71,7 @@ fn a_slow_handshake_hits_the_idle_timeout() {
         }
         assert!(began.elapsed() > Duration::from_millis(300), "{listener}: {:?}", began.elapsed());
     }
-    crate::compaction::wait_until("a new connection is served", || server.client().is_served());
+    wait_until("a new connection is served", || server.client().is_served());
 }
 
 #[test]
@@ -120,11 +120,7 @@ fn wrong_password_is_counted_even_if_the_client_disconnects() {
     let login = as_ann(&mut hasty, "wrong");
     hasty.send(2, &login);
     drop(hasty);
-    let began = Instant::now();
-    while failures(&server) == 0.0 {
-        assert!(began.elapsed() < TEST_TIMEOUT, "it has left no trace");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    wait_until("the failure is counted", || failures(&server) != 0.0);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use ottla_records::{BatchBuilder, NewRecord};
 
 use crate::fetch::{fetch, part, read};
 use crate::metrics::metrics;
-use crate::support::{Server, TEST_TIMEOUT, batch_at};
+use crate::support::{Server, batch_at, wait_until};
 
 /// Makes the log cleaner check for work continuously.
 const EAGER: &str = "log.cleaner.backoff.ms=20";
@@ -34,14 +34,6 @@ fn values(server: &Server, topic: &'static str, end: i64) -> Vec<String> {
         }
     }
     found
-}
-
-pub(crate) fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(started.elapsed() < TEST_TIMEOUT, "{description}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// Sets a topic config, or a cluster-wide broker config if `topic` is `None`.

@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 use ottla_protocol::messages::{FetchRequest, IncrementalAlterConfigsRequest, MetadataRequest};
 use ottla_protocol::messages::{fetch_request, incremental_alter_configs_request as alter};
 
-use crate::compaction::wait_until;
-use crate::support::{Client, Server, TEST_TIMEOUT};
+use crate::support::{Client, Server, TEST_TIMEOUT, wait_until};
 
 fn all() -> MetadataRequest {
     MetadataRequest { topics: None, ..Default::default() }

@@ -3,10 +3,10 @@
 use ottla_protocol::ErrorCode;
 use ottla_records::clock::now_ms;
 
-use crate::compaction::{set, wait_until};
+use crate::compaction::set;
 use crate::metrics::metrics;
 use crate::offsets::{self, find_group, moment};
-use crate::support::{Server, batch, batch_at, code};
+use crate::support::{Server, batch, batch_at, code, wait_until};
 use crate::transactions::{committed, end, init, records, started, write};
 
 /// Puts batches with different timestamps in different segments.

@@ -17,10 +17,9 @@ use ottla_protocol::messages::{
     JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest, SyncGroupRequest,
 };
 
-use crate::compaction::wait_until;
 use crate::metrics::metrics;
 use crate::offsets::{committed, find_group};
-use crate::support::{Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, code};
+use crate::support::{Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, code, wait_until};
 
 /// A JoinGroup version without the `MEMBER_ID_REQUIRED` round trip.
 const OLD: i16 = 2;

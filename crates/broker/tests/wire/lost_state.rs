@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
 use ottla_metadata::MetadataVersion;
 use ottla_protocol::ErrorCode;
@@ -10,7 +9,7 @@ use ottla_protocol::messages::DeleteTopicsRequest;
 use tempfile::TempDir;
 
 use crate::fetch::{fetch, part, read};
-use crate::support::{Server, TEST_TIMEOUT, batch, code, format};
+use crate::support::{Server, batch, code, format, wait_until};
 
 /// A log directory that survives restarts.
 struct Disk(TempDir);
@@ -57,7 +56,7 @@ fn has_notice(server: &Server, text: &str) -> bool {
     server.node.status().notices.iter().any(|notice| notice.contains(text))
 }
 
-fn delete_topic(server: &Server) {
+pub(crate) fn delete_topic(server: &Server) {
     let request =
         DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 60_000, ..Default::default() };
     assert_eq!(server.client().call(5, &request).responses[0].error_code, 0);
@@ -124,15 +123,12 @@ fn the_log_of_a_topic_whose_deletion_is_recorded_is_deleted_at_startup() {
 fn a_snapshot_with_an_earlier_topic_of_the_name_does_not_displace_the_log() {
     let disk = Disk::with_topic();
     let server = disk.start("metadata.log.max.record.bytes.between.snapshots=1");
-    let started = Instant::now();
-    while disk
-        .named("__cluster_metadata-0", ".checkpoint")
-        .iter()
-        .all(|it| it.to_string_lossy().contains("/00000000000000000000-"))
-    {
-        assert!(started.elapsed() < TEST_TIMEOUT, "a snapshot is written");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    wait_until("a snapshot is written", || {
+        !disk
+            .named("__cluster_metadata-0", ".checkpoint")
+            .iter()
+            .all(|it| it.to_string_lossy().contains("/00000000000000000000-"))
+    });
     drop(server);
     let server = disk.start("");
     delete_topic(&server);
@@ -211,6 +207,6 @@ fn a_log_that_an_operator_moved_to_another_directory_is_served() {
     fs::remove_dir_all(other.path().join("__cluster_metadata-0")).ok();
     fs::rename(disk.path("t-0"), other.path().join("t-0")).unwrap();
     let server = Server::with(&format!("log.dirs={},{}", disk.0.path().display(), other.path().display()));
-    crate::compaction::wait_until("it leads", || record_at(&server, 2).is_ok());
+    wait_until("it leads", || record_at(&server, 2).is_ok());
     assert_eq!(record_at(&server, 2), Ok("three".into()));
 }

@@ -9,7 +9,7 @@ use ottla_records::Compression;
 use crate::fetch::{fetch, part};
 use crate::offsets::{commit, find_group};
 use crate::producers::{numbered, producer_id};
-use crate::support::{Server, batch, code, large, produce};
+use crate::support::{Server, batch, code, large, produce, wait_until};
 
 /// Returns every sample, keyed by `name{a="b",...}`. Asserts that none is duplicated.
 pub(crate) fn metrics(server: &Server) -> BTreeMap<String, f64> {
@@ -214,7 +214,7 @@ fn rejected_batches_commits_and_groups_are_counted() {
         ["", "empty", "stable"]
             .map(|state| all[&format!("kafka_coordinator_group_groupmetadatamanager_numgroups{state}")])
     };
-    crate::compaction::wait_until("the group is counted", || groups() == [1.0, 1.0, 0.0]);
+    wait_until("the group is counted", || groups() == [1.0, 1.0, 0.0]);
     assert_eq!(all["kafka_server_raftmetrics_current_vote"], 1.0);
     assert!(all["kafka_server_raftmetrics_append_records_rate"] > 0.0);
     assert!(all["kafka_server_raftmetrics_commit_latency_avg"] > 0.0);
@@ -233,8 +233,6 @@ fn connections_are_counted_by_client_software() {
         (1.0, 1.0, 0.0)
     );
     drop(client);
-    crate::compaction::wait_until("the close is counted", || {
-        (count(software), count("connection_close_total")) == (0.0, 1.0)
-    });
+    wait_until("the close is counted", || (count(software), count("connection_close_total")) == (0.0, 1.0));
     assert_eq!(metrics(&server)["kafka_network_requestchannel_responsequeuesize"], 0.0);
 }

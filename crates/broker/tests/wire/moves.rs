@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 use ottla_log::MetaProperties;
 use ottla_log::fs::RealDisk;
 use ottla_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
-use ottla_protocol::messages::{AlterReplicaLogDirsRequest, DeleteTopicsRequest, DescribeLogDirsRequest};
+use ottla_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 use tempfile::TempDir;
 use uuid::Uuid;
 
 use crate::fetch::{fetch, part, read};
+use crate::lost_state::delete_topic;
 use crate::support::{CLUSTER, Server, TEST_TIMEOUT, batch};
 
 /// A throttle under which the first move copies its records and then blocks the only thread.
@@ -130,12 +131,6 @@ fn copies(server: &Server) -> Vec<i64> {
 
 fn until_copied(server: &Server) {
     until("a copy has records", || copies(server).iter().any(|bytes| *bytes > 0));
-}
-
-fn delete_topic(server: &Server) {
-    let request =
-        DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 60_000, ..Default::default() };
-    assert_eq!(server.client().call(5, &request).responses[0].error_code, 0);
 }
 
 #[test]

@@ -23,7 +23,7 @@ use socket2::{Domain, Socket, Type};
 
 use crate::metrics::metrics;
 use crate::offsets::find_group;
-use crate::support::{Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, code, large, produce};
+use crate::support::{Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, code, large, produce, wait_until};
 
 /// Limits the burst to one full quota window.
 const WINDOWS: &str = "quota.window.num=2\ncontroller.quota.window.num=2";
@@ -226,11 +226,7 @@ fn a_share_fetch_over_quota_returns_records_and_is_then_muted() {
         ..Default::default()
     };
     find_group(&mut client, "g");
-    let began = Instant::now();
-    while client.call(1, &joining).error_code != 0 {
-        assert!(began.elapsed() < TEST_TIMEOUT, "the group has no coordinator");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    wait_until("the group has a coordinator", || client.call(1, &joining).error_code == 0);
     let mut send = |epoch: i32| {
         let partition = ShareFetchPartition { partition_index: 0, ..Default::default() };
         let topic = ShareFetchTopic { topic_id, partitions: vec![partition] };
@@ -298,7 +294,7 @@ fn connection_rate_quota_on_a_controller_exempts_cluster_nodes() {
     }
     assert_eq!(served([127, 0, 0, 1], controller), 20, "a node is there");
     // These metrics cover only the last two windows, so read them right after new connections.
-    crate::compaction::wait_until("the metrics show the throttled connections", || {
+    wait_until("the metrics show the throttled connections", || {
         served([127, 0, 0, 2], controller);
         let all = metrics(&server);
         let of = |name: &str, listener: &str| {

@@ -18,7 +18,9 @@ use uuid::Uuid;
 
 use crate::fetch::read;
 use crate::quotas::{CLIENT, alter};
-use crate::support::{CLUSTER, Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, batch, frame, produce};
+use crate::support::{
+    CLUSTER, Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, batch, frame, produce, wait_until,
+};
 
 /// Keeps the follower unfenced and in the ISR for the whole test.
 const SETTINGS: &str = "broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n";
@@ -63,11 +65,7 @@ impl Follower {
             current_metadata_offset: epoch,
             ..Default::default()
         };
-        let begun = Instant::now();
-        while control.call(1, &heartbeat).is_fenced {
-            assert!(begun.elapsed() < TEST_TIMEOUT, "it stays fenced");
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        wait_until("it is unfenced", || !control.call(1, &heartbeat).is_fenced);
         let assignment = CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![1, Self::ID] };
         let topic = CreatableTopic {
             name: topic.to_owned(),

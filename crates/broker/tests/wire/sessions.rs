@@ -7,9 +7,8 @@ use ottla_protocol::messages::fetch_request::ForgottenTopic;
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_records::Compression;
 
-use crate::compaction::wait_until;
 use crate::fetch::{Part, fetch, part};
-use crate::support::{Client, LONG_WAIT_MS, Server, batch, code, large};
+use crate::support::{Client, LONG_WAIT_MS, Server, batch, code, large, wait_until};
 
 /// Returns a fetch in a session; (0, 0) opens one.
 fn of((session_id, session_epoch): (i32, i32), parts: &[Part]) -> FetchRequest {

@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ottla_broker::Node;
@@ -302,4 +302,12 @@ pub(crate) fn values(bytes: &[u8]) -> Vec<String> {
 
 pub(crate) fn code(error: ErrorCode) -> i16 {
     error.code()
+}
+
+pub(crate) fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
+    let started = Instant::now();
+    while !condition() {
+        assert!(started.elapsed() < TEST_TIMEOUT, "{description}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
 }
