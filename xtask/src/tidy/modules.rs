@@ -32,7 +32,20 @@ const BROKER: &[Module] = &[
     ("fetch", &["partition", "reply", "storage"]),
     ("share", &["config", "coordinator", "lifecycle", "metadata", "partition", "reply", "storage"]),
     ("services", PARTS),
-    ("observe", &["controller", "lifecycle", "partition", "security", "services", "share", "storage"]),
+    (
+        "observe",
+        &[
+            "config",
+            "controller",
+            "coordinator",
+            "lifecycle",
+            "partition",
+            "security",
+            "services",
+            "share",
+            "storage",
+        ],
+    ),
     (
         "request",
         &[
@@ -137,7 +150,7 @@ const SYSTEM_TESTS: &[Module] = &[
     ("install", &[]),
     ("frame", &[]),
     ("tally", &[]),
-    ("ports", &[]),
+    ("ports", &["process"]),
     ("retry", &[]),
     ("batch", &["frame"]),
     ("dist", &["process"]),

@@ -73,13 +73,13 @@ pub(super) fn at(suite: &Suite, system: System, units: &[Unit], each: bool) -> R
     process::checked(&mut alter, Duration::from_secs(90))?;
 
     let mut verdicts = Verdicts::new();
-    for (way, tests, endpoint) in doors(&dir, &ports, &issuer)? {
+    for (method, tests, endpoint) in auth_methods(&dir, &ports, &issuer)? {
         let units: Vec<&Unit> = units
             .iter()
             .filter(|unit| unit.scenario == "default" && (each || unit.is_among(tests)))
             .collect();
-        let told = suite.run(&endpoint, &dir.join(way), &units)?;
-        verdicts.extend(told.into_iter().map(|(name, verdict)| (format!("{name} ({way})"), verdict)));
+        let told = suite.run(&endpoint, &dir.join(method), &units)?;
+        verdicts.extend(told.into_iter().map(|(name, verdict)| (format!("{name} ({method})"), verdict)));
     }
     let alive = (1..=3).all(|id| nodes.is_there(id));
     ensure!(alive, "a node of {} ended during the tests: see {}", system.name(), dir.display());
@@ -137,7 +137,7 @@ type AuthMethod = (&'static str, &'static [&'static str], Endpoint);
 
 /// Returns the authentication methods, with the files and variables that librdkafka's own test environment
 /// provides.
-fn doors(dir: &Path, ports: &Ports<'_>, issuer: &str) -> Result<Vec<AuthMethod>> {
+fn auth_methods(dir: &Path, ports: &Ports<'_>, issuer: &str) -> Result<Vec<AuthMethod>> {
     let script = "set -e
 openssl pkcs12 -export -inkey client.key -in client.pem -certfile ca.pem -out client.p12 -passout pass:store-secret
 openssl x509 -in client.pem -outform der -out client.der
