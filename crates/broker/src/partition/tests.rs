@@ -266,7 +266,8 @@ fn follower_sessions_are_notified_of_a_new_log_start_offset() {
     let moves: Arc<CountingListener> = Arc::default();
     one.partition.waiters().listen(moves.clone());
     assert_eq!(one.partition.delete_records(-1).unwrap(), one.end());
-    assert_eq!(moves.0.load(Ordering::Relaxed), 1, "or nobody would look at it before the next record");
+    // The background job that checkpoints the offset notifies them again, and may have run already.
+    assert_ne!(moves.0.load(Ordering::Relaxed), 0, "a follower would learn it only with the next record");
 }
 
 #[test]
