@@ -328,7 +328,8 @@ impl Application<'_> {
                     at.partition, at.topic
                 )?;
             } else if matches!(targets[at], ResetTarget::Offset(_) | ResetTarget::Shift(_))
-                && let Some(notice) = reset.log.and_then(|log| notice(reset.requested, log))
+                && let Some(notice) =
+                    reset.log_start.zip(reset.high_watermark).and_then(|log| notice(reset.requested, log))
             {
                 writeln!(out, "{notice}")?;
             }

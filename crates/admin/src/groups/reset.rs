@@ -35,9 +35,10 @@ pub struct OffsetReset {
     pub requested: i64,
     /// The new offset: `requested`, or the start or end of the log if that is outside it.
     pub to: i64,
-    /// The log start offset and the high watermark. They are `None` for [`ResetTarget::Earliest`], which must work while
-    /// a new leader has no high watermark, and if [`ResetTarget::Current`] keeps the offset.
-    pub log: Option<(i64, i64)>,
+    /// The log start offset. It is not looked up if [`ResetTarget::Current`] keeps the offset.
+    pub log_start: Option<i64>,
+    /// The high watermark. It is looked up only if the target depends on it, because a new leader may have none for a long time.
+    pub high_watermark: Option<i64>,
     /// Whether no record is at or after the time of [`ResetTarget::Time`].
     pub is_after_last_record: bool,
 }
@@ -46,13 +47,13 @@ impl OffsetReset {
     /// Returns the number of offsets in the log that are skipped or, if it is negative, read again.
     pub fn skipped(&self) -> Option<i64> {
         let from = self.from?;
-        Some(self.to - self.log.map_or(from.max(self.to), |log| within(from, log)))
+        Some(self.to - within(from, self.log_start, self.high_watermark))
     }
 }
 
 /// The two bounds come from separate requests, so `start` may exceed `end`, where `clamp` would panic.
-fn within(offset: i64, (start, end): (i64, i64)) -> i64 {
-    offset.min(end).max(start)
+fn within(offset: i64, start: Option<i64>, end: Option<i64>) -> i64 {
+    offset.min(end.unwrap_or(i64::MAX)).max(start.unwrap_or(i64::MIN))
 }
 
 /// Plans one partition. `lookup` returns the results of ListOffsets.
@@ -61,31 +62,29 @@ fn resolve(
     from: Option<i64>,
     lookup: &dyn Fn(OffsetSpec) -> Result<i64>,
 ) -> Result<OffsetReset> {
-    let exactly = |to| Ok(OffsetReset { from, requested: to, to, log: None, is_after_last_record: false });
-    let requested = match target {
-        ResetTarget::Earliest => return exactly(lookup(OffsetSpec::Earliest)?),
-        ResetTarget::Current => match from {
-            Some(from) => return exactly(from),
-            None => Some(lookup(OffsetSpec::Latest)?),
+    let end = || lookup(OffsetSpec::Latest);
+    let (requested, high_watermark) = match (target, from) {
+        (ResetTarget::Current, Some(from)) => (Some(from), None),
+        (ResetTarget::Earliest, _) => (Some(lookup(OffsetSpec::Earliest)?), None),
+        (ResetTarget::Latest | ResetTarget::Current, _) => (None, Some(end()?)),
+        (ResetTarget::Offset(offset), _) => (Some(offset), Some(end()?)),
+        (ResetTarget::Time(ms), _) => match lookup(OffsetSpec::Timestamp(ms))? {
+            found @ 0.. => (Some(found), None),
+            _ => (None, Some(end()?)),
         },
-        ResetTarget::Latest => Some(lookup(OffsetSpec::Latest)?),
-        ResetTarget::Offset(offset) => Some(offset),
-        ResetTarget::Time(ms) => Some(lookup(OffsetSpec::Timestamp(ms))?).filter(|found| *found >= 0),
-        ResetTarget::Shift(shift) => {
-            let missing =
-                || Error::failed("cannot shift the offset: the group has none in this partition".to_owned());
-            Some(from.ok_or_else(missing)?.saturating_add(shift))
+        (ResetTarget::Shift(shift), Some(from)) => (Some(from.saturating_add(shift)), Some(end()?)),
+        (ResetTarget::Shift(_), None) => {
+            return Err(Error::failed(
+                "cannot shift the offset: the group has none in this partition".to_owned(),
+            ));
         }
     };
-    let (start, end) = (lookup(OffsetSpec::Earliest)?, lookup(OffsetSpec::Latest)?);
-    let (is_after_last_record, requested) = (requested.is_none(), requested.unwrap_or(end));
-    Ok(OffsetReset {
-        from,
-        requested,
-        to: within(requested, (start, end)),
-        log: Some((start, end)),
-        is_after_last_record,
-    })
+    let is_kept = matches!((target, from), (ResetTarget::Current, Some(_)));
+    let log_start = if is_kept { None } else { Some(lookup(OffsetSpec::Earliest)?) };
+    let is_after_last_record = matches!(target, ResetTarget::Time(_)) && requested.is_none();
+    let requested = requested.map_or_else(end, Ok)?;
+    let to = within(requested, log_start, high_watermark);
+    Ok(OffsetReset { from, requested, to, log_start, high_watermark, is_after_last_record })
 }
 
 impl Admin {
@@ -111,8 +110,9 @@ impl Admin {
                 ends.push((at.clone(), OffsetSpec::Latest));
             }
         }
-        // The bounds are read last, so that a record that is found by its time is below the end.
+        // The bounds are read last. A partition with a record at the time does not need its end.
         let times = self.look_up(times).await?;
+        ends.retain(|(at, _)| !matches!(times.get(at), Some(Ok(found)) if found.offset >= 0));
         let (starts, ends) = tokio::try_join!(self.look_up(starts), self.look_up(ends))?;
         let plan = targets.iter().map(|(at, target)| {
             let lookup = |spec| {
@@ -170,14 +170,16 @@ mod tests {
     }
 
     #[test]
-    fn a_reset_to_the_start_needs_no_high_watermark() {
+    fn a_reset_to_the_start_or_to_a_record_needs_no_high_watermark() {
         let lookup = |spec| match spec {
             OffsetSpec::Earliest => Ok(10),
+            OffsetSpec::Timestamp(_) => Ok(12),
             _ => Err(Error::rejected(ErrorCode::OffsetNotAvailable, None)),
         };
-        for (from, skipped) in [(15, -5), (2, 0)] {
-            let reset = resolve(Earliest, Some(from), &lookup).unwrap();
-            assert_eq!((reset.to, reset.skipped()), (10, Some(skipped)));
+        for (target, from, to, skipped) in [(Earliest, 15, 10, -5), (Earliest, 2, 10, 0), (Time(1), 2, 12, 2)]
+        {
+            let reset = resolve(target, Some(from), &lookup).unwrap();
+            assert_eq!((reset.to, reset.skipped()), (to, Some(skipped)));
         }
     }
 }
