@@ -38,6 +38,7 @@ pub fn lines(text: &str, own: &Own, figures: bool) -> Vec<String> {
         .filter(|line| !is_trace(line))
         .map(|line| if figures { numbers(line) } else { line.to_owned() })
         .map(|line| if drawn { line.split_whitespace().collect::<Vec<_>>().join(" ") } else { line })
+        .map(|line| topic_first(&line).unwrap_or(line))
         .map(|line| denied(&line).unwrap_or(line))
         .map(|line| sorted(&line).unwrap_or(line))
         .map(|line| match line.strip_prefix("Exception in thread \"main\" joptsimple.") {
@@ -125,6 +126,14 @@ fn sorted(line: &str) -> Option<String> {
     Some(format!("{message}{}", names.join(", ")))
 }
 
+/// Orders the last two fields of the verifiable producer's events. Apache's tool finds them by reflection, so their order varies.
+fn topic_first(line: &str) -> Option<String> {
+    let (front, rest) = line.strip_suffix('}')?.split_once(",\"partition\":")?;
+    let (partition, topic) =
+        rest.split_once(",\"topic\":").filter(|_| front.contains("producer_send_success"))?;
+    Some(format!("{front},\"topic\":{topic},\"partition\":{partition}}}"))
+}
+
 /// `2025-01-31 12:00:00,123`, with a `T` between, with `.` or `:` before the milliseconds, or without them; and
 /// `2025-01-31T12:00`, as tokens have it.
 fn times(text: &str) -> String {
@@ -183,6 +192,9 @@ fn push(out: &mut String, word: &str) {
         out.push_str("{crc}");
     } else if number && out.ends_with(" Epoch: ") {
         out.push_str("{epoch}");
+    } else if number && out.strip_suffix('.').is_some_and(|out| out.ends_with(|c: char| c.is_ascii_digit())) {
+        // A fraction, which may look like a time.
+        out.push_str(word);
     } else {
         out.push_str(&token(word));
     }
@@ -265,7 +277,11 @@ mod tests {
         assert_eq!(masked("a localhost:25001 b"), ["a localhost:{port} b"]);
         assert_eq!(masked("TopicId: qcTl_J1aS0-8ztYUYmCyyA x"), ["TopicId: {uuid} x"]);
         assert_eq!(masked("c-5b2e7a88-1f3c-4ac3-9a7f-b7de0a2a1c55."), ["c-{uuid}."]);
-        assert_eq!(masked("at 1763728000123,"), ["at {ms},"]);
+        assert_eq!(masked("at 1763728000123, 7.1763728000123"), ["at {ms}, 7.1763728000123"]);
+        assert_eq!(
+            masked(r#"{"name":"producer_send_success","partition":0,"topic":"a"}"#),
+            [r#"{"name":"producer_send_success","topic":"a","partition":0}"#]
+        );
         assert_eq!(
             masked("console-consumer-4711-1-x perf-consumer-9"),
             ["console-consumer-{n}-1-x perf-consumer-{n}"]
