@@ -6,7 +6,9 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
+use ottla_protocol::ApiKey;
 use ottla_protocol::ErrorCode;
+use ottla_protocol::frame::RequestHead;
 use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -17,13 +19,16 @@ use ottla_protocol::messages::{
     AlterClientQuotasRequest, CreateTopicsRequest, DescribeClientQuotasRequest, FetchRequest, FetchResponse,
     MetadataRequest, ShareFetchRequest, ShareGroupHeartbeatRequest, WriteTxnMarkersRequest,
 };
+use ottla_protocol::wire::Message;
 use ottla_records::Compression;
 #[cfg(target_os = "linux")]
 use socket2::{Domain, Socket, Type};
 
 use crate::metrics::metrics;
 use crate::offsets::find_group;
-use crate::support::{Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, code, large, produce, wait_until};
+use crate::support::{
+    Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, code, large, produce, wait_until, with_head,
+};
 
 /// Limits the burst to one full quota window.
 const WINDOWS: &str = "quota.window.num=2\ncontroller.quota.window.num=2";
@@ -37,7 +42,16 @@ pub(crate) fn alter(server: &Server, entity: &[(&str, Option<&str>)], key: &str,
     let op = OpData { key: key.to_owned(), value: value.unwrap_or(0.0), remove: value.is_none() };
     let entry = EntryData { entity: entity.iter().map(named).collect(), ops: vec![op] };
     let request = AlterClientQuotasRequest { entries: vec![entry], validate_only: false };
-    server.client().call(1, &request).entries[0].error_code
+    // As the client `test`, this request could be charged to the quota that it sets.
+    let head = RequestHead {
+        api: ApiKey::AlterClientQuotas,
+        version: 1,
+        correlation_id: 1,
+        client_id: Some("admin"),
+    };
+    let mut client = server.client();
+    client.write(&with_head(head, &request.to_vec(1).unwrap()));
+    client.receive::<AlterClientQuotasRequest>(1).1.entries[0].error_code
 }
 
 pub(crate) const CLIENT: [(&str, Option<&str>); 1] = [("client-id", Some("test"))];

@@ -158,8 +158,12 @@ pub(crate) fn frame<R: Request>(correlation_id: i32, version: i16, request: &R) 
 
 /// Frames an arbitrary request body.
 pub(crate) fn framed(api: ApiKey, version: i16, correlation_id: i32, body: &[u8]) -> Vec<u8> {
+    with_head(RequestHead { api, version, correlation_id, client_id: Some("test") }, body)
+}
+
+pub(crate) fn with_head(head: RequestHead<'_>, body: &[u8]) -> Vec<u8> {
     let mut bytes = vec![0; 4];
-    RequestHead { api, version, correlation_id, client_id: Some("test") }.write(&mut bytes).unwrap();
+    head.write(&mut bytes).unwrap();
     bytes.extend_from_slice(body);
     let length = (bytes.len() - 4) as i32;
     bytes[..4].copy_from_slice(&length.to_be_bytes());
