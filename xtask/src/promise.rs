@@ -75,10 +75,7 @@ fn check_out(commit: &str, to: &Path) -> Result<()> {
             "this checkout lacks the released commit {commit}; next: git fetch --unshallow, or git fetch origin {commit}"
         );
     }
-    if to.exists() {
-        fs::remove_dir_all(to)?;
-    }
-    fs::create_dir_all(to)?;
+    process::empty_dir(to)?;
     let archive = to.with_extension("tar");
     let file = archive.to_str().context("the path is not UTF-8")?;
     process::checked(&mut git(&["archive", "--output", file, commit]), TIMEOUT)?;

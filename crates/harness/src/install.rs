@@ -26,10 +26,7 @@ pub fn once(dir: &Path, recipe: &str, fill: impl FnOnce() -> Result<()>) -> Resu
     if fs::read_to_string(&stamp).is_ok_and(|stored| stored == recipe) {
         return Ok(());
     }
-    if dir.exists() {
-        fs::remove_dir_all(dir).with_context(|| format!("failed to remove {}", dir.display()))?;
-    }
-    fs::create_dir_all(dir)?;
+    process::empty_dir(dir)?;
     fill()?;
     Ok(fs::write(stamp, recipe)?)
 }

@@ -1,6 +1,7 @@
 //! Runs child processes with a timeout, capturing or streaming their output, and locates the workspace's
 //! directories.
 
+use std::fs;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -30,11 +31,16 @@ pub fn target() -> PathBuf {
 /// Creates an empty directory for one test suite under `target/system-tests`.
 pub fn scratch(name: &str) -> Result<PathBuf> {
     let dir = target().join("system-tests").join(format!("it-{name}"));
-    if dir.exists() {
-        std::fs::remove_dir_all(&dir)?;
-    }
-    std::fs::create_dir_all(&dir)?;
+    empty_dir(&dir)?;
     Ok(dir)
+}
+
+/// Creates `dir`, deleting whatever an earlier run left in it.
+pub fn empty_dir(dir: &Path) -> Result<()> {
+    if dir.exists() {
+        fs::remove_dir_all(dir).with_context(|| format!("failed to remove {}", dir.display()))?;
+    }
+    Ok(fs::create_dir_all(dir)?)
 }
 
 /// Returns a command that runs, in the workspace root, the same Cargo that started this process.

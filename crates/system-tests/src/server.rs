@@ -109,10 +109,7 @@ impl Site {
     /// Creates an empty directory under `target/system-tests/NAME` and picks two free ports.
     pub fn fresh(name: &str) -> Result<Site> {
         let dir = process::target().join("system-tests").join(name);
-        if dir.exists() {
-            fs::remove_dir_all(&dir).with_context(|| dir.display().to_string())?;
-        }
-        fs::create_dir_all(&dir)?;
+        process::empty_dir(&dir)?;
         let [port, controller_port] = free_ports()?;
         Ok(Site { dir, port, controller_port, dynamic: false, settings: Vec::new(), jvm: HEAP_OF_SERVER })
     }

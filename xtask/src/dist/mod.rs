@@ -156,10 +156,7 @@ pub fn command(words: &[&str]) -> Result<()> {
 /// Recreates the release tree with the given binary.
 fn lay_out_with(program: &Path) -> Result<()> {
     let (root, tree) = (process::root(), tree());
-    if tree.exists() {
-        fs::remove_dir_all(&tree)?;
-    }
-    fs::create_dir_all(&tree)?;
+    process::empty_dir(&tree)?;
     copy_dir(&root.join("bin"), &tree.join("bin"), 0o755)?;
     link_without_suffix(&tree.join("bin"))?;
     copy_dir(&root.join("config"), &tree.join("config"), 0o644)?;

@@ -35,10 +35,7 @@ const SHOWN: usize = 40;
 pub fn run() -> Result<()> {
     let jars = peers::install_release(RELEASE)?;
     let out = process::target().join("system-tests/wire");
-    if out.exists() {
-        fs::remove_dir_all(&out)?;
-    }
-    fs::create_dir_all(&out)?;
+    process::empty_dir(&out)?;
     let families = schema::load()?;
     let messages: Vec<&Message> = families.iter().flat_map(|(_, messages)| messages).collect();
     let vectors = out.join("vectors");

@@ -348,10 +348,7 @@ impl<'a> Walk<'a> {
     fn open(&mut self) -> Result<()> {
         let stem = self.guide.path.trim_end_matches(".md").replace('/', "-").to_lowercase();
         let everyone = process::target().join("system-tests/docs").join(format!("{stem}-{}", self.act));
-        if everyone.exists() {
-            fs::remove_dir_all(&everyone)?;
-        }
-        fs::create_dir_all(&everyone)?;
+        process::empty_dir(&everyone)?;
         let everyone = everyone.canonicalize()?;
         let hosts = if self.hosts.is_empty() { vec!["localhost".to_owned()] } else { self.hosts.clone() };
         let mut names = "127.0.0.1 localhost\n".to_owned();

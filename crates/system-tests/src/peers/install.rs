@@ -144,10 +144,7 @@ fn fetch_with(jdk: PathBuf, goal: &str, pom: &str, name: &str, settings: &[Strin
     }
     let mvn = Need::Maven.find().with_context(|| format!("lacking: {}", Need::Maven.how()))?;
     eprintln!("fetching {name} with Maven");
-    if jars.dir.exists() {
-        fs::remove_dir_all(&jars.dir)?;
-    }
-    fs::create_dir_all(&jars.dir)?;
+    process::empty_dir(&jars.dir)?;
     bring(&mvn, goal, &pom, &jars, settings)?;
     fs::write(&complete, wanted)?;
     Ok(jars)

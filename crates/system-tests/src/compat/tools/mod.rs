@@ -14,7 +14,7 @@ mod script;
 mod stage;
 mod verdict;
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::Write as _;
 use std::path::Path;
 use std::thread;
@@ -115,10 +115,7 @@ pub fn run(choice: &Choice) -> Result<()> {
     ensure!(!chosen.is_empty(), "no invocation has that word");
     server::build()?;
     let place = process::target().join("system-tests/compat-tools");
-    if place.exists() {
-        fs::remove_dir_all(&place)?;
-    }
-    fs::create_dir_all(&place)?;
+    process::empty_dir(&place)?;
     let mut tally = Tally::new("compat tools");
     let mut used = Used::new();
     for stage in Stage::ALL.into_iter().filter(|stage| chosen.iter().any(|script| script.stage == *stage)) {
