@@ -1,7 +1,7 @@
 //! Runs child processes with a timeout, capturing or streaming their output, and locates the workspace's
 //! directories.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -64,10 +64,8 @@ impl Output {
     pub fn tail(&self) -> String {
         let mut text = String::new();
         for (name, stream) in [("stdout", &self.stdout), ("stderr", &self.stderr)] {
-            let lines: Vec<&str> = stream.lines().collect();
-            if !lines.is_empty() {
-                text.push_str(&format!("\n--- {name}\n"));
-                text.push_str(&lines[lines.len().saturating_sub(25)..].join("\n"));
+            if !stream.is_empty() {
+                text.push_str(&format!("\n--- {name}\n{}", last_lines(stream, 25)));
             }
         }
         text
@@ -146,6 +144,24 @@ pub fn wait(child: &mut Child, limit: Duration) -> Result<Option<ExitStatus>> {
 pub fn signal(pid: u32, name: &str) -> bool {
     let script = format!("kill -{name} {pid}");
     Command::new("sh").args(["-c", &script]).stderr(Stdio::null()).status().is_ok_and(|s| s.success())
+}
+
+/// Appends both output streams of `command` to the file `log`, and gives it no input.
+pub fn log_to(command: &mut Command, log: &Path) -> Result<()> {
+    let log = File::options().create(true).append(true).open(log)?;
+    command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+    Ok(())
+}
+
+/// Returns what a process has written to a file so far. A missing file reads as empty.
+pub fn read_log(log: &Path) -> String {
+    String::from_utf8_lossy(&fs::read(log).unwrap_or_default()).into_owned()
+}
+
+/// Returns the last `count` lines of `text`.
+pub fn last_lines(text: &str, count: usize) -> String {
+    let lines: Vec<&str> = text.lines().collect();
+    lines[lines.len().saturating_sub(count)..].join("\n")
 }
 
 /// Formats a command line for messages.

@@ -148,14 +148,11 @@ impl Program {
     }
 
     pub fn output(&self) -> String {
-        fs::read(&self.stdout_path).map(|b| String::from_utf8_lossy(&b).into_owned()).unwrap_or_default()
+        process::read_log(&self.stdout_path)
     }
 
     fn complaints(&self) -> String {
-        let file = self.stdout_path.with_extension("err");
-        let text = fs::read(file).map(|b| String::from_utf8_lossy(&b).into_owned()).unwrap_or_default();
-        let lines: Vec<&str> = text.lines().collect();
-        lines[lines.len().saturating_sub(10)..].join("\n")
+        process::last_lines(&process::read_log(&self.stdout_path.with_extension("err")), 10)
     }
 
     /// Fails if the program has exited.

@@ -1,9 +1,9 @@
 //! A single node under test. Apache Kafka and Ottla are started, stopped and killed the same way, on the same
 //! directory.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::PathBuf;
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 use std::sync::OnceLock;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -140,6 +140,11 @@ impl Site {
         self.dir.join("server.properties")
     }
 
+    /// Returns the output of every node that has run on this site.
+    pub fn log(&self) -> String {
+        process::read_log(&self.dir.join("server.log"))
+    }
+
     /// Writes the configuration file.
     pub fn write_properties(&self) -> Result<()> {
         let (port, controller) = (self.port, self.controller_port);
@@ -209,7 +214,6 @@ impl Server {
     /// Like [`Server::start`], but fails if the node is not ready within `limit`.
     pub fn start_within(system: System, site: &Site, limit: Duration) -> Result<Server> {
         site.format(system)?;
-        let log = File::options().create(true).append(true).open(site.dir.join("server.log"))?;
         let mut command = match system {
             System::Apache => {
                 let mut command = peers::java(&peers::install()?, site.jvm, "INFO");
@@ -219,7 +223,7 @@ impl Server {
             System::Ottla => system.program("kafka-server-start")?,
         };
         command.arg(site.properties()).current_dir(&site.dir);
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        process::log_to(&mut command, &site.dir.join("server.log"))?;
         let start = Instant::now();
         let process = Process::start(command).with_context(|| format!("cannot start {}", system.name()))?;
         let mut server = Server { system, site: site.clone(), ready: Duration::ZERO, process };
@@ -246,15 +250,11 @@ impl Server {
 
     /// Returns the node's log, across all restarts on this site.
     pub fn log(&self) -> String {
-        fs::read(self.site.dir.join("server.log"))
-            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
-            .unwrap_or_default()
+        self.site.log()
     }
 
     fn log_tail(&self) -> String {
-        let log = self.log();
-        let lines: Vec<&str> = log.lines().collect();
-        format!("\n--- its log\n{}", lines[lines.len().saturating_sub(30)..].join("\n"))
+        format!("\n--- its log\n{}", process::last_lines(&self.log(), 30))
     }
 
     /// Sends SIGTERM and waits for the controlled shutdown.

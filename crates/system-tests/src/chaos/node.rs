@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -160,7 +160,7 @@ impl Node {
 
     /// The output of all the node's processes.
     pub fn log(&self) -> String {
-        String::from_utf8_lossy(&fs::read(self.home.join("server.log")).unwrap_or_default()).into_owned()
+        process::read_log(&self.home.join("server.log"))
     }
 
     /// Formats the log directory. `initial_controllers` is absent for a node that joins an existing quorum.
@@ -194,11 +194,10 @@ impl Node {
 
     pub fn start(&self) -> Result<()> {
         let server = System::Ottla.program("kafka-server-start")?;
-        let log = File::options().create(true).append(true).open(self.home.join("server.log"))?;
         let mut command = self.nsenter();
         command.arg(server.get_program()).args(server.get_args()).arg(self.configuration());
         command.current_dir(&self.home).env_remove("LOG_DIR").envs(NODE_ENVIRONMENT);
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        process::log_to(&mut command, &self.home.join("server.log"))?;
         *self.process() = Some(Process::start(command).context("failed to start a node")?);
         Ok(())
     }

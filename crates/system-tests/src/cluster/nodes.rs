@@ -1,9 +1,8 @@
 //! The processes of a test cluster, Apache Kafka's or Ottla's, in any topology. They can be killed, paused,
 //! wiped and restarted.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -77,14 +76,11 @@ impl Node {
     }
 
     pub fn log(&self) -> String {
-        let read = |name: &str| fs::read(self.dir.join(name)).unwrap_or_default();
-        String::from_utf8_lossy(&read("output.log")).into_owned()
+        process::read_log(&self.dir.join("output.log"))
     }
 
     pub fn tail(&self) -> String {
-        let log = self.log();
-        let lines: Vec<&str> = log.lines().collect();
-        format!("\n--- log of node {}\n{}", self.id, lines[lines.len().saturating_sub(15)..].join("\n"))
+        format!("\n--- log of node {}\n{}", self.id, process::last_lines(&self.log(), 15))
     }
 
     /// Whether it was started and neither stopped nor killed since.
@@ -279,9 +275,9 @@ impl Nodes {
             }
             System::Ottla => node.system.program("kafka-server-start")?,
         };
-        let log = File::options().create(true).append(true).open(node.dir.join("output.log"))?;
         command.arg(node.file()).current_dir(&node.dir).env_remove("LOG_DIR").envs(NODE_ENVIRONMENT);
-        command.envs(environment).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        command.envs(environment);
+        process::log_to(&mut command, &node.dir.join("output.log"))?;
         node.process = Some(Process::start(command).context("cannot start a node")?);
         Ok(())
     }

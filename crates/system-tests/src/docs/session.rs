@@ -152,7 +152,7 @@ impl Session {
         fs::write(docs.join(format!("{number}.sh")), script)?;
         let inside = format!("/mnt/docs/{number}");
         let (out, code) = (docs.join(format!("{number}.out")), docs.join(format!("{number}.code")));
-        let printed = || String::from_utf8_lossy(&fs::read(&out).unwrap_or_default()).into_owned();
+        let printed = || process::read_log(&out);
         match how {
             How::Good => self.send(&format!(
                 ". {inside}.sh >{inside}.out 2>&1 </dev/null; echo 0 >{inside}.part; mv {inside}.part {inside}.code"

@@ -242,7 +242,7 @@ struct Member {
 impl Member {
     /// Parses its journal. An incomplete last line is skipped.
     fn lines(&self) -> Vec<(i64, i64, i64)> {
-        let text = fs::read(&self.book).map(|b| String::from_utf8_lossy(&b).into_owned()).unwrap_or_default();
+        let text = process::read_log(&self.book);
         let whole = &text[..text.rfind('\n').map_or(0, |at| at + 1)];
         let line = |line: &str| {
             let mut words = line.split(' ');

@@ -304,9 +304,7 @@ fn on_a_node(
 }
 
 fn bail_dead(server: &Server) -> Result<()> {
-    let log = server.log();
-    let lines: Vec<&str> = log.lines().collect();
-    bail!("the node exited; its last log lines:\n{}", lines[lines.len().saturating_sub(15)..].join("\n"))
+    bail!("the node exited; its last log lines:\n{}", process::last_lines(&server.log(), 15))
 }
 
 // ---- helpers for the groups
@@ -375,7 +373,7 @@ impl Background {
     }
 
     fn text(&self) -> String {
-        fs::read(&self.log).map(|b| String::from_utf8_lossy(&b).into_owned()).unwrap_or_default()
+        process::read_log(&self.log)
     }
 
     /// Waits until the output contains `word`. Fails if the process exits first.

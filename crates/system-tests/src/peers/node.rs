@@ -1,8 +1,8 @@
 //! Apache Kafka nodes that outlive the command that started them: `peers up`, `down`, `kill` and `start`.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::Child;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -58,10 +58,9 @@ pub fn up(jars: &Jars, dir: &Path, count: u16, overrides: &[&str]) -> Result<()>
 
 /// Starts the node `id` of `dir` in the background.
 pub fn start(jars: &Jars, dir: &Path, id: u16) -> Result<Child> {
-    let log = File::options().create(true).append(true).open(dir.join(format!("{id}.log")))?;
     let mut command = java(jars, HEAP_OF_SERVER, "INFO");
     command.arg("kafka.Kafka").arg(dir.join(format!("{id}.properties")));
-    command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+    process::log_to(&mut command, &dir.join(format!("{id}.log")))?;
     let child = command.spawn().context("cannot start the JVM")?;
     fs::write(dir.join(format!("{id}.pid")), child.id().to_string())?;
     Ok(child)

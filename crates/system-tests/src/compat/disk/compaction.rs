@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 
 use super::client::Client;
-use super::{End, files, finish, log_of, no_complaint};
+use super::{End, files, finish, no_complaint};
 use crate::process;
 use crate::server::{Server, Site, System};
 use crate::tally::Tally;
@@ -45,7 +45,7 @@ pub fn run(tally: &mut Tally, client: &Client, other: System) -> Result<()> {
     });
 
     // Swap the directories.
-    let log_start = log_of(&ours).len();
+    let log_start = ours.log().len();
     let mut tables = Vec::new();
     for (system, site) in [(System::Apache, &ours), (other, &apache)] {
         let server = Server::start(system, site)?;
@@ -55,7 +55,7 @@ pub fn run(tally: &mut Tally, client: &Client, other: System) -> Result<()> {
         finish(server, End::Stopped)?;
     }
     let what = format!("table: Apache Kafka opens what {} compacted without a complaint", other.name());
-    tally.note(&what, no_complaint(&log_of(&ours)[log_start..], End::Stopped));
+    tally.note(&what, no_complaint(&ours.log()[log_start..], End::Stopped));
     tally.check("table: each compacts on what the other compacted, to the same table", || {
         ensure!(tables[0].len() > 100, "{} keys", tables[0].len());
         ensure!(tables[0] == tables[1], "{:?}\n{:?}", tables[0], tables[1]);

@@ -58,11 +58,11 @@ fn begun(tally: &mut Tally, client: &Client, other: System) -> Result<()> {
     finish(server, End::Stopped)?;
     files::read(tally, "begun", &site, files::Left { stopped: true, transactions: false })?;
 
-    let log_start = log_of(&site).len();
+    let log_start = site.log().len();
     let server = Server::start(System::Apache, &site)?;
     let served = client.dump(&server, "2-apache")?;
     let what = format!("begun: Apache Kafka opens what {} left without a complaint", other.name());
-    tally.note(&what, no_complaint(&log_of(&site)[log_start..], End::Stopped));
+    tally.note(&what, no_complaint(&site.log()[log_start..], End::Stopped));
     let what = format!("begun: Apache Kafka serves what {} began", other.name());
     tally.note(&what, same(&written, &served, End::Stopped));
     client.steps(&server, &["write=third", "transact=third"])?;
@@ -111,11 +111,11 @@ fn turns(
     files::read(tally, name, &site, files::Left { stopped: end == End::Stopped, transactions: true })?;
 
     // Apache Kafka again.
-    let log_start = log_of(&site).len();
+    let log_start = site.log().len();
     let server = Server::start(System::Apache, &site)?;
     let served = client.dump(&server, "4-apache")?;
     let what = format!("{name}: Apache Kafka opens what {} left without a complaint", other.name());
-    tally.note(&what, no_complaint(&log_of(&site)[log_start..], end));
+    tally.note(&what, no_complaint(&site.log()[log_start..], end));
     tally
         .note(&format!("{name}: Apache Kafka serves what {} left", other.name()), same(&added, &served, end));
     client.steps(&server, &["write=third", "transact=third"])?;
@@ -141,11 +141,6 @@ fn finish(server: Server, end: End) -> Result<()> {
         }
         End::Killed => server.kill(),
     }
-}
-
-fn log_of(site: &Site) -> String {
-    std::fs::read(site.dir.join("server.log"))
-        .map_or(String::new(), |b| String::from_utf8_lossy(&b).into_owned())
 }
 
 /// Checks that Apache Kafka logged no problem while loading the directory. Recovering unflushed segments is

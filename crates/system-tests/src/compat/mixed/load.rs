@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::programs::{self, ClientConfig, Java, Librdkafka, Program};
 use crate::cluster::nodes::Nodes;
+use crate::process;
 
 /// How long records may take to reach each group, allowing for JVM startup and node swaps.
 const LIMIT: Duration = Duration::from_secs(180);
@@ -51,8 +52,7 @@ impl Load {
     }
 
     fn member_book(&self) -> String {
-        let bytes = std::fs::read(self.dir.join("member.book")).unwrap_or_default();
-        String::from_utf8_lossy(&bytes).into_owned()
+        process::read_log(&self.dir.join("member.book"))
     }
 
     /// Waits until both groups receive new records from both producers.
@@ -101,10 +101,7 @@ impl Load {
 
         // The members may still be consuming the last records.
         let wanted = all.len();
-        let member = |load: &PathBuf| {
-            let bytes = std::fs::read(load.join("member.book")).unwrap_or_default();
-            programs::given(&String::from_utf8_lossy(&bytes))
-        };
+        let member = |load: &PathBuf| programs::given(&process::read_log(&load.join("member.book")));
         programs::until("given everything to both groups", LIMIT, || {
             let (one, other) = (member(&self.dir), programs::given(&self.librdkafka_member.output()));
             ensure!(one.len() >= wanted, "the Java group was given {} of {wanted}", one.len());

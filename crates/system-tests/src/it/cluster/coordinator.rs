@@ -238,7 +238,7 @@ struct Book {
 
 impl Book {
     fn read(path: &Path) -> Book {
-        let text = fs::read(path).map(|b| String::from_utf8_lossy(&b).into_owned()).unwrap_or_default();
+        let text = process::read_log(path);
         Book::of(&text)
     }
 

@@ -3,10 +3,10 @@
 //! of them. Histories are checked as in `cluster-history`.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -117,9 +117,8 @@ impl Hosts {
         let home = self.home(id);
         server.arg(home.join("server.properties"));
         let mut command = self.inside(id, &server);
-        let log = File::options().create(true).append(true).open(home.join("output.log"))?;
         command.current_dir(&home).env_remove("LOG_DIR");
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        process::log_to(&mut command, &home.join("output.log"))?;
         self.nodes.insert(id, Process::start(command).context("cannot start a node")?);
         Ok(())
     }
@@ -129,8 +128,7 @@ impl Hosts {
     }
 
     fn log(&self, id: i32) -> String {
-        let bytes = fs::read(self.home(id).join("output.log")).unwrap_or_default();
-        String::from_utf8_lossy(&bytes).into_owned()
+        process::read_log(&self.home(id).join("output.log"))
     }
 
     /// Drops or restores the traffic from `from` to `to`.

@@ -1,7 +1,7 @@
 //! A single node with its own environment variables and log directory.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -84,7 +84,7 @@ impl Node {
     }
 
     pub(super) fn output(&self) -> String {
-        String::from_utf8_lossy(&fs::read(self.site.dir.join("output")).unwrap_or_default()).into_owned()
+        process::read_log(&self.site.dir.join("output"))
     }
 
     /// Waits for a complete line of output that contains `text`, and returns it.

@@ -243,7 +243,7 @@ pub struct BackgroundProcess<'h> {
 
 impl BackgroundProcess<'_> {
     pub fn text(&self) -> String {
-        fs::read(&self.log).map(|b| String::from_utf8_lossy(&b).into_owned()).unwrap_or_default()
+        process::read_log(&self.log)
     }
 
     pub fn alive(&self) -> bool {
@@ -291,8 +291,7 @@ impl BackgroundProcess<'_> {
 
 /// The last lines.
 pub fn tail(text: &str) -> String {
-    let lines: Vec<&str> = text.lines().collect();
-    lines[lines.len().saturating_sub(12)..].join("\n")
+    process::last_lines(text, 12)
 }
 
 /// Polls until the condition holds, and returns how long that took.
