@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::process::{ChildStdin, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
@@ -15,6 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::machine::Need;
 use crate::peers::{self, Jars};
+use crate::process::KillOnDrop;
 use crate::retry::retry;
 use crate::{install, process};
 
@@ -131,7 +132,7 @@ pub fn expect_failure(command: &mut Command, words: &[&str]) -> Result<()> {
 /// A background program that runs until its standard input is closed. It is killed on drop.
 pub struct Program {
     name: String,
-    child: Child,
+    child: KillOnDrop,
     input: Option<ChildStdin>,
     stdout_path: PathBuf,
 }
@@ -142,7 +143,7 @@ impl Program {
         let stdout_path = dir.join(format!("{name}.out"));
         command.stdin(Stdio::piped()).stdout(File::create(&stdout_path)?);
         command.stderr(File::create(dir.join(format!("{name}.err")))?);
-        let mut child = command.spawn().with_context(|| process::shown(&command))?;
+        let mut child = KillOnDrop(command.spawn().with_context(|| process::shown(&command))?);
         let input = child.stdin.take();
         Ok(Program { name: name.to_owned(), child, input, stdout_path })
     }
@@ -187,13 +188,6 @@ impl Program {
             status.with_context(|| format!("{} does not exit:\n{}", self.name, self.complaints()))?;
         ensure!(status.success(), "{} exited with {status}:\n{}", self.name, self.complaints());
         Ok(self.output())
-    }
-}
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

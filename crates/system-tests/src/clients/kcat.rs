@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use ottla_harness::machine::now_ms;
 use serde_json::Value;
 
 use super::Client;
-use crate::process;
+use crate::process::{self, KillOnDrop};
 
 pub const NAME: &str = "kcat";
 
@@ -256,7 +256,7 @@ impl Kcat {
 
 /// A running kcat group member.
 struct Member {
-    child: Child,
+    child: KillOnDrop,
     out: PathBuf,
     err: PathBuf,
 }
@@ -275,7 +275,7 @@ impl Member {
             &kcat.topic("group"),
         ]);
         command.stdin(Stdio::null()).stdout(fs::File::create(&out)?).stderr(fs::File::create(&err)?);
-        Ok(Member { child: command.spawn()?, out, err })
+        Ok(Member { child: KillOnDrop(command.spawn()?), out, err })
     }
 
     /// Returns the partitions of the last assignment, or none after a revocation.
@@ -311,13 +311,6 @@ impl Member {
         let ended = process::wait(&mut self.child, LIMIT)?;
         ensure!(ended.is_some(), "kcat is still there {} s after SIGTERM", LIMIT.as_secs());
         Ok(())
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

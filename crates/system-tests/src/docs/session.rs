@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::process;
+use crate::process::{self, KillOnDrop};
 
 /// The script that sets up the private mounts and the host name in the session's shell.
 const PRELUDE: &str = r#"
@@ -193,14 +193,14 @@ impl Drop for Session {
 
 /// The network between a guide's hosts: a bridge in its own namespace.
 pub struct Lan {
-    child: Child,
+    child: KillOnDrop,
 }
 
 impl Lan {
     /// Connects the sessions, the first as 10.77.0.1.
     pub fn connect<'a>(sessions: impl Iterator<Item = &'a Session>) -> Result<Lan> {
         let child = Command::new("unshare").args(["--net", "sleep", "infinity"]).spawn()?;
-        let lan = Lan { child };
+        let lan = Lan { child: KillOnDrop(child) };
         let own = fs::read_link("/proc/self/ns/net")?;
         let start = Instant::now();
         while fs::read_link(format!("/proc/{}/ns/net", lan.child.id())).is_ok_and(|there| there == own) {
@@ -221,13 +221,6 @@ impl Lan {
             ip(host, &["link", "set", "eth0", "up"])?;
         }
         Ok(lan)
-    }
-}
-
-impl Drop for Lan {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

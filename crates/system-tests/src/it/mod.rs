@@ -44,7 +44,7 @@ mod transcript;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -53,7 +53,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::batch;
 use crate::dist;
 use crate::machine::{self, Need};
-use crate::process::{self, Output, scratch};
+use crate::process::{self, KillOnDrop, Output, scratch};
 use crate::programs::expect_failure;
 use crate::server::{Server, Site, System, no_panic};
 use crate::tally::Tally;
@@ -356,7 +356,7 @@ fn own_config(dir: &Path, node: u16, ports: [u16; 2]) -> Result<PathBuf> {
 
 /// A process in the background whose output goes to a file.
 struct Background {
-    child: Child,
+    child: KillOnDrop,
     log: PathBuf,
 }
 
@@ -368,7 +368,7 @@ impl Background {
     fn with_input(command: &mut Command, input: Stdio, log: PathBuf) -> Result<Background> {
         let file = File::create(&log)?;
         command.stdin(input).stdout(file.try_clone()?).stderr(file);
-        let child = command.spawn().with_context(|| process::shown(command))?;
+        let child = KillOnDrop(command.spawn().with_context(|| process::shown(command))?);
         Ok(Background { child, log })
     }
 
@@ -404,13 +404,6 @@ impl Background {
         ensure!(status.success(), "the process exited with {status} after SIG{signal}:\n{}", self.text());
         no_panic(&self.text())?;
         Ok(self.text())
-    }
-}
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -4,12 +4,13 @@
 use std::collections::HashSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
 use super::{Jars, class, java};
+use crate::process::KillOnDrop;
 use crate::{install, ports, process};
 
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -44,16 +45,6 @@ pub fn create(jars: &Jars) -> Result<()> {
     .context("failed to create the class archive of Apache Kafka")
 }
 
-/// A broker that is killed when it is dropped.
-struct Broker(Child);
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Runs a broker and some tools, and returns the files that list the classes they loaded.
 fn record_classes(jars: &Jars, work: &Path) -> Result<Vec<PathBuf>> {
     let [port, controller] = ports::free_ports()?;
@@ -83,7 +74,7 @@ fn record_classes(jars: &Jars, work: &Path) -> Result<Vec<PathBuf>> {
     )?;
     let log = File::create(work.join("server.log"))?;
     let mut start = command("kafka-server-start server.properties")?;
-    let mut broker = Broker(start.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?);
+    let mut broker = KillOnDrop(start.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?);
     let topic = format!("--bootstrap-server 127.0.0.1:{port} --topic t");
     for line in [
         format!("kafka-topics {topic} --create --command-config client.properties"),
@@ -94,8 +85,8 @@ fn record_classes(jars: &Jars, work: &Path) -> Result<Vec<PathBuf>> {
     ] {
         process::checked(&mut command(&line)?, TIMEOUT)?;
     }
-    process::signal(broker.0.id(), "TERM");
-    process::wait(&mut broker.0, TIMEOUT)?.context("the broker did not stop")?;
+    process::signal(broker.id(), "TERM");
+    process::wait(&mut broker, TIMEOUT)?.context("the broker did not stop")?;
     Ok(lists)
 }
 

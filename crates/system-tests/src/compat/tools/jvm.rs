@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io::{Read, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Stdio};
+use std::process::{ChildStdin, ChildStdout, Stdio};
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -14,13 +14,13 @@ use anyhow::{Context, Result, bail};
 
 use super::combination::ToolOutput;
 use crate::peers::{self, Jars};
-use crate::process;
+use crate::process::{self, KillOnDrop};
 
 type Waiting = Arc<Mutex<HashMap<u32, Sender<ToolOutput>>>>;
 
 /// The JVM process. It exits on drop.
 pub struct Jvm {
-    child: Child,
+    _child: KillOnDrop,
     requests: Mutex<(u32, ChildStdin)>,
     waiting: Waiting,
 }
@@ -51,7 +51,7 @@ impl Jvm {
             // Wake all waiters when the JVM exits.
             of_reader.lock().expect("waiting").clear();
         });
-        Ok(Jvm { child, requests, waiting })
+        Ok(Jvm { _child: KillOnDrop(child), requests, waiting })
     }
 
     /// Runs the class's `main` to its end.
@@ -88,13 +88,6 @@ impl Jvm {
             Ok(answer) => Ok(answer),
             Err(_) => bail!("the JVM does not answer"),
         }
-    }
-}
-
-impl Drop for Jvm {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
