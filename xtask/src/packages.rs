@@ -79,7 +79,7 @@ pub fn run() -> Result<()> {
 /// Runs the Python gRPC client against the most recent build of `replicated-state`.
 fn in_python(crates: &Path) -> Result<()> {
     let programs = process::root().join("crates/system-tests/programs/grpc");
-    let python = Need::Python.find().with_context(|| Need::Python.how())?;
+    let python = Need::Python.require()?;
     let python = ottla_harness::install::python_environment(
         "python-protoc",
         &python,

@@ -21,8 +21,7 @@ pub fn sources(language: &str) -> PathBuf {
 
 /// Returns a Python interpreter with the host's wheel and its test dependencies installed.
 pub fn python_with_wheel(program: &Path) -> Result<PathBuf> {
-    let found =
-        Need::Python.find().with_context(|| format!("missing prerequisite: {}", Need::Python.how()))?;
+    let found = Need::Python.require()?;
     let list = sources("python").join("requirements.txt");
     let python = install::python_environment("python-fixtures", &found, &list)?;
     let wheel = wheel(program, &format!("linux_{}", std::env::consts::ARCH), &process::scratch("wheel")?)?;
@@ -34,8 +33,7 @@ pub fn python_with_wheel(program: &Path) -> Result<PathBuf> {
 
 /// Builds the wheel for the platform tag `tag` in the directory `to`.
 pub fn wheel(program: &Path, tag: &str, to: &Path) -> Result<PathBuf> {
-    let found =
-        Need::Python.find().with_context(|| format!("missing prerequisite: {}", Need::Python.how()))?;
+    let found = Need::Python.require()?;
     let mut command = Command::new(found);
     command.arg("-B").arg(sources("python").join("wheels.py")).arg(to).arg(program).arg(tag);
     Ok(to.join(process::checked(&mut command, LIMIT)?.trim()))
@@ -76,7 +74,7 @@ pub fn npm_package(program: &Path, to: &Path) -> Result<PathBuf> {
 /// Runs Maven on the JUnit extension, bundling the binary in the directory `program`. Maven runs offline once
 /// the dependencies are downloaded.
 pub fn maven(goal: &[&str], program: &Path) -> Result<PathBuf> {
-    let mvn = Need::Maven.find().with_context(|| format!("missing prerequisite: {}", Need::Maven.how()))?;
+    let mvn = Need::Maven.require()?;
     let jdk = machine::jdk().with_context(|| format!("missing prerequisite: {}", Need::Jdk.how()))?;
     let pom = sources("java").join("pom.xml");
     let built = process::target().join("peers/java-fixtures");

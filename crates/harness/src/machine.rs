@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use anyhow::{Context, Result};
+
 use crate::process;
 
 /// A prerequisite of a test that Cargo does not provide.
@@ -101,6 +103,11 @@ impl Need {
             }
             Need::Mount => "permission to mount a tmpfs, for the full-disk test (run as root)",
         }
+    }
+
+    /// Like [`Need::find`], but a missing program is an error that explains how to install it.
+    pub fn require(self) -> Result<PathBuf> {
+        self.find().with_context(|| format!("lacking: {}", self.how()))
     }
 
     /// Returns the program's path, if it is available. When run as root, installs small missing Debian

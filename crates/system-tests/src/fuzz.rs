@@ -56,7 +56,7 @@ pub fn run(words: &[&str]) -> Result<()> {
     if chosen.is_empty() {
         chosen = TARGETS.to_vec();
     }
-    ensure!(Need::Compiler.find().is_some(), "lacking: {}", Need::Compiler.how());
+    Need::Compiler.require()?;
     let programs = build()?;
     let mut tally = Tally::new("fuzz");
     // A target keeps one processor busy.

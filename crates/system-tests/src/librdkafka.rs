@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use serde_json::Value;
 
 use crate::machine::Need;
@@ -75,7 +75,7 @@ fn made(kind: &str, more: &[&str]) -> Result<Built> {
 
 /// Builds librdkafka's load generator, `rdkafka_performance`, and returns its path.
 pub fn performance() -> Result<PathBuf> {
-    ensure!(Need::Compiler.find().is_some(), "lacking: {}", Need::Compiler.how());
+    Need::Compiler.require()?;
     let examples = build()?.tests.with_file_name("examples");
     let program = examples.join("rdkafka_performance");
     if !program.exists() {

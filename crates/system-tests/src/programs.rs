@@ -201,8 +201,7 @@ pub struct Librdkafka {
 
 fn kcat(client_config: impl Into<ClientConfig>) -> Result<Command> {
     let client_config = client_config.into();
-    let kcat = Need::Kcat.find().with_context(|| format!("lacking: {}", Need::Kcat.how()))?;
-    let mut kcat = Command::new(kcat);
+    let mut kcat = Command::new(Need::Kcat.require()?);
     kcat.args(["-b", &client_config.bootstrap]);
     client_config.librdkafka.map(|file| kcat.arg("-F").arg(file));
     Ok(kcat)

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::machine::Need;
 use crate::process;
@@ -23,7 +23,7 @@ pub fn program(sources: &Path, name: &str) -> Result<PathBuf> {
 
 /// Returns a `go` command for a module, with its caches under `target/`.
 pub fn go(module: &Path) -> Result<Command> {
-    let program = Need::Go.find().with_context(|| format!("lacking: {}", Need::Go.how()))?;
+    let program = Need::Go.require()?;
     let kept = process::target().join("peers/go");
     fs::create_dir_all(&kept)?;
     let mut go = Command::new(program);

@@ -139,8 +139,7 @@ impl Ledger {
     }
 
     fn read_back(&self, nodes: &Nodes, books: &BTreeMap<i32, Book>) -> Result<Verdict> {
-        let kcat = Need::Kcat.find().with_context(|| format!("lacking: {}", Need::Kcat.how()))?;
-        let mut command = Command::new(kcat);
+        let mut command = Command::new(Need::Kcat.require()?);
         command.args(["-b", &nodes.bootstrap(), "-C", "-e", "-q", "-o", "beginning", "-t", &self.topic]);
         command.args(["-X", "check.crcs=true", "-f", "%p %o %s\\n"]);
         let text = process::checked(&mut command, Duration::from_secs(60))?;

@@ -56,7 +56,7 @@ type Verdicts = BTreeMap<String, Verdict>;
 
 /// Runs the test.
 pub fn run(choice: &Choice) -> Result<()> {
-    ensure!(Need::Compiler.find().is_some(), "lacking: {}", Need::Compiler.how());
+    Need::Compiler.require()?;
     let built = match choice.mode {
         Mode::Classic | Mode::Consumer => librdkafka::build(),
         Mode::Share | Mode::Secured => librdkafka::whole(),

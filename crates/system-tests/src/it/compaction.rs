@@ -226,7 +226,7 @@ fn filler(segments: u64) -> String {
 }
 
 fn kcat(site: &Site, topic: &str) -> Result<Command> {
-    let mut command = Command::new(Need::Kcat.find().context("kcat")?);
+    let mut command = Command::new(Need::Kcat.require()?);
     command.args(["-q", "-b", &site.bootstrap(), "-t", topic]);
     Ok(command)
 }

@@ -30,7 +30,7 @@ pub fn pages(tally: &mut Tally, _: System) {
     tally.check(
         "console: every page and action in Chromium, also behind nginx and with Apache Kafka nodes",
         || {
-            let (jars, nginx) = (peers::install()?, Need::Nginx.find().context(Need::Nginx.how())?);
+            let (jars, nginx) = (peers::install()?, Need::Nginx.require()?);
             let environment = [
                 ("NGINX", &*nginx.to_string_lossy()),
                 ("JAVA_HOME", &*jars.jdk.to_string_lossy()),
@@ -49,7 +49,7 @@ pub fn scale(tally: &mut Tally, _: System) {
 pub fn playwright(arguments: &[&str], environment: &[(&str, &str)]) -> Result<()> {
     let mut command = npm()?;
     command.args(["test", "--silent", "--"]).args(arguments).envs(environment.iter().copied());
-    command.env("OTTLA", binary()).env("CHROMIUM", Need::Chromium.find().context(Need::Chromium.how())?);
+    command.env("OTTLA", binary()).env("CHROMIUM", Need::Chromium.require()?);
     process::stream(&mut command)
 }
 

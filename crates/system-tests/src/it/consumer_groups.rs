@@ -65,8 +65,7 @@ fn has_read(site: &Site, partitions: i32) -> Result<Program> {
     let lines: String = (0..300).map(|n| format!("{n}\n")).collect();
     let file = site.dir.join("lines");
     fs::write(&file, lines)?;
-    let kcat = Need::Kcat.find().context("kcat")?;
-    let mut produce = Command::new(kcat);
+    let mut produce = Command::new(Need::Kcat.require()?);
     produce
         .args(["-P", "-b", &bootstrap, "-t", TOPIC, "-X", "sticky.partitioning.linger.ms=0", "-l"])
         .arg(&file);
@@ -173,7 +172,7 @@ fn console(system: System) -> Result<()> {
 
 fn kills(system: System) -> Result<()> {
     let java = Java::of("groups", "Members")?;
-    let python = python::newest_environment(&Need::Python.find().context("Python")?)?;
+    let python = python::newest_environment(&Need::Python.require()?)?;
     let shape = Shape::Combined(3);
     let mut nodes =
         Nodes::of_kinds(&[system], HEAP_OF_SERVER, "consumer-groups-kills", shape, Voters::Static, &SESSION)?;

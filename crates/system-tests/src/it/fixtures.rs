@@ -67,7 +67,7 @@ fn node(program: &Path) -> Result<()> {
         let mut command = Command::new(dir.join("node_modules/.bin").join(words[0]));
         run_ok(command.args(&words[1..]).current_dir(&dir))
     };
-    let node = Need::Node.find().ok_or_else(|| anyhow!("lacking: {}", Need::Node.how()))?;
+    let node = Need::Node.require()?;
     run_ok(Command::new(node).args(["--test", "test/cluster.test.js"]).current_dir(&dir))?;
     run(&["jest"])?;
     run(&["vitest", "run"])

@@ -13,7 +13,7 @@ use crate::{batch, process};
 /// Starts `watch.py` with these options. `name` distinguishes concurrent watchers.
 fn watch(port: u16, name: &str, options: &[&str]) -> Result<Background> {
     let sources = process::root().join("crates/system-tests/programs/grpc");
-    let python = Need::Python.find().context("a Python")?;
+    let python = Need::Python.require()?;
     let python =
         crate::install::python_environment("python-grpc", &python, &sources.join("requirements.txt"))?;
     let mut command = Command::new(python);

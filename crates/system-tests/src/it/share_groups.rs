@@ -67,7 +67,7 @@ fn tools(system: System) -> Result<()> {
     let records: BTreeSet<String> = (0..1_000).map(|n| n.to_string()).collect();
     let file = site.dir.join("lines");
     fs::write(&file, records.iter().map(|line| format!("{line}\n")).collect::<String>())?;
-    let mut produce = std::process::Command::new(Need::Kcat.find().context("kcat")?);
+    let mut produce = std::process::Command::new(Need::Kcat.require()?);
     produce
         .args(["-P", "-b", &bootstrap, "-t", TOPIC, "-X", "sticky.partitioning.linger.ms=0", "-l"])
         .arg(&file);

@@ -46,7 +46,7 @@ fn clients() -> Result<()> {
     let java = Java::with(peers::install()?, "groups", "Telemetry")?;
     let command = java.command(&site.bootstrap(), &["produce", "orders", "orders-java"]);
     let mut producer = Program::start(&site.dir, "producer", command)?;
-    let mut command = Command::new(python::newest_environment(&Need::Python.find().context("a Python")?)?);
+    let mut command = Command::new(python::newest_environment(&Need::Python.require()?)?);
     command.arg("-B").arg(process::root().join("crates/system-tests/programs/failover/new.py"));
     command.args([&site.bootstrap(), "produce", "orders", "p"]).arg(site.dir.join("book"));
     let mut librdkafka = Program::start(&site.dir, "librdkafka", command)?;

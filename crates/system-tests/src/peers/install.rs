@@ -142,7 +142,7 @@ fn fetch_with(jdk: PathBuf, goal: &str, pom: &str, name: &str, settings: &[Strin
     if fs::read_to_string(&complete).ok().as_deref() == Some(&wanted) {
         return Ok(jars);
     }
-    let mvn = Need::Maven.find().with_context(|| format!("lacking: {}", Need::Maven.how()))?;
+    let mvn = Need::Maven.require()?;
     eprintln!("fetching {name} with Maven");
     process::empty_dir(&jars.dir)?;
     bring(&mvn, goal, &pom, &jars, settings)?;

@@ -36,7 +36,7 @@ impl Store {
 
     pub fn azurite(dir: &Path) -> Result<Store> {
         let packages = install::npm_packages("azurite", &sources("azurite").join("package.json"))?;
-        let mut command = Command::new(Need::Node.find().context(Need::Node.how())?);
+        let mut command = Command::new(Need::Node.require()?);
         let [port] = free_ports()?;
         command
             .arg(packages.join("node_modules/.bin/azurite-blob"))

@@ -76,7 +76,7 @@ fn rejected() -> Result<()> {
 }
 
 fn kcat(words: &[&str]) -> Result<Command> {
-    let mut kcat = Command::new(Need::Kcat.find().with_context(|| format!("lacking: {}", Need::Kcat.how()))?);
+    let mut kcat = Command::new(Need::Kcat.require()?);
     kcat.args(words);
     Ok(kcat)
 }

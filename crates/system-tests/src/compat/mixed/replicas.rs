@@ -135,10 +135,9 @@ fn try_truncation(nodes: &mut Nodes, id: i32, value: &str) -> Result<bool> {
 /// Produces `value` with acks=1 to a partition of [`UNREPLICATED`] that `leader` leads.
 fn produce(leader: &Node, partition: i32, value: &str) -> Result<()> {
     let port = leader.port.context("a broker")?;
-    let kcat = Need::Kcat.find().with_context(|| format!("lacking: {}", Need::Kcat.how()))?;
     let file = leader.data().with_file_name("record");
     std::fs::write(&file, format!("{value}\n"))?;
-    let mut command = Command::new(kcat);
+    let mut command = Command::new(Need::Kcat.require()?);
     command.args([
         "-P",
         "-b",

@@ -55,9 +55,8 @@ fn port() -> Result<u16> {
 }
 
 fn kcat(port: u16, arguments: &[&str], input: Option<&Path>) -> Result<String> {
-    let kcat = Need::Kcat.find().with_context(|| format!("lacking: {}", Need::Kcat.how()))?;
     let servers: Vec<String> = (port..port + 3).map(|port| format!("localhost:{port}")).collect();
-    let mut command = Command::new(kcat);
+    let mut command = Command::new(Need::Kcat.require()?);
     command.args(["-b", &servers.join(","), "-t", TOPIC]).args(arguments);
     if let Some(input) = input {
         command.arg("-l").arg(input);

@@ -152,7 +152,7 @@ fn in_python(python: PathBuf, script: &str) -> Command {
 }
 
 fn newest_python() -> Result<PathBuf> {
-    python::newest_environment(&Need::Python.find().context("a newer Python")?)
+    python::newest_environment(&Need::Python.require()?)
 }
 
 fn writer() -> Result<Command> {
@@ -164,12 +164,12 @@ fn librdkafka() -> Result<Command> {
 }
 
 fn kafka_python() -> Result<Command> {
-    let python = python::older_environment(&Need::OlderPython.find().context("an older Python")?)?;
+    let python = python::older_environment(&Need::OlderPython.require()?)?;
     Ok(in_python(python, "kafka_python.py"))
 }
 
 fn kafkajs() -> Result<Command> {
-    let mut command = Command::new(Need::Node.find().context("Node.js")?);
+    let mut command = Command::new(Need::Node.require()?);
     command.arg(source("kafkajs.js")).env("NODE_PATH", node::install()?.join("node_modules"));
     Ok(command)
 }

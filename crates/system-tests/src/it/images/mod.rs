@@ -8,7 +8,7 @@ mod strimzi;
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::machine::Need;
 use crate::process;
@@ -41,7 +41,7 @@ pub fn run(tally: &mut Tally, _: System) {
 type Check = (&'static str, fn(&Image) -> Result<()>);
 
 fn python() -> Result<PathBuf> {
-    Need::Python.find().context("Python is missing")
+    Need::Python.require()
 }
 
 fn program(name: &str) -> PathBuf {

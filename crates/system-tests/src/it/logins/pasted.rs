@@ -35,13 +35,13 @@ pub(super) fn run(screen: &str, dir: &Path, (port, bob): (u16, &str)) -> Result<
 
     let script = dir.join("pasted.py");
     fs::write(&script, section(screen, "Python")?)?;
-    let inside = python::newest_environment(&Need::Python.find().context("a Python")?)?;
+    let inside = python::newest_environment(&Need::Python.require()?)?;
     process::checked(Command::new(inside).arg("-B").arg(&script), LIMIT).context("Python")?;
 
     let packages = node::install()?;
     let script = dir.join("pasted.js");
     fs::write(&script, section(screen, "Node")?)?;
-    let mut command = Command::new(Need::Node.find().context("a Node.js")?);
+    let mut command = Command::new(Need::Node.require()?);
     command.arg(&script).env("NODE_PATH", packages.join("node_modules"));
     process::checked(command.env("KAFKAJS_NO_PARTITIONER_WARNING", "1"), LIMIT).context("Node")?;
 

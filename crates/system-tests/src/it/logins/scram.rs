@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use super::LIMIT;
 use crate::clients::{go, node, python};
@@ -26,7 +26,7 @@ pub(super) fn run(data: &Path, port: u16) -> Result<()> {
     done("kafka-topics", &["--create", "--topic", TOPIC, "--partitions", "1"])?;
     let sources = process::root().join("crates/system-tests/programs/security");
     let packages = node::install()?;
-    let python = python::older_environment(&Need::OlderPython.find().context("a Python")?)?;
+    let python = python::older_environment(&Need::OlderPython.require()?)?;
     let go = go::program(&sources.join("scram"), "scram")?;
     for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
         let user = format!("{mechanism}=[password={PASSWORD}]");
@@ -34,7 +34,7 @@ pub(super) fn run(data: &Path, port: u16) -> Result<()> {
         done("kafka-configs", &of_admin)?;
         let ca = secrets.join("ca.pem").display().to_string();
         let words = [&*address, &ca, mechanism, "admin", PASSWORD, TOPIC];
-        let mut by_node = Command::new(Need::Node.find().context("a Node.js")?);
+        let mut by_node = Command::new(Need::Node.require()?);
         by_node.arg(sources.join("scram.js")).env("NODE_PATH", packages.join("node_modules"));
         by_node.env("KAFKAJS_NO_PARTITIONER_WARNING", "1");
         let mut by_python = Command::new(&python);

@@ -111,7 +111,7 @@ sys.exit(f"not sent: {left}, {failures}" if left or failures else 0)
 fn librdkafka(dir: &Path, address: &str, issuer: &str) -> Result<()> {
     let script = dir.join("librdkafka.py");
     fs::write(&script, LIBRDKAFKA)?;
-    let inside = python::newest_environment(&Need::Python.find().context("a Python")?)?;
+    let inside = python::newest_environment(&Need::Python.require()?)?;
     process::checked(Command::new(inside).arg("-B").arg(script).args([address, issuer]), LIMIT).map(drop)
 }
 

@@ -19,7 +19,7 @@ pub const NODE_JOB: &str = "ottla";
 pub const CLUSTER_JOB: &str = "ottla-cluster";
 
 fn binary() -> Result<std::path::PathBuf> {
-    Need::Prometheus.find().context(Need::Prometheus.how())
+    Need::Prometheus.require()
 }
 
 pub fn promtool() -> Result<Command> {

@@ -332,7 +332,7 @@ impl Topic {
     pub fn verify_committed(&self, nodes: &Nodes) -> Result<()> {
         let kept = self.written.iter().filter(|(_, written)| !written.aborted);
         let expected: Vec<i64> = kept.flat_map(|(base, written)| *base..written.next_offset).collect();
-        let mut kcat = Command::new(Need::Kcat.find().context(Need::Kcat.how())?);
+        let mut kcat = Command::new(Need::Kcat.require()?);
         kcat.args(["-b", &nodes.bootstrap(), "-m", "60", "-C", "-q", "-o", "beginning", "-t", &self.name]);
         kcat.args(["-c", &expected.len().to_string(), "-f", "%o\\n"]);
         kcat.args(["-X", "check.crcs=true", "-X", "isolation.level=read_committed"]);

@@ -92,8 +92,7 @@ pub fn reassign(system: System) -> Result<()> {
 }
 
 fn kcat(nodes: &Nodes, words: &[&str]) -> Result<String> {
-    let kcat = Need::Kcat.find().with_context(|| format!("lacking: {}", Need::Kcat.how()))?;
-    let mut command = Command::new(kcat);
+    let mut command = Command::new(Need::Kcat.require()?);
     command.args(["-b", &nodes.bootstrap()]).args(words);
     process::checked(&mut command, Duration::from_secs(120))
 }

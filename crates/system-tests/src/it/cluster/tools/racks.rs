@@ -33,8 +33,7 @@ pub fn run(system: System) -> Result<()> {
     let file = nodes.dir().join("lines");
     let line = |n: usize| format!("{n} {}\n", "x".repeat(1000));
     std::fs::write(&file, (0..RECORDS).map(line).collect::<String>())?;
-    let kcat = Need::Kcat.find().with_context(|| format!("lacking: {}", Need::Kcat.how()))?;
-    let mut command = Command::new(kcat);
+    let mut command = Command::new(Need::Kcat.require()?);
     command.args(["-P", "-b", &nodes.bootstrap(), "-t", TOPIC, "-X", "acks=all", "-l"]).arg(&file);
     process::checked(&mut command, Duration::from_secs(60))?;
     let leader = nodes.leader(TOPIC, 0)?;

@@ -53,7 +53,7 @@ fn java() -> Result<Maker> {
 }
 
 fn librdkafka() -> Result<Maker> {
-    let python = Need::Python.find().with_context(|| format!("lacking: {}", Need::Python.how()))?;
+    let python = Need::Python.require()?;
     let python = python::newest_environment(&python)?;
     Ok(Box::new(move |bootstrap, words| {
         let mut command = Command::new(&python);
