@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use ottla_local_cluster::Process;
 
 use crate::frame;
@@ -57,9 +57,19 @@ impl System {
             }
         }
     }
-}
 
-impl System {
+    /// Returns the command that starts a node, without its configuration file. `jvm` applies to Apache Kafka only.
+    pub fn server(self, jvm: &[&str]) -> Result<Command> {
+        match self {
+            System::Apache => {
+                let mut command = peers::java(&peers::install()?, jvm, "INFO");
+                command.arg("kafka.Kafka");
+                Ok(command)
+            }
+            System::Ottla => self.program("kafka-server-start"),
+        }
+    }
+
     /// Returns the `kafka-storage format` command, for the metadata version of `release` if given. If the
     /// reference is a newer Apache Kafka, Ottla defaults to that release's metadata version.
     pub fn format(self, release: Option<&str>) -> Result<Command> {
@@ -214,14 +224,7 @@ impl Server {
     /// Like [`Server::start`], but fails if the node is not ready within `limit`.
     pub fn start_within(system: System, site: &Site, limit: Duration) -> Result<Server> {
         site.format(system)?;
-        let mut command = match system {
-            System::Apache => {
-                let mut command = peers::java(&peers::install()?, site.jvm, "INFO");
-                command.arg("kafka.Kafka");
-                command
-            }
-            System::Ottla => system.program("kafka-server-start")?,
-        };
+        let mut command = system.server(site.jvm)?;
         command.arg(site.properties()).current_dir(&site.dir);
         process::log_to(&mut command, &site.dir.join("server.log"))?;
         let start = Instant::now();
@@ -269,6 +272,12 @@ impl Server {
     /// SIGKILL.
     pub fn kill(mut self) -> Result<()> {
         Ok(self.process.kill()?)
+    }
+
+    /// Fails if the node has exited or logged a panic.
+    pub fn ensure_healthy(&mut self) -> Result<()> {
+        ensure!(self.alive(), "the node exited");
+        no_panic(&self.log())
     }
 
     /// Returns whether the process is still running.

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use ottla_local_cluster::Process;
 
 use super::wire::{self, View};
-use crate::peers::{self, HEAP_OF_SERVER};
+use crate::peers::HEAP_OF_SERVER;
 use crate::process;
 use crate::server::{CLUSTER, NODE_ENVIRONMENT, System, free_ports, no_panic};
 
@@ -267,14 +267,7 @@ impl Nodes {
         let (heap, environment) = (self.heap, self.environment.clone());
         let node = self.at(id);
         ensure!(node.process.is_none(), "node {id} is already running");
-        let mut command = match node.system {
-            System::Apache => {
-                let mut command = peers::java(&peers::install()?, heap, "INFO");
-                command.arg("kafka.Kafka");
-                command
-            }
-            System::Ottla => node.system.program("kafka-server-start")?,
-        };
+        let mut command = node.system.server(heap)?;
         command.arg(node.file()).current_dir(&node.dir).env_remove("LOG_DIR").envs(NODE_ENVIRONMENT);
         command.envs(environment);
         process::log_to(&mut command, &node.dir.join("output.log"))?;

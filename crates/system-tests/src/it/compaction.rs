@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
+use super::LIMIT;
 use super::cluster::wire;
-use super::{LIMIT, no_panic};
 use crate::frame::{self, Bytes};
 use crate::machine::Need;
 use crate::process;
@@ -52,8 +52,7 @@ fn all(tally: &mut Tally, system: System) -> Result<()> {
             corrupt(&site, &mut server)
         });
     }
-    ensure!(server.alive(), "the node exited");
-    no_panic(&server.log())
+    server.ensure_healthy()
 }
 
 fn table(system: System, site: &Site, server: &mut Server) -> Result<()> {

@@ -101,8 +101,7 @@ fn limits(tally: &mut Tally, system: System) -> Result<()> {
         node.mutations()
     });
     tally.check(&format!("{name}: the per-IP connection rate is limited"), || node.connections());
-    ensure!(server.alive(), "the node exited");
-    no_panic(&server.log())
+    server.ensure_healthy()
 }
 
 impl Limited {

@@ -14,7 +14,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use super::no_panic;
 use crate::certificates::certificates;
 use crate::machine::Need;
 use crate::process::{self, Output, fed};
@@ -111,9 +110,8 @@ fn all(tally: &mut Tally, system: System) -> Result<()> {
     tally.check("10,000 stalled handshakes use little memory and do not block other clients", || {
         silence::costs_little(&node, &server)
     });
-    ensure!(server.alive(), "the node exited");
+    server.ensure_healthy()?;
     let log = server.log();
-    no_panic(&log)?;
     // Apache Kafka hides JAAS options in its log too.
     let shown = SECRETS.iter().find(|secret| log.contains(**secret));
     ensure!(shown.is_none(), "a secret is in the log: {shown:?}");

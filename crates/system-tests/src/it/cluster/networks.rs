@@ -17,7 +17,7 @@ use super::history::{PARTITIONS, PROCESSES, Places, TOPIC, Workload, verify};
 use super::wire;
 use crate::cluster::bridge::{Bridge, ip};
 use crate::machine::Need;
-use crate::peers::{self, HEAP_OF_SERVER};
+use crate::peers::HEAP_OF_SERVER;
 use crate::process;
 use crate::server::{CLUSTER, System};
 use crate::tally::Tally;
@@ -106,14 +106,7 @@ impl Hosts {
     }
 
     fn start(&mut self, id: i32) -> Result<()> {
-        let mut server = match self.system {
-            System::Apache => {
-                let mut java = peers::java(&peers::install()?, HEAP_OF_SERVER, "INFO");
-                java.arg("kafka.Kafka");
-                java
-            }
-            System::Ottla => self.system.program("kafka-server-start")?,
-        };
+        let mut server = self.system.server(HEAP_OF_SERVER)?;
         let home = self.home(id);
         server.arg(home.join("server.properties"));
         let mut command = self.inside(id, &server);

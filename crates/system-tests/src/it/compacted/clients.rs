@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::{TIMEOUT, quick};
 use crate::clients::{go, node, python};
-use crate::it::{compaction, no_panic};
+use crate::it::compaction;
 use crate::machine::Need;
 use crate::peers;
 use crate::process;
@@ -49,8 +49,7 @@ fn all(tally: &mut Tally, system: System) -> Result<()> {
     let mut server = Server::start(system, &site)?;
     read(tally, system, &site, TOPIC, &[], READERS)?;
     read(tally, system, &site, WITHOUT_EMPTY, &["farewell"], READERS_WITHOUT_EMPTY)?;
-    ensure!(server.alive(), "the node exited");
-    no_panic(&server.log())
+    server.ensure_healthy()
 }
 
 /// Writes a topic, waits until it is compacted, and lets each of the readers read it.

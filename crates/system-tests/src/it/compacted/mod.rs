@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{no_panic, ops};
+use super::ops;
 use crate::machine::Need;
 use crate::retry::retry;
 use crate::server::{Server, Site, System};
@@ -41,8 +41,7 @@ fn all(tally: &mut Tally, system: System) -> Result<()> {
         .check("Kafka Connect goes on after restarts; its three topics are compacted and stay small", || {
             connect::run(system, &site)
         });
-    ensure!(server.alive(), "the node exited");
-    no_panic(&server.log())?;
+    server.ensure_healthy()?;
     server.stop()?;
     tally.check("Kafka's LogCompactionTester finds the last value of each key", || tester::run(system));
     Ok(())

@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::{TIMEOUT, ask, eventually, quick, stays_below};
-use crate::it::{Background, LIMIT, compaction, no_panic};
+use crate::it::{Background, LIMIT, compaction};
 use crate::machine::Need;
 use crate::peers;
 use crate::process;
@@ -45,8 +45,7 @@ pub fn run(tally: &mut Tally, system: System) {
         tally.check("a schema registry keeps every schema when it or the node is killed", || {
             live(system, &site, &mut server)
         });
-        ensure!(server.alive(), "the node exited");
-        no_panic(&server.log())
+        server.ensure_healthy()
     });
     tally.note("compaction-registry: the node keeps running, without a panic", ended);
 }

@@ -7,7 +7,6 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 
 use super::{LIMIT, PLAIN, Secured};
-use crate::it::no_panic;
 use crate::process::{self, Output, fed};
 use crate::server::{Server, Site, System, free_ports};
 use crate::tally::Tally;
@@ -38,8 +37,7 @@ pub(super) fn run(tally: &mut Tally, system: System) -> Result<()> {
             denied_and_allowed(&node, whose)
         });
     }
-    ensure!(server.alive(), "the node exited");
-    no_panic(&server.log())
+    server.ensure_healthy()
 }
 
 fn denied_and_allowed(node: &Secured, whose: System) -> Result<()> {
