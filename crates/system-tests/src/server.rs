@@ -19,6 +19,10 @@ use crate::{build, process};
 /// The cluster id of every test cluster.
 pub const CLUSTER: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 
+/// The start of a JAAS configuration for each of these SASL mechanisms.
+pub const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+pub const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
+
 /// The environment of every cluster node. A node with tiered storage must contact only the test's own store: neither an
 /// instance metadata service nor an HTTP proxy.
 pub const NODE_ENVIRONMENT: [(&str, &str); 2] = [("AWS_EC2_METADATA_DISABLED", "true"), ("NO_PROXY", "*")];
@@ -135,6 +139,18 @@ impl Site {
     pub fn with(mut self, key: &str, value: impl Into<String>) -> Site {
         self.settings.push((key.to_owned(), value.into()));
         self
+    }
+
+    /// Adds listeners to the two plaintext ones. Each has a name, a security protocol and a port.
+    pub fn with_listeners(self, more: &[(&str, &str, u16)]) -> Site {
+        let mut listeners =
+            format!("PLAINTEXT://localhost:{},CONTROLLER://localhost:{}", self.port, self.controller_port);
+        let mut protocols = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT".to_owned();
+        for (name, protocol, port) in more {
+            listeners.push_str(&format!(",{name}://localhost:{port}"));
+            protocols.push_str(&format!(",{name}:{protocol}"));
+        }
+        self.with("listeners", listeners).with("listener.security.protocol.map", protocols)
     }
 
     pub fn bootstrap(&self) -> String {

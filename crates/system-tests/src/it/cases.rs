@@ -11,14 +11,12 @@ use super::no_panic;
 use crate::machine::Need;
 use crate::process;
 use crate::programs::Java;
-use crate::server::{Server, Site, System, free_ports};
+use crate::server::{PLAIN, SCRAM, Server, Site, System, free_ports};
 use crate::tally::Tally;
 
 pub const NEEDS: &[Need] = &[Need::Jdk, Need::Maven];
 
 const LIMIT: Duration = Duration::from_secs(420);
-const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
-const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 
 /// `cases`; with a word, those with the word in their names.
 pub fn run(tally: &mut Tally, system: System) {
@@ -63,16 +61,8 @@ impl Node {
         let taken = [site.port, site.controller_port];
         let free: Vec<u16> = free_ports::<4>()?.into_iter().filter(|port| !taken.contains(port)).collect();
         let [login, other] = free[..2] else { anyhow::bail!("two more ports") };
-        let listeners = format!(
-            "PLAINTEXT://localhost:{},CONTROLLER://localhost:{},LOGIN://localhost:{login},OTHER://localhost:{other}",
-            site.port, site.controller_port
-        );
         let mut site = site
-            .with("listeners", listeners)
-            .with(
-                "listener.security.protocol.map",
-                "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,LOGIN:SASL_PLAINTEXT,OTHER:SASL_PLAINTEXT",
-            )
+            .with_listeners(&[("LOGIN", "SASL_PLAINTEXT", login), ("OTHER", "SASL_PLAINTEXT", other)])
             .with("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512")
             .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
             .with("super.users", "User:ANONYMOUS")

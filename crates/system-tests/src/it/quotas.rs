@@ -14,7 +14,7 @@ use super::no_panic;
 use crate::machine::Need;
 use crate::process;
 use crate::programs::until;
-use crate::server::{Server, Site, System, free_ports};
+use crate::server::{SCRAM, Server, Site, System, free_ports};
 use crate::tally::Tally;
 
 pub const NEEDS: &[Need] = &[Need::Kcat, Need::Jdk, Need::Maven];
@@ -31,7 +31,6 @@ const WANTED_SECONDS: f64 = (RECORDS * RECORD_BYTES) as f64 / RATE as f64;
 const ATTEMPTS: usize = 4;
 /// The time after which earlier traffic no longer counts against a quota.
 const QUOTA_WINDOW: Duration = Duration::from_secs(12);
-const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 
 pub fn run(tally: &mut Tally, system: System) {
     let ended = limits(tally, system);
@@ -231,14 +230,8 @@ struct Lender {
 fn tokens(tally: &mut Tally, system: System) -> Result<()> {
     let site = Site::fresh(&format!("it-tokens-{system:?}"))?;
     let [_, _, port] = free_ports::<3>()?;
-    let listeners = format!(
-        "PLAINTEXT://localhost:{},CONTROLLER://localhost:{},LOGIN://localhost:{port}",
-        site.port, site.controller_port
-    );
-    let protocols = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,LOGIN:SASL_PLAINTEXT";
     let site = site
-        .with("listeners", listeners)
-        .with("listener.security.protocol.map", protocols)
+        .with_listeners(&[("LOGIN", "SASL_PLAINTEXT", port)])
         .with("sasl.enabled.mechanisms", "SCRAM-SHA-256")
         .with("listener.name.login.scram-sha-256.sasl.jaas.config", format!("{SCRAM};"))
         .with("delegation.token.secret.key", "token-secret");

@@ -18,7 +18,7 @@ use crate::certificates::certificates;
 use crate::machine::Need;
 use crate::process::{self, Output, fed};
 use crate::programs::until;
-use crate::server::{Server, Site, System, free_ports};
+use crate::server::{PLAIN, SCRAM, Server, Site, System, free_ports};
 use crate::tally::Tally;
 
 pub const NEEDS: &[Need] = &[Need::Kcat, Need::Jdk, Need::Maven];
@@ -29,8 +29,6 @@ const LIMIT: Duration = Duration::from_secs(90);
 const SOON: Duration = Duration::from_secs(60);
 /// Passwords that must never appear in a log or an error.
 const SECRETS: [&str; 4] = ["bob-secret", "ann-secret", "store-secret", "wrong-secret"];
-const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
-const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 
 pub fn run(tally: &mut Tally, system: System) {
     let ended = all(tally, system);
@@ -62,17 +60,13 @@ fn all(tally: &mut Tally, system: System) -> Result<()> {
     let ports: [u16; 3] = free_ports::<5>()?[2..].try_into().context("three more ports")?;
     let dir = site.dir.clone();
     certificates(&dir)?;
-    let listeners = format!(
-        "PLAINTEXT://localhost:{},CONTROLLER://localhost:{},BOTH://localhost:{},LOGIN://localhost:{},CERT://localhost:{}",
-        site.port, site.controller_port, ports[0], ports[1], ports[2]
-    );
     let store = |file: &str| dir.join(file).display().to_string();
     let site = site
-        .with("listeners", listeners)
-        .with(
-            "listener.security.protocol.map",
-            "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,BOTH:SASL_SSL,LOGIN:SASL_PLAINTEXT,CERT:SSL",
-        )
+        .with_listeners(&[
+            ("BOTH", "SASL_SSL", ports[0]),
+            ("LOGIN", "SASL_PLAINTEXT", ports[1]),
+            ("CERT", "SSL", ports[2]),
+        ])
         .with("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512")
         .with("listener.name.login.sasl.enabled.mechanisms", "SCRAM-SHA-256")
         .with("listener.name.both.plain.sasl.jaas.config", format!("{PLAIN} user_ann=\"ann-secret\";"))

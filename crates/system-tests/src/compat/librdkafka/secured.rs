@@ -12,11 +12,9 @@ use super::suite::{Endpoint, Suite, Unit};
 use crate::certificates::certificates;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::peers::HEAP_OF_SERVER;
-use crate::server::{System, free_ports};
+use crate::server::{PLAIN, SCRAM, System, free_ports};
 use crate::{issuer, process};
 
-const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
-const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 const BEARER: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
 const VALIDATOR: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
 

@@ -17,12 +17,10 @@ use super::{A, O, agree, cluster};
 use crate::certificates::certificates;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::process::{self, Output};
-use crate::server::{CLUSTER, free_ports};
+use crate::server::{CLUSTER, PLAIN, SCRAM, free_ports};
 use crate::tally::Tally;
 
 const LIMIT: Duration = Duration::from_secs(60);
-const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
-const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 /// The produce quota of the user `slow` per broker, in bytes per second, and the number of 1,000-byte records
 /// that it writes.
 const RATE: usize = 100_000;

@@ -3,7 +3,7 @@
 use anyhow::{Result, bail};
 
 use crate::peers;
-use crate::server::{Site, System};
+use crate::server::{PLAIN, SCRAM, Site, System};
 
 /// The nodes of a script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -74,7 +74,6 @@ fn for_groups(mut site: Site, node: System) -> Site {
 }
 
 fn secured(site: Site, login: u16) -> Site {
-    const MODULES: &str = "org.apache.kafka.common.security";
     let listeners = format!(
         "PLAINTEXT://localhost:{},LOGIN://localhost:{login},CONTROLLER://localhost:{}",
         site.port, site.controller_port
@@ -86,14 +85,8 @@ fn secured(site: Site, login: u16) -> Site {
             "PLAINTEXT:PLAINTEXT,LOGIN:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
         )
         .with("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256")
-        .with(
-            "listener.name.login.plain.sasl.jaas.config",
-            format!("{MODULES}.plain.PlainLoginModule required {users};"),
-        )
-        .with(
-            "listener.name.login.scram-sha-256.sasl.jaas.config",
-            format!("{MODULES}.scram.ScramLoginModule required;"),
-        )
+        .with("listener.name.login.plain.sasl.jaas.config", format!("{PLAIN} {users};"))
+        .with("listener.name.login.scram-sha-256.sasl.jaas.config", format!("{SCRAM};"))
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .with("super.users", "User:admin;User:ANONYMOUS")
         .with("delegation.token.secret.key", "the judge's secret")

@@ -26,17 +26,9 @@ pub(super) fn run(tally: &mut Tally) -> Result<()> {
     let taken = [site.port, site.controller_port];
     let login = free_ports::<5>()?.into_iter().find(|port| !taken.contains(port)).context("one more port")?;
     let (dir, issuer) = (site.dir.clone(), format!("http://localhost:{port}"));
-    let listeners = format!(
-        "PLAINTEXT://localhost:{},CONTROLLER://localhost:{},LOGIN://localhost:{login}",
-        site.port, site.controller_port
-    );
     let handler = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
     let site = site
-        .with("listeners", listeners)
-        .with(
-            "listener.security.protocol.map",
-            "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,LOGIN:SASL_PLAINTEXT",
-        )
+        .with_listeners(&[("LOGIN", "SASL_PLAINTEXT", login)])
         .with("sasl.enabled.mechanisms", "OAUTHBEARER")
         .with("listener.name.login.oauthbearer.sasl.jaas.config", format!("{MODULE};"))
         .with("listener.name.login.oauthbearer.sasl.server.callback.handler.class", handler)

@@ -11,12 +11,10 @@ use base64::engine::general_purpose::STANDARD;
 use super::node::{LIMIT, Node, logs, object_in, site, succeeded};
 use crate::frame;
 use crate::process::{self, Output};
-use crate::server::{System, free_ports};
+use crate::server::{PLAIN, SCRAM, System, free_ports};
 
 /// The start of every password and of every record key, value and header.
 const MARK: &str = "Zq7secret";
-const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
-const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 /// Requests that carry secrets or records, or whose responses do. The SASL exchange at the start of a connection
 /// is not in the request log; the line about a failed authentication shows that it was covered.
 const APIS: [&str; 10] = [
@@ -112,16 +110,8 @@ impl Secured {
         let taken = [site.port, site.controller_port];
         let mut ports = free_ports::<4>()?.into_iter().filter(|port| !taken.contains(port));
         let (port, ops_port) = ports.next().zip(ports.next()).context("two more ports")?;
-        let listeners = format!(
-            "PLAINTEXT://localhost:{},CONTROLLER://localhost:{},SECURE://localhost:{port}",
-            site.port, site.controller_port
-        );
         let site = site
-            .with("listeners", listeners)
-            .with(
-                "listener.security.protocol.map",
-                "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SECURE:SASL_SSL",
-            )
+            .with_listeners(&[("SECURE", "SASL_SSL", port)])
             .with("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256")
             .with("listener.name.secure.plain.sasl.jaas.config", format!("{PLAIN} user_ann=\"{MARK}-ann\";"))
             .with("listener.name.secure.scram-sha-256.sasl.jaas.config", format!("{SCRAM};"))

@@ -16,16 +16,8 @@ pub(super) fn run(tally: &mut Tally, system: System) -> Result<()> {
     let site = Site::fresh(&format!("it-rights-{system:?}"))?;
     let [_, _, port] = free_ports::<3>()?;
     let users = "user_alice=\"alice-secret\" user_admin=\"admin-secret\"";
-    let listeners = format!(
-        "PLAINTEXT://localhost:{},CONTROLLER://localhost:{},LOGIN://localhost:{port}",
-        site.port, site.controller_port
-    );
     let site = site
-        .with("listeners", listeners)
-        .with(
-            "listener.security.protocol.map",
-            "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,LOGIN:SASL_PLAINTEXT",
-        )
+        .with_listeners(&[("LOGIN", "SASL_PLAINTEXT", port)])
         .with("sasl.enabled.mechanisms", "PLAIN")
         .with("listener.name.login.plain.sasl.jaas.config", format!("{PLAIN} {users};"))
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
