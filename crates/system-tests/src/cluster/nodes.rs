@@ -12,6 +12,7 @@ use ottla_local_cluster::Process;
 use super::wire::{self, View};
 use crate::peers::HEAP_OF_SERVER;
 use crate::process;
+use crate::retry::retry;
 use crate::server::{CLUSTER, NODE_ENVIRONMENT, System, free_ports, no_panic};
 
 /// The most ports that any test cluster needs.
@@ -455,16 +456,11 @@ impl Nodes {
 
     /// Waits until a controller reports itself as leader, and returns the one with the highest epoch.
     pub fn controller(&self) -> Result<i32> {
-        let start = Instant::now();
-        while start.elapsed() < READY {
+        retry(READY, 20, || {
             let running = self.all.iter().filter(|n| n.is_running());
             let found = running.filter_map(|n| wire::quorum_leader(n.controller_port?).ok()?);
-            if let Some((_, id)) = found.max() {
-                return Ok(id);
-            }
-            thread::sleep(Duration::from_millis(20));
-        }
-        bail!("no active controller")
+            found.max().map(|(_, id)| id).context("no active controller")
+        })
     }
 
     /// Waits until every partition of `topic` has a full ISR, and returns how long that took.

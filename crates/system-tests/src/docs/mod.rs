@@ -11,7 +11,6 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -19,6 +18,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use crate::guide::markdown::{self, Block, Step};
 use crate::guide::{compare, script};
 use crate::machine::Need;
+use crate::retry::retry;
 use crate::tally::Tally;
 use crate::{dist, machine, process};
 use session::{How, Lan, Session};
@@ -316,15 +316,8 @@ impl<'a> Walk<'a> {
             let session = self.session(&host)?;
             match block.marks.within {
                 None => once(session, block, &script)?,
-                Some(seconds) => {
-                    let start = Instant::now();
-                    while let Err(error) = once(session, block, &script) {
-                        if start.elapsed() > Duration::from_secs(seconds) {
-                            return Err(error.context(format!("not within {seconds} s")));
-                        }
-                        thread::sleep(Duration::from_millis(200));
-                    }
-                }
+                Some(seconds) => retry(Duration::from_secs(seconds), 200, || once(session, block, &script))
+                    .with_context(|| format!("not within {seconds} s"))?,
             }
         }
         Ok(())

@@ -11,6 +11,7 @@ use super::batch::{self, Batch, record};
 use super::batches::of_zeros;
 use super::cluster::nodes::{Nodes, Shape, Voters};
 use super::{LIMIT, grpc};
+use crate::retry::retry;
 use crate::server::{Server, Site, System, private_mib};
 use crate::tally::Tally;
 use crate::{frame, process};
@@ -306,13 +307,10 @@ fn waiting() -> Result<()> {
     nodes.configure(1, &[("ottla.ops.listener", "127.0.0.1:0")])?;
     nodes.start(1)?;
     let start = Instant::now();
-    let port = loop {
-        if let Some(port) = logged_port(&nodes.node(1).log()) {
-            break port;
-        }
-        ensure!(start.elapsed() < LIMIT, "no port: {}", nodes.node(1).log());
-        std::thread::sleep(Duration::from_millis(20));
-    };
+    let port = retry(LIMIT, 20, || {
+        let log = nodes.node(1).log();
+        logged_port(&log).with_context(|| format!("no port: {log}"))
+    })?;
     let waits = "Waiting for controller quorum: 1 of 2 reachable, need 2. Missing: 2@localhost:";
     loop {
         // Until the port is open, the request fails.

@@ -4,14 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
 use super::compacted::{is_compacted, table};
 use super::state;
 use crate::cluster::nodes::{Node, Nodes};
+use crate::retry::retry;
 
 pub const METADATA: &str = "__cluster_metadata-0";
 /// Base offset, length, leader epoch, magic, CRC, attributes, last offset delta.
@@ -115,18 +115,12 @@ fn same_table(one: &Batches, other: &Batches) -> Result<()> {
 
 /// Waits until all replicas of the partition have the same batches and end, and returns the end offset.
 pub fn logs(nodes: &Nodes, partition: &str) -> Result<i64> {
-    let start = Instant::now();
-    loop {
+    retry(SOON, 200, || {
         let read = |n: &&Node| place(n, partition).is_some();
         let found: Result<Vec<(i32, Batches)>> =
             nodes.all.iter().filter(read).map(|n| Ok((n.id, batches(n, partition)?))).collect();
-        let verdict = found.and_then(|found| all_same(&found, partition));
-        match verdict {
-            Ok(end) => return Ok(end),
-            Err(error) if start.elapsed() > SOON => return Err(error),
-            Err(_) => thread::sleep(Duration::from_millis(200)),
-        }
-    }
+        all_same(&found?, partition)
+    })
 }
 
 fn all_same(found: &[(i32, Batches)], partition: &str) -> Result<i64> {

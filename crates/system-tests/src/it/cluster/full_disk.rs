@@ -4,10 +4,9 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
 use super::super::batch;
 use super::ledger::Ledger;
@@ -16,6 +15,7 @@ use super::nodes::{Nodes, Shape, Voters};
 use super::{produce, wire};
 use crate::machine::{self, Need};
 use crate::programs::{self, Java, Librdkafka, Program};
+use crate::retry::retry;
 use crate::server::{CLUSTER, System};
 use crate::tally::Tally;
 
@@ -234,13 +234,8 @@ fn make_room(nodes: &mut Nodes, small: &[i32]) -> Result<()> {
 }
 
 fn until(what: &str, nodes: &Nodes, mut done: impl FnMut() -> Result<bool>) -> Result<()> {
-    let start = Instant::now();
-    while !done().unwrap_or(false) {
-        if start.elapsed() > LIMIT {
-            let logs: String = [1, 2, 3].iter().map(|id| nodes.node(*id).tail()).collect();
-            bail!("not within {} s: {what}{logs}", LIMIT.as_secs());
-        }
-        thread::sleep(Duration::from_millis(20));
-    }
-    Ok(())
+    retry(LIMIT, 20, || done()?.then_some(()).context("the condition is false")).with_context(|| {
+        let logs: String = [1, 2, 3].iter().map(|id| nodes.node(*id).tail()).collect();
+        format!("not within {} s: {what}{logs}", LIMIT.as_secs())
+    })
 }

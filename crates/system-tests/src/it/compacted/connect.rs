@@ -7,9 +7,10 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use super::{TIMEOUT, ask, eventually, stays_below};
+use super::{TIMEOUT, ask, stays_below};
 use crate::it::{Background, compaction};
 use crate::peers;
+use crate::retry::retry;
 use crate::server::{Site, System, free_ports};
 
 const LINES: &str = "lines";
@@ -94,13 +95,13 @@ impl Connect<'_> {
         java.arg("org.apache.kafka.connect.cli.ConnectDistributed").stdin(Stdio::null());
         java.arg(self.site.dir.join("connect.properties"));
         let worker = Background::spawn(&mut java, self.site.dir.join(format!("connect-{life}.log")))?;
-        eventually(TIMEOUT, || self.ask("GET", "connectors", ""))?;
+        retry(TIMEOUT, 100, || self.ask("GET", "connectors", ""))?;
         Ok(worker)
     }
 
     /// Sends a PUT request with retries, because Connect rejects changes during a rebalance.
     fn put(&self, path: &str, body: &str) -> Result<()> {
-        eventually(TIMEOUT, || self.ask("PUT", path, body))
+        retry(TIMEOUT, 100, || self.ask("PUT", path, body))
     }
 
     fn ask(&self, method: &str, path: &str, body: &str) -> Result<()> {
@@ -114,7 +115,7 @@ impl Connect<'_> {
     }
 
     fn all_lines_come_out(&self) -> Result<()> {
-        eventually(TIMEOUT, || {
+        retry(TIMEOUT, 100, || {
             let out = fs::read_to_string(self.site.dir.join("out"))?;
             let expected: String = (0..self.lines).map(|line| format!("line {line}\n")).collect();
             ensure!(out == expected, "{} lines came out of {}", out.lines().count(), self.lines);

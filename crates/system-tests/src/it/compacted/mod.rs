@@ -66,7 +66,7 @@ fn bytes_on_disk(site: &Site, topic: &str) -> Result<u64> {
 
 /// Waits until a topic has no more than `most` bytes on the disk.
 fn stays_below(site: &Site, topic: &str, most: u64) -> Result<()> {
-    eventually(TIMEOUT, || {
+    retry(TIMEOUT, 100, || {
         let bytes = bytes_on_disk(site, topic)?;
         ensure!(bytes <= most, "{topic} has {bytes} bytes on the disk, more than {most}");
         Ok(())
@@ -83,9 +83,4 @@ fn ask(port: u16, method: &str, path: &str, body: &str) -> Result<String> {
     let answer = ops::send(port, &request)?;
     ensure!((200..300).contains(&answer.status), "{method} {path}: {} {}", answer.status, answer.body);
     Ok(answer.body)
-}
-
-/// Retries until `attempt` succeeds. After `limit`, returns its last error.
-fn eventually(limit: Duration, attempt: impl FnMut() -> Result<()>) -> Result<()> {
-    retry(limit, 100, attempt)
 }

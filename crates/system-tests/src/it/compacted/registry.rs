@@ -12,11 +12,12 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::{TIMEOUT, ask, eventually, quick, stays_below};
+use super::{TIMEOUT, ask, quick, stays_below};
 use crate::it::{Background, LIMIT, compaction};
 use crate::machine::Need;
 use crate::peers;
 use crate::process;
+use crate::retry::retry;
 use crate::server::{Server, Site, System, free_ports};
 use crate::tally::Tally;
 
@@ -64,7 +65,7 @@ fn live(system: System, site: &Site, server: &mut Server) -> Result<()> {
     for life in 0..LIVES {
         let process = registry.start(life)?;
         // It responds before it has read its whole topic.
-        eventually(TIMEOUT, || registry.has_all())
+        retry(TIMEOUT, 100, || registry.has_all())
             .with_context(|| format!("at the beginning of life {life}"))?;
         clean_up_by(system, site, "compact")?;
         registry.work(life)?;
@@ -103,7 +104,7 @@ fn clean_up_by(system: System, site: &Site, policy: &str) -> Result<()> {
 /// Waits until the cleaner checkpoint of the journal passes `before`, and returns it.
 fn compacted_beyond(site: &Site, before: i64) -> Result<i64> {
     let mut found = 0;
-    eventually(TIMEOUT, || {
+    retry(TIMEOUT, 100, || {
         let text = std::fs::read_to_string(site.data().join("cleaner-offset-checkpoint"))?;
         let line = text.lines().find_map(|line| line.strip_prefix(&format!("{JOURNAL} 0 ")));
         found = line.with_context(|| format!("the checkpoint says:\n{text}"))?.parse()?;
@@ -127,7 +128,7 @@ pub fn apicurio(port: u16) -> Result<Command> {
 
 /// Waits until the registry serves Confluent's API, and returns the URL of that API.
 pub fn await_registry(port: u16) -> Result<String> {
-    eventually(TIMEOUT, || ask(port, "GET", &format!("{API}/subjects"), "").map(drop))?;
+    retry(TIMEOUT, 100, || ask(port, "GET", &format!("{API}/subjects"), "").map(drop))?;
     Ok(format!("http://localhost:{port}/{API}"))
 }
 
@@ -167,7 +168,7 @@ impl Registry<'_> {
             let schema = schema(name, next as usize);
             let body = json!({"schema": schema}).to_string();
             // Retry while the registry's clients reconnect. Registering the same schema twice is idempotent.
-            eventually(TIMEOUT, || self.ask("POST", &format!("subjects/{name}/versions"), &body).map(drop))?;
+            retry(TIMEOUT, 100, || self.ask("POST", &format!("subjects/{name}/versions"), &body).map(drop))?;
             self.told.get_mut(name).context("it is there")?.insert(next, schema);
             if at % 5 == 4 && self.told[name].len() > 1 {
                 let oldest = *self.told[name].keys().next().context("a version")?;

@@ -9,14 +9,14 @@ mod sandbox;
 
 use std::fs;
 use std::path::PathBuf;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail, ensure};
 
 use super::images;
 use crate::guide::markdown::{self, Block, Step};
 use crate::machine::Need;
+use crate::retry::retry;
 use crate::server::System;
 use crate::tally::Tally;
 use crate::{dist, guide, process};
@@ -168,8 +168,7 @@ fn guide() -> Result<Vec<Check>> {
 /// Runs a block of the guide in a new shell, and checks its status and output.
 fn run_block(sandbox: &Sandbox, block: &Block) -> Result<()> {
     let text = guide::script(block)?;
-    let deadline = Instant::now() + Duration::from_secs(block.marks.within.unwrap_or(0));
-    let attempt = || {
+    retry(Duration::from_secs(block.marks.within.unwrap_or(0)), 1000, || {
         let output = sandbox.run(&text)?;
         ensure!(
             output.status.success() != block.marks.fails,
@@ -178,11 +177,5 @@ fn run_block(sandbox: &Sandbox, block: &Block) -> Result<()> {
             output.tail()
         );
         block.shown.as_deref().map_or(Ok(()), |shown| guide::compare::output(shown, &output.stdout))
-    };
-    loop {
-        match attempt() {
-            Err(_) if Instant::now() < deadline => thread::sleep(Duration::from_secs(1)),
-            outcome => return outcome,
-        }
-    }
+    })
 }
