@@ -112,6 +112,13 @@ pub fn tool(name: &str, arguments: &[&str]) -> Result<String> {
     process::checked(tool.args(arguments), TOOL)
 }
 
+/// Runs a preferred leader election for all partitions.
+pub fn elect_preferred(bootstrap: &str) -> Result<()> {
+    let arguments =
+        ["--bootstrap-server", bootstrap, "--election-type", "preferred", "--all-topic-partitions"];
+    tool("kafka-leader-election", &arguments).map(drop)
+}
+
 /// Runs a command that must exit with status 1 and print each of `words` on either stream.
 pub fn expect_failure(command: &mut Command, words: &[&str]) -> Result<()> {
     let output = process::capture(command, Duration::from_secs(60))?;

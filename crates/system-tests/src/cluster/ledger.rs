@@ -73,6 +73,13 @@ impl Ledger {
         Ok(ledger)
     }
 
+    /// Like [`Ledger::open`], and waits until every partition has a full ISR.
+    pub fn open_in_sync(nodes: &Nodes, topic: &str, partitions: i32, copies: i16) -> Result<Ledger> {
+        let ledger = Ledger::open(nodes, topic, partitions, copies)?;
+        nodes.whole(topic)?;
+        Ok(ledger)
+    }
+
     /// Like [`Ledger::open`], without waiting for an acknowledgement.
     pub fn begin(nodes: &Nodes, topic: &str, partitions: i32, copies: i16) -> Result<Ledger> {
         until("the topic is created", || {

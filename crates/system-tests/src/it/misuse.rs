@@ -137,9 +137,7 @@ fn unlike_voters() -> Result<()> {
     nodes.whole("one")?;
     let controller = nodes.controller()?;
     nodes.stop(controller)?;
-    nodes.start(controller)?;
-    nodes.ready()?;
-    nodes.whole("one")?;
+    nodes.rejoin(controller, "one")?;
     created(&nodes, "two", 3)?;
     nodes.no_panic()
 }

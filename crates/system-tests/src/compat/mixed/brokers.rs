@@ -25,8 +25,7 @@ pub fn run(tally: &mut Tally) {
             let mut nodes =
                 Nodes::of_kinds(&kinds, HEAP, &format!("mixed-{name}"), shape, Voters::Static, &settings)?;
             nodes.start_and_wait()?;
-            let ledger = Ledger::open(&nodes, TOPIC, 4, 2)?;
-            nodes.whole(TOPIC)?;
+            let ledger = Ledger::open_in_sync(&nodes, TOPIC, 4, 2)?;
             for node in nodes.all.iter().filter(|n| n.port.is_some()) {
                 for dir in node.dirs() {
                     let holds = std::fs::read_dir(&dir)?.flatten();
@@ -76,10 +75,8 @@ fn life(nodes: &mut Nodes, ledger: &Ledger, id: i32) -> Result<()> {
 /// Waits until the broker leads the partitions for which it is the preferred replica.
 fn lead(nodes: &Nodes, id: i32) -> Result<()> {
     let bootstrap = nodes.bootstrap();
-    let arguments =
-        ["--bootstrap-server", &bootstrap, "--election-type", "preferred", "--all-topic-partitions"];
     programs::until("elected", Duration::from_secs(90), || {
-        programs::tool("kafka-leader-election", &arguments).map(|_| true)
+        programs::elect_preferred(&bootstrap).map(|()| true)
     })?;
     programs::until("leading", Duration::from_secs(90), || {
         Ok(nodes.view()?.partitions.values().any(|p| p.leader == id))

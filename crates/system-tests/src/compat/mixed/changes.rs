@@ -24,8 +24,7 @@ pub fn run(tally: &mut Tally) {
             let first = kinds[0].name().replace(' ', "-");
             let mut nodes = cluster(&format!("changes-{first}"), &kinds, Shape::Combined(3), Voters::Static)?;
             nodes.start_and_wait()?;
-            let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
-            nodes.whole(TOPIC)?;
+            let ledger = Ledger::open_in_sync(&nodes, TOPIC, 3, 3)?;
             for wanted in [A, O] {
                 quorum::elect(&mut nodes, &ledger, wanted)?;
                 let prefix = format!("under-{}", wanted.name().replace(' ', "-"));

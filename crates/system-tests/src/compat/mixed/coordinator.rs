@@ -32,8 +32,7 @@ pub fn run(tally: &mut Tally) {
 fn start(name: &str) -> Result<(Nodes, Ledger)> {
     let mut nodes = cluster(name, &[A, O, O], Shape::Combined(3), Voters::Static)?;
     nodes.start_and_wait()?;
-    let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
-    nodes.whole(TOPIC)?;
+    let ledger = Ledger::open_in_sync(&nodes, TOPIC, 3, 3)?;
     Ok((nodes, ledger))
 }
 
@@ -80,7 +79,7 @@ fn attached(protocol: &str, killed: bool) -> Result<()> {
         goes_on().with_context(|| format!("after node {id} went"))?;
         nodes.rejoin(id, OFFSETS)?;
         nodes.whole(TOPIC)?;
-        elect(&nodes)?;
+        programs::elect_preferred(&nodes.bootstrap())?;
         if met.contains(&A) && met.contains(&O) && met.len() > 3 {
             break;
         }
@@ -111,13 +110,6 @@ fn attached(protocol: &str, killed: bool) -> Result<()> {
     agree::everything(&nodes, &[TOPIC, OFFSETS])
 }
 
-fn elect(nodes: &Nodes) -> Result<()> {
-    let bootstrap = nodes.bootstrap();
-    let arguments =
-        ["--bootstrap-server", &bootstrap, "--election-type", "preferred", "--all-topic-partitions"];
-    programs::tool("kafka-leader-election", &arguments).map(drop)
-}
-
 /// Reassigns the partition to these replicas and makes the first one the leader.
 pub(super) fn reassign(nodes: &Nodes, (topic, partition): (&str, i32), replicas: &[i32]) -> Result<()> {
     let file = place(nodes)?.join("reassignment.json");
@@ -131,7 +123,7 @@ pub(super) fn reassign(nodes: &Nodes, (topic, partition): (&str, i32), replicas:
         let found = view.partitions.get(&(topic.to_owned(), partition)).context("the partition")?;
         Ok(found.replicas == replicas)
     })?;
-    elect(nodes)?;
+    programs::elect_preferred(&nodes.bootstrap())?;
     programs::until("led by the first", Duration::from_secs(90), || {
         Ok(nodes.leader(topic, partition)? == replicas[0])
     })

@@ -49,8 +49,7 @@ fn raised(kinds: &[System], versions: &Versions) -> Result<()> {
     let first = Some(versions.first.1);
     let mut nodes = Nodes::at_release(first, kinds, HEAP, &name, Shape::Combined(3), Voters::Static, QUICK)?;
     nodes.start_and_wait()?;
-    let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
-    nodes.whole(TOPIC)?;
+    let ledger = Ledger::open_in_sync(&nodes, TOPIC, 3, 3)?;
     for leads in [A, O] {
         quorum::elect(&mut nodes, &ledger, leads)?;
         let to = Features { nodes: &nodes };

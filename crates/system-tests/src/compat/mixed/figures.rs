@@ -60,8 +60,7 @@ fn measured(leads: System) -> Result<()> {
     let mut nodes = Nodes::of_kinds(&kinds, HEAP, &place, Shape::Combined(3), Voters::Static, SETTINGS)?;
     nodes.start_and_wait()?;
     nodes.create_in_sync(MANY, PARTITIONS, 3)?;
-    let ledger = Ledger::open(&nodes, WRITTEN, 3, 3)?;
-    nodes.whole(WRITTEN)?;
+    let ledger = Ledger::open_in_sync(&nodes, WRITTEN, 3, 3)?;
     // The active controller must not be the swapped node.
     while quorum::elect(&mut nodes, &ledger, leads)? == NODE {
         nodes.kill(NODE)?;

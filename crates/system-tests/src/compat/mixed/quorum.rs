@@ -114,11 +114,10 @@ fn first_offset(batches: &agree::Batches) -> i64 {
     batches.keys().next().copied().unwrap_or(0)
 }
 
-fn started(name: &str, kinds: &[System], voters: Voters) -> Result<(Nodes, Ledger)> {
+pub(super) fn started(name: &str, kinds: &[System], voters: Voters) -> Result<(Nodes, Ledger)> {
     let mut nodes = cluster(name, kinds, Shape::Combined(3), voters)?;
     nodes.start_and_wait()?;
-    let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
-    nodes.whole(TOPIC)?;
+    let ledger = Ledger::open_in_sync(&nodes, TOPIC, 3, 3)?;
     ledger.until_more(SOME)?;
     Ok((nodes, ledger))
 }

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::{A, O, agree, cluster, programs, shown};
+use super::{A, O, agree, programs, quorum, shown};
 use crate::cluster::ledger::Ledger;
-use crate::cluster::nodes::{Node, Nodes, Shape, Voters};
+use crate::cluster::nodes::{Node, Nodes, Voters};
 use crate::machine::Need;
 use crate::process;
 use crate::server::System;
@@ -53,12 +53,7 @@ pub fn run(tally: &mut Tally) {
 
 fn started(kinds: &[System], name: &str) -> Result<(Nodes, Ledger)> {
     let first = kinds[0].name().replace(' ', "-");
-    let mut nodes = cluster(&format!("replicas-{name}-{first}"), kinds, Shape::Combined(3), Voters::Static)?;
-    nodes.start_and_wait()?;
-    let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
-    nodes.whole(TOPIC)?;
-    ledger.until_more(SOME)?;
-    Ok((nodes, ledger))
+    quorum::started(&format!("replicas-{name}-{first}"), kinds, Voters::Static)
 }
 
 fn finish(nodes: &Nodes, ledger: Ledger, topics: &[&str]) -> Result<()> {
@@ -69,9 +64,7 @@ fn finish(nodes: &Nodes, ledger: Ledger, topics: &[&str]) -> Result<()> {
 /// Elects the preferred leaders, so that `id` leads a partition of `topic`.
 fn leads(nodes: &Nodes, id: i32, topic: &str) -> Result<()> {
     let bootstrap = nodes.bootstrap();
-    let arguments =
-        ["--bootstrap-server", &bootstrap, "--election-type", "preferred", "--all-topic-partitions"];
-    programs::until("elected", LIMIT, || programs::tool("kafka-leader-election", &arguments).map(|_| true))?;
+    programs::until("elected", LIMIT, || programs::elect_preferred(&bootstrap).map(|()| true))?;
     let led = || -> Result<bool> {
         let view = nodes.view()?;
         let mine: Vec<_> = view.partitions.iter().filter(|((name, _), _)| name == topic).collect();

@@ -114,8 +114,7 @@ fn raised(leads: System) -> Result<()> {
     let name = format!("raised-by-{}", leads.name().replace(' ', "-"));
     let mut nodes = cluster(&name, &kinds, Shape::Combined(3), Voters::Static)?;
     nodes.start_and_wait()?;
-    let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
-    nodes.whole(TOPIC)?;
+    let ledger = Ledger::open_in_sync(&nodes, TOPIC, 3, 3)?;
     quorum::elect(&mut nodes, &ledger, leads)?;
     let bootstrap = nodes.bootstrap();
     let tool = |name: &str, words: &[&str]| {

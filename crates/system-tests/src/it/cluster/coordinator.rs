@@ -341,8 +341,7 @@ fn kills(system: System) -> Result<()> {
     }
     // Restore the preferred leaders immediately.
     let bootstrap = nodes.bootstrap();
-    let elect = ["--bootstrap-server", &bootstrap, "--election-type", "preferred", "--all-topic-partitions"];
-    programs::tool("kafka-leader-election", &elect)?;
+    programs::elect_preferred(&bootstrap)?;
     programs::until("led by the preferred", GOES_ON, || {
         Ok(nodes.view()?.partitions.values().all(|p| p.leader == p.replicas[0]))
     })?;

@@ -86,9 +86,7 @@ pub fn kills(tally: &mut Tally, system: System) {
         nodes.kill(3)?;
         let port = nodes.ports()[0];
         programs::until("a coordinator", FIRST_GROUP, || wire::coordinator(port, "first").map(|_| true))?;
-        nodes.start(3)?;
-        nodes.ready()?;
-        nodes.whole("__consumer_offsets")?;
+        nodes.rejoin(3, "__consumer_offsets")?;
         finish(nodes, ledger)
     });
 }
@@ -182,8 +180,7 @@ pub fn wipe(tally: &mut Tally, system: System) {
 fn three(system: System, name: &str) -> Result<(Nodes, Ledger)> {
     let mut nodes = Nodes::make(system, &format!("cluster-{name}"), THREE, Voters::Static)?;
     nodes.start_and_wait()?;
-    let ledger = Ledger::open(&nodes, TOPIC, PARTITIONS, 3)?;
-    nodes.whole(TOPIC)?;
+    let ledger = Ledger::open_in_sync(&nodes, TOPIC, PARTITIONS, 3)?;
     ledger.until_more(SOME)?;
     Ok((nodes, ledger))
 }

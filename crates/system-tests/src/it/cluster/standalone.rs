@@ -67,8 +67,7 @@ fn add(nodes: &Nodes, id: i32) -> Result<()> {
 
 /// Checks that a quorum of three survives the loss of any one voter.
 fn any_may_go(mut nodes: Nodes) -> Result<()> {
-    let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
-    nodes.whole(TOPIC)?;
+    let ledger = Ledger::open_in_sync(&nodes, TOPIC, 3, 3)?;
     for id in 1..=3 {
         nodes.kill(id)?;
         ledger.until_more(SOME)?;

@@ -48,8 +48,7 @@ pub fn run(tally: &mut Tally, system: System) {
 fn all(system: System) -> Result<()> {
     let mut nodes = Nodes::make(system, "cluster-strangers", Shape::Combined(3), Voters::Static)?;
     nodes.start_and_wait()?;
-    let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
-    nodes.whole(TOPIC)?;
+    let ledger = Ledger::open_in_sync(&nodes, TOPIC, 3, 3)?;
     for (name, key, version) in AMONG_NODES {
         closes(nodes.ports()[0], *key, *version).with_context(|| format!("{name} on a client listener"))?;
     }

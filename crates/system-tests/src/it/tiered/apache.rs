@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::cluster::{Env, METADATA_TOPIC, client, start};
+use super::cluster::{Env, METADATA_TOPIC, client};
 use super::replicas::{hand_over, with_idle_producer, write_idle_batch};
 use super::topic::{OFFLOAD, SEGMENT_BATCHES, SMALL_SEGMENTS, TIERED, Topic};
 use crate::cluster::ledger::Ledger;
@@ -23,7 +23,7 @@ fn switch(nodes: &mut Nodes, id: i32, system: System) -> Result<()> {
         nodes.stop(id)?;
     }
     nodes.give(id, system)?;
-    start(nodes)
+    nodes.start_and_wait()
 }
 
 /// After its start, Apache Kafka fails remote reads with UNKNOWN_SERVER_ERROR until its metadata manager is ready.

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 
-use super::cluster::{Env, SUFFIXES, client, ottla, partition_report, rejected, report, start};
+use super::cluster::{Env, SUFFIXES, client, ottla, partition_report, rejected, report};
 use super::outages::with_two_parts;
 use super::topic::{OFFSET_OUT_OF_RANGE, SEGMENT_BATCHES, SEGMENT_RECORDS, TIERED, Topic};
 use crate::cluster::nodes::{Nodes, Shape};
@@ -52,10 +52,10 @@ fn refused_until_it_has_data(env: &Env, setting: (&str, &str), cause: &str) -> R
     env.proxy.inject(Fault::Status(503), &[]);
     let findings = run_ok(&mut ottla(&nodes, "doctor --config"))?;
     ensure!(findings.contains("could not be tested"), "{findings}");
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     nodes.stop(1)?;
     env.proxy.heal();
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     Ok(nodes)
 }
 
@@ -81,7 +81,7 @@ pub fn invalid_store_settings(env: &Env) -> Result<()> {
     fs::remove_file(&key_file)?;
     fs::write(&file, with_key_file)?;
     expect_failure(&mut ottla(&nodes, "doctor --config"), &["credentials.file: cannot use"])?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     let keys = valid.lines().filter(|line| line.starts_with("rsm.config.storage.aws."));
     fs::write(&key_file, keys.collect::<Vec<_>>().join("\n"))?;
     topic.verify_from(0)
@@ -105,7 +105,7 @@ pub fn wrong_credentials(env: &Env) -> Result<()> {
     ensure!(!format!("{}{}", report(&nodes)?, nodes.node(1).log()).contains(WRONG), "the secret is shown");
     nodes.stop(1)?;
     nodes.configure(1, &[(KEY, SECRET_KEY)])?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     topic.wait_for_offload(&nodes)?;
     topic.verify_from(0)
 }
@@ -128,7 +128,7 @@ pub fn foreign_prefix(env: &Env) -> Result<()> {
     fs::rename(&data, &aside)?;
     nodes.format_as(1, "AnotherCluster00000000", &[])?;
     expect_failure(&mut ottla(&nodes, "doctor --config"), &["belongs to the cluster", CLUSTER])?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     with_unusable_store(&nodes, &[&format!("{}/", env.prefix), CLUSTER, "cluster"])?;
     client(&nodes, 1)?.delete_topic_if_present("orders")?;
     nodes.stop(1)?;
@@ -136,7 +136,7 @@ pub fn foreign_prefix(env: &Env) -> Result<()> {
 
     fs::remove_dir_all(&data)?;
     fs::rename(&aside, &data)?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     Topic::offloaded(&nodes, "more", 1)?;
     first.verify_from(0)
 }
@@ -147,7 +147,7 @@ pub fn changed_prefix(env: &Env) -> Result<()> {
     nodes.stop(1)?;
     let (file, valid) = (nodes.node(1).file(), fs::read_to_string(nodes.node(1).file())?);
     nodes.configure(1, &[("ottla.tiered.url", &format!("s3://{}/mistyped", env.bucket.name))])?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     topic.write(SEGMENT_BATCHES)?;
     wait_for("suspended uploads", || {
         let report = partition_report(&nodes, &topic)?;
@@ -160,7 +160,7 @@ pub fn changed_prefix(env: &Env) -> Result<()> {
     topic.expect_offset(LATEST_TIERED, 2 * SEGMENT_RECORDS - 1)?;
     nodes.stop(1)?;
     fs::write(file, valid)?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     topic.wait_for_offload(&nodes)?;
     topic.verify_from(0)
 }
@@ -253,6 +253,6 @@ pub fn invalid_configs(env: &Env) -> Result<()> {
         ensure!(log[before..].contains(word), "the error does not name {word}: {}", &log[before..]);
     }
     fs::write(&file, valid)?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     topic.verify_from(0)
 }

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use super::cluster::{Env, client, ottla, start};
+use super::cluster::{Env, client, ottla};
 use super::outages::outlasts_slow_down;
 use super::topic::Topic;
 use crate::cluster::rig::{TIMEOUT, wait_for};
@@ -21,10 +21,10 @@ fn life_cycle(env: &Env, settings: &Settings, requests: [&str; 2]) -> Result<()>
     let mut nodes = env.format_for(settings)?;
     let findings = run_ok(&mut ottla(&nodes, "doctor --config"))?;
     ensure!(findings.contains("accepts the credentials"), "{findings}");
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     let topics = [Topic::offloaded(&nodes, "small", 3)?, outlasts_slow_down(env, &nodes, requests)?];
     nodes.stop(1)?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     topics.iter().try_for_each(|topic| topic.verify_from(0))?;
     let verify = |word: &str| {
         wait_for(word, || {
@@ -154,7 +154,7 @@ pub fn certificates(env: &Env) -> Result<()> {
         }
         let mut nodes = env.format_for(&settings)?;
         nodes.environment = environment;
-        start(&mut nodes)?;
+        nodes.start_and_wait()?;
         Topic::offloaded(&nodes, "orders", 1)?.verify_from(0)?;
     }
     Ok(())

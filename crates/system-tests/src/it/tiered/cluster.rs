@@ -120,7 +120,7 @@ impl Env {
 
     pub fn cluster(&self, shape: Shape, overrides: &[(&str, &str)]) -> Result<Nodes> {
         let mut nodes = self.format(shape, overrides)?;
-        start(&mut nodes)?;
+        nodes.start_and_wait()?;
         Ok(nodes)
     }
 
@@ -171,11 +171,6 @@ impl Env {
             (self.proxy.affected() > 0).then_some(()).context("none came")
         })
     }
-}
-
-/// Starts the stopped nodes and waits until they serve.
-pub fn start(nodes: &mut Nodes) -> Result<()> {
-    nodes.start_and_wait()
 }
 
 /// Returns the command `ottla LINE FILE`, with node 1's configuration file and environment.

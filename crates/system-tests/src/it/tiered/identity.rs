@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 
-use super::cluster::{Env, encryption, report, start, wait_for_alarm};
+use super::cluster::{Env, encryption, report, wait_for_alarm};
 use super::topic::{OFFLOAD, SEGMENT_BATCHES, SEGMENT_RECORDS, SMALL_SEGMENTS, TIERED, Topic, bases};
 use crate::cluster::nodes::{Nodes, Shape};
 use crate::cluster::rig::client::partition::{EARLIEST, EARLIEST_LOCAL};
@@ -26,7 +26,7 @@ pub fn unmounted_folder(env: &Env) -> Result<()> {
     let text = fs::read_to_string(nodes.node(1).file())?.replace("rsm.config.storage.", "# ");
     fs::write(nodes.node(1).file(), text)?;
     nodes.configure(1, &[("ottla.tiered.url", &format!("file://{}", folder.display()))])?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     let mut topic = Topic::create(&nodes, "orders", &[1], &[TIERED, SMALL_SEGMENTS])?;
     topic.write(2 * SEGMENT_BATCHES + 1)?;
     topic.wait_for_upload(&nodes)?;
@@ -57,7 +57,7 @@ pub fn other_prefix(env: &Env) -> Result<()> {
         1,
         &[("ottla.tiered.url", &format!("s3://{}/{}-mistyped", env.bucket.name, env.prefix))],
     )?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     let mut topic = Topic::create(&nodes, "orders", &[2, 1], &[TIERED, OFFLOAD, SMALL_SEGMENTS])?;
     topic.write(2 * SEGMENT_BATCHES + 1)?;
     topic.wait_for_offload(&nodes)?;
@@ -78,7 +78,7 @@ pub fn replaced_key(env: &Env) -> Result<()> {
     topic.wait_for_upload(&nodes)?;
     nodes.stop(1)?;
     nodes.configure(1, &second)?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     wait_for_alarm(&nodes, "does not decrypt")?;
     topic.set(&[OFFLOAD])?;
     topic.write(SEGMENT_BATCHES)?;
@@ -87,7 +87,7 @@ pub fn replaced_key(env: &Env) -> Result<()> {
     env.wait_for_segments(&topic, &bases(0..2))?;
     nodes.stop(1)?;
     nodes.configure(1, &first)?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     topic.wait_for_offload(&nodes)?;
     topic.verify_from(0)
 }

@@ -102,7 +102,7 @@ pub fn deletion(env: &Env) -> Result<()> {
     wait_for_start(env, &topic, start, 4)?;
     topic.expect_offset(0, start)?;
     nodes.stop(1)?;
-    super::cluster::start(&mut nodes)?;
+    nodes.start_and_wait()?;
     wait_for_start(env, &topic, start, 4)?;
 
     topic.leader()?.delete_topic_if_present(&topic.name)?;

@@ -4,9 +4,7 @@ use std::fs;
 
 use anyhow::Result;
 
-use super::cluster::{
-    Env, METADATA_TOPIC, client, let_tasks_run, rejected, start, wait_for_alarm, wait_for_metric,
-};
+use super::cluster::{Env, METADATA_TOPIC, client, let_tasks_run, rejected, wait_for_alarm, wait_for_metric};
 use super::metadata::{lose_topic, snapshot_file};
 use super::topic::{SEGMENT_BATCHES, SEGMENT_RECORDS, TIERED, Topic, bases};
 use crate::cluster::nodes::Nodes;
@@ -18,7 +16,7 @@ use crate::server::CLUSTER;
 fn two_epochs(nodes: &mut Nodes) -> Result<Topic> {
     let mut topic = Topic::offloaded(nodes, "orders", 2)?;
     nodes.stop(1)?;
-    start(nodes)?;
+    nodes.start_and_wait()?;
     topic.write(2 * SEGMENT_BATCHES)?;
     topic.wait_for_offload(nodes)?;
     Ok(topic)
@@ -31,7 +29,7 @@ pub fn epochs(env: &Env) -> Result<()> {
     for (round, content) in [None, Some("garbage"), Some("")].into_iter().enumerate() {
         nodes.kill(1)?;
         content.map_or_else(|| fs::remove_file(&file), |content| fs::write(&file, content)).ok();
-        start(&mut nodes)?;
+        nodes.start_and_wait()?;
         let_tasks_run(&nodes, &format!("other{round}"))?;
         topic.expect_offset(EARLIEST, 0)?;
         topic.verify_from(0)?;
@@ -49,7 +47,7 @@ pub fn disk(env: &Env) -> Result<()> {
             lose_topic(&nodes)?;
             let _ = fs::remove_file(snapshot_file(&nodes));
         }
-        start(&mut nodes)?;
+        nodes.start_and_wait()?;
         topic.written.split_off(&(segments * SEGMENT_RECORDS));
         topic.expect_offset(LATEST, segments * SEGMENT_RECORDS)?;
         topic.producer = None;
@@ -76,7 +74,7 @@ pub fn metadata(env: &Env) -> Result<()> {
     let aside = env.dir.join("snapshot");
     fs::rename(snapshot_file(&nodes), &aside)?;
     lose_topic(&nodes)?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     topic.write(SEGMENT_BATCHES)?;
     topic.wait_for_offload(&nodes)?;
     wait_for_alarm(&nodes, "offsets 0 to 119 of orders-0")?;
@@ -86,12 +84,12 @@ pub fn metadata(env: &Env) -> Result<()> {
     // The old snapshot is ahead of the new topic, so the broker writes what it knows again.
     nodes.stop(1)?;
     fs::rename(&aside, snapshot_file(&nodes))?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     topic.verify_from(0)?;
     wait_for_metric(&nodes, "ottla_tier_alarms", |alarms| alarms == 0.0)?;
     nodes.stop(1)?;
     fs::remove_file(snapshot_file(&nodes))?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     topic.verify_from(0)
 }
 
@@ -101,13 +99,13 @@ pub fn controller(env: &Env) -> Result<()> {
     let (topic, deleted) = (Topic::offloaded(&nodes, "orders", 2)?, Topic::offloaded(&nodes, "deleted", 2)?);
     client(&nodes, 1)?.delete_topic_if_present(&deleted.name)?;
     nodes.kill(1)?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     env.wait_for_segments(&deleted, &[])?;
 
     nodes.stop(1)?;
     fs::remove_dir_all(&dir)?;
     nodes.format_as(1, CLUSTER, &["--ignore-formatted"])?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     let_tasks_run(&nodes, "new")?;
     wait_for_alarm(&nodes, "topic orders with id")?;
     env.wait_for_segments(&topic, &bases(0..2))

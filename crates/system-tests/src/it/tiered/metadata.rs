@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use super::cluster::{Env, METADATA_TOPIC, ONE_METADATA_REPLICA, client, metric, report, start};
+use super::cluster::{Env, METADATA_TOPIC, ONE_METADATA_REPLICA, client, metric, report};
 use super::topic::{SEGMENT_BATCHES, SEGMENT_RECORDS, Topic, bases};
 use crate::batch::{Batch, keyed_record, read_signed, record, take};
 use crate::cluster::nodes::{Nodes, Shape};
@@ -28,7 +28,7 @@ pub fn snapshot(env: &Env) -> Result<()> {
     let mut nodes = env.node(&[])?;
     let mut topic = Topic::offloaded(&nodes, "orders", 2)?;
     let mut resume = |nodes: &mut Nodes| {
-        start(nodes)?;
+        nodes.start_and_wait()?;
         topic.verify_from(0)?;
         topic.write(SEGMENT_BATCHES)?;
         let active = topic.wait_for_offload(nodes)?;
@@ -70,7 +70,7 @@ pub fn not_loaded(env: &Env) -> Result<()> {
     (0..4).try_for_each(|_| topic.expect_no_records(0, 0))?;
     ensure!(begin.elapsed() > Duration::from_secs(1), "four fetches were not held, so a consumer would spin");
 
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     topic.verify_from(0)?;
     topic.move_to(&[3])?;
     topic.verify_from(0)
@@ -95,7 +95,7 @@ pub fn min_isr(env: &Env) -> Result<()> {
     topic.expect_offset(LATEST_TIERED, SEGMENT_RECORDS - 1)?;
     topic.expect_offset(EARLIEST_LOCAL, SEGMENT_RECORDS)?;
     topic.verify_from(0)?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     topic.wait_for_offload(&nodes)?;
     env.wait_for_segments(&topic, &bases(0..3))?;
     topic.verify_from(0)
@@ -132,7 +132,7 @@ pub fn truncated(env: &Env) -> Result<()> {
     nodes.stop(1)?;
     lose_topic(&nodes)?;
     fs::remove_file(snapshot_file(&nodes))?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     for value in &originals[1..] {
         metadata.append(Batch::of(keyed_record(b"key", value), 1), None)?;
     }
@@ -147,7 +147,7 @@ pub fn compaction(env: &Env) -> Result<()> {
     let topic = Topic::offloaded(&nodes, "orders", 3)?;
     nodes.stop(1)?;
     let stale = fs::read(snapshot_file(&nodes))?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     topic.retry("DeleteRecords", |leader, name| leader.delete_records(name, 2 * SEGMENT_RECORDS))?;
     env.wait_for_segments(&topic, &bases(2..3))?;
     // The second record is an update of a segment that is deleted now.
@@ -175,7 +175,7 @@ pub fn compaction(env: &Env) -> Result<()> {
             || fs::remove_file(snapshot_file(&nodes)),
             |it| fs::write(snapshot_file(&nodes), it),
         )?;
-        start(&mut nodes)?;
+        nodes.start_and_wait()?;
         topic.verify_from(2 * SEGMENT_RECORDS)?;
         let deletions = metric(&nodes, "kafka_server_brokertopicmetrics_remotedeleterequests_total")?;
         ensure!(

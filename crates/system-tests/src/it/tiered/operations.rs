@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
-use super::cluster::{Env, client, partition_report, start, wait_for_metric};
+use super::cluster::{Env, client, partition_report, wait_for_metric};
 use super::topic::{SEGMENT_BATCHES, SEGMENT_RECORDS, TIERED, Topic, bases};
 use crate::cluster::nodes::Shape;
 use crate::cluster::rig::client::partition::{
@@ -143,7 +143,7 @@ pub fn log_dirs(env: &Env) -> Result<()> {
         topic.write(SEGMENT_BATCHES)?;
         topic.wait_for_offload(&nodes)?;
         nodes.kill(1)?;
-        start(&mut nodes)?;
+        nodes.start_and_wait()?;
         topic.expect_offset(EARLIEST, 0)?;
         topic.verify_from(0)?;
     }
@@ -156,7 +156,7 @@ pub fn low_disk(env: &Env) -> Result<()> {
     let disk = Disk::mount(&nodes.node(1).data(), DISK_MIB)?;
     std::fs::remove_dir(disk.path.join("lost+found"))?;
     nodes.format_as(1, CLUSTER, &[])?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     // No retention applies, so only the lack of space can free a segment.
     let mut topic = Topic::create(&nodes, "orders", &[1], &[TIERED, ("segment.bytes", "1048576")])?;
     topic.record_bytes = 50_000;

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 
-use super::cluster::{Env, METADATA_TOPIC, client, let_tasks_run, partition_report, start, wait_for_metric};
+use super::cluster::{Env, METADATA_TOPIC, client, let_tasks_run, partition_report, wait_for_metric};
 use super::topic::{OFFLOAD, SEGMENT_BATCHES, SEGMENT_RECORDS, SMALL_SEGMENTS, TIERED, Topic, bases};
 use crate::cluster::nodes::{Nodes, Shape};
 use crate::cluster::rig::client::partition::{EARLIEST, EARLIEST_LOCAL};
@@ -79,7 +79,7 @@ pub fn kill_in_upload(env: &Env) -> Result<()> {
         topic.expect_offset(EARLIEST_LOCAL, 0)?;
         nodes.kill(1)?;
         env.proxy.heal();
-        start(nodes)?;
+        nodes.start_and_wait()?;
         expect_clean_upload(env, nodes, &topic)
     };
     let topic = stuck_in_multipart_upload(env, &nodes, &[1])?;
@@ -100,7 +100,7 @@ pub fn killed_leader(env: &Env) -> Result<()> {
     nodes.kill(1)?;
     env.proxy.heal();
     topic.wait_for_offload(&nodes)?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     expect_clean_upload(env, &nodes, &topic)?;
 
     // This leader never returns, so others must clean up: after ten minutes, or when the topic is deleted.
@@ -134,7 +134,7 @@ pub fn outage(env: &Env) -> Result<()> {
         };
         serves_local_data()?;
         nodes.stop(1)?;
-        start(&mut nodes)?;
+        nodes.start_and_wait()?;
         serves_local_data()?;
         env.proxy.heal();
         expect_clean_upload(env, &nodes, &topic)?;
@@ -180,7 +180,7 @@ pub fn interrupted_deletion(env: &Env) -> Result<()> {
     nodes.kill(1)?;
     env.wait_for_segments(&topic, &bases(0..3))?;
     env.proxy.heal();
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     env.wait_for_segments(&topic, &[])
 }
 

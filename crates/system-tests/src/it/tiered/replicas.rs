@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 
-use super::cluster::{Env, start};
+use super::cluster::Env;
 use super::topic::{OFFLOAD, SEGMENT_BATCHES, SEGMENT_RECORDS, SMALL_SEGMENTS, TIERED, Topic};
 use crate::cluster::nodes::{Nodes, Shape};
 use crate::cluster::rig::client::partition::{EARLIEST, EARLIEST_LOCAL, LATEST};
@@ -58,7 +58,7 @@ pub fn follower(env: &Env) -> Result<()> {
     nodes.stop(3)?;
     let idle = write_idle_batch(&mut topic)?;
     topic.wait_for_offload(&nodes)?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     topic.move_to(&[2, 3])?;
     hand_over(&nodes, &mut topic, idle, 3)
 }
@@ -71,7 +71,7 @@ pub fn missing_producer_snapshot(env: &Env) -> Result<()> {
     for file in topic.local_segments(nodes.node(1))?.values().skip(1) {
         fs::remove_file(file.with_extension("snapshot")).context("a segment has no producer snapshot")?;
     }
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     hand_over(&nodes, &mut topic, 0, 2)
 }
 
@@ -81,7 +81,7 @@ pub fn follower_disks(env: &Env) -> Result<()> {
     for restarted in [1, 2] {
         topic.write(3 * SEGMENT_BATCHES + 1)?;
         nodes.stop(restarted)?;
-        start(&mut nodes)?;
+        nodes.start_and_wait()?;
         nodes.whole(&topic.name)?;
         topic.wait_for_offload(&nodes)?;
         nodes.all.iter().try_for_each(|node| topic.wait_for_one_local_segment(node))?;
@@ -104,7 +104,7 @@ pub fn last_tiered_offset(env: &Env) -> Result<()> {
 pub fn overlap(env: &Env) -> Result<()> {
     let mut nodes = env.format(Shape::Combined(3), &[("log.segment.bytes", "1048576")])?;
     nodes.configure(2, &[("log.segment.bytes", "1572864")])?;
-    start(&mut nodes)?;
+    nodes.start_and_wait()?;
     let mut topic =
         Topic::create(&nodes, "orders", &[1, 2], &[TIERED, OFFLOAD, ("min.insync.replicas", "2")])?;
     // Node 1 rolls every 100 records, and node 2 every 150.

@@ -105,9 +105,7 @@ fn topics(system: System) -> Result<()> {
     // `min.insync.replicas` of 2 and two nodes: `placed` has partitions with one.
     let text = topics(&["--describe", "--under-min-isr-partitions"])?;
     ensure!(text.lines().filter(|l| l.contains("placed")).count() == 2, "two below their minimum: {text}");
-    nodes.start(3)?;
-    nodes.ready()?;
-    nodes.whole("even")?;
+    nodes.rejoin(3, "even")?;
     topics(&["--delete", "--topic", "even"])?;
     programs::until("gone", SOON, || Ok(!topics(&["--list"])?.lines().any(|l| l == "even")))?;
     nodes.no_panic()

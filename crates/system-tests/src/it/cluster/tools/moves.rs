@@ -32,8 +32,7 @@ fn replicas(nodes: &Nodes, topic: &str, partition: i32) -> Result<Vec<i32>> {
 pub fn reassign(system: System) -> Result<()> {
     let slow = [("broker.session.timeout.ms", "60000"), ("ottla.early.fencing.enable", "false")];
     let mut nodes = cluster_of(system, "reassign", Shape::Split(4, 1), &slow)?;
-    let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
-    nodes.whole(TOPIC)?;
+    let ledger = Ledger::open_in_sync(&nodes, TOPIC, 3, 3)?;
     let bootstrap = nodes.bootstrap();
     let reassign = |words: &[&str]| {
         tool("kafka-reassign-partitions", &[&["--bootstrap-server", &bootstrap], words].concat())
@@ -100,8 +99,7 @@ fn kcat(nodes: &Nodes, words: &[&str]) -> Result<String> {
 /// Nodes 1 to 3 are brokers, node 4 is the controller.
 pub fn elections(system: System) -> Result<()> {
     let mut nodes = cluster_of(system, "elections", Shape::Split(3, 1), &[("min.insync.replicas", "1")])?;
-    let ledger = Ledger::open(&nodes, TOPIC, 3, 3)?;
-    nodes.whole(TOPIC)?;
+    let ledger = Ledger::open_in_sync(&nodes, TOPIC, 3, 3)?;
     let bootstrap = nodes.bootstrap();
     let elect = |words: &[&str]| {
         tool("kafka-leader-election", &[&["--bootstrap-server", &bootstrap], words].concat())
@@ -150,9 +148,7 @@ pub fn elections(system: System) -> Result<()> {
     ensure!(read == "on both\n", "what 2 has, not: {read}");
     std::fs::write(&file, "afterwards\n")?;
     kcat(&nodes, &produce)?;
-    nodes.start(1)?;
-    nodes.ready()?;
-    nodes.whole("pair")?;
+    nodes.rejoin(1, "pair")?;
     // Node 1 must have truncated the record that only it had.
     nodes.kill(2)?;
     programs::until("led by 1", SOON, || Ok(nodes.view()?.partitions[&("pair".to_owned(), 0)].leader == 1))?;
