@@ -150,7 +150,11 @@ pub fn produce_to(port: u16, topic: &str, partition: i32, records: &[u8]) -> Res
 
 fn send(port: u16, topic: &str, request: &[u8]) -> Result<(i16, i64)> {
     let mut stream = frame::connect(port, Duration::from_secs(60))?;
-    let body = frame::ask(&mut stream, request, 21)?;
+    produce_outcome(topic, &frame::ask(&mut stream, request, 21)?)
+}
+
+/// Returns the error code and base offset in a Produce response for one partition.
+pub fn produce_outcome(topic: &str, body: &[u8]) -> Result<(i16, i64)> {
     // One topic: count, name, count of partitions, index, error code, base offset.
     let at = 4 + 2 + topic.len() + 4 + 4;
     let fields = body.get(at..at + 10).context("the Produce response is truncated")?;

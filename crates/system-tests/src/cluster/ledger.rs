@@ -273,10 +273,7 @@ fn attempt(
         Some(stream) => stream,
         None => connection.insert(connect(ports, topic, partition)?),
     };
-    let body = frame::ask(stream, request, 21)?;
-    let at = 4 + 2 + topic.len() + 4 + 4;
-    let fields = body.get(at..at + 10).context("the Produce response is truncated")?;
-    Ok((i16::from_be_bytes([fields[0], fields[1]]), i64::from_be_bytes(fields[2..].try_into()?)))
+    batch::produce_outcome(topic, &frame::ask(stream, request, 21)?)
 }
 
 /// Connects to the leader. Queries the brokers in turn, because one may be down or have stale metadata.

@@ -39,8 +39,7 @@ pub fn run(tally: &mut Tally, server: &mut Server) -> Result<()> {
         let mut stream = crate::frame::connect(port, std::time::Duration::from_secs(60))?;
         let request = batch::produce_request(7, TOPIC, 2, &Batch::plain(1).bytes());
         let answer = crate::frame::ask(&mut stream, &request, 21)?;
-        let at = 4 + 2 + TOPIC.len() + 4 + 4;
-        let code = i16::from_be_bytes([answer[at], answer[at + 1]]);
+        let (code, _) = batch::produce_outcome(TOPIC, &answer)?;
         ensure!(code == INVALID_REQUIRED_ACKS, "error {INVALID_REQUIRED_ACKS}, not {code}");
         Ok(())
     });

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::Write as _;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -245,10 +244,8 @@ pub(super) fn write(site: &Site, topic: &str, codec: &str, lines: &str) -> Resul
         "-X",
         "enable.idempotence=true",
     ]);
-    let mut child = command.stdin(Stdio::piped()).spawn()?;
-    child.stdin.take().context("its input")?.write_all(lines.as_bytes())?;
-    let status = process::wait(&mut child, LIMIT)?.context("kcat does not end")?;
-    ensure!(status.success(), "kcat: {status}");
+    let output = process::fed(&mut command, lines, LIMIT)?;
+    ensure!(output.status.success(), "kcat: {}{}", output.status, output.tail());
     Ok(())
 }
 

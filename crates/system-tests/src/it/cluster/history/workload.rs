@@ -198,10 +198,8 @@ impl Process {
     }
 
     fn produce(&mut self, partition: i32, request: &[u8]) -> Result<(i16, i64)> {
-        let at = 4 + 2 + self.topic.len() + 4 + 4;
         let body = self.ask(partition, request)?;
-        let fields = body.get(at..at + 10).context("the Produce response is truncated")?;
-        Ok((i16::from_be_bytes([fields[0], fields[1]]), i64::from_be_bytes(fields[2..].try_into()?)))
+        batch::produce_outcome(&self.topic, &body)
     }
 
     /// Sends a request to the partition's leader. Any error drops the connection and the cached leader.
