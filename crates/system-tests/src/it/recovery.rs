@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+use super::cluster::mounted::Mounted;
 use super::{batch, expect_failure, own_config, run_ok, script};
 use crate::process;
 use crate::server::{CLUSTER, Server, Site, System};
@@ -121,10 +122,7 @@ pub(super) fn full() -> Result<()> {
     let dir = super::scratch("full")?;
     let data = dir.join("data");
     fs::create_dir_all(&data)?;
-    let mut mount = std::process::Command::new("mount");
-    mount.args(["-t", "tmpfs", "-o", "size=24m", "tmpfs"]).arg(&data);
-    process::checked(&mut mount, super::LIMIT)?;
-    let _guard = Mounted(data.clone());
+    let _guard = Mounted::tmpfs(&data, 24)?;
     let ports = crate::server::free_ports()?;
     let file = own_config(&dir, 1, ports)?;
     run_ok(script("kafka-storage.sh").args(["format", "-t", CLUSTER, "-c"]).arg(&file))?;
@@ -160,13 +158,4 @@ pub(super) fn full() -> Result<()> {
     let found = batch::end_offset(ports[0], "kept")?;
     ensure!(found >= acknowledged, "{acknowledged} records, not {found}");
     node.end("TERM").map(drop)
-}
-
-/// Unmounts at the end of its scope.
-struct Mounted(PathBuf);
-
-impl Drop for Mounted {
-    fn drop(&mut self) {
-        let _ = std::process::Command::new("umount").arg("-l").arg(&self.0).status();
-    }
 }

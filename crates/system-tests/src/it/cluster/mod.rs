@@ -8,7 +8,7 @@ mod dev;
 pub mod disks;
 pub mod full_disk;
 pub mod history;
-mod mounted;
+pub mod mounted;
 pub mod networks;
 pub mod standalone;
 pub mod strangers;

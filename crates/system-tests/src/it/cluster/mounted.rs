@@ -27,6 +27,11 @@ impl Mounted {
             return Ok(mounted);
         }
         println!("      {} is a tmpfs: cannot mount an ext4 image here", dir.display());
+        Mounted::tmpfs(dir, megabytes)
+    }
+
+    /// Mounts a tmpfs of this size on the existing directory `dir`.
+    pub fn tmpfs(dir: &Path, megabytes: u64) -> Result<Mounted> {
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &format!("size={megabytes}m"), "tmpfs"]).arg(dir);
         process::checked(&mut mount, LIMIT)?;
