@@ -13,10 +13,10 @@ pub(super) const MISSING: &str = "-";
 
 /// The table of groups with types, states or both.
 pub(super) fn list(groups: &[ListedGroup], with_type: bool, with_state: bool) -> String {
-    let widest = groups.iter().map(|group| length(&group.group_id)).max().unwrap_or(0).max(15) + 10;
+    let width = widest(groups.iter().map(|group| group.group_id.as_str())) + 10;
     let mut text = String::new();
     let mut line = |group: &str, kind: &str, state: &str| {
-        pad(&mut text, group, widest);
+        pad(&mut text, group, width);
         for (cell, _) in [(kind, with_type), (state, with_state)].iter().filter(|(_, with)| *with) {
             text.push(' ');
             pad(&mut text, cell, 20);
@@ -54,32 +54,18 @@ impl OffsetRow {
 
 /// Formats a group's offsets, with a leading empty line and a trailing newline.
 pub(super) fn offsets(group: &str, rows: &[OffsetRow], verbose: bool) -> String {
-    let widest =
-        |cell: fn(&OffsetRow) -> &str| rows.iter().map(|row| length(cell(row))).max().unwrap_or(0).max(15);
-    let widths = [
-        length(group).max(15),
-        widest(|row| &row.topic),
-        10,
-        15,
-        15,
-        15,
-        15,
-        widest(|row| &row.member),
-        widest(|row| &row.host),
-        0,
-    ];
+    let topic_width = widest(rows.iter().map(|row| row.topic.as_str()));
+    let member_width = widest(rows.iter().map(|row| row.member.as_str()));
+    let host_width = widest(rows.iter().map(|row| row.host.as_str()));
+    let widths = [length(group).max(15), topic_width, 10, 15, 15, 15, 15, member_width, host_width, 0];
     let mut text = String::new();
     let mut line = |cells: [&str; 10]| {
-        text.push('\n');
-        for (at, (cell, width)) in cells.iter().zip(widths).enumerate() {
-            if at == 3 && !verbose {
-                continue;
-            }
-            if at > 0 {
-                text.push(' ');
-            }
-            pad(&mut text, cell, width);
+        let mut cells: Vec<(&str, usize)> = cells.into_iter().zip(widths).collect();
+        if !verbose {
+            // The leader epoch.
+            cells.remove(3);
         }
+        text += &format!("\n{}", row(&cells));
     };
     line([
         "GROUP",
@@ -132,34 +118,18 @@ pub(super) fn members(described: &GroupDescription, verbose: bool, shown: bool) 
     let mut line = |cells: [&str; 11]| {
         let [group, id, instance, host, client, count, epoch, current, target_epoch, target, upgraded] =
             cells;
-        pad(&mut text, group, group_width);
-        text.push(' ');
-        pad(&mut text, id, id_width);
-        text.push(' ');
+        let mut cells = vec![(group, group_width), (id, id_width)];
         if has_instance {
-            pad(&mut text, instance, instance_width);
-            text.push(' ');
+            cells.push((instance, instance_width));
         }
-        pad(&mut text, host, host_width);
-        text.push(' ');
-        pad(&mut text, client, client_width);
-        text.push(' ');
-        pad(&mut text, count, 15);
-        text.push(' ');
+        cells.extend([(host, host_width), (client, client_width), (count, 15)]);
         if verbose {
-            pad(&mut text, epoch, 15);
-            text.push(' ');
-            pad(&mut text, current, current_width);
-            text.push(' ');
-            pad(&mut text, target_epoch, 15);
-            text.push(' ');
-            pad(&mut text, target, target_width);
-            if mixed {
-                text.push(' ');
-                text.push_str(upgraded);
-            }
+            cells.extend([(epoch, 15), (current, current_width), (target_epoch, 15), (target, target_width)]);
+            cells.extend(mixed.then_some((upgraded, 0)));
         }
-        text.push('\n');
+        // Kafka's short format ends with a space.
+        text += &row(&cells);
+        text += if verbose { "\n" } else { " \n" };
     };
     line([
         "GROUP",
@@ -223,16 +193,13 @@ pub(super) fn state(group: &Group, verbose: bool) -> String {
     let (group_width, at_width) = (length(&group.id).max(15), length(&coordinator).max(25));
     let mut text = String::new();
     let mut line = |cells: [&str; 7]| {
-        text.push('\n');
-        for (at, (cell, width)) in cells.iter().zip([group_width, at_width, 20, 20, 15, 25, 0]).enumerate() {
-            if matches!(at, 4 | 5) && !verbose {
-                continue;
-            }
-            if at > 0 {
-                text.push(' ');
-            }
-            pad(&mut text, cell, width);
+        let [name, at, assignor, state, epoch, target, members] = cells;
+        let mut cells = vec![(name, group_width), (at, at_width), (assignor, 20), (state, 20)];
+        if verbose {
+            cells.extend([(epoch, 15), (target, 25)]);
         }
+        cells.push((members, 0));
+        text += &format!("\n{}", row(&cells));
     };
     line([
         "GROUP",
@@ -258,19 +225,17 @@ pub(super) fn state(group: &Group, verbose: bool) -> String {
 
 /// Formats the new offsets of reset groups, in the order given.
 pub(crate) fn resets(groups: &[(String, Vec<(TopicPartition, i64)>)]) -> String {
-    let group_width = groups.iter().map(|(group, _)| length(group)).max().unwrap_or(0).max(15);
-    let partitions = groups.iter().flat_map(|(_, offsets)| offsets);
-    let topic_width = partitions.map(|(at, _)| length(&at.topic)).max().unwrap_or(0).max(15);
+    let group_width = widest(groups.iter().map(|(group, _)| group.as_str()));
+    let topic_width = widest(groups.iter().flat_map(|(_, offsets)| offsets).map(|(at, _)| &*at.topic));
+    resets_in(groups, [group_width, topic_width, 10, 0])
+}
+
+/// Like [`resets`], with the given column widths.
+pub(crate) fn resets_in(groups: &[(String, Vec<(TopicPartition, i64)>)], widths: [usize; 4]) -> String {
     let mut text = String::new();
     let mut line = |group: &str, topic: &str, partition: &str, offset: &str| {
-        text.push('\n');
-        pad(&mut text, group, group_width);
-        text.push(' ');
-        pad(&mut text, topic, topic_width);
-        text.push(' ');
-        pad(&mut text, partition, 10);
-        text.push(' ');
-        text.push_str(offset);
+        let cells: Vec<(&str, usize)> = [group, topic, partition, offset].into_iter().zip(widths).collect();
+        text += &format!("\n{}", row(&cells));
     };
     if !groups.is_empty() {
         line("GROUP", "TOPIC", "PARTITION", "NEW-OFFSET");
@@ -286,15 +251,10 @@ pub(crate) fn resets(groups: &[(String, Vec<(TopicPartition, i64)>)]) -> String 
 
 /// Formats the per-partition results of `--delete-offsets`. Partition -1 stands for a whole topic.
 pub(crate) fn deleted(rows: &[(TopicPartition, Result<(), String>)]) -> String {
-    let width = rows.iter().map(|(at, _)| length(&at.topic)).max().unwrap_or(0).max(15);
+    let width = widest(rows.iter().map(|(at, _)| &*at.topic));
     let mut text = String::new();
     let mut line = |topic: &str, partition: &str, status: &str| {
-        text.push('\n');
-        pad(&mut text, topic, width);
-        text.push(' ');
-        pad(&mut text, partition, 10);
-        text.push(' ');
-        pad(&mut text, status, 15);
+        text += &format!("\n{}", row(&[(topic, width), (partition, 10), (status, 15)]));
     };
     line("TOPIC", "PARTITION", "STATUS");
     for (at, result) in rows {
@@ -309,8 +269,25 @@ pub(crate) fn deleted(rows: &[(TopicPartition, Result<(), String>)]) -> String {
     text
 }
 
-fn or_missing(value: Option<impl ToString>) -> String {
+pub(crate) fn or_missing(value: Option<impl ToString>) -> String {
     value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())
+}
+
+/// Joins cells with spaces, padding each to its width. A width of 0 means no padding.
+pub(crate) fn row(cells: &[(&str, usize)]) -> String {
+    let mut text = String::new();
+    for (at, (cell, width)) in cells.iter().enumerate() {
+        if at > 0 {
+            text.push(' ');
+        }
+        pad(&mut text, cell, *width);
+    }
+    text
+}
+
+/// Returns the width of a column with these cells, which is at least 15.
+pub(crate) fn widest<'a>(cells: impl Iterator<Item = &'a str>) -> usize {
+    cells.map(length).max().unwrap_or(0).max(15)
 }
 
 /// Returns the length in UTF-16 units, as Java counts it.

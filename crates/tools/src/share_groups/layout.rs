@@ -10,25 +10,9 @@ use ottla_client::exception;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 
-use crate::consumer_groups::layout::{assignment, length, pad};
+use crate::consumer_groups::layout::{assignment, length, or_missing, row, widest};
 use crate::consumer_groups::server::Group;
 use crate::consumer_groups::{Failure, error_line};
-
-/// Joins cells with spaces, padding each to its width. A width of 0 means no padding.
-fn row(cells: &[(&str, usize)]) -> String {
-    let mut text = String::new();
-    for (at, (cell, width)) in cells.iter().enumerate() {
-        if at > 0 {
-            text.push(' ');
-        }
-        pad(&mut text, cell, *width);
-    }
-    text
-}
-
-fn widest<'a>(cells: impl Iterator<Item = &'a str>) -> usize {
-    cells.map(length).max().unwrap_or(0).max(15)
-}
 
 /// Parses `--state stable,empty`. An empty list means all states.
 pub(crate) fn states(input: &str, valid: &[&str]) -> Result<Vec<String>, ToolException> {
@@ -54,10 +38,6 @@ pub(crate) fn list(groups: &[ListedGroup]) -> String {
         text += &(row(&[(&group.group_id, width), (state, 0)]) + "\n");
     }
     text
-}
-
-fn or_missing(value: Option<impl ToString>) -> String {
-    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
 /// Formats a group's offsets, with a leading empty line and a trailing newline.

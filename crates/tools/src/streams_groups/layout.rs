@@ -10,7 +10,7 @@ use ottla_protocol::messages::streams_group_describe_response::{Assignment, Desc
 
 use super::subtopologies;
 use crate::consumer_groups::java_order;
-use crate::consumer_groups::layout::{length, pad};
+use crate::consumer_groups::layout::{self, length, or_missing, pad, widest};
 
 /// A group's offsets and lag in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,21 +21,9 @@ pub(super) struct PartitionLag {
     pub(super) lag: i64,
 }
 
-/// Formats a line of cells, padding each to its width. A width of 0 means no padding.
+/// Formats a line of cells, with its newline.
 fn row(cells: &[(&str, usize)]) -> String {
-    let mut text = String::new();
-    for (at, (cell, width)) in cells.iter().enumerate() {
-        if at > 0 {
-            text.push(' ');
-        }
-        pad(&mut text, cell, *width);
-    }
-    text.push('\n');
-    text
-}
-
-fn or_missing(value: Option<impl ToString>) -> String {
-    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+    layout::row(cells) + "\n"
 }
 
 /// Returns the partitions that the active tasks read.
@@ -66,7 +54,7 @@ pub(super) fn internal_topic_names(group: &DescribedGroup) -> BTreeSet<String> {
 /// Formats a group's offsets.
 pub(super) fn offsets(group: &str, lags: &BTreeMap<TopicPartition, PartitionLag>, verbose: bool) -> String {
     let group_width = length(group).max(15);
-    let topic_width = lags.keys().map(|at| length(&at.topic)).max().unwrap_or(0).max(15);
+    let topic_width = widest(lags.keys().map(|at| &*at.topic));
     let line = |cells: [&str; 7]| {
         let [group, topic, partition, committed, epoch, end, lag] = cells;
         let mut cells = vec![(group, group_width), (topic, topic_width), (partition, 10)];
@@ -154,15 +142,10 @@ fn given(assignment: &Assignment, prefix: &str) -> String {
 
 /// Formats a group's members.
 pub(super) fn members(group: &DescribedGroup, verbose: bool) -> String {
-    let widest = |cell: fn(&ottla_protocol::messages::streams_group_describe_response::Member) -> &str| {
-        group.members.iter().map(|member| length(cell(member))).max().unwrap_or(0).max(15)
-    };
     let name_width = length(&group.group_id).max(15);
-    let (id_width, process_width, client_width) = (
-        widest(|member| &member.member_id),
-        widest(|member| &member.process_id),
-        widest(|member| &member.client_id),
-    );
+    let id_width = widest(group.members.iter().map(|member| member.member_id.as_str()));
+    let process_width = widest(group.members.iter().map(|member| member.process_id.as_str()));
+    let client_width = widest(group.members.iter().map(|member| member.client_id.as_str()));
     let line = |cells: [&str; 9]| {
         let [name, target, topology, id, protocol, epoch, process, client, assignments] = cells;
         if !verbose {
@@ -220,20 +203,7 @@ pub(super) fn members(group: &DescribedGroup, verbose: bool) -> String {
 
 /// Formats the new offsets of reset groups.
 pub(super) fn resets(groups: &[(String, Vec<(TopicPartition, i64)>)]) -> String {
-    let line = |group: &str, topic: &str, partition: &str, offset: &str| {
-        let text = row(&[(group, 30), (topic, 30), (partition, 10), (offset, 15)]);
-        format!("\n{}", text.trim_end_matches('\n'))
-    };
-    let mut text = String::new();
-    if !groups.is_empty() {
-        text += &line("GROUP", "TOPIC", "PARTITION", "NEW-OFFSET");
-    }
-    for (group, offsets) in groups {
-        for (at, offset) in offsets {
-            text += &line(group, &at.topic, &at.partition.to_string(), &offset.to_string());
-        }
-    }
-    text + "\n"
+    layout::resets_in(groups, [30, 30, 10, 15])
 }
 
 /// Formats the results of deleting the internal topics of deleted groups.
