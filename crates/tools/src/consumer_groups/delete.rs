@@ -13,11 +13,7 @@ use ottla_protocol::ErrorCode;
 use super::{Failure, command, error_line, got, layout, plan, server};
 
 pub(super) async fn groups(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
-    let names: BTreeSet<String> = if opts.has("all-groups") {
-        server::list_consumer_groups(cluster).await?.into_iter().collect()
-    } else {
-        opts.values("group").into_iter().map(str::to_owned).collect()
-    };
+    let names = BTreeSet::from_iter(server::selected(cluster, opts).await?);
     let (mut deleted, mut failed) = (Vec::new(), Vec::new());
     for name in names {
         match command::delete(cluster, &name).await {

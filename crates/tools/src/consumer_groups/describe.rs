@@ -16,13 +16,8 @@ use super::{Failure, error_line, executed, rethrown};
 use crate::not_found;
 
 pub(super) async fn describe(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
-    let names = if opts.has("all-groups") {
-        server::list_consumer_groups(cluster).await?
-    } else {
-        opts.values("group").into_iter().map(str::to_owned).collect()
-    };
     let mut groups: BTreeMap<String, Group> = BTreeMap::new();
-    for name in names {
+    for name in server::selected(cluster, opts).await? {
         let group = match server::describe(cluster, &name).await {
             Err(exception) if exception.class == exception::class(ErrorCode::GroupIdNotFound) => {
                 return Err(not_found(cluster, &name, exception).await.into());

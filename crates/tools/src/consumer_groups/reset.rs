@@ -31,14 +31,9 @@ pub(super) async fn reset(
     opts: &ParsedOptions,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let groups: Vec<String> = if opts.has("all-groups") {
-        server::list_consumer_groups(cluster).await?
-    } else {
-        opts.values("group").into_iter().map(str::to_owned).collect()
-    };
     let mut this = Reset { cluster, parser, opts, has_failed: false };
     let mut done: BTreeMap<String, Vec<(TopicPartition, i64)>> = BTreeMap::new();
-    for group in groups {
+    for group in server::selected(cluster, opts).await? {
         let state = match server::describe(cluster, &group).await {
             Ok(group) => group.described.state,
             Err(exception) if exception.class == exception::class(ErrorCode::GroupIdNotFound) => {

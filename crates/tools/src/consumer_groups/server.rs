@@ -6,6 +6,7 @@ use std::ops::Deref;
 use ottla_admin::{Admin, GroupDescription, GroupOffsets, GroupType};
 use ottla_cli::runtime::{ToolException, java};
 
+use ottla_cli::args::jopt::ParsedOptions;
 use ottla_client::{Cluster, Isolation, Node, OffsetSpec, TopicPartition, exception};
 use ottla_protocol::messages::MetadataResponse;
 use ottla_protocol::messages::list_groups_response::ListedGroup;
@@ -100,6 +101,14 @@ pub(crate) async fn list_consumer_groups(cluster: &Cluster) -> Result<Vec<String
     Ok(groups.into_iter().map(|group| group.group_id).collect())
 }
 
+/// Returns the consumer groups selected by `--all-groups` or `--group`.
+pub(crate) async fn selected(cluster: &Cluster, opts: &ParsedOptions) -> Result<Vec<String>, ToolException> {
+    if opts.has("all-groups") {
+        return list_consumer_groups(cluster).await;
+    }
+    Ok(opts.values("group").into_iter().map(str::to_owned).collect())
+}
+
 /// Describes a classic or consumer (KIP-848) group.
 pub(crate) async fn describe(cluster: &Cluster, group: &str) -> Result<Group, ToolException> {
     let admin = Admin::new(cluster);
@@ -143,14 +152,8 @@ pub(crate) async fn offsets(
         cluster.list_offsets(&wanted, Isolation::ReadUncommitted).await.map_err(|e| rethrown(e.into()))?;
     let mut offsets = BTreeMap::new();
     for (partition, found) in response {
-        match found {
-            Ok(found) => {
-                offsets.insert(partition, found.offset);
-            }
-            Err(code) => {
-                return Err(rethrown(ToolException::new(exception::class(code), exception::message(code))));
-            }
-        }
+        let failed = |code| rethrown(ToolException::new(exception::class(code), exception::message(code)));
+        offsets.insert(partition, found.map_err(failed)?.offset);
     }
     Ok(offsets)
 }

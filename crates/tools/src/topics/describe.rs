@@ -12,7 +12,7 @@ use ottla_client::{Cluster, ClusterError, TopicPartition};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla_protocol::messages::{DescribeTopicPartitionsRequest, MetadataRequest};
+use ottla_protocol::messages::{DescribeTopicPartitionsRequest, MetadataRequest, MetadataResponse};
 use ottla_records::uuid_text;
 use uuid::Uuid;
 
@@ -88,22 +88,7 @@ async fn by_id(cluster: &Cluster, opts: &ParsedOptions, id: Uuid) -> Result<Vec<
         allow_auto_topic_creation: false,
         ..MetadataRequest::default()
     };
-    let response = cluster.any(&request).await?;
-    let mut topics = Vec::new();
-    for topic in response.topics {
-        ToolException::of_item(topic.error_code, None)?;
-        let partitions = topic.partitions.into_iter().map(|partition| Partition {
-            index: partition.partition_index,
-            leader: partition.leader_id,
-            replicas: partition.replica_nodes,
-            isr: partition.isr_nodes,
-            elr: None,
-            last_known_elr: None,
-        });
-        let partitions = partitions.collect();
-        topics.push(Topic { name: topic.name.unwrap_or_default(), id: topic.topic_id, partitions });
-    }
-    Ok(sorted(topics))
+    of_metadata(cluster.any(&request).await?)
 }
 
 async fn by_name(cluster: &Cluster, opts: &ParsedOptions) -> Result<Vec<Topic>, Failure> {
@@ -155,7 +140,10 @@ async fn by_name(cluster: &Cluster, opts: &ParsedOptions) -> Result<Vec<Topic>, 
 
 async fn by_metadata(cluster: &Cluster, names: &[String]) -> Result<Vec<Topic>, Failure> {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let response = cluster.metadata(Some(&names)).await?;
+    of_metadata(cluster.metadata(Some(&names)).await?)
+}
+
+fn of_metadata(response: MetadataResponse) -> Result<Vec<Topic>, Failure> {
     let mut topics = Vec::new();
     for topic in response.topics {
         ToolException::of_item(topic.error_code, None)?;
