@@ -1,20 +1,18 @@
 //! `kafka-console-share-consumer`: prints the records acquired from a share group to standard output.
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use ottla_base::sort::CollectBTree;
-use ottla_cli::args::jopt::{self, ParsedOptions, Parser};
+use ottla_cli::args::jopt::Parser;
 use ottla_cli::args::shared;
-use ottla_cli::runtime::{self, Out, Stop, java};
-use ottla_client::{AcknowledgeType, ConsumerRecord, Properties, ShareConsumer, SharedRecords};
+use ottla_cli::runtime::{self, Out, Stop};
+use ottla_client::{AcknowledgeType, ConsumerRecord, ShareConsumer, SharedRecords};
 
 use crate::clients::{self, Signals};
 use crate::console_consumer::formatter::Formatter;
-use crate::console_consumer::options::formatter;
+use crate::console_consumer::options::{configured, formatter};
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {
@@ -75,10 +73,7 @@ fn parser() -> Parser {
 fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
     out.keep_controls();
     let mut p = parser();
-    let found = match p.parse(args) {
-        Ok(found) => found,
-        Err(misuse) => return Err(p.usage(misuse)),
-    };
+    let found = p.parse(args).map_err(|misuse| p.usage(misuse))?;
     p.help_or_version(
         &found,
         "This tool helps to read data from Kafka topics using share groups and outputs it to standard output.",
@@ -88,26 +83,16 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
         return Err(p.usage("--topic is a required argument"));
     }
     p.check_required(&found, &["bootstrap-server"])?;
-    for (wrong, message) in [
-        (
-            found.has("reject") && found.has("release"),
-            "At most one of --reject and --release may be specified.",
-        ),
-        (
-            found.has("consumer-property") && found.has("command-property"),
-            "Options --consumer-property and --command-property cannot be specified together.",
-        ),
-        (
-            found.has("consumer-config") && found.has("command-config"),
-            "Options --consumer-config and --command-config cannot be specified together.",
-        ),
-        (
-            found.has("property") && found.has("formatter-property"),
-            "Options --property and --formatter-property cannot be specified together.",
-        ),
+    if found.has("reject") && found.has("release") {
+        return Err(p.usage("At most one of --reject and --release may be specified."));
+    }
+    for (old, new) in [
+        ("consumer-property", "command-property"),
+        ("consumer-config", "command-config"),
+        ("property", "formatter-property"),
     ] {
-        if wrong {
-            return Err(p.usage(message));
+        if found.has(old) && found.has(new) {
+            return Err(p.usage(format!("Options --{old} and --{new} cannot be specified together.")));
         }
     }
     let text = |name: &str| found.value(name).unwrap_or_default().to_owned();
@@ -125,7 +110,9 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
         count: 0,
         lines: Vec::new(),
     };
-    let mut properties = properties(&p, &found)?;
+    let (mut properties, group) = configured(&p, &found, "consumer-config")?;
+    properties.set("group.id", group.as_deref().unwrap_or(GROUP));
+    properties.set_default("client.id", GROUP);
     if let Some(most) = console.most.filter(|_| properties.get("max.poll.records").is_none()) {
         // Acquiring more records than are printed would increase their delivery count.
         properties.set("max.poll.records", &most.clamp(1, 500).to_string());
@@ -158,33 +145,6 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
         out.flush()?;
         ended
     })
-}
-
-fn properties(p: &Parser, found: &ParsedOptions) -> Result<Properties, Stop> {
-    let mut properties =
-        runtime::properties(found.either("command-config", "consumer-config").last().copied())?;
-    let of_file = properties.get("group.id").map(str::to_owned);
-    let mut extra = Properties::new();
-    for (key, value) in jopt::key_values(&found.either("command-property", "consumer-property")) {
-        extra.set(&key, &value);
-    }
-    let option = found.has("group").then(|| found.value("group")).flatten();
-    let groups: BTreeSet<&str> =
-        [option, of_file.as_deref(), extra.get("group.id")].into_iter().flatten().collect_btree();
-    if groups.len() > 1 {
-        let groups = java::hash_order(groups.into_iter().collect(), |group| group);
-        let groups: Vec<String> = groups.iter().map(|group| format!("'{group}'")).collect();
-        return Err(p.usage(format!(
-            "The group ids provided in different places (directly using '--group', via '--consumer-property', or via \
-             '--consumer-config') do not match. Detected group ids: {}",
-            groups.join(", ")
-        )));
-    }
-    let group = groups.first().copied().unwrap_or(GROUP).to_owned();
-    properties.extend(&extra);
-    properties.set("group.id", &group);
-    properties.set_default("client.id", GROUP);
-    Ok(properties)
 }
 
 struct Console {

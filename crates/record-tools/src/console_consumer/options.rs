@@ -87,10 +87,7 @@ pub(super) struct Options {
 impl Options {
     pub(super) fn parse(args: &[String], out: &mut Out) -> Result<Options, Stop> {
         let mut p = parser();
-        let found = match p.parse(args) {
-            Ok(found) => found,
-            Err(misuse) => return Err(p.usage(misuse)),
-        };
+        let found = p.parse(args).map_err(|misuse| p.usage(misuse))?;
         p.help_or_version(
             &found,
             "This tool helps to read data from Kafka topics and outputs it to standard output.",
@@ -147,8 +144,14 @@ fn check(p: &Parser, found: &ParsedOptions) -> Result<(), Stop> {
     Ok(())
 }
 
-fn properties(p: &Parser, found: &ParsedOptions) -> Result<Properties, Stop> {
-    let file = runtime::properties(found.either("command-config", "consumer.config").last().copied())?;
+/// Returns the client configuration of the file and the command line, and the group id if one is given. `old_file` is the
+/// tool's deprecated name for `--command-config`.
+pub(crate) fn configured(
+    p: &Parser,
+    found: &ParsedOptions,
+    old_file: &str,
+) -> Result<(Properties, Option<String>), Stop> {
+    let mut file = runtime::properties(found.either("command-config", old_file).last().copied())?;
     let mut extra = Properties::new();
     for (key, value) in jopt::key_values(&found.either("command-property", "consumer-property")) {
         extra.set(&key, &value);
@@ -161,16 +164,20 @@ fn properties(p: &Parser, found: &ParsedOptions) -> Result<Properties, Stop> {
         let groups: Vec<String> = groups.iter().map(|group| format!("'{group}'")).collect();
         return Err(p.usage(format!(
             "The group ids provided in different places (directly using '--group', via '--consumer-property', or via \
-             '--consumer.config') do not match. Detected group ids: {}",
+             '--{old_file}') do not match. Detected group ids: {}",
             groups.join(", ")
         )));
     }
-    if !groups.is_empty() && found.has("partition") {
+    let group = groups.first().map(|group| (*group).to_owned());
+    file.extend(&extra);
+    Ok((file, group))
+}
+
+fn properties(p: &Parser, found: &ParsedOptions) -> Result<Properties, Stop> {
+    let (mut properties, group) = configured(p, found, "consumer.config")?;
+    if group.is_some() && found.has("partition") {
         return Err(p.usage("Options group and partition cannot be specified together."));
     }
-    let group = groups.first().map(|group| (*group).to_owned());
-    let mut properties = file.clone();
-    properties.extend(&extra);
     let beginning = found.has("from-beginning");
     match properties.get("auto.offset.reset") {
         Some(reset) if beginning && reset != "earliest" => {

@@ -70,24 +70,15 @@ fn options(args: &[String], out: &mut Out) -> Result<Options, Stop> {
     p.help_or_version(&found, "This tool is used to verify the consumer performance.", out)?;
     p.check_required(&found, &["bootstrap-server"])?;
     p.check_one_of(&found, &["topic", "include"])?;
-    p.check_one_of(&found, &["messages", "num-records"])?;
-    p.check_invalid(&found, "consumer.config", &["command-config"])?;
-    if found.has("messages") {
-        runtime::deprecated("Warning: --messages is deprecated. Use --num-records instead.");
-    }
-    if found.has("consumer.config") {
-        runtime::deprecated("Warning: --consumer.config is deprecated. Use --command-config instead.");
-    }
-    let interval_ms = found.long("reporting-interval").unwrap_or(5000);
-    if interval_ms <= 0 {
-        return Err(Stop::error("Reporting interval must be greater than 0."));
-    }
+    let interval_ms = check_shared(&p, &found)?;
+    let mut properties = properties(&found, "max.partition.fetch.bytes", "perf-consumer-client")?;
+    properties.set("auto.offset.reset", if found.has("from-latest") { "latest" } else { "earliest" });
     let text = |name: &str| found.has(name).then(|| found.value(name).unwrap_or_default().to_owned());
     Ok(Options {
         bootstrap: found.value("bootstrap-server").unwrap_or_default().to_owned(),
         topic: text("topic"),
         include: text("include"),
-        properties: properties(&found)?,
+        properties,
         records: found.long("messages").or(found.long("num-records")).unwrap_or(0),
         interval_ms,
         timeout_ms: found.long("timeout").unwrap_or(10_000),
@@ -99,22 +90,42 @@ fn options(args: &[String], out: &mut Out) -> Result<Options, Stop> {
     })
 }
 
-fn properties(found: &ParsedOptions) -> Result<Properties, Stop> {
+/// Validates the options that `kafka-share-consumer-perf-test` has too, and returns the reporting interval in
+/// milliseconds.
+pub(super) fn check_shared(p: &Parser, found: &ParsedOptions) -> Result<i64, Stop> {
+    p.check_one_of(found, &["messages", "num-records"])?;
+    p.check_invalid(found, "consumer.config", &["command-config"])?;
+    if found.has("messages") {
+        runtime::deprecated("Warning: --messages is deprecated. Use --num-records instead.");
+    }
+    if found.has("consumer.config") {
+        runtime::deprecated("Warning: --consumer.config is deprecated. Use --command-config instead.");
+    }
+    let interval_ms = found.long("reporting-interval").unwrap_or(5000);
+    if interval_ms <= 0 {
+        return Err(Stop::error("Reporting interval must be greater than 0."));
+    }
+    Ok(interval_ms)
+}
+
+/// Builds a consumer's configuration. `fetch_size` is the key that `--fetch-size` sets.
+pub(super) fn properties(
+    found: &ParsedOptions,
+    fetch_size: &str,
+    client_id: &str,
+) -> Result<Properties, Stop> {
     let file = if found.has("consumer.config") { "consumer.config" } else { "command-config" };
     let mut properties = runtime::properties(found.value(file))?;
     for (key, value) in jopt::key_values(&found.values("command-property")) {
         properties.set(&key, &value);
     }
-    for (key, option) in [
-        ("group.id", "group"),
-        ("receive.buffer.bytes", "socket-buffer-size"),
-        ("max.partition.fetch.bytes", "fetch-size"),
-    ] {
+    for (key, option) in
+        [("group.id", "group"), ("receive.buffer.bytes", "socket-buffer-size"), (fetch_size, "fetch-size")]
+    {
         properties.set(key, found.value(option).unwrap_or_default());
     }
-    properties.set("auto.offset.reset", if found.has("from-latest") { "latest" } else { "earliest" });
     properties.set("check.crcs", "false");
-    properties.set_default("client.id", "perf-consumer-client");
+    properties.set_default("client.id", client_id);
     Ok(properties)
 }
 
@@ -165,11 +176,10 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
     }
     runtime::block_on(async {
         let mut signals = Signals::listen()?;
-        let consumer = tokio::select! {
+        let mut consumer = tokio::select! {
             consumer = clients::consumer(&options.bootstrap, &options.properties) => consumer?.1,
             code = signals.next() => return Err(Stop::quiet(code)),
         };
-        let mut consumer = consumer;
         match (&options.topic, &options.include) {
             (Some(topic), _) => consumer.subscribe(&[topic])?,
             (None, include) => {

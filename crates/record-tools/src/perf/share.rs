@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use ottla_cli::args::jopt::{self, ParsedOptions, Parser};
+use ottla_cli::args::jopt::Parser;
 use ottla_cli::args::shared;
 use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{AcknowledgeType, Properties, ShareConsumer};
@@ -15,6 +15,7 @@ use ottla_records::clock::now_ms;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
+use super::consumer::{check_shared, properties};
 use crate::clients::{self, Signals};
 use crate::java_format::{DateFormat, fixed};
 
@@ -47,29 +48,15 @@ fn parser() -> Parser {
 
 fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
-    let found = match p.parse(args) {
-        Ok(found) => found,
-        Err(misuse) => return Err(p.usage(misuse)),
-    };
+    let found = p.parse(args).map_err(|misuse| p.usage(misuse))?;
     p.help_or_version(&found, "This tool is used to verify the share consumer performance.", out)?;
     p.check_required(&found, &["topic", "bootstrap-server"])?;
-    p.check_one_of(&found, &["messages", "num-records"])?;
-    p.check_invalid(&found, "consumer.config", &["command-config"])?;
-    if found.has("messages") {
-        runtime::deprecated("Warning: --messages is deprecated. Use --num-records instead.");
-    }
-    if found.has("consumer.config") {
-        runtime::deprecated("Warning: --consumer.config is deprecated. Use --command-config instead.");
-    }
-    let interval_ms = found.long("reporting-interval").unwrap_or(5000);
-    if interval_ms <= 0 {
-        return Err(Stop::error("Reporting interval must be greater than 0."));
-    }
+    let interval_ms = check_shared(&p, &found)?;
     let dates = DateFormat::parse(found.value("date-format").unwrap_or("yyyy-MM-dd HH:mm:ss:SSS"));
     let run = Run {
         bootstrap: found.value("bootstrap-server").unwrap_or_default().to_owned(),
         topic: found.value("topic").unwrap_or_default().to_owned(),
-        properties: properties(&found)?,
+        properties: properties(&found, "fetch.max.bytes", "perf-share-consumer-client")?,
         records: found.long("messages").or(found.long("num-records")).unwrap_or(0),
         interval: Duration::from_millis(interval_ms as u64),
         timeout_ms: found.long("timeout").unwrap_or(10_000),
@@ -86,24 +73,6 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
         out.flush()?;
     }
     run.go(out)
-}
-
-fn properties(found: &ParsedOptions) -> Result<Properties, Stop> {
-    let file = if found.has("consumer.config") { "consumer.config" } else { "command-config" };
-    let mut properties = runtime::properties(found.value(file))?;
-    for (key, value) in jopt::key_values(&found.values("command-property")) {
-        properties.set(&key, &value);
-    }
-    for (key, option) in [
-        ("group.id", "group"),
-        ("receive.buffer.bytes", "socket-buffer-size"),
-        ("fetch.max.bytes", "fetch-size"),
-    ] {
-        properties.set(key, found.value(option).unwrap_or_default());
-    }
-    properties.set("check.crcs", "false");
-    properties.set_default("client.id", "perf-share-consumer-client");
-    Ok(properties)
 }
 
 /// The totals of one member.
