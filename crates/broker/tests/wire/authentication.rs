@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use ottla_protocol::messages::create_acls_request::AclCreation;
 use ottla_protocol::messages::{
-    ApiVersionsRequest, CreateAclsRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
+    ApiVersionsRequest, CreateAclsRequest, DescribeAclsRequest, MetadataRequest, SaslAuthenticateRequest,
+    SaslHandshakeRequest,
 };
 use ottla_protocol::{APIS, ApiKey, ErrorCode};
 
@@ -218,6 +219,20 @@ fn the_console_rejects_unsecured_tokens() {
     assert!(server(UNSIGNED).node.token_listeners().is_empty());
 }
 
+/// Adds the ACL that allows Bob to read `topic`.
+pub(crate) fn allow_bob_to_read(client: &mut Client, topic: &str) {
+    let creations = vec![AclCreation {
+        resource_type: 2,
+        resource_name: topic.to_owned(),
+        resource_pattern_type: 3,
+        principal: "User:bob".to_owned(),
+        host: "*".to_owned(),
+        operation: 3,
+        permission_type: 3,
+    }];
+    assert_eq!(client.call(2, &CreateAclsRequest { creations }).results[0].error_code, 0);
+}
+
 #[test]
 fn resources_without_acls_are_open_only_if_configured() {
     let denied = code(ErrorCode::TopicAuthorizationFailed);
@@ -229,17 +244,7 @@ fn resources_without_acls_are_open_only_if_configured() {
         for topic in ["free", "bobs"] {
             server.topic(topic, 1, &[]);
         }
-        // Bob may read it.
-        let creations = vec![AclCreation {
-            resource_type: 2,
-            resource_name: "bobs".to_owned(),
-            resource_pattern_type: 3,
-            principal: "User:bob".to_owned(),
-            host: "*".to_owned(),
-            operation: 3,
-            permission_type: 3,
-        }];
-        assert_eq!(server.client().call(2, &CreateAclsRequest { creations }).results[0].error_code, 0);
+        allow_bob_to_read(&mut server.client(), "bobs");
         let (mut ann, began) = (logged_in(&server).0, Instant::now());
         while ann.produce("bobs", 0, batch(&["a"])).error_code != denied {
             assert!(began.elapsed() < TEST_TIMEOUT, "{setting}: another principal's ACL must deny ann");
@@ -248,12 +253,23 @@ fn resources_without_acls_are_open_only_if_configured() {
     }
 }
 
+/// Returns a request for ACLs of any type, operation and permission.
+pub(crate) fn any_acl() -> DescribeAclsRequest {
+    DescribeAclsRequest {
+        resource_type_filter: 1,
+        pattern_type_filter: 1,
+        operation: 1,
+        permission_type: 1,
+        ..Default::default()
+    }
+}
+
 #[test]
 fn a_controller_without_a_quorum_authorizes_only_super_users() {
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::sync::{Arc, mpsc};
 
-    use ottla_protocol::messages::{BeginQuorumEpochRequest, DescribeAclsRequest};
+    use ottla_protocol::messages::BeginQuorumEpochRequest;
 
     // The other voters accept connections and never respond.
     let absent = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
@@ -276,15 +292,10 @@ fn a_controller_without_a_quorum_authorizes_only_super_users() {
             ottla_broker::Node::start_unless(config, interrupted, report).is_ok()
         });
         let mut client = Client::connect(bound.recv().unwrap());
-        let all = DescribeAclsRequest {
-            resource_type_filter: 1,
-            pattern_type_filter: 1,
-            operation: 1,
-            permission_type: 1,
-            ..Default::default()
-        };
-        let codes =
-            [client.call(0, &BeginQuorumEpochRequest::default()).error_code, client.call(2, &all).error_code];
+        let codes = [
+            client.call(0, &BeginQuorumEpochRequest::default()).error_code,
+            client.call(2, &any_acl()).error_code,
+        ];
         interrupt.store(true, Ordering::SeqCst);
         assert!(!starting.join().unwrap());
         assert_eq!(codes.map(|found| found == code(ErrorCode::ClusterAuthorizationFailed)), [is_denied; 2]);

@@ -89,18 +89,10 @@ fn invalid_produce_requests_have_their_errors() {
             code(ErrorCode::InvalidRequiredAcks)
         );
     }
-    assert_eq!(
-        error_code_of(9, &produce("none", 0, 1, batch(&["x"]))),
-        code(ErrorCode::UnknownTopicOrPartition)
-    );
-    assert_eq!(
-        error_code_of(9, &produce("t", 1, 1, batch(&["x"]))),
-        code(ErrorCode::UnknownTopicOrPartition)
-    );
-    assert_eq!(
-        error_code_of(9, &produce("t", -1, 1, batch(&["x"]))),
-        code(ErrorCode::UnknownTopicOrPartition)
-    );
+    for (topic, index) in [("none", 0), ("t", 1), ("t", -1)] {
+        let error = error_code_of(9, &produce(topic, index, 1, batch(&["x"])));
+        assert_eq!(error, code(ErrorCode::UnknownTopicOrPartition), "{topic} {index}");
+    }
     let zstd = large(10, Compression::Zstd);
     assert_eq!(
         error_code_of(6, &produce("t", 0, 1, zstd.clone())),

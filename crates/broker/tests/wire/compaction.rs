@@ -2,14 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use ottla_protocol::messages::IncrementalAlterConfigsRequest;
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use ottla_records::clock::now_ms;
 use ottla_records::{BatchBuilder, NewRecord};
 
 use crate::fetch::{fetch, part, read};
 use crate::metrics::metrics;
-use crate::support::{Server, batch_at, wait_until};
+use crate::support::{BROKER, Server, TOPIC, batch_at, wait_until};
 
 /// Makes the log cleaner check for work continuously.
 const EAGER: &str = "log.cleaner.backoff.ms=20";
@@ -38,15 +36,8 @@ fn values(server: &Server, topic: &'static str, end: i64) -> Vec<String> {
 
 /// Sets a topic config, or a cluster-wide broker config if `topic` is `None`.
 pub(crate) fn set(server: &Server, topic: Option<&str>, key: &str, value: &str) {
-    let config = AlterableConfig { name: key.to_owned(), config_operation: 0, value: Some(value.to_owned()) };
-    let resource = AlterConfigsResource {
-        resource_type: if topic.is_some() { 2 } else { 4 },
-        resource_name: topic.unwrap_or_default().to_owned(),
-        configs: vec![config],
-    };
-    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let response = server.client().call(1, &request);
-    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
+    let resource_type = if topic.is_some() { TOPIC } else { BROKER };
+    server.client().set_configs(resource_type, topic.unwrap_or_default(), &[(key, value)]);
 }
 
 #[test]

@@ -3,10 +3,9 @@
 use std::io::Read;
 use std::time::{Duration, Instant};
 
-use ottla_protocol::messages::{FetchRequest, IncrementalAlterConfigsRequest, MetadataRequest};
-use ottla_protocol::messages::{fetch_request, incremental_alter_configs_request as alter};
+use ottla_protocol::messages::{FetchRequest, MetadataRequest, fetch_request};
 
-use crate::support::{Client, Server, TEST_TIMEOUT, wait_until};
+use crate::support::{BROKER, Client, Server, TEST_TIMEOUT, wait_until};
 
 fn all() -> MetadataRequest {
     MetadataRequest { topics: None, ..Default::default() }
@@ -102,22 +101,7 @@ fn a_lower_limit_closes_those_that_were_silent_for_longest() {
         clients[index].call(1, &all());
         std::thread::sleep(Duration::from_millis(20));
     }
-    let response = clients[1].call(
-        1,
-        &IncrementalAlterConfigsRequest {
-            resources: vec![alter::AlterConfigsResource {
-                resource_type: 4,
-                resource_name: String::new(),
-                configs: vec![alter::AlterableConfig {
-                    name: "max.connections".to_owned(),
-                    config_operation: 0,
-                    value: Some("2".to_owned()),
-                }],
-            }],
-            validate_only: false,
-        },
-    );
-    assert_eq!(response.responses[0].error_code, 0);
+    clients[1].set_configs(BROKER, "", &[("max.connections", "2")]);
     assert!(clients[2].is_closed() && clients[0].is_closed());
     assert!(clients[3].is_served() && clients[1].is_served());
 }

@@ -3,9 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::{
-    IncrementalAlterConfigsRequest, ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
+    ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
     share_acknowledge_request as acknowledge, share_fetch_request as fetching,
 };
 use ottla_records::BatchIter;
@@ -14,9 +13,8 @@ use uuid::Uuid;
 use crate::fetch::{fetch, part};
 use crate::metrics::metrics;
 use crate::offsets::find_group;
-use crate::support::{Client, Server, TEST_TIMEOUT, batch};
+use crate::support::{Client, GROUP, Server, TEST_TIMEOUT, batch};
 
-const GROUP: i8 = 32;
 const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 
@@ -115,19 +113,7 @@ impl Member {
 }
 
 pub(crate) fn set(server: &Server, group: &[(&str, &str)]) {
-    let config = |(name, value): &(&str, &str)| AlterableConfig {
-        name: (*name).into(),
-        config_operation: 0,
-        value: Some((*value).into()),
-    };
-    let resource = AlterConfigsResource {
-        resource_type: GROUP,
-        resource_name: "g".into(),
-        configs: group.iter().map(config).collect(),
-    };
-    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let response = server.client().call(1, &request);
-    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
+    server.client().set_configs(GROUP, "g", group);
 }
 
 /// Waits for dead letters and returns the value, offset, delivery count and reason of each. Sorted by offset,

@@ -166,11 +166,7 @@ fn produce_error_has_the_log_start_offset_and_names_the_partition() {
     server.topic("t", 1, &[("cleanup.policy", "compact,delete")]);
     let mut client = server.client();
     client.append("t", 0, batch(&["a", "b", "c"]));
-    let topics = vec![DeleteRecordsTopic {
-        name: "t".into(),
-        partitions: vec![DeleteRecordsPartition { partition_index: 0, offset: 2 }],
-    }];
-    client.call(2, &DeleteRecordsRequest { topics, timeout_ms: 60_000 });
+    crate::delete_records::delete(&mut client, "t", 0, 2);
     let mut keyless = BatchBuilder::new(0).compression(Compression::Zstd, None);
     keyless.append(&NewRecord::new(now_ms(), None, Some(b"v")));
     let refused = client.produce("t", 0, keyless.build());

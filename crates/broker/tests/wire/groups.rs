@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
 use ottla_protocol::messages::offset_commit_request::{
@@ -13,8 +12,8 @@ use ottla_protocol::messages::offset_commit_request::{
 };
 use ottla_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use ottla_protocol::messages::{
-    DeleteTopicsRequest, DescribeGroupsRequest, FindCoordinatorRequest, HeartbeatRequest, JoinGroupRequest,
-    JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest, SyncGroupRequest,
+    DescribeGroupsRequest, FindCoordinatorRequest, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse,
+    LeaveGroupRequest, OffsetCommitRequest, SyncGroupRequest,
 };
 
 use crate::metrics::metrics;
@@ -282,9 +281,7 @@ fn pending_join_completes_when_its_coordinator_resigns() {
     while described(&mut server.client()).1.len() != 2 {
         assert!(begun.elapsed() < TEST_TIMEOUT, "the join has arrived");
     }
-    let topic = DeleteTopicState { name: Some("__consumer_offsets".into()), ..Default::default() };
-    let delete = DeleteTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..Default::default() };
-    assert_eq!(server.client().call(6, &delete).responses[0].error_code, 0);
+    crate::topics::delete(&mut server.client(), "__consumer_offsets");
     // The rebalance timeout is far away, so only the resignation can complete the join.
     assert_eq!(b.joined().error_code, code(ErrorCode::NotCoordinator));
     assert_eq!(a.heartbeat(), code(ErrorCode::NotCoordinator));

@@ -5,17 +5,11 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use ottla_metadata::features;
-use ottla_protocol::messages::broker_registration_request::Listener;
-use ottla_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
-use ottla_protocol::messages::{
-    ApiVersionsRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest, CreateTopicsRequest,
-    MetadataRequest,
-};
+use ottla_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use ottla_protocol::wire::Message;
-use uuid::Uuid;
 
-use crate::support::{CLUSTER, Client, Server, TEST_TIMEOUT, decode};
+use crate::replicas::register;
+use crate::support::{Client, Server, TEST_TIMEOUT, decode};
 
 /// Broker 2, which leads the only partition of the cluster.
 struct Broker {
@@ -29,29 +23,8 @@ impl Broker {
     /// Unless it `is_direct`, the broker sees the controller's connection come from a proxy.
     fn join(server: &Server, is_direct: bool) -> Broker {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
         let mut heartbeats = Client::connect(server.at("CONTROLLER"));
-        let registration = BrokerRegistrationRequest {
-            broker_id: 2,
-            cluster_id: CLUSTER.into(),
-            incarnation_id: Uuid::new_v4(),
-            listeners: vec![Listener {
-                name: "PLAINTEXT".into(),
-                host: "127.0.0.1".into(),
-                port,
-                security_protocol: 0,
-            }],
-            features: features::registered(),
-            log_dirs: vec![Uuid::new_v4()],
-            ..Default::default()
-        };
-        let broker_epoch = heartbeats.call(4, &registration).broker_epoch;
-        let heartbeat = BrokerHeartbeatRequest {
-            broker_id: 2,
-            broker_epoch,
-            current_metadata_offset: broker_epoch,
-            ..Default::default()
-        };
+        let heartbeat = register(&mut heartbeats, 2, &listener);
         assert!(!heartbeats.call(1, &heartbeat).is_fenced);
         // The node itself responds to the controller's ApiVersions requests. On a stalled machine the controller
         // gives up waiting for it, and connects again.
@@ -78,15 +51,7 @@ impl Broker {
                 break watched;
             }
         };
-        let topic = CreatableTopic {
-            name: "t".into(),
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments: vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![2] }],
-            ..Default::default()
-        };
-        let create = CreateTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..Default::default() };
-        assert_eq!(server.client().call(7, &create).topics[0].error_code, 0);
+        server.topic_on("t", vec![2]);
         Broker { heartbeats, listener, watched }
     }
 }

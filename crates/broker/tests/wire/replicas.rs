@@ -7,12 +7,10 @@ use std::time::{Duration, Instant};
 
 use ottla_metadata::features;
 use ottla_protocol::messages::broker_registration_request::Listener;
-use ottla_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::{
-    BrokerHeartbeatRequest, BrokerRegistrationRequest, CreateTopicsRequest, FetchRequest, FetchResponse,
-    ProduceRequest,
+    BrokerHeartbeatRequest, BrokerRegistrationRequest, FetchRequest, FetchResponse, ProduceRequest,
 };
 use uuid::Uuid;
 
@@ -24,6 +22,38 @@ use crate::support::{
 
 /// Keeps the follower unfenced and in the ISR for the whole test.
 const SETTINGS: &str = "broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n";
+
+/// Registers a broker with the controller, and returns the heartbeat that unfences it.
+pub(crate) fn register(
+    control: &mut Client,
+    broker_id: i32,
+    listener: &TcpListener,
+) -> BrokerHeartbeatRequest {
+    let registration = BrokerRegistrationRequest {
+        broker_id,
+        cluster_id: CLUSTER.into(),
+        incarnation_id: Uuid::new_v4(),
+        listeners: vec![Listener {
+            name: "PLAINTEXT".into(),
+            host: "127.0.0.1".into(),
+            port: listener.local_addr().unwrap().port(),
+            security_protocol: 0,
+        }],
+        features: features::registered(),
+        rack: None,
+        log_dirs: vec![Uuid::new_v4()],
+        ..Default::default()
+    };
+    let registered = control.call(4, &registration);
+    assert_eq!(registered.error_code, 0, "{registered:?}");
+    let epoch = registered.broker_epoch;
+    BrokerHeartbeatRequest {
+        broker_id,
+        broker_epoch: epoch,
+        current_metadata_offset: epoch,
+        ..Default::default()
+    }
+}
 
 /// The second replica of one partition.
 struct Follower {
@@ -41,44 +71,10 @@ impl Follower {
     fn of(server: &Server, topic: &str) -> Follower {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut control = Client::connect(server.at("CONTROLLER"));
-        let registration = BrokerRegistrationRequest {
-            broker_id: Self::ID,
-            cluster_id: CLUSTER.into(),
-            incarnation_id: Uuid::new_v4(),
-            listeners: vec![Listener {
-                name: "PLAINTEXT".into(),
-                host: "127.0.0.1".into(),
-                port: listener.local_addr().unwrap().port(),
-                security_protocol: 0,
-            }],
-            features: features::registered(),
-            rack: None,
-            log_dirs: vec![Uuid::new_v4()],
-            ..Default::default()
-        };
-        let registered = control.call(4, &registration);
-        assert_eq!(registered.error_code, 0, "{registered:?}");
-        let epoch = registered.broker_epoch;
-        let heartbeat = BrokerHeartbeatRequest {
-            broker_id: Self::ID,
-            broker_epoch: epoch,
-            current_metadata_offset: epoch,
-            ..Default::default()
-        };
+        let heartbeat = register(&mut control, Self::ID, &listener);
         wait_until("it is unfenced", || !control.call(1, &heartbeat).is_fenced);
-        let assignment = CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![1, Self::ID] };
-        let topic = CreatableTopic {
-            name: topic.to_owned(),
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments: vec![assignment],
-            ..Default::default()
-        };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..Default::default() };
-        let mut client = server.client();
-        let created = client.call(7, &request);
-        assert_eq!(created.topics[0].error_code, 0, "{:?}", created.topics[0]);
-        Follower { client, epoch, topic: created.topics[0].topic_id, _listener: listener }
+        let topic = server.topic_on(topic, vec![1, Self::ID]);
+        Follower { client: server.client(), epoch: heartbeat.broker_epoch, topic, _listener: listener }
     }
 
     fn call(

@@ -2,12 +2,12 @@
 
 use std::time::Instant;
 
-use ottla_protocol::messages::create_acls_request::AclCreation;
 use ottla_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use ottla_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
-use ottla_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, ShareFetchRequest};
+use ottla_protocol::messages::{DeleteAclsRequest, ShareFetchRequest};
 use uuid::Uuid;
 
+use crate::authentication::allow_bob_to_read;
 use crate::dead_letters::{Member, NODE, set};
 use crate::support::{Server, TEST_TIMEOUT, batch};
 
@@ -47,16 +47,7 @@ fn session_keeps_its_partitions_while_read_access_is_revoked_and_restored() {
     client.append("t", 0, batch(&["first"]));
     Member::join(&server, "t", topic_id);
     // An ACL that allows Bob to read denies everyone else.
-    let of_bob = AclCreation {
-        resource_type: 2,
-        resource_name: "t".to_owned(),
-        resource_pattern_type: 3,
-        principal: "User:bob".to_owned(),
-        host: "*".to_owned(),
-        operation: 3,
-        permission_type: 3,
-    };
-    assert_eq!(client.call(2, &CreateAclsRequest { creations: vec![of_bob] }).results[0].error_code, 0);
+    allow_bob_to_read(&mut client, "t");
     let began = Instant::now();
     while client.produce("t", 1, batch(&["nowhere"])).error_code != 29 {
         assert!(began.elapsed() < TEST_TIMEOUT, "the entry never counts");

@@ -14,10 +14,15 @@ use ottla_log::fs::{Disk, RealDisk};
 use ottla_metadata::MetadataVersion;
 use ottla_metadata::decide::Bootstrap;
 use ottla_protocol::frame::RequestHead;
-use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
+use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::produce_response::PartitionProduceResponse;
-use ottla_protocol::messages::{CreateTopicsRequest, MetadataRequest, ProduceRequest};
+use ottla_protocol::messages::{
+    CreateTopicsRequest, IncrementalAlterConfigsRequest, MetadataRequest, ProduceRequest,
+};
 use ottla_protocol::wire::{Message, Reader, Request};
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_records::clock::now_ms;
@@ -31,6 +36,11 @@ pub(crate) const LONG_WAIT_MS: i32 = 600_000;
 
 /// The cluster of the directories that are formatted here.
 pub(crate) const CLUSTER: &str = "jZ3QJ0zQTCmBbVGpf0eZzg";
+
+/// The resource types of configs.
+pub(crate) const TOPIC: i8 = 2;
+pub(crate) const BROKER: i8 = 4;
+pub(crate) const GROUP: i8 = 32;
 
 /// A running node and its directory.
 pub(crate) struct Server {
@@ -122,6 +132,21 @@ impl Server {
             configs: configs.iter().map(config).collect(),
             ..Default::default()
         };
+        self.create(topic)
+    }
+
+    /// Creates a topic of one partition with these replicas; returns its id.
+    pub(crate) fn topic_on(&self, name: &str, broker_ids: Vec<i32>) -> Uuid {
+        self.create(CreatableTopic {
+            name: name.to_owned(),
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments: vec![CreatableReplicaAssignment { partition_index: 0, broker_ids }],
+            ..Default::default()
+        })
+    }
+
+    fn create(&self, topic: CreatableTopic) -> Uuid {
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..Default::default() };
         let created = self.client().call(7, &request);
         assert_eq!(created.topics[0].error_code, 0, "{:?}", created.topics[0]);
@@ -241,6 +266,19 @@ impl Client {
                 true
             }
         }
+    }
+
+    /// Sets configs of a resource, whose type is `TOPIC`, `BROKER` or `GROUP`.
+    pub(crate) fn set_configs(&mut self, resource_type: i8, name: &str, configs: &[(&str, &str)]) {
+        let config = |(name, value): &(&str, &str)| AlterableConfig {
+            name: (*name).into(),
+            config_operation: 0,
+            value: Some((*value).into()),
+        };
+        let configs = configs.iter().map(config).collect();
+        let resources = vec![AlterConfigsResource { resource_type, resource_name: name.into(), configs }];
+        let response = self.call(1, &IncrementalAlterConfigsRequest { resources, validate_only: false });
+        assert_eq!(response.responses[0].error_code, 0, "{response:?}");
     }
 
     /// Appends a batch to partition `index` of a topic with acks=all.

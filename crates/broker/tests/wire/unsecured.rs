@@ -8,6 +8,7 @@ use ottla_protocol::messages::{
     DescribeDelegationTokenRequest, ExpireDelegationTokenRequest, RenewDelegationTokenRequest,
 };
 
+use crate::authentication::any_acl;
 use crate::support::{Client, Server, code};
 
 const NO_AUTHORIZER: &str = "No Authorizer is configured.";
@@ -26,16 +27,6 @@ fn creation(resource_type: i8) -> AclCreation {
 
 fn filter() -> DeleteAclsFilter {
     DeleteAclsFilter {
-        resource_type_filter: 1,
-        pattern_type_filter: 1,
-        operation: 1,
-        permission_type: 1,
-        ..Default::default()
-    }
-}
-
-fn any_acl() -> DescribeAclsRequest {
-    DescribeAclsRequest {
         resource_type_filter: 1,
         pattern_type_filter: 1,
         operation: 1,
