@@ -34,20 +34,20 @@ use crate::Tool;
 #[must_use]
 pub fn find(name: &str) -> Option<Tool> {
     Some(match name {
-        "completion" => handbook::completion,
-        "config" => config::run,
-        "consume" => cat::consume,
-        "debug" => debug::run,
-        "doctor" => doctor::run,
-        "group" => group::run,
-        "health" => status::health,
-        "man" => handbook::man,
-        "node" => node::run,
-        "produce" => cat::produce,
-        "rebalance" => rebalance::run,
-        "status" => status::status,
-        "tier" => tier::run,
-        "topic" => topic::run,
+        "completion" => |args| run("completion", args, handbook::completion),
+        "config" => |args| run("config", args, config::run),
+        "consume" => |args| run("consume", args, cat::consume),
+        "debug" => |args| run("debug", args, debug::run),
+        "doctor" => |args| run("doctor", args, doctor::run),
+        "group" => |args| run("group", args, group::run),
+        "health" => |args| run("health", args, status::health),
+        "man" => |args| run("man", args, handbook::man),
+        "node" => |args| run("node", args, node::run),
+        "produce" => |args| run("produce", args, cat::produce),
+        "rebalance" => |args| run("rebalance", args, rebalance::run),
+        "status" => |args| run("status", args, status::status),
+        "tier" => |args| run("tier", args, tier::run),
+        "topic" => |args| run("topic", args, topic::run),
         "zookeeper-server-start" | "zookeeper-server-stop" => no_zookeeper,
         _ => return None,
     })
@@ -98,10 +98,15 @@ pub(crate) fn base_properties() -> Properties {
     BASE_PROPERTIES.get().cloned().unwrap_or_default()
 }
 
+/// Parses the command line of the command `name`, and runs it.
+fn run<P: clap::Parser>(name: &str, args: &[OsString], command: fn(P) -> ExitCode) -> ExitCode {
+    parse(name, args).map_or_else(|code| code, command)
+}
+
 /// Parses a command line with clap. After printing help or a usage error, returns the exit status as `Err`.
 ///
 /// Commands that connect to a cluster also accept `--command-config`, like Kafka's tools.
-pub(crate) fn parse<P: clap::Parser>(name: &str, args: &[OsString]) -> Result<P, ExitCode> {
+fn parse<P: clap::Parser>(name: &str, args: &[OsString]) -> Result<P, ExitCode> {
     let name = OsString::from(format!("ottla {name}"));
     let mut command = P::command();
     let connects = connects_to_cluster(&command);

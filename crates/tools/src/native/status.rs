@@ -2,7 +2,6 @@
 
 mod json_output;
 
-use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -13,7 +12,7 @@ use ottla_client::overview::{Health, Survey};
 use ottla_client::{Cluster, ClusterError};
 use ottla_records::clock::now_ms;
 
-use super::{Output, OutputFormat, base_properties, block_on, notices, parse, unreachable};
+use super::{Output, OutputFormat, base_properties, block_on, notices, unreachable};
 use crate::json_output::json;
 use json_output::{HealthJson, StatusJson};
 
@@ -22,7 +21,7 @@ use json_output::{HealthJson, StatusJson};
 #[command(
     after_help = "Examples:\n  ottla status -b kafka1:9092,kafka2:9092\n  ottla status --watch 1\n  ottla status -o json"
 )]
-struct Arguments {
+pub(super) struct Arguments {
     /// Bootstrap servers, as a comma-separated list of host:port.
     #[arg(short, long, env = "OTTLA_BOOTSTRAP", default_value = "localhost:9092")]
     bootstrap: String,
@@ -38,7 +37,7 @@ struct Arguments {
 #[command(
     after_help = "Examples:\n  ottla health || echo unhealthy\n  ottla health --wait 30      wait up to 30 s for a healthy cluster"
 )]
-struct HealthArguments {
+pub(super) struct HealthArguments {
     /// Bootstrap servers, as a comma-separated list of host:port.
     #[arg(short, long, env = "OTTLA_BOOTSTRAP", default_value = "localhost:9092")]
     bootstrap: String,
@@ -87,11 +86,7 @@ async fn survey_with_notices(bootstrap: &str) -> Result<(Survey, Vec<String>), C
     Ok((view?, notices))
 }
 
-pub(super) fn status(args: &[OsString]) -> ExitCode {
-    let arguments: Arguments = match parse("status", args) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(super) fn status(arguments: Arguments) -> ExitCode {
     block_on(async {
         loop {
             let code = match survey_with_notices(&arguments.bootstrap).await {
@@ -121,11 +116,7 @@ pub(super) fn status(args: &[OsString]) -> ExitCode {
     })
 }
 
-pub(super) fn health(args: &[OsString]) -> ExitCode {
-    let arguments: HealthArguments = match parse("health", args) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(super) fn health(arguments: HealthArguments) -> ExitCode {
     block_on(async {
         let end = tokio::time::Instant::now() + Duration::from_secs_f64(arguments.wait.clamp(0.0, 86_400.0));
         loop {

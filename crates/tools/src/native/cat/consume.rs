@@ -1,7 +1,6 @@
 //! `ottla consume`: prints the records of a topic.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::io::{self, BufWriter, IsTerminal as _, Write};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use clap::Parser;
 use ottla_cli::stdio;
 use ottla_client::{ConsumedOffsets, Consumer, ConsumerRecord, Polled, Role, Start, TopicPartition};
 
-use super::super::{block_on, parse};
+use super::super::block_on;
 use super::format::{Format, delimiter};
 use super::json::{JsonRecord, Uncommitted};
 use super::position::Position;
@@ -21,7 +20,7 @@ use crate::{json_output, not_found};
 /// Consume records and print them. The options follow kcat.
 #[derive(Debug, Parser)]
 #[command(after_help = EXAMPLES)]
-struct Arguments {
+pub(in super::super) struct Arguments {
     /// Bootstrap servers, as a comma-separated list of host:port.
     #[arg(short, long, env = "OTTLA_BOOTSTRAP", default_value = "localhost:9092")]
     bootstrap: String,
@@ -74,11 +73,7 @@ Examples:
   ottla consume -t orders -f '%t[%p]@%o %k: %s\\n'
   ottla consume -t orders -o s@1767225600000 -J -e        from a timestamp, as JSON";
 
-pub(in super::super) fn run(args: &[OsString]) -> ExitCode {
-    let arguments: Arguments = match parse("consume", args) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(in super::super) fn run(arguments: Arguments) -> ExitCode {
     block_on(async {
         match work(&arguments).await {
             Ok(()) => ExitCode::SUCCESS,

@@ -3,7 +3,6 @@
 mod restore;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ffi::OsString;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -17,7 +16,7 @@ use ottla_records::Header;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use super::super::{block_on, end, parse};
+use super::super::{block_on, end};
 use super::format::delimiter;
 use super::{connect, no_partition};
 use crate::not_found;
@@ -27,7 +26,7 @@ use crate::not_found;
 #[command(
     after_help = "Examples:\n  seq 1000 | ottla produce -t orders\n  echo 'k1:hello' | ottla produce -t orders -K: -H source=shell\n  ottla produce -t images picture.png        send the file as one record\n  ottla produce -J orders.jsonl              restore the output of ottla consume -J"
 )]
-struct Arguments {
+pub(in super::super) struct Arguments {
     /// Bootstrap servers, as a comma-separated list of host:port.
     #[arg(short, long, env = "OTTLA_BOOTSTRAP", default_value = "localhost:9092")]
     bootstrap: String,
@@ -79,11 +78,7 @@ struct Arguments {
 /// more.
 const MAX_RECORD_BYTES: u64 = 1 << 30;
 
-pub(in super::super) fn run(args: &[OsString]) -> ExitCode {
-    let arguments: Arguments = match parse("produce", args) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(in super::super) fn run(arguments: Arguments) -> ExitCode {
     block_on(async {
         // Reading a pipe blocks, so do it on another thread. This one keeps sending the earlier records.
         let here = Handle::current();

@@ -6,18 +6,17 @@ mod init;
 mod migrate;
 pub(super) mod tls_check;
 
-use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 
-use super::{Output, end, parse};
+use super::{Output, end};
 
 /// Generate, check and explain configuration files.
 #[derive(Debug, Parser)]
 #[command(disable_help_subcommand = true, after_help = EXAMPLES)]
-struct Arguments {
+pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
 }
@@ -103,11 +102,7 @@ struct Migrate {
 }
 
 /// Runs the command.
-pub(super) fn run(args: &[OsString]) -> ExitCode {
-    let arguments: Arguments = match parse("config", args) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(super) fn run(arguments: Arguments) -> ExitCode {
     end(match arguments.command {
         Command::Init(options) => init::run(&options),
         Command::Check(options) => check::run(&options),

@@ -4,7 +4,6 @@ mod cluster;
 mod node;
 mod secrets;
 
-use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::io;
@@ -17,12 +16,12 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use time::OffsetDateTime;
 
-use super::{end, parse};
+use super::end;
 
 /// Collect diagnostics for troubleshooting.
 #[derive(Debug, Parser)]
 #[command(disable_help_subcommand = true, after_help = EXAMPLES)]
-struct Arguments {
+pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
 }
@@ -72,11 +71,9 @@ impl Part {
 }
 
 /// Runs the command.
-pub(super) fn run(args: &[OsString]) -> ExitCode {
-    match parse("debug", args) {
-        Ok(Arguments { command: Command::Bundle(arguments) }) => end(bundle(&arguments)),
-        Err(code) => code,
-    }
+pub(super) fn run(arguments: Arguments) -> ExitCode {
+    let Command::Bundle(arguments) = arguments.command;
+    end(bundle(&arguments))
 }
 
 fn bundle(arguments: &BundleArguments) -> Result<ExitCode, String> {

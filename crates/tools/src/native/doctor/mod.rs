@@ -9,7 +9,6 @@ mod migration;
 mod security;
 mod tier;
 
-use std::ffi::OsString;
 use std::fmt::Display;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -19,14 +18,14 @@ use ottla_cli::stdio::{self, Colour};
 use ottla_client::overview::Health;
 use serde::Serialize;
 
-use super::{Output, OutputFormat, block_on, end, parse};
+use super::{Output, OutputFormat, block_on, end};
 use crate::json_output;
 
 /// Diagnose a cluster or a configuration; changes nothing. Exits with status 0 if there are no blocking
 /// problems.
 #[derive(Debug, Parser)]
 #[command(after_help = EXAMPLES)]
-struct Arguments {
+pub(super) struct Arguments {
     /// Check whether the Apache Kafka node with this server.properties can be migrated to Ottla.
     #[arg(long, value_name = "FILE")]
     before_move: Option<PathBuf>,
@@ -143,11 +142,7 @@ impl Findings {
     }
 }
 
-pub(super) fn run(args: &[OsString]) -> ExitCode {
-    let arguments: Arguments = match parse("doctor", args) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(super) fn run(arguments: Arguments) -> ExitCode {
     let form = arguments.output.form();
     if let Some(file) = &arguments.config {
         return end(

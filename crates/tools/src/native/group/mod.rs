@@ -8,7 +8,6 @@ mod show;
 mod tests;
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ use ottla_client::{Cluster, OffsetSpec, TopicPartition};
 use ottla_protocol::ErrorCode;
 
 use super::outcomes::{Operation, Outcomes};
-use super::{Output, OutputFormat, block_on, end, join, parse};
+use super::{Output, OutputFormat, block_on, end, join};
 use crate::consumer_groups::describe;
 use crate::consumer_groups::server::{self, Group};
 use crate::not_found;
@@ -32,7 +31,7 @@ use show::{GroupDescription, Members};
 /// Manage groups. For Kafka's full set of options, use kafka-consumer-groups.
 #[derive(Debug, Parser)]
 #[command(disable_help_subcommand = true, after_help = EXAMPLES)]
-struct Arguments {
+pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
     /// Bootstrap servers, as a comma-separated list of host:port.
@@ -76,11 +75,7 @@ enum Command {
     },
 }
 
-pub(super) fn run(args: &[OsString]) -> ExitCode {
-    let arguments: Arguments = match parse("group", args) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(super) fn run(arguments: Arguments) -> ExitCode {
     block_on(async {
         loop {
             let again = arguments.watch.filter(|_| arguments.command.can_be_watched());

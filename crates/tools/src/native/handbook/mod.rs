@@ -9,7 +9,6 @@ mod shells;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::io;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode, Stdio};
@@ -19,7 +18,7 @@ use clap::Parser;
 use ottla_base::sort::StableSort;
 use ottla_client::Cluster;
 
-use super::{base_properties, block_on, end, parse};
+use super::{base_properties, block_on, end};
 use crate::KAFKA_TOOLS;
 use crate::consumer_groups::server;
 use crate::storage;
@@ -51,7 +50,7 @@ Examples:
   source <(ottla completion bash)
   ottla completion zsh > ~/.zfunc/_ottla
   ottla completion fish > ~/.config/fish/completions/ottla.fish")]
-struct CompletionArguments {
+pub(super) struct CompletionArguments {
     #[arg(required_unless_present = "names")]
     shell: Option<Shell>,
     /// Print the cluster's topic or group names instead. Used by the completion script.
@@ -80,7 +79,7 @@ enum Names {
 #[command(
     after_help = "Examples:\n  ottla man kafka-topics | man -l -\n  ottla man --dir /usr/local/share/man"
 )]
-struct ManArguments {
+pub(super) struct ManArguments {
     /// A tool or command, such as kafka-topics, topics or group.
     name: Option<String>,
     /// Write all pages to this directory, as man1/NAME.1.
@@ -88,11 +87,7 @@ struct ManArguments {
     dir: Option<PathBuf>,
 }
 
-pub(super) fn completion(args: &[OsString]) -> ExitCode {
-    let arguments: CompletionArguments = match parse("completion", args) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(super) fn completion(arguments: CompletionArguments) -> ExitCode {
     if let Some(names) = arguments.names {
         return block_on(async {
             // Completion is interactive, so offer nothing rather than wait for a slow cluster.
@@ -140,11 +135,7 @@ fn can_be_completed(name: &str) -> bool {
     !name.is_empty() && !name.starts_with('-') && !name.contains(char::is_control)
 }
 
-pub(super) fn man(args: &[OsString]) -> ExitCode {
-    let arguments: ManArguments = match parse("man", args) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(super) fn man(arguments: ManArguments) -> ExitCode {
     end(match (&arguments.name, &arguments.dir) {
         (Some(name), _) => render_page(name).map(|text| {
             print!("{text}");

@@ -4,7 +4,6 @@ mod check;
 mod drain;
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 
@@ -12,12 +11,12 @@ use clap::{Parser, Subcommand};
 use ottla_base::sort::CollectBTree;
 
 use super::rebalance::rate;
-use super::{block_on, end, parse};
+use super::{block_on, end};
 
 /// Check a node, move its replicas away, or remove it from the cluster.
 #[derive(Debug, Parser)]
 #[command(after_help = EXAMPLES, disable_help_subcommand = true)]
-struct Arguments {
+pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
 }
@@ -99,11 +98,7 @@ Examples:
   ottla node drain 4 --plan
   ottla node remove 4 5 --throttle 100M --yes";
 
-pub(super) fn run(args: &[OsString]) -> ExitCode {
-    let arguments: Arguments = match parse("node", args) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(super) fn run(arguments: Arguments) -> ExitCode {
     block_on(async {
         let done = match &arguments.command {
             Command::Check(arguments) => return end(check::run(arguments).await),

@@ -7,21 +7,20 @@ mod balancer;
 pub(super) mod progress;
 pub(super) mod show;
 
-use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::Parser;
 use ottla_admin::Admin;
 use ottla_admin::moves::{Goal, Plan};
 
-use super::{Output, OutputFormat, block_on, end, join, parse};
+use super::{Output, OutputFormat, block_on, end, join};
 
 use progress::Terminal;
 
 /// Balance replicas, leaders and disk usage over the brokers, for example after adding a broker.
 #[derive(Debug, Parser)]
 #[command(after_help = EXAMPLES)]
-struct Arguments {
+pub(super) struct Arguments {
     /// Show the plan without moving anything (the default).
     #[arg(long, conflicts_with = "execute")]
     plan: bool,
@@ -52,11 +51,7 @@ Examples:
   ottla rebalance --balancer
   ottla rebalance --plan -o json > plan.json    for kafka-reassign-partitions";
 
-pub(super) fn run(args: &[OsString]) -> ExitCode {
-    let arguments: Arguments = match parse("rebalance", args) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(super) fn run(arguments: Arguments) -> ExitCode {
     block_on(async { end(work(&arguments).await.map(|()| ExitCode::SUCCESS)) })
 }
 

@@ -19,7 +19,6 @@ mod unreferenced;
 #[cfg(feature = "tiered-storage")]
 mod verify;
 
-use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -37,7 +36,7 @@ pub use status::{BrokerStatus, PartitionStatus, TierError, TierStatus};
 /// The DescribeConfigs key of a broker's [`TierReport`], as JSON. The value is `null` if tiered storage is off.
 pub const REPORT_KEY: &str = <Option<TierReport>>::KEY;
 
-use super::{Output, OutputFormat, block_on, end, join, parse};
+use super::{Output, OutputFormat, block_on, end, join};
 use crate::json_output;
 
 #[cfg(not(feature = "tiered-storage"))]
@@ -46,7 +45,7 @@ const NOT_BUILT: &str = "this build has no tiered storage; build it with the Car
 /// Inspect and repair tiered storage. Only --execute changes anything. Exits with status 1 if it finds a problem.
 #[derive(Debug, Parser)]
 #[command(disable_help_subcommand = true, after_help = EXAMPLES)]
-struct Arguments {
+pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
     /// Bootstrap servers, as a comma-separated list of host:port.
@@ -157,11 +156,7 @@ struct VerifyOptions {
     records: bool,
 }
 
-pub(super) fn run(args: &[OsString]) -> ExitCode {
-    let arguments: Arguments = match parse("tier", args) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(super) fn run(arguments: Arguments) -> ExitCode {
     block_on(async {
         let done = async {
             let cluster = join(&arguments.bootstrap).await?;

@@ -3,7 +3,6 @@
 mod place;
 mod show;
 
-use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -14,13 +13,13 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 
 use super::outcomes::{Operation, Outcomes, ResourceState, default_error_message};
-use super::{Output, block_on, end, join, parse};
+use super::{Output, block_on, end, join};
 use crate::not_found;
 
 /// Manage topics. For Kafka's full set of options, use kafka-topics.
 #[derive(Debug, Parser)]
 #[command(disable_help_subcommand = true, after_help = EXAMPLES)]
-struct Arguments {
+pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
     /// Bootstrap servers, as a comma-separated list of host:port.
@@ -81,11 +80,7 @@ enum Command {
     SetRf { name: String, replicas: usize },
 }
 
-pub(super) fn run(args: &[OsString]) -> ExitCode {
-    let arguments: Arguments = match parse("topic", args) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(super) fn run(arguments: Arguments) -> ExitCode {
     block_on(async {
         let done = async {
             let cluster = join(&arguments.bootstrap).await?;
