@@ -44,10 +44,7 @@ pub(crate) fn parser() -> Parser {
 
 fn client_metrics(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
-    let opts = match p.parse(args) {
-        Ok(opts) => opts,
-        Err(parse_error) => return Err(p.usage(parse_error.message()).and_err(parse_error.more())),
-    };
+    let opts = p.parse(args).map_err(|error| p.usage(error.message()).and_err(error.more()))?;
     check(&p, &opts, out)?;
     let properties = runtime::properties(opts.value("command-config"))?;
     let server = opts.value("bootstrap-server").unwrap_or_default();

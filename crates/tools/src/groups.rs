@@ -43,10 +43,7 @@ pub(crate) fn parser() -> Parser {
 
 fn groups(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
-    let opts = match p.parse(args) {
-        Ok(opts) => opts,
-        Err(parse_error) => return Err(p.usage(parse_error.message()).and_err(parse_error.more())),
-    };
+    let opts = p.parse(args).map_err(|error| p.usage(error.message()).and_err(error.more()))?;
     p.help_or_version(&opts, ABOUT, out)?;
     if !opts.has("list") {
         return Err(p.usage("Command must include exactly one action: --list."));

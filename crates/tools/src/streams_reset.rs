@@ -15,8 +15,7 @@ use ottla_client::{Cluster, OffsetSpec, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 use ottla_records::clock::now_ms;
 
-use crate::consumer_groups::server;
-use crate::consumer_groups::{plan, reset};
+use crate::consumer_groups::{Failure, command, executed, got, plan, reset, server};
 use crate::shared;
 use crate::to_exception;
 
@@ -87,10 +86,7 @@ fn application_reset(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let opts =
         p.parse(args).map_err(|parse_error| p.usage(parse_error.message()).and_err(parse_error.more()))?;
     p.help_or_version(&opts, ABOUT, out)?;
-    for scenario in SCENARIOS {
-        let others: Vec<&str> = SCENARIOS.into_iter().filter(|other| *other != scenario).collect();
-        p.check_invalid(&opts, scenario, &others)?;
-    }
+    command::check_scenarios(&p, &opts, &SCENARIOS)?;
     p.check_invalid(&opts, "config-file", &["command-config"])?;
     let config = opts.value("config-file").inspect(|_| {
         runtime::deprecated("Option --config-file has been deprecated and will be removed in a future version. Use --command-config instead.");
@@ -113,23 +109,6 @@ fn application_reset(args: &[String], out: &mut Out) -> Result<(), Stop> {
 
 fn failed(exception: &ToolException) -> Stop {
     Stop::error(format!("ERROR: {}", exception.text()))
-}
-
-enum Failure {
-    Stop(Stop),
-    Exception(ToolException),
-}
-
-impl From<ToolException> for Failure {
-    fn from(exception: ToolException) -> Failure {
-        Failure::Exception(exception)
-    }
-}
-
-impl From<std::io::Error> for Failure {
-    fn from(error: std::io::Error) -> Failure {
-        Failure::Stop(error.into())
-    }
 }
 
 struct Application<'a> {
@@ -181,7 +160,7 @@ impl Application<'_> {
             Err(exception) if exception.class == exception::class(ErrorCode::GroupIdNotFound) => {
                 return Ok(());
             }
-            Err(exception) => return Err(crate::consumer_groups::executed(exception).into()),
+            Err(exception) => return Err(executed(exception).into()),
         };
         if group.members.is_empty() {
             return Ok(());
@@ -201,7 +180,7 @@ impl Application<'_> {
         writeln!(out, "Force deleting all active members in the group: {id}")?;
         Admin::new(self.cluster).remove_group_members(&group).await.map_err(|error| match error.rejection() {
             Some(_) => to_exception(error).into(),
-            None => crate::consumer_groups::got(error).into(),
+            None => got(error).into(),
         })
     }
 
