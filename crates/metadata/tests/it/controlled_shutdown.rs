@@ -16,8 +16,7 @@ fn listed(cluster: &Cluster) -> Vec<i32> {
 
 #[test]
 fn a_broker_that_cannot_wait_for_a_silent_peer_is_fenced_on_request() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
     cluster.create_on("t", &[&[2, 1, 3]], &[]);
     assert!(!shut_down(&mut cluster, 2, false));
     assert!(cluster.alive(1) && !shut_down(&mut cluster, 2, false), "3 has not reported the new leader");
@@ -28,8 +27,7 @@ fn a_broker_that_cannot_wait_for_a_silent_peer_is_fenced_on_request() {
 
 #[test]
 fn a_lost_broker_is_fenced_with_the_last_one_that_stops() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2]);
+    let mut cluster = Cluster::with_brokers(&[1, 2]);
     let epoch = cluster.image().broker(2).unwrap().epoch;
     let decision = cluster.controller.fence_lost_broker(2, epoch);
     assert!(cluster.run(decision) && shut_down(&mut cluster, 1, false));
@@ -39,8 +37,7 @@ fn a_lost_broker_is_fenced_with_the_last_one_that_stops() {
 
 #[test]
 fn a_controlled_shutdown_moves_leaders_and_waits_for_the_others() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
     cluster.create_on("t", &[&[1, 2, 3]], &[]);
     assert!(!shut_down(&mut cluster, 1, false));
     assert_eq!(cluster.state("t"), (Some(2), vec![2, 3], vec![]));
@@ -62,8 +59,7 @@ fn a_controlled_shutdown_moves_leaders_and_waits_for_the_others() {
 
 #[test]
 fn a_leaving_broker_gets_new_replicas_only_where_there_are_too_few_others() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
     cluster.create_on("t", &[&[1, 2]], &[]);
     assert!(!shut_down(&mut cluster, 1, false));
     let results = cluster.create(vec![crate::support::topic("u", 6, 2)]);

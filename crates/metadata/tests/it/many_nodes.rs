@@ -1,20 +1,19 @@
 //! Several brokers: fencing, the ISR and the ELR, elections, controlled shutdown, directories, reassignment.
 
+use crate::single_node::alter as alter_configs;
 use crate::support::{Cluster, directory, incarnation};
 use ottla_metadata::decide::{Bootstrap, MOVE_LEADER_ELECTION, RegistrationContext};
 use ottla_metadata::image::{LeaderRecovery, NO_LEADER};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::BrokerHeartbeatRequest;
 use ottla_protocol::messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
-use ottla_protocol::messages::alter_partition_request::{
-    AlterPartitionRequest, BrokerState as Member, PartitionData, TopicData,
-};
+use ottla_protocol::messages::alter_partition_request::PartitionData;
 use ottla_protocol::messages::alter_partition_response::PartitionData as Altered;
 use ottla_protocol::messages::assign_replicas_to_dirs_request as dirs;
 use ottla_protocol::messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
 use ottla_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use ottla_protocol::messages::{AssignReplicasToDirsResponse, BrokerHeartbeatRequest};
 use ottla_protocol::metadata_records::MetadataRecord;
 use uuid::Uuid;
 
@@ -26,29 +25,7 @@ fn alter_as(
     isr: &[i32],
     edit: impl Fn(&mut PartitionData),
 ) -> Altered {
-    let image = cluster.image();
-    let epoch = |id: i32| image.broker(id).map_or(-1, |broker| broker.epoch);
-    let topic_id = image.topics.id_of(topic).unwrap();
-    let partition = cluster.partition(topic, 0);
-    let mut requested = PartitionData {
-        partition_index: 0,
-        leader_epoch: partition.leader_epoch,
-        partition_epoch: partition.partition_epoch,
-        new_isr_with_epochs: isr
-            .iter()
-            .map(|&id| Member { broker_id: id, broker_epoch: epoch(id) })
-            .collect(),
-        leader_recovery_state: 0,
-        new_isr: Vec::new(),
-    };
-    edit(&mut requested);
-    let request = AlterPartitionRequest {
-        broker_id: leader,
-        broker_epoch: epoch(leader),
-        topics: vec![TopicData { topic_id, partitions: vec![requested] }],
-    };
-    let decision = cluster.controller.view().alter_partition(&request, 3);
-    let mut response = cluster.run(decision);
+    let mut response = cluster.alter_isr(leader, (topic, 0), isr, edit);
     assert_eq!(response.error_code, 0);
     response.topics.remove(0).partitions.remove(0)
 }
@@ -75,6 +52,31 @@ fn reassign(
     (result.error_code, result.error_message.unwrap_or_default())
 }
 
+/// Reports that a broker's replica of partition 0 is in the directory `id`.
+fn assign_dir(
+    cluster: &mut Cluster,
+    broker_id: i32,
+    topic_id: Uuid,
+    id: Uuid,
+) -> AssignReplicasToDirsResponse {
+    let partitions = vec![dirs::PartitionData { partition_index: 0 }];
+    let request = dirs::AssignReplicasToDirsRequest {
+        broker_id,
+        broker_epoch: cluster.image().broker(broker_id).unwrap().epoch,
+        directories: vec![dirs::DirectoryData { id, topics: vec![dirs::TopicData { topic_id, partitions }] }],
+    };
+    let decision = cluster.controller.view().assign_replicas_to_dirs(&request);
+    cluster.run(decision)
+}
+
+/// Requests an election for partition 0, and returns its error code.
+fn elect(cluster: &mut Cluster, election_type: i8, topic: &str) -> i16 {
+    let topics = vec![TopicPartitions { topic: topic.into(), partitions: vec![0] }];
+    let request = ElectLeadersRequest { election_type, topic_partitions: Some(topics), ..Default::default() };
+    let decision = cluster.controller.view().elect_leaders(&request);
+    cluster.run(decision).replica_election_results[0].partition_result[0].error_code
+}
+
 fn shut_down(cluster: &mut Cluster, id: i32) -> bool {
     let mut request = cluster.heartbeat_request(id);
     request.want_shut_down = true;
@@ -83,8 +85,7 @@ fn shut_down(cluster: &mut Cluster, id: i32) -> bool {
 
 #[test]
 fn a_fenced_leader_hands_over_and_comes_back_as_a_follower() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
     cluster.create_on("t", &[&[1, 2, 3]], &[("min.insync.replicas", "2")]);
     assert_eq!(cluster.state("t"), (Some(1), vec![1, 2, 3], vec![]));
     cluster.expire_except(&[2, 3]);
@@ -106,8 +107,7 @@ fn a_fenced_leader_hands_over_and_comes_back_as_a_follower() {
 
 #[test]
 fn below_the_minimum_members_stay_eligible_and_are_elected_cleanly() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
     cluster.create_on("t", &[&[1, 2, 3]], &[("min.insync.replicas", "2")]);
     cluster.expire_except(&[3]);
     assert_eq!(
@@ -133,28 +133,18 @@ fn below_the_minimum_members_stay_eligible_and_are_elected_cleanly() {
 
 #[test]
 fn a_replica_that_reports_its_log_as_lost_leaves_the_elr() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2]);
+    let mut cluster = Cluster::with_brokers(&[1, 2]);
     let topic_id = cluster.create_on("t", &[&[1, 2]], &[("min.insync.replicas", "2")]);
     cluster.expire_except(&[1]);
     assert!(cluster.alive(2));
     assert_eq!(cluster.state("t"), (Some(1), vec![1], vec![2]));
-    let topics =
-        vec![dirs::TopicData { topic_id, partitions: vec![dirs::PartitionData { partition_index: 0 }] }];
-    let request = dirs::AssignReplicasToDirsRequest {
-        broker_id: 2,
-        broker_epoch: cluster.image().broker(2).unwrap().epoch,
-        directories: vec![dirs::DirectoryData { id: ottla_metadata::image::directory::LOST, topics }],
-    };
-    let decision = cluster.controller.view().assign_replicas_to_dirs(&request);
-    cluster.run(decision);
+    assign_dir(&mut cluster, 2, topic_id, ottla_metadata::image::directory::LOST);
     assert_eq!(cluster.state("t"), (Some(1), vec![1], vec![]));
 }
 
 #[test]
 fn unclean_shutdown_removes_a_broker_from_the_elr() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2]);
+    let mut cluster = Cluster::with_brokers(&[1, 2]);
     cluster.create_on("t", &[&[1, 2]], &[("min.insync.replicas", "2")]);
     cluster.create_on("u", &[&[1, 2]], &[("min.insync.replicas", "2")]);
     cluster.expire_except(&[2]);
@@ -179,8 +169,7 @@ fn unclean_shutdown_removes_a_broker_from_the_elr() {
 
 #[test]
 fn the_last_known_leader_is_taken_back_when_nobody_is_eligible() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2]);
+    let mut cluster = Cluster::with_brokers(&[1, 2]);
     cluster.create_on("t", &[&[1]], &[]);
     cluster.expire_except(&[2]);
     assert_eq!(cluster.state("t"), (None, vec![], vec![1]));
@@ -232,13 +221,6 @@ fn unclean_elections_happen_only_where_allowed() {
     assert_eq!(cluster.state("safe"), (None, vec![1], vec![]));
     assert_eq!(cluster.state("loose"), (Some(2), vec![2], vec![]));
     assert_eq!(cluster.partition("loose", 0).recovery, LeaderRecovery::Recovering);
-    let elect = |cluster: &mut Cluster, election_type, topic: &str| {
-        let topics = vec![TopicPartitions { topic: topic.into(), partitions: vec![0] }];
-        let request =
-            ElectLeadersRequest { election_type, topic_partitions: Some(topics), ..Default::default() };
-        let decision = cluster.controller.view().elect_leaders(&request);
-        cluster.run(decision).replica_election_results[0].partition_result[0].error_code
-    };
     assert_eq!(elect(&mut cluster, 0, "safe"), ErrorCode::PreferredLeaderNotAvailable.code());
     assert_eq!(elect(&mut cluster, 1, "loose"), ErrorCode::ElectionNotNeeded.code());
     assert_eq!(elect(&mut cluster, 1, "missing"), ErrorCode::UnknownTopicOrPartition.code());
@@ -262,24 +244,14 @@ fn unclean_elections_happen_only_where_allowed() {
 
 #[test]
 fn leadership_moves_off_a_full_disk() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
     cluster.create_on("t", &[&[1, 2, 3]], &[]);
     let full = |cluster: &mut Cluster, id: i32| {
         let cordoned_log_dirs = Some(cluster.image().broker(id).unwrap().directories.to_vec());
         let request = BrokerHeartbeatRequest { cordoned_log_dirs, ..cluster.heartbeat_request(id) };
         cluster.heartbeat(&request);
     };
-    let away = |cluster: &mut Cluster| {
-        let topics = vec![TopicPartitions { topic: "t".into(), partitions: vec![0] }];
-        let request = ElectLeadersRequest {
-            election_type: MOVE_LEADER_ELECTION,
-            topic_partitions: Some(topics),
-            ..Default::default()
-        };
-        let decision = cluster.controller.view().elect_leaders(&request);
-        cluster.run(decision).replica_election_results[0].partition_result[0].error_code
-    };
+    let away = |cluster: &mut Cluster| elect(cluster, MOVE_LEADER_ELECTION, "t");
     full(&mut cluster, 1);
     full(&mut cluster, 2);
     assert_eq!((away(&mut cluster), cluster.state("t")), (0, (Some(3), vec![1, 2, 3], vec![])));
@@ -303,8 +275,7 @@ fn leadership_moves_off_a_full_disk() {
 
 #[test]
 fn a_leader_comes_back_to_a_disk_once_it_has_room() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2]);
+    let mut cluster = Cluster::with_brokers(&[1, 2]);
     cluster.create_on("t", &[&[1, 2]], &[]);
     let cordon = |cluster: &mut Cluster, is_cordoned: bool| {
         let all = cluster.image().broker(1).unwrap().directories.to_vec();
@@ -337,8 +308,7 @@ fn a_leader_comes_back_to_a_disk_once_it_has_room() {
 
 #[test]
 fn alter_partition_is_validated_in_kafkas_order() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3, 4]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3, 4]);
     cluster.create_on("t", &[&[1, 2, 3]], &[]);
     let mut rejected = |leader, isr: &[i32], edit: &dyn Fn(&mut PartitionData)| {
         let code = alter_as(&mut cluster, leader, "t", isr, edit).error_code;
@@ -371,8 +341,7 @@ fn alter_partition_is_validated_in_kafkas_order() {
 
 #[test]
 fn a_reassignment_ends_when_the_new_replicas_are_in_sync() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3, 4]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3, 4]);
     cluster.create_on("t", &[&[1, 2]], &[]);
     assert_eq!(reassign(&mut cluster, "t", Some(&[3, 4]), true).0, 0);
     let partition = cluster.partition("t", 0);
@@ -397,8 +366,7 @@ fn a_reassignment_ends_when_the_new_replicas_are_in_sync() {
 
 #[test]
 fn a_reassignment_can_be_cancelled_or_redirected() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3, 4]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3, 4]);
     cluster.create_on("t", &[&[1, 2]], &[]);
     let (code, text) = reassign(&mut cluster, "t", None, true);
     assert_eq!(code, ErrorCode::NoReassignmentInProgress.code());
@@ -443,17 +411,7 @@ fn a_failed_directory_takes_only_its_own_partitions_down() {
     );
     let assign = |cluster: &mut Cluster, topic: &str, id: u32| {
         let topic_id = cluster.image().topics.id_of(topic).unwrap();
-        let partitions = vec![dirs::PartitionData { partition_index: 0 }];
-        let request = dirs::AssignReplicasToDirsRequest {
-            broker_id: 1,
-            broker_epoch: cluster.image().broker(1).unwrap().epoch,
-            directories: vec![dirs::DirectoryData {
-                id: directory(1, id),
-                topics: vec![dirs::TopicData { topic_id, partitions }],
-            }],
-        };
-        let decision = cluster.controller.view().assign_replicas_to_dirs(&request);
-        let response = cluster.run(decision);
+        let response = assign_dir(cluster, 1, topic_id, directory(1, id));
         (response.error_code, response.directories[0].topics[0].partitions[0].error_code)
     };
     assert_eq!(assign(&mut cluster, "a", 1), (0, 0));
@@ -477,8 +435,7 @@ fn a_failed_directory_takes_only_its_own_partitions_down() {
 
 #[test]
 fn cordoned_directories_keep_new_replicas_away() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2]);
+    let mut cluster = Cluster::with_brokers(&[1, 2]);
     let mut heartbeat = cluster.heartbeat_request(1);
     heartbeat.cordoned_log_dirs = Some(vec![directory(1, 1)]);
     cluster.heartbeat(&heartbeat);
@@ -494,28 +451,12 @@ fn cordoned_directories_keep_new_replicas_away() {
 
 #[test]
 fn changing_min_isr_clears_the_elr() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
     cluster.create_on("t", &[&[1, 2, 3]], &[("min.insync.replicas", "3")]);
     cluster.expire_except(&[1]);
     assert_eq!(cluster.state("t"), (Some(1), vec![1], vec![2, 3]));
     let image = cluster.image().clone();
-    let resource = ottla_protocol::messages::incremental_alter_configs_request::AlterConfigsResource {
-        resource_type: 4,
-        resource_name: String::new(),
-        configs: vec![ottla_protocol::messages::incremental_alter_configs_request::AlterableConfig {
-            name: "min.insync.replicas".into(),
-            config_operation: 0,
-            value: Some("2".into()),
-        }],
-    };
-    let request =
-        ottla_protocol::messages::incremental_alter_configs_request::IncrementalAlterConfigsRequest {
-            resources: vec![resource],
-            validate_only: false,
-        };
-    let decision = cluster.controller.view().incremental_alter_configs(&request, false);
-    cluster.run(decision);
+    assert_eq!(alter_configs(&mut cluster, 4, "", &[("min.insync.replicas", 0, Some("2"))]).0, 0);
     assert_eq!(cluster.state("t"), (Some(1), vec![1], vec![]));
     assert_eq!(image.partition("t", 0).unwrap().elr(), [2, 3], "an image that is held does not change");
     cluster.check();
@@ -523,8 +464,7 @@ fn changing_min_isr_clears_the_elr() {
 
 #[test]
 fn a_partition_another_controller_left_broken_is_put_right() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
     let topic_id = cluster.create_on("t", &[&[1, 2]], &[("min.insync.replicas", "2")]);
     // An ISR member that is no replica, and an ELR that overlaps: seen in logs of clusters that were reassigned.
     let broken =
@@ -547,8 +487,7 @@ fn a_partition_another_controller_left_broken_is_put_right() {
 
 #[test]
 fn a_new_controller_gives_every_broker_a_full_session() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2]);
+    let mut cluster = Cluster::with_brokers(&[1, 2]);
     cluster.create_on("t", &[&[1, 2]], &[]);
     cluster.controller.deactivate();
     cluster.now_ms += 60_000;
@@ -583,8 +522,7 @@ fn registers_again(cluster: &mut Cluster, life: u32, dir: Uuid) -> i16 {
 #[test]
 fn broker_with_the_same_log_dirs_need_not_wait_for_a_suspect_session() {
     let duplicate = ErrorCode::DuplicateBrokerRegistration.code();
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
     cluster.create_on("t", &[&[2, 1]], &[]);
     // A broker with a recent heartbeat is alive, even if another one claims its directory.
     assert_eq!(registers_again(&mut cluster, 2, directory(2, 1)), duplicate);
@@ -636,8 +574,7 @@ fn pass(cluster: &mut Cluster, ms: i64, gone: i32) {
 
 #[test]
 fn a_lost_broker_leads_nothing_at_once_but_is_shown_until_its_session_ends() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
     cluster.create_on("t", &[&[2, 1, 3]], &[]);
     pass(&mut cluster, 2_000, 0);
     assert!(lose(&mut cluster, 2));
@@ -659,8 +596,7 @@ fn a_lost_broker_leads_nothing_at_once_but_is_shown_until_its_session_ends() {
 
 #[test]
 fn a_broker_that_was_taken_for_lost_is_back_with_its_next_heartbeat() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
     cluster.create_on("t", &[&[2]], &[]);
     let epoch = cluster.image().broker(2).unwrap().epoch;
     assert!(lose(&mut cluster, 2));
@@ -681,8 +617,7 @@ fn a_broker_that_was_taken_for_lost_is_back_with_its_next_heartbeat() {
 
 #[test]
 fn all_are_fenced_when_the_last_one_has_stopped() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
     cluster.create_on("t", &[&[1, 2, 3]], &[]);
     for id in 1..=3 {
         assert!(!shut_down(&mut cluster, id), "{id} leads");
@@ -695,8 +630,7 @@ fn all_are_fenced_when_the_last_one_has_stopped() {
 
 #[test]
 fn a_broker_registers_again_right_after_its_controlled_shutdown() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
     cluster.create_on("t", &[&[2, 1, 3]], &[]);
     assert!(!shut_down(&mut cluster, 2));
     assert!(cluster.alive(1) && cluster.alive(3) && shut_down(&mut cluster, 2));
@@ -710,8 +644,7 @@ fn a_broker_registers_again_right_after_its_controlled_shutdown() {
 
 #[test]
 fn restart_within_the_session_keeps_the_broker_advertised() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
     cluster.create_on("t", &[&[2, 1]], &[]);
     for life in 2..6 {
         assert!(lose(&mut cluster, 2));
@@ -744,15 +677,7 @@ fn restart_within_the_session_keeps_the_broker_advertised() {
 
 /// Broker 2 reports its replica in another directory.
 fn report_new_disk(cluster: &mut Cluster, topic_id: Uuid) {
-    let topics =
-        vec![dirs::TopicData { topic_id, partitions: vec![dirs::PartitionData { partition_index: 0 }] }];
-    let request = dirs::AssignReplicasToDirsRequest {
-        broker_id: 2,
-        broker_epoch: cluster.image().broker(2).unwrap().epoch,
-        directories: vec![dirs::DirectoryData { id: directory(2, 7), topics }],
-    };
-    let decision = cluster.controller.view().assign_replicas_to_dirs(&request);
-    assert_eq!(cluster.run(decision).error_code, 0);
+    assert_eq!(assign_dir(cluster, 2, topic_id, directory(2, 7)).error_code, 0);
 }
 
 #[test]
@@ -774,8 +699,7 @@ fn the_only_replica_leads_from_a_new_disk() {
 
 #[test]
 fn a_last_leader_with_a_new_disk_yields_to_a_replica_that_has_its_log() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
     let topic_id = cluster.create_on("t", &[&[2, 3]], &[]);
     cluster.expire_except(&[1, 2]);
     cluster.expire_except(&[1]);

@@ -115,8 +115,7 @@ fn a_broker_is_registered_fenced_and_unfenced_once_it_has_read_its_registration(
 
 #[test]
 fn registrations_are_refused_for_reasons() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 3]);
+    let mut cluster = Cluster::with_brokers(&[1, 3]);
     let rejected = |cluster: &mut Cluster, edit: &dyn Fn(&mut _)| {
         let mut request = cluster.registration(2);
         edit(&mut request);
@@ -150,8 +149,7 @@ fn registrations_are_refused_for_reasons() {
 
 #[test]
 fn a_node_that_was_killed_and_a_broker_that_stopped_are_back_at_once() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2]);
+    let mut cluster = Cluster::with_brokers(&[1, 2]);
     cluster.create_on("t", &[&[1]], &[]);
     // The whole node 1 was killed: its next controller finds its broker unfenced and gives it a session.
     cluster.controller.deactivate();
@@ -179,8 +177,7 @@ fn a_node_that_was_killed_and_a_broker_that_stopped_are_back_at_once() {
 
 #[test]
 fn heartbeats_with_the_wrong_epoch_are_stale() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1]);
+    let mut cluster = Cluster::with_brokers(&[1]);
     let mut request = cluster.heartbeat_request(1);
     request.broker_epoch += 1;
     assert_eq!(cluster.heartbeat(&request).error_code, code(ErrorCode::StaleBrokerEpoch));
@@ -190,8 +187,7 @@ fn heartbeats_with_the_wrong_epoch_are_stale() {
 
 #[test]
 fn creates_topics_with_records_in_kafkas_order() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1]);
+    let mut cluster = Cluster::with_brokers(&[1]);
     let before = cluster.log.len();
     let mut requested = topic("first-topic", 3, 1);
     requested.configs =
@@ -217,8 +213,7 @@ fn creates_topics_with_records_in_kafkas_order() {
 
 #[test]
 fn topics_are_refused_in_kafkas_words() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1]);
+    let mut cluster = Cluster::with_brokers(&[1]);
     cluster.create_on("a.b", &[&[1]], &[]);
     let mut reject = |topic: CreatableTopic| {
         let results = cluster.create(vec![topic]);
@@ -312,8 +307,7 @@ fn topics_are_refused_in_kafkas_words() {
 
 #[test]
 fn one_refused_topic_does_not_hinder_the_others_and_validation_writes_nothing() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1]);
+    let mut cluster = Cluster::with_brokers(&[1]);
     let topics = vec![topic("twice", 1, 1), topic("good", 1, 1), topic("twice", 1, 1), topic("bad", 1, 5)];
     let request = CreateTopicsRequest { topics, validate_only: true, ..Default::default() };
     let before = cluster.log.len();
@@ -341,8 +335,7 @@ fn one_refused_topic_does_not_hinder_the_others_and_validation_writes_nothing() 
 
 #[test]
 fn deletes_topics_by_name_and_by_id_with_their_configurations() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1]);
+    let mut cluster = Cluster::with_brokers(&[1]);
     let by_id = cluster.create_on("by-id", &[&[1]], &[("retention.ms", "1")]);
     cluster.create_on("by-name", &[&[1], &[1]], &[]);
     let both = cluster.create_on("both", &[&[1]], &[]);
@@ -394,8 +387,7 @@ fn deletes_topics_by_name_and_by_id_with_their_configurations() {
 
 #[test]
 fn partition_counts_only_grow() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1]);
+    let mut cluster = Cluster::with_brokers(&[1]);
     cluster.create_on("t", &[&[1], &[1]], &[]);
     let mut grow = |count, assignments: Option<Vec<Vec<i32>>>| {
         let assignments = assignments.map(|lists| {
@@ -428,7 +420,13 @@ fn partition_counts_only_grow() {
     cluster.check();
 }
 
-fn alter(cluster: &mut Cluster, kind: i8, name: &str, ops: &[(&str, i8, Option<&str>)]) -> (i16, String) {
+/// Sends IncrementalAlterConfigs for one resource. Each operation is a key, the operation's code and a value.
+pub(crate) fn alter(
+    cluster: &mut Cluster,
+    kind: i8,
+    name: &str,
+    ops: &[(&str, i8, Option<&str>)],
+) -> (i16, String) {
     let configs = ops
         .iter()
         .map(|&(key, config_operation, value)| AlterableConfig {
@@ -446,8 +444,7 @@ fn alter(cluster: &mut Cluster, kind: i8, name: &str, ops: &[(&str, i8, Option<&
 
 #[test]
 fn configurations_change_key_by_key() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1]);
+    let mut cluster = Cluster::with_brokers(&[1]);
     cluster.create_on("t", &[&[1]], &[]);
     let done = (0, String::new());
     let get = |cluster: &Cluster, key: &str| {
@@ -507,8 +504,7 @@ fn configurations_change_key_by_key() {
 
 #[test]
 fn the_old_call_replaces_every_key() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1]);
+    let mut cluster = Cluster::with_brokers(&[1]);
     cluster.create_on("t", &[&[1]], &[("retention.ms", "5"), ("cleanup.policy", "compact")]);
     let resource = |name: &str| legacy::AlterConfigsResource {
         resource_type: 2,
@@ -529,8 +525,7 @@ fn the_old_call_replaces_every_key() {
 
 #[test]
 fn producer_ids_come_in_blocks_of_a_thousand() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1]);
+    let mut cluster = Cluster::with_brokers(&[1]);
     let epoch = cluster.image().broker(1).unwrap().epoch;
     let mut allocate = |broker_epoch| {
         let request = AllocateProducerIdsRequest { broker_id: 1, broker_epoch };
@@ -595,8 +590,7 @@ fn features_change_only_as_far_as_every_node_and_dependency_allows() {
 
 #[test]
 fn controllers_register_and_brokers_can_be_forgotten() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1]);
+    let mut cluster = Cluster::with_brokers(&[1]);
     let request = ControllerRegistrationRequest { controller_id: 1, ..Default::default() };
     let decision = cluster.controller.view().register_controller(&request);
     assert_eq!(cluster.run(decision).error_code, 0);
@@ -644,8 +638,7 @@ fn a_controller_that_is_gone_is_forgotten_from_4_4_on() {
 
 #[test]
 fn uncommitted_decisions_are_undone_when_leadership_is_lost() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1]);
+    let mut cluster = Cluster::with_brokers(&[1]);
     cluster.create_on("kept", &[&[1]], &[]);
     let request = CreateTopicsRequest { topics: vec![topic("lost", 1, 1)], ..Default::default() };
     let mut random = Seeded(9);
@@ -664,8 +657,7 @@ fn uncommitted_decisions_are_undone_when_leadership_is_lost() {
 #[test]
 fn the_remote_log_metadata_is_protected_while_a_topic_is_tiered() {
     const NAME: &str = "__remote_log_metadata";
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1]);
+    let mut cluster = Cluster::with_brokers(&[1]);
     cluster.create_on(NAME, &[&[1]], &[("retention.ms", "99")]);
     cluster.create_on("orders", &[&[1]], &[("remote.storage.enable", "true")]);
     for (key, value) in
@@ -692,8 +684,7 @@ fn the_remote_log_metadata_is_protected_while_a_topic_is_tiered() {
 
 #[test]
 fn invented_heartbeats_are_not_remembered() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1]);
+    let mut cluster = Cluster::with_brokers(&[1]);
     cluster.now_ms += 5;
     let before = cluster.controller.sessions().unwrap().clone();
     for epoch in 1_000..2_000 {

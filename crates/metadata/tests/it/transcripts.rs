@@ -10,9 +10,6 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
-use ottla_protocol::messages::alter_partition_request::{
-    AlterPartitionRequest, BrokerState, PartitionData, TopicData,
-};
 use ottla_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use ottla_protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use ottla_protocol::messages::elect_leaders_request::ElectLeadersRequest;
@@ -142,30 +139,10 @@ impl Transcript {
 
     fn alter(&mut self, rest: &[&str]) -> String {
         let (name, index) = partition_of(rest[0]);
-        let image = self.cluster.image();
-        let partition = image.partition(name, index).unwrap();
-        let epoch = |id: i32| image.broker(id).map_or(-1, |broker| broker.epoch);
+        let partition = self.cluster.partition(name, index);
         let leader = option(rest, "by").map_or(partition.leader, |id| id.parse().unwrap());
         let isr = ids(option(rest, "isr").unwrap());
-        let requested = PartitionData {
-            partition_index: index,
-            leader_epoch: partition.leader_epoch,
-            partition_epoch: partition.partition_epoch,
-            new_isr_with_epochs: isr
-                .iter()
-                .map(|&id| BrokerState { broker_id: id, broker_epoch: epoch(id) })
-                .collect(),
-            leader_recovery_state: 0,
-            new_isr: Vec::new(),
-        };
-        let topic_id = image.topics.id_of(name).unwrap();
-        let request = AlterPartitionRequest {
-            broker_id: leader,
-            broker_epoch: epoch(leader),
-            topics: vec![TopicData { topic_id, partitions: vec![requested] }],
-        };
-        let decision = self.cluster.controller.view().alter_partition(&request, 3);
-        let response = self.cluster.run(decision);
+        let response = self.cluster.alter_isr(leader, (name, index), &isr, |_| {});
         format_result(response.topics[0].partitions[0].error_code, None) + "\n"
     }
 

@@ -15,6 +15,10 @@ use ottla_metadata::image::{ConfigResource, NO_LEADER, Partition};
 use ottla_metadata::random::{Random, Seeded};
 use ottla_metadata::{ApiError, Controller, Image, Loader, MetadataVersion, Settings, snapshot};
 use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::alter_partition_request::{
+    AlterPartitionRequest, BrokerState, PartitionData, TopicData,
+};
+use ottla_protocol::messages::alter_partition_response::AlterPartitionResponse;
 use ottla_protocol::messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_protocol::messages::broker_heartbeat_response::BrokerHeartbeatResponse;
 use ottla_protocol::messages::broker_registration_request::{BrokerRegistrationRequest, Listener};
@@ -125,6 +129,13 @@ impl Cluster {
 
     pub fn latest() -> Cluster {
         Cluster::at(MetadataVersion::LATEST.level())
+    }
+
+    /// A cluster at the latest version with these brokers registered and unfenced.
+    pub fn with_brokers(ids: &[i32]) -> Cluster {
+        let mut cluster = Cluster::latest();
+        cluster.start(ids);
+        cluster
     }
 
     pub fn with(bootstrap: Bootstrap, settings: Settings) -> Cluster {
@@ -343,6 +354,33 @@ impl Cluster {
         }]);
         assert_eq!((results[0].error_code, &results[0].error_message), (0, &None));
         results[0].topic_id
+    }
+
+    /// Sends AlterPartition as `leader`, with the current epochs unless `edit` changes them.
+    pub fn alter_isr(
+        &mut self,
+        leader: i32,
+        (topic, index): (&str, i32),
+        isr: &[i32],
+        edit: impl Fn(&mut PartitionData),
+    ) -> AlterPartitionResponse {
+        let (image, partition) = (self.image(), self.partition(topic, index));
+        let epoch = |id: i32| image.broker(id).map_or(-1, |broker| broker.epoch);
+        let member = |&id: &i32| BrokerState { broker_id: id, broker_epoch: epoch(id) };
+        let mut requested = PartitionData {
+            partition_index: index,
+            leader_epoch: partition.leader_epoch,
+            partition_epoch: partition.partition_epoch,
+            new_isr_with_epochs: isr.iter().map(member).collect(),
+            leader_recovery_state: 0,
+            new_isr: Vec::new(),
+        };
+        edit(&mut requested);
+        let topic_id = image.topics.id_of(topic).unwrap();
+        let topics = vec![TopicData { topic_id, partitions: vec![requested] }];
+        let request = AlterPartitionRequest { broker_id: leader, broker_epoch: epoch(leader), topics };
+        let decision = self.controller.view().alter_partition(&request, 3);
+        self.run(decision)
     }
 
     pub fn partition(&self, topic: &str, index: i32) -> &Partition {
