@@ -4,17 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use crate::script::{frame, listen};
+use crate::script::{frame, leading, listen, supporting};
 use ottla_client::{Cluster, ConsumedOffsets, Consumer, Polled, Properties, Start, TopicPartition};
-use ottla_protocol::messages::api_versions_response::ApiVersion;
 use ottla_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use ottla_protocol::messages::find_coordinator_response::Coordinator;
 use ottla_protocol::messages::join_group_response::JoinGroupResponseMember;
 use ottla_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
-};
-use ottla_protocol::messages::metadata_response::{
-    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use ottla_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
@@ -69,28 +65,8 @@ async fn broker() -> (Cluster, Arc<Mutex<BrokerState>>) {
         let port = own.load(Ordering::SeqCst) as i32;
         let v = head.version;
         Some(vec![match head.api {
-            ApiVersions => {
-                let api = |api: ApiKey| {
-                    let (min_version, max_version) = (api.info().min_version, api.info().highest(false));
-                    ApiVersion { api_key: api as i16, min_version, max_version }
-                };
-                let api_keys = apis.into_iter().map(api).collect();
-                frame(head, &ApiVersionsResponse { api_keys, ..Default::default() })
-            }
-            Metadata => {
-                let partition =
-                    MetadataResponsePartition { leader_id: 1, leader_epoch: 3, ..Default::default() };
-                let topic = MetadataResponseTopic {
-                    name: Some("t".into()),
-                    topic_id: id,
-                    partitions: vec![partition],
-                    ..Default::default()
-                };
-                let broker =
-                    MetadataResponseBroker { node_id: 1, host: "127.0.0.1".into(), port, rack: None };
-                let (brokers, topics) = (vec![broker], vec![topic]);
-                frame(head, &MetadataResponse { brokers, topics, ..Default::default() })
-            }
+            ApiVersions => frame(head, &supporting(&apis)),
+            Metadata => frame(head, &leading(id, port)),
             ListOffsets => {
                 let request = ListOffsetsRequest::decode(body, v).unwrap();
                 let latest = request.topics[0].partitions[0].timestamp == -1;

@@ -4,16 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use crate::script::{frame, listen};
+use crate::script::{frame, leading, listen, supporting};
 use ottla_client::{Cluster, Producer, ProducerError, Properties, ToSend};
-use ottla_protocol::messages::api_versions_response::ApiVersion;
-use ottla_protocol::messages::metadata_response::{
-    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
-};
 use ottla_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use ottla_protocol::messages::{
-    ApiVersionsResponse, InitProducerIdRequest, InitProducerIdResponse, MetadataResponse, ProduceRequest,
-    ProduceResponse,
+    InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse,
 };
 use ottla_protocol::wire::Message;
 use ottla_protocol::{ApiKey, ErrorCode};
@@ -44,31 +39,11 @@ async fn leader_known_after(wrong_answers: u32, then: &'static [Then]) -> (Clust
     let listening = listen(move |head, body| {
         let apis = [ApiKey::ApiVersions, ApiKey::Metadata, ApiKey::InitProducerId, ApiKey::Produce];
         match head.api {
-            ApiKey::ApiVersions => {
-                let api = |api: ApiKey| {
-                    let (min_version, max_version) = (api.info().min_version, api.info().highest(false));
-                    ApiVersion { api_key: api as i16, min_version, max_version }
-                };
-                let api_keys = apis.into_iter().map(api).collect();
-                Some(vec![frame(head, &ApiVersionsResponse { api_keys, ..Default::default() })])
-            }
+            ApiKey::ApiVersions => Some(vec![frame(head, &supporting(&apis))]),
             ApiKey::Metadata => {
-                let partition =
-                    MetadataResponsePartition { leader_id: 1, leader_epoch: 3, ..Default::default() };
-                let topic = MetadataResponseTopic {
-                    name: Some("t".into()),
-                    topic_id: uuid::Uuid::from_u128(7),
-                    partitions: vec![partition],
-                    ..Default::default()
-                };
                 let is_known = told.fetch_add(1, Ordering::SeqCst) >= wrong_answers;
                 let port = if is_known { own.load(Ordering::SeqCst) as i32 } else { 1 };
-                let brokers =
-                    vec![MetadataResponseBroker { node_id: 1, host: "127.0.0.1".into(), port, rack: None }];
-                Some(vec![frame(
-                    head,
-                    &MetadataResponse { brokers, topics: vec![topic], ..Default::default() },
-                )])
+                Some(vec![frame(head, &leading(uuid::Uuid::from_u128(7), port))])
             }
             ApiKey::InitProducerId => {
                 let request = InitProducerIdRequest::decode(body, head.version).unwrap();

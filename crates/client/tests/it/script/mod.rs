@@ -2,7 +2,13 @@
 
 use std::sync::Arc;
 
+use ottla_protocol::ApiKey;
 use ottla_protocol::frame::{RequestHead, ResponseFrame};
+use ottla_protocol::messages::api_versions_response::ApiVersion;
+use ottla_protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use ottla_protocol::messages::{ApiVersionsResponse, MetadataResponse};
 use ottla_protocol::wire::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -22,6 +28,23 @@ pub(crate) fn frame<M: Message>(head: &RequestHead<'_>, body: &M) -> Vec<u8> {
     }
     bytes.extend_from_slice(&frame.bytes[from..]);
     bytes
+}
+
+/// Returns the ApiVersions response of a broker that supports every stable version of `apis`.
+pub(crate) fn supporting(apis: &[ApiKey]) -> ApiVersionsResponse {
+    let api = |&api: &ApiKey| {
+        let (min_version, max_version) = (api.info().min_version, api.info().highest(false));
+        ApiVersion { api_key: api as i16, min_version, max_version }
+    };
+    ApiVersionsResponse { api_keys: apis.iter().map(api).collect(), ..Default::default() }
+}
+
+/// Returns the metadata of a cluster whose broker 1 is at `port` and leads the only partition of the topic `t`.
+pub(crate) fn leading(topic_id: uuid::Uuid, port: i32) -> MetadataResponse {
+    let partitions = vec![MetadataResponsePartition { leader_id: 1, leader_epoch: 3, ..Default::default() }];
+    let topic = MetadataResponseTopic { name: Some("t".into()), topic_id, partitions, ..Default::default() };
+    let broker = MetadataResponseBroker { node_id: 1, host: "127.0.0.1".into(), port, rack: None };
+    MetadataResponse { brokers: vec![broker], topics: vec![topic], ..Default::default() }
 }
 
 pub(crate) async fn serve(mut stream: TcpStream, script: Script) {
