@@ -10,7 +10,7 @@ use ottla_protocol::messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_protocol::messages::list_transactions_request::ListTransactionsRequest;
 use ottla_transactions::{Config, Effect, Moment, Producer, Request, Response, Shard, unknown_states};
 
-use stage::{LAST_EPOCH, Stage, at, code, send};
+use stage::{LAST_EPOCH, Stage, at, code, init_request, send};
 
 use ErrorCode::{
     ConcurrentTransactions, InvalidProducerIdMapping, InvalidRequest, InvalidTransactionTimeout,
@@ -146,19 +146,9 @@ fn init_producer_id_honours_the_expected_epoch() {
     assert_eq!(stage.init_as("tx", 7, 1).0, ProducerFenced);
     assert_eq!(stage.init("tx"), (Fine, 100, 2));
     assert_eq!(stage.init_as("tx", 100, 1).0, ProducerFenced, "another one has come between");
-    let mut request = InitProducerIdRequest {
-        transactional_id: Some("tx".into()),
-        transaction_timeout_ms: 900_001,
-        producer_id: -1,
-        producer_epoch: -1,
-        ..Default::default()
-    };
-    for timeout_ms in [900_001, 0] {
-        request.transaction_timeout_ms = timeout_ms;
-        let Response::InitProducerId(body) = stage.send(Request::InitProducerId(request.clone())) else {
-            panic!()
-        };
-        assert_eq!(code(body.error_code), InvalidTransactionTimeout);
+    for transaction_timeout_ms in [900_001, 0] {
+        let request = InitProducerIdRequest { transaction_timeout_ms, ..init_request("tx") };
+        assert_eq!(stage.init_by(request).0, InvalidTransactionTimeout);
     }
     assert_eq!(stage.init("").0, InvalidRequest);
 }
@@ -360,13 +350,7 @@ fn inactive_shard_rejects_requests() {
     assert_eq!(code(loading.error_code), ErrorCode::CoordinatorLoadInProgress);
     shard.loaded(now);
     shard.add_producer_id(100);
-    let request = InitProducerIdRequest {
-        transactional_id: Some("tx".into()),
-        transaction_timeout_ms: 1,
-        producer_id: -1,
-        producer_epoch: -1,
-        ..Default::default()
-    };
+    let request = InitProducerIdRequest { transaction_timeout_ms: 1, ..init_request("tx") };
     shard.handle(now, 2, Request::InitProducerId(request));
     let Some(Effect::Append(append)) = shard.poll_effect() else { panic!("a record") };
     shard.unload();
