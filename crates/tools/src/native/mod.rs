@@ -33,7 +33,7 @@ use crate::Tool;
 /// Returns the native command called `name`, if there is one.
 #[must_use]
 pub fn find(name: &str) -> Option<Tool> {
-    Some(match name {
+    let tool: Tool = match name {
         "completion" => |args| run("completion", args, handbook::completion),
         "config" => |args| run("config", args, config::run),
         "consume" => |args| run("consume", args, cat::consume),
@@ -50,7 +50,8 @@ pub fn find(name: &str) -> Option<Tool> {
         "topic" => |args| run("topic", args, topic::run),
         "zookeeper-server-start" | "zookeeper-server-stop" => no_zookeeper,
         _ => return None,
-    })
+    };
+    Some(tool)
 }
 
 /// Succeeds without doing anything, so that scripts and tutorials written before Kafka 4, which start
