@@ -140,11 +140,7 @@ enum Payload {
 
 fn options(args: &[String], out: &mut Out) -> Result<Options, Stop> {
     let p = parser();
-    if args.is_empty() {
-        write!(out, "{}", p.help())?;
-        return Err(Stop::quiet(0));
-    }
-    let ns = p.parse(args, out)?;
+    let ns = crate::parse_or_help(&p, args, out)?;
     let records = ns.long("num_records").unwrap_or(0);
     let warmup = ns.long("warmup_records").unwrap_or(0).max(0);
     let size = ns.integer("record_size");

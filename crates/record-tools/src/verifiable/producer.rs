@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
-use std::io::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -81,11 +80,7 @@ struct Options {
 
 fn options(args: &[String], out: &mut Out) -> Result<Options, Stop> {
     let p = parser();
-    if args.is_empty() {
-        write!(out, "{}", p.help())?;
-        return Err(Stop::quiet(0));
-    }
-    let ns = p.parse(args, out)?;
+    let ns = crate::parse_or_help(&p, args, out)?;
     let (old, new) = (ns.text("producer.config"), ns.text("command_config"));
     if old.is_some() && new.is_some() {
         return Err(p.error("Options --producer.config and --command-config are mutually exclusive."));

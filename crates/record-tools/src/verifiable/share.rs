@@ -1,7 +1,6 @@
 //! `kafka-verifiable-share-consumer`: prints a share group member's records and acknowledgements.
 
 use std::ffi::OsString;
-use std::io::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -46,11 +45,7 @@ fn parser() -> Parser {
 
 fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let p = parser();
-    if args.is_empty() {
-        write!(out, "{}", p.help())?;
-        return Err(Stop::quiet(0));
-    }
-    let ns = p.parse(args, out)?;
+    let ns = crate::parse_or_help(&p, args, out)?;
     let text = |name: &str| ns.text(name).unwrap_or_default().to_owned();
     let (topic, group, mode) = (text("topic"), text("group_id"), text("acknowledgement_mode"));
     if !["auto", "sync", "async"].contains(&mode.as_str()) {
