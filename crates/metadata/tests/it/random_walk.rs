@@ -10,9 +10,6 @@ use ottla_metadata::{MetadataVersion, Settings};
 use ottla_protocol::messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
-use ottla_protocol::messages::alter_partition_request::{
-    AlterPartitionRequest, BrokerState, PartitionData, TopicData,
-};
 use ottla_protocol::messages::create_topics_request::CreateTopicsRequest;
 use ottla_protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use ottla_protocol::messages::elect_leaders_request::ElectLeadersRequest;
@@ -122,25 +119,9 @@ impl Walk {
         if partition.recovery == LeaderRecovery::Recovering && self.one_in(2) {
             isr.truncate(1);
         }
-        let epoch = |id: i32| image.broker(id).map_or(-1, |broker| broker.epoch);
-        let requested = PartitionData {
-            partition_index: index,
-            leader_epoch: partition.leader_epoch,
-            partition_epoch: partition.partition_epoch,
-            new_isr_with_epochs: isr
-                .iter()
-                .map(|&id| BrokerState { broker_id: id, broker_epoch: epoch(id) })
-                .collect(),
-            leader_recovery_state: if isr.len() == 1 { partition.recovery.code() } else { 0 },
-            new_isr: Vec::new(),
-        };
-        let request = AlterPartitionRequest {
-            broker_id: leader.id,
-            broker_epoch: leader.epoch,
-            topics: vec![TopicData { topic_id: topic.id, partitions: vec![requested] }],
-        };
-        let decision = self.cluster.controller.view().alter_partition(&request, 3);
-        self.cluster.run(decision);
+        let recovery = if isr.len() == 1 { partition.recovery.code() } else { 0 };
+        let at = (name.as_str(), index);
+        self.cluster.alter_isr(leader.id, at, &isr, |it| it.leader_recovery_state = recovery);
     }
 
     fn reassign(&mut self) {
