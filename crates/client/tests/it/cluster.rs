@@ -76,8 +76,11 @@ async fn broker(
 }
 
 /// Returns a port that refuses connections.
-async fn closed_port() -> u16 {
-    tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port()
+/// Returns a port that refuses connections. The socket keeps other tests from listening on it.
+pub(crate) fn closed_port() -> (u16, tokio::net::TcpSocket) {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    (socket.local_addr().unwrap().port(), socket)
 }
 
 fn quick() -> Properties {
@@ -96,7 +99,7 @@ async fn connect_promptly(bootstrap: &str) -> Result<Cluster, ClusterError> {
 
 #[tokio::test]
 async fn failed_bootstrap_returns_promptly_and_lists_every_address() {
-    let (one, two) = (closed_port().await, closed_port().await);
+    let [(one, _first), (two, _second)] = [closed_port(), closed_port()];
     let list = format!("127.0.0.1:{one},no-such-host.invalid:1,localhost:{two}");
     let error = connect_promptly(&list).await.unwrap_err();
     let names: Vec<&str> = error.attempts().iter().map(|(address, _)| address.as_str()).collect();
@@ -108,7 +111,7 @@ async fn failed_bootstrap_returns_promptly_and_lists_every_address() {
 #[tokio::test]
 async fn dead_bootstrap_server_is_reported_and_skipped() {
     let alive = broker(|head, this| Some(vec![frame(head, &this)])).await;
-    let dead = closed_port().await;
+    let (dead, _socket) = closed_port();
     let list = format!("127.0.0.1:{dead},127.0.0.1:{alive}");
     let cluster = connect_promptly(&list).await.unwrap();
     assert_eq!((cluster.cluster_id().as_str(), cluster.controller_id()), ("a-cluster", 1));

@@ -196,7 +196,7 @@ async fn refusal_timeout_and_dns_failure_are_distinguished() {
     let hasty = Options { connect_timeout: Duration::from_millis(100), ..options() };
     let error = Connection::connect("127.0.0.1", port, &hasty).await.unwrap_err();
     assert!(matches!(error, ConnectError::Timeout { .. }) && !error.is_refused(), "{error}");
-    drop(listener);
+    let (port, _socket) = crate::cluster::closed_port();
     let error = Connection::connect("127.0.0.1", port, &options()).await.unwrap_err();
     assert!(matches!(error, ConnectError::Refused { .. }) && error.is_refused(), "{error}");
     let error = Connection::connect("no-such-host.invalid", port, &options()).await.unwrap_err();
