@@ -1,52 +1,24 @@
 //! Tests that `/metrics` of any one node covers the whole cluster, as dashboards for kafka_exporter expect.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
-use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use ottla_local_cluster::{Cluster, Topology};
+use ottla_local_cluster::Topology;
 
-const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
-const LIMIT: Duration = Duration::from_secs(60);
+use crate::support::{LIMIT, metrics, output_text, ready_cluster};
+
 /// A scrape that waits for an unresponsive node always takes longer than this.
 const QUICK: Duration = Duration::from_secs(4);
 
-fn run(bootstrap: &str, words: &[&str], input: &str) -> Result<()> {
-    let mut command = Command::new(OTTLA);
-    command.args(words).env("OTTLA_BOOTSTRAP", bootstrap).stdin(Stdio::piped()).stdout(Stdio::null());
-    let mut child = command.spawn()?;
-    child.stdin.take().context("a pipe")?.write_all(input.as_bytes())?;
-    let status = child.wait()?;
-    ensure!(status.success(), "{words:?}: {status}");
-    Ok(())
-}
-
-/// Returns a node's response to `/metrics` with the given query string.
-fn metrics(cluster: &Cluster, id: i32, query: &str) -> Result<String> {
-    let log = cluster.node(id).log();
-    let at = log.rsplit_once("metrics and health at http://").context("a port")?.1;
-    let at = at.split('/').next().context("an address")?;
-    let mut stream = TcpStream::connect(at)?;
-    stream.set_read_timeout(Some(LIMIT))?;
-    write!(stream, "GET /metrics{query} HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\r\n")?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response)?;
-    Ok(response)
-}
-
 #[test]
 fn every_node_exports_cluster_wide_metrics() -> Result<()> {
-    let mut cluster = Cluster::ephemeral(OTTLA, Topology::combined(3))?;
-    cluster.start_all()?;
-    cluster.wait_ready(LIMIT)?;
+    let mut cluster = ready_cluster(Topology::combined(3))?;
     let bootstrap = cluster.bootstrap();
-    run(&bootstrap, &["topic", "create", "orders", "-p", "3", "-r", "3"], "")?;
-    run(&bootstrap, &["produce", "-t", "orders", "-p", "1"], "a\nb\nc\n")?;
+    output_text(&bootstrap, &["topic", "create", "orders", "-p", "3", "-r", "3"], b"")?;
+    output_text(&bootstrap, &["produce", "-t", "orders", "-p", "1"], b"a\nb\nc\n")?;
     let group = ["--group", "billing", "--topic", "orders:1", "--reset-offsets", "--to-offset", "1"];
     let tool = ["kafka-consumer-groups", "--execute", "--bootstrap-server", &bootstrap];
-    run(&bootstrap, &[&tool[..], &group[..]].concat(), "")?;
+    output_text(&bootstrap, &[&tool[..], &group[..]].concat(), b"")?;
 
     let port = cluster.node(2).port.context("a port")?;
     let of = |name: &str, value: f64| format!("\nkafka_consumergroup_{name} {value}\n");

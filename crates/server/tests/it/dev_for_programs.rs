@@ -9,8 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
-const LIMIT: Duration = Duration::from_secs(60);
+use crate::support::{LIMIT, OTTLA};
 
 struct Dev {
     process: Child,

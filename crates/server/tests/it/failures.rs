@@ -4,14 +4,15 @@
 use std::fs::{self, File};
 use std::net::TcpStream;
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use ottla_local_cluster::{Cluster, Topology, view};
 use rustix::process::{Pid, Signal, kill_process};
 
-const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
+use crate::support::{OTTLA, Process};
+
 const TEST_TIMEOUT: Duration = Duration::from_secs(90);
 
 fn until<T>(description: &str, mut look: impl FnMut() -> Option<T>) -> Result<T> {
@@ -55,7 +56,7 @@ fn produce(port: u16, topic: &str) -> Result<()> {
 
 /// The process of a single node, started by a shell after `setup`.
 struct Server {
-    child: Child,
+    process: Process,
     cluster: Cluster,
 }
 
@@ -71,7 +72,7 @@ impl Server {
             .stdout(output.try_clone()?)
             .stderr(output)
             .spawn()?;
-        Ok(Server { child, cluster })
+        Ok(Server { process: Process(child), cluster })
     }
 
     fn output(&self) -> String {
@@ -83,14 +84,7 @@ impl Server {
     }
 
     fn exit(&mut self) -> Result<ExitStatus> {
-        until("the node exits", || self.child.try_wait().ok()?)
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        until("the node exits", || self.process.0.try_wait().ok()?)
     }
 }
 
@@ -121,7 +115,7 @@ fn a_panic_aborts_the_process_and_the_next_start_recovers() -> Result<()> {
 fn the_soft_limit_of_open_files_is_raised() -> Result<()> {
     let server = Server::start("ulimit -Sn 200; ulimit -Hn 900")?;
     server.logs("Kafka Server started")?;
-    let limits = fs::read_to_string(format!("/proc/{}/limits", server.child.id()))?;
+    let limits = fs::read_to_string(format!("/proc/{}/limits", server.process.0.id()))?;
     let line = limits.lines().find(|line| line.starts_with("Max open files")).context("the limit")?;
     ensure!(line.matches(" 900 ").count() == 2, "{line}");
     Ok(())
@@ -137,7 +131,7 @@ fn neither_partitions_nor_connections_use_up_a_low_hard_limit() -> Result<()> {
     server.logs("reserved for the logs")?;
     drop(idle);
     produce(port, "wide")?;
-    kill_process(Pid::from_child(&server.child), Signal::TERM)?;
+    kill_process(Pid::from_child(&server.process.0), Signal::TERM)?;
     ensure!(server.exit()?.success() && !server.output().contains(" ERROR "), "{}", server.output());
     Ok(())
 }

@@ -4,9 +4,9 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use ottla_local_cluster::{Cluster, Topology};
+use ottla_local_cluster::Topology;
 
-const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
+use crate::support::{OTTLA, ready_cluster};
 
 fn features(words: &[&str]) -> Result<(bool, String)> {
     let output = Command::new(OTTLA).arg("kafka-features").args(words).output()?;
@@ -34,9 +34,7 @@ fn unstable_levels_are_described_as_in_apache_kafka() -> Result<()> {
         ("unstable.feature.versions.enable", "4.5-IV0", "4.4-IV2", "4.5-IV0"),
         ("unstable.api.versions.enable", "4.4-IV2", "4.5-IV0", "4.3-IV0"),
     ] {
-        let mut cluster = Cluster::ephemeral(OTTLA, Topology::combined(1).with(key, "true"))?;
-        cluster.start_all()?;
-        cluster.wait_ready(std::time::Duration::from_secs(60))?;
+        let cluster = ready_cluster(Topology::combined(1).with(key, "true"))?;
         let node = &cluster.nodes()[0];
         let (port, controller_port) =
             (node.port.context("broker")?, node.controller_port.context("controller")?);

@@ -1,8 +1,6 @@
 //! Tests of `ottla group` and the console's API with each group type.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
@@ -13,76 +11,52 @@ use ottla_protocol::messages::streams_group_heartbeat_request::{Subtopology, Top
 use ottla_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ShareGroupHeartbeatRequest, StreamsGroupHeartbeatRequest,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::Barrier;
 
-const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
-const LIMIT: Duration = Duration::from_secs(60);
+use crate::support::{LIMIT, OTTLA, Process, http, metrics, ops_address, output_text, ready_cluster};
+
 const TOPIC: &str = "orders";
 const RECORDS: usize = 30;
 
 /// Starts a cluster with a topic that has records in every partition.
 fn cluster(nodes: u16) -> Result<Cluster> {
-    let mut cluster = Cluster::ephemeral(OTTLA, Topology::combined(nodes))?;
-    cluster.start_all()?;
-    cluster.wait_ready(LIMIT)?;
+    let cluster = ready_cluster(Topology::combined(nodes))?;
     let bootstrap = cluster.bootstrap();
-    output_text(&bootstrap, &["topic", "create", TOPIC, "-p", "3", "-r", "1"])?;
+    output_text(&bootstrap, &["topic", "create", TOPIC, "-p", "3", "-r", "1"], b"")?;
     for partition in ["0", "1", "2"] {
-        let mut command = Command::new(OTTLA);
-        command.args(["produce", "-t", TOPIC, "-p", partition]).env("OTTLA_BOOTSTRAP", &bootstrap);
-        let mut child = command.stdin(std::process::Stdio::piped()).spawn()?;
-        child.stdin.take().context("a pipe")?.write_all("x\n".repeat(RECORDS / 3).as_bytes())?;
-        ensure!(child.wait()?.success(), "produce");
+        let records = "x\n".repeat(RECORDS / 3);
+        output_text(&bootstrap, &["produce", "-t", TOPIC, "-p", partition], records.as_bytes())?;
     }
     Ok(cluster)
-}
-
-/// Runs a command that must succeed and returns its standard output.
-fn output_text(bootstrap: &str, words: &[&str]) -> Result<String> {
-    let output = Command::new(OTTLA).args(words).env("OTTLA_BOOTSTRAP", bootstrap).output()?;
-    ensure!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?)
 }
 
 /// Configures a share group to start at the earliest offset.
 fn earliest(bootstrap: &str, group: &str) -> Result<()> {
     let group = ["--entity-type", "groups", "--entity-name", group, "--bootstrap-server", bootstrap];
     let begin = ["--add-config", "share.auto.offset.reset=earliest"];
-    output_text(bootstrap, &[&["kafka-configs", "--alter"], &group[..], &begin].concat()).map(drop)
+    output_text(bootstrap, &[&["kafka-configs", "--alter"], &group[..], &begin].concat(), b"").map(drop)
 }
 
 /// Returns the JSON output of `ottla group` for one group.
 fn group(bootstrap: &str, words: &[&str]) -> Result<Value> {
-    let text = output_text(bootstrap, &[&["group"], words, &["-o", "json"]].concat())?;
+    let text = output_text(bootstrap, &[&["group"], words, &["-o", "json"]].concat(), b"")?;
     let response: Value = serde_json::from_str(&text).with_context(|| text.clone())?;
     Ok(if response.is_array() { response[0].clone() } else { response })
 }
 
 /// Sends a request to a node's operations port and returns the JSON response.
 fn api(cluster: &Cluster, id: i32, request: &str) -> Result<Value> {
-    let body = http(cluster, id, request)?;
-    serde_json::from_str(&body).with_context(|| body.clone())
-}
-
-/// Sends a request to a node's operations port and returns the response body.
-fn http(cluster: &Cluster, id: i32, request: &str) -> Result<String> {
-    let log = cluster.node(id).log();
-    let at = log.rsplit_once("metrics and health at http://").context("a port")?.1;
-    let at = at.split('/').next().context("an address")?;
-    let mut stream = TcpStream::connect(at)?;
-    stream.set_read_timeout(Some(LIMIT))?;
-    write!(stream, "{request} HTTP/1.1\r\nHost: {at}\r\nX-Ottla-Console: 1\r\nConnection: close\r\n\r\n")?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response)?;
-    Ok(response.split_once("\r\n\r\n").context("a body")?.1.to_owned())
+    let response = http(&ops_address(cluster, id)?, request, "X-Ottla-Console: 1")?;
+    let body = response.split_once("\r\n\r\n").context("a body")?.1;
+    serde_json::from_str(body).with_context(|| response.clone())
 }
 
 /// Polls `/metrics` until it has a line that starts with each of `lines`. A line without a value must not be 0.
 fn until_exported(cluster: &Cluster, lines: &[String]) -> Result<()> {
     let start = Instant::now();
     loop {
-        let text = http(cluster, 1, "GET /metrics?only=cluster")?;
+        let text = metrics(cluster, 1, "?only=cluster")?;
         let has = |line| text.contains(&format!("\n{line}")) && !text.contains(&format!("\n{line}0\n"));
         let Some(missing) = lines.iter().find(|line| !has(*line)) else { return Ok(()) };
         ensure!(start.elapsed() < LIMIT, "no {missing} in\n{text}");
@@ -92,6 +66,13 @@ fn until_exported(cluster: &Cluster, lines: &[String]) -> Result<()> {
 
 fn run<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
+}
+
+async fn share_member(bootstrap: &str, properties: &Properties) -> Result<ShareConsumer> {
+    let client = ottla_client::Cluster::connect(bootstrap, properties).await?;
+    let mut member = ShareConsumer::new(client, properties)?;
+    member.subscribe(&[TOPIC]);
+    Ok(member)
 }
 
 /// Polls until the share group has the given numbers of in-flight and waiting records.
@@ -114,9 +95,7 @@ fn any_node_reports_in_flight_records_of_a_share_group() -> Result<()> {
     earliest(&bootstrap, "workers")?;
     run(async {
         let properties = Properties::new().with("group.id", "workers").with("client.id", "a client");
-        let client = ottla_client::Cluster::connect(&bootstrap, &properties).await?;
-        let mut member = ShareConsumer::new(client, &properties)?;
-        member.subscribe(&[TOPIC]);
+        let mut member = share_member(&bootstrap, &properties).await?;
         let (mut held, mut count) = (Vec::new(), 0);
         while count < RECORDS {
             let Some(mut records) = member.poll(LIMIT).await? else { continue };
@@ -129,7 +108,7 @@ fn any_node_reports_in_flight_records_of_a_share_group() -> Result<()> {
         }
 
         let response = until_in_flight(&bootstrap, RECORDS as u64, 0)?;
-        ensure!(response["notices"] == Value::Array(Vec::new()), "{response}");
+        ensure!(response["notices"] == json!([]), "{response}");
         let rows = response["partitions"].as_array().context("partitions")?;
         ensure!(
             rows.len() == 3 && rows.iter().all(|row| row["in_flight"] == 10 && row["deliveries"] == 1),
@@ -138,16 +117,13 @@ fn any_node_reports_in_flight_records_of_a_share_group() -> Result<()> {
         let members = group(&bootstrap, &["members", "workers"])?;
         let one = &members["members"][0];
         ensure!(one["member"] == member.member_id() && one["in_flight"] == RECORDS, "{members}");
-        let text = output_text(&bootstrap, &["group", "describe", "workers"])?;
+        let text = output_text(&bootstrap, &["group", "describe", "workers"], b"")?;
         ensure!(text.contains(", in flight 30\n") && text.contains(" in flight held deliveries "), "{text}");
         for id in [1, 2, 3] {
             let page = api(&cluster, id, "GET /api/groups/workers")?;
             let rows = page["partitions"].as_array().context("partitions")?;
             ensure!(rows.iter().all(|row| row["in_flight"] == 10 && row["deliveries"] == 1), "{page}");
-            ensure!(
-                page["members"][0]["in_flight"] == RECORDS && page["notices"] == Value::Array(Vec::new()),
-                "{page}"
-            );
+            ensure!(page["members"][0]["in_flight"] == RECORDS && page["notices"] == json!([]), "{page}");
         }
 
         held.into_iter().for_each(|records| member.acknowledge(records));
@@ -167,9 +143,7 @@ async fn accepted(
     begun: &Barrier,
 ) -> Result<Vec<(i32, i64, i16)>> {
     let properties = Properties::new().with("group.id", "queue").with("max.poll.records", "10");
-    let client = ottla_client::Cluster::connect(bootstrap, &properties).await?;
-    let mut member = ShareConsumer::new(client, &properties)?;
-    member.subscribe(&[TOPIC]);
+    let mut member = share_member(bootstrap, &properties).await?;
     let mut given = Vec::new();
     while all.load(Relaxed) < wanted {
         let Some(mut records) = member.poll(Duration::from_millis(100)).await? else { continue };
@@ -196,7 +170,7 @@ fn share_members_get_records_once_and_in_order_without_releases() -> Result<()> 
     earliest(&bootstrap, "queue")?;
     let many = ["--num-records", "900", "--record-size", "50", "--throughput", "-1"];
     let to = ["kafka-producer-perf-test", "--bootstrap-server", &bootstrap, "--topic", TOPIC];
-    output_text(&bootstrap, &[&to[..], &many, &["--command-property", "batch.size=300"]].concat())?;
+    output_text(&bootstrap, &[&to[..], &many, &["--command-property", "batch.size=300"]].concat(), b"")?;
     let (read, wanted, begun) = (AtomicUsize::new(0), RECORDS + 900, Barrier::new(2));
     let member = || accepted(&bootstrap, &read, wanted, &begun);
     let (mut all, other) = run(async {
@@ -225,9 +199,7 @@ fn acknowledged_records_are_no_lag_of_a_share_group() -> Result<()> {
     // Releasing each partition's first record keeps the start offset at 0.
     run(async {
         let properties = Properties::new().with("group.id", "workers");
-        let client = ottla_client::Cluster::connect(&bootstrap, &properties).await?;
-        let mut member = ShareConsumer::new(client, &properties)?;
-        member.subscribe(&[TOPIC]);
+        let mut member = share_member(&bootstrap, &properties).await?;
         let (mut held, mut count) = (Vec::new(), 0);
         while count < RECORDS {
             let mut records = member.poll(LIMIT).await?.context("no records")?;
@@ -348,10 +320,7 @@ fn offsets_of_each_kind_of_group_are_reset() -> Result<()> {
         ensure!(response["done"] == false && response["partitions"][2]["to"] == 4, "{kind}: {response}");
         ensure!(committed()? == [0, 0, 0], "{kind}: a dry run moves nothing");
         let response = console("to=4&topic=orders")?;
-        ensure!(
-            response["done"] == true && response["left_out"] == Value::Array(Vec::new()),
-            "{kind}: {response}"
-        );
+        ensure!(response["done"] == true && response["left_out"] == json!([]), "{kind}: {response}");
         ensure!(committed()? == [4, 4, 4], "{kind}: {:?}", committed()?);
         // No record has a later timestamp.
         console("to=@9999999999999")?;
@@ -361,7 +330,7 @@ fn offsets_of_each_kind_of_group_are_reset() -> Result<()> {
         }
         ensure!(committed()? == [10, 10, 10], "{kind}: {:?}", committed()?);
     }
-    let listed = output_text(&bootstrap, &["group", "list"])?;
+    let listed = output_text(&bootstrap, &["group", "list"], b"")?;
     for kind in kinds {
         let row = listed.lines().find(|line| line.trim_start().starts_with(kind));
         ensure!(row.is_some_and(|row| row.matches(kind).count() > 1), "{kind} is of another kind: {listed}");
@@ -373,36 +342,21 @@ fn offsets_of_each_kind_of_group_are_reset() -> Result<()> {
 fn a_group_lags_before_its_first_commit() -> Result<()> {
     let cluster = cluster(1)?;
     let bootstrap = cluster.bootstrap();
-    let mut consumer = Command::new(OTTLA)
-        .args([
-            "kafka-console-consumer",
-            "--bootstrap-server",
-            &bootstrap,
-            "--topic",
-            TOPIC,
-            "--group",
-            "stuck",
-        ])
-        .args(["--command-property", "enable.auto.commit=false"])
-        .stdout(std::process::Stdio::null())
-        .spawn()?;
-    let check = || {
-        let labels = r#"consumergroup="stuck",topic="orders""#;
-        let lines = [
-            format!("kafka_consumergroup_lag_sum{{{labels}}} {RECORDS}\n"),
-            format!("ottla_consumergroup_lag_seconds{{{labels},partition=\"0\"}} "),
-        ];
-        until_exported(&cluster, &lines)?;
-        let row = api(&cluster, 1, "GET /api/groups")?["groups"][0].take();
-        for described in
-            [row, api(&cluster, 1, "GET /api/groups/stuck")?, group(&bootstrap, &["describe", "stuck"])?]
-        {
-            ensure!(described["lag"] == RECORDS, "{described}");
-        }
-        Ok(())
-    };
-    let checked = check();
-    consumer.kill()?;
-    consumer.wait()?;
-    checked
+    let mut consumer = Command::new(OTTLA);
+    consumer.args(["kafka-console-consumer", "--bootstrap-server", &bootstrap, "--topic", TOPIC]);
+    consumer.args(["--group", "stuck", "--command-property", "enable.auto.commit=false"]);
+    let _consumer = Process(consumer.stdout(Stdio::null()).spawn()?);
+    let labels = r#"consumergroup="stuck",topic="orders""#;
+    let lines = [
+        format!("kafka_consumergroup_lag_sum{{{labels}}} {RECORDS}\n"),
+        format!("ottla_consumergroup_lag_seconds{{{labels},partition=\"0\"}} "),
+    ];
+    until_exported(&cluster, &lines)?;
+    let row = api(&cluster, 1, "GET /api/groups")?["groups"][0].take();
+    for described in
+        [row, api(&cluster, 1, "GET /api/groups/stuck")?, group(&bootstrap, &["describe", "stuck"])?]
+    {
+        ensure!(described["lag"] == RECORDS, "{described}");
+    }
+    Ok(())
 }

@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
+use crate::support::OTTLA;
 
 fn ottla(args: &[&str]) -> Result<String> {
     let output = Command::new(OTTLA).args(args).stdin(Stdio::null()).output()?;

@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use ottla_local_cluster::{Cluster, Quorum, Topology, view};
 
-const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
-const LIMIT: Duration = Duration::from_secs(60);
+use crate::support::{LIMIT, OTTLA, ready_cluster};
 
 fn exists(pid: u32) -> bool {
     // A zombie has exited and only waits to be reaped.
@@ -25,9 +24,7 @@ fn exists(pid: u32) -> bool {
 #[test]
 fn a_node_is_killed_paused_wiped_and_started_again() -> Result<()> {
     for quorum in [Quorum::Static, Quorum::InitialControllers, Quorum::Standalone] {
-        let mut cluster = Cluster::ephemeral(OTTLA, Topology::combined(1).quorum(quorum))?;
-        cluster.start_all()?;
-        cluster.wait_ready(LIMIT)?;
+        let mut cluster = ready_cluster(Topology::combined(1).quorum(quorum))?;
         ensure!(cluster.view()?.brokers == [1], "{:?}", cluster.view()?);
         let leader = cluster.controller().context("a controller")?;
         ensure!(leader.id == 1, "{leader:?}");

@@ -10,3 +10,4 @@ mod handbook;
 mod local_cluster;
 mod quorum;
 mod secured;
+mod support;

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use ottla_local_cluster::{Cluster, Leader, Quorum, Topology};
 
-const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
-const LIMIT: Duration = Duration::from_secs(60);
+use crate::support::{LIMIT, OTTLA};
+
 /// The fetch timeout is longer than [`LIMIT`], so an election within that limit was caused by a broken
 /// connection or a resigning leader, not by a timeout.
 const FETCH_TIMEOUT_MS: &str = "120000";

@@ -2,22 +2,21 @@
 //! operations port.
 
 use std::fs::{self, File};
-use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::net::TcpListener;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use tempfile::TempDir;
 
-const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
+use crate::support::{LIMIT, OTTLA, Process, http};
+
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../security/tests/stores");
-const LIMIT: Duration = Duration::from_secs(60);
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
 /// A node with an authorizer and the SASL listener `LOGIN`. All operations are allowed and logged.
 struct Node {
-    process: Child,
+    process: Process,
     port: u16,
     ops_port: u16,
     dir: TempDir,
@@ -53,9 +52,9 @@ impl Node {
         ensure!(formatted.status.success(), "{formatted:?}");
         let out = File::create(dir.path().join("stdout"))?;
         let process = command(&["kafka-server-start"]).stdout(out.try_clone()?).stderr(out).spawn()?;
-        let (mut node, began) = (Node { process, port, ops_port, dir }, Instant::now());
+        let (mut node, began) = (Node { process: Process(process), port, ops_port, dir }, Instant::now());
         while !node.log().contains("Kafka Server started") {
-            ensure!(node.process.try_wait()?.is_none() && began.elapsed() < LIMIT, "{}", node.log());
+            ensure!(node.process.0.try_wait()?.is_none() && began.elapsed() < LIMIT, "{}", node.log());
             std::thread::sleep(Duration::from_millis(10));
         }
         Ok(node)
@@ -72,32 +71,22 @@ impl Node {
         let login = format!("KafkaClient {{ {PLAIN} username=\"{user}\" password=\"{password}\"; }};");
         fs::write(dir.join("client.conf"), login)?;
         fs::write(dir.join("client.properties"), "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n")?;
+        let mut command = self.create_topic(user);
+        command.env("KAFKA_OPTS", "-Djava.security.auth.login.config=client.conf");
+        Ok(command.output()?.status.success())
+    }
+
+    /// Returns a command that creates a topic, configured by `client.properties` in the node's directory.
+    fn create_topic(&self, name: &str) -> Command {
         let mut command = Command::new(OTTLA);
-        command.args(["kafka-topics", "--create", "--topic", user, "--command-config", "client.properties"]);
-        command.args(["--bootstrap-server", &format!("127.0.0.1:{}", self.port)]).current_dir(dir);
-        Ok(command
-            .env("KAFKA_OPTS", "-Djava.security.auth.login.config=client.conf")
-            .output()?
-            .status
-            .success())
+        command.args(["kafka-topics", "--create", "--topic", name, "--command-config", "client.properties"]);
+        command.args(["--bootstrap-server", &format!("127.0.0.1:{}", self.port)]).current_dir(&self.dir);
+        command
     }
 
     /// Returns the complete HTTP response of the operations port.
     fn http(&self, request: &str, header: &str) -> Result<String> {
-        let mut stream = TcpStream::connect(("127.0.0.1", self.ops_port))?;
-        stream.set_read_timeout(Some(LIMIT))?;
-        let head = format!("{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{header}\r\n\r\n");
-        stream.write_all(head.as_bytes())?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response)?;
-        Ok(response)
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        http(&format!("127.0.0.1:{}", self.ops_port), request, header)
     }
 }
 
@@ -170,8 +159,8 @@ fn a_debug_bundle_has_the_cluster_and_the_node_and_no_secret() -> Result<()> {
     ensure!(leaks.is_empty(), "{leaks:#?}");
     ensure!(run(OTTLA, &format!("{bundle} up.tar.gz")).is_err(), "a file that is there stays");
 
-    node.process.kill()?;
-    node.process.wait()?;
+    node.process.0.kill()?;
+    node.process.0.wait()?;
     let out = run(OTTLA, &format!("{bundle} down.tar.gz"))?;
     ensure!(out.contains("missing  cluster: ") && out.contains("node/logs/server.log"), "{out}");
     Ok(())
@@ -240,19 +229,8 @@ fn a_certificate_with_an_empty_subject_has_an_empty_user_name() -> Result<()> {
     let unchecked = "ssl.endpoint.identification.algorithm=\n";
     let node = Node::start("", &format!("{listener}{unchecked}{}", stores("leaf", "rsa-ca")?))?;
     let client = node.dir.path().join("client.properties");
-    fs::write(&client, format!("security.protocol=SSL\n{unchecked}{}", stores("spiffe", "rsa-ca")?))?;
-    let output = Command::new(OTTLA)
-        .args([
-            "kafka-topics",
-            "--create",
-            "--topic",
-            "t",
-            "--bootstrap-server",
-            &format!("127.0.0.1:{}", node.port),
-        ])
-        .arg("--command-config")
-        .arg(client)
-        .output()?;
+    fs::write(client, format!("security.protocol=SSL\n{unchecked}{}", stores("spiffe", "rsa-ca")?))?;
+    let output = node.create_topic("t").output()?;
     ensure!(output.status.success(), "{output:?}\n{}", node.log());
     ensure!(node.log().contains("Principal = User: is Allowed operation = CREATE"), "{}", node.log());
     Ok(())

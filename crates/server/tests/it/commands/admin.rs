@@ -6,13 +6,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use ottla_local_cluster::{Cluster, Topology};
 
-use super::{LIMIT, OTTLA};
+use crate::support::{LIMIT, OTTLA, ready_cluster};
 
-fn cluster(topology: Topology) -> Result<Cluster> {
-    let mut cluster = Cluster::ephemeral(OTTLA, topology)?;
-    cluster.start_all()?;
-    cluster.wait_ready(LIMIT)?;
-    Ok(cluster)
+fn broker_ids(cluster: &Cluster) -> Vec<i32> {
+    cluster.nodes().iter().filter(|node| node.port.is_some()).map(|node| node.id).collect()
 }
 
 fn command(cluster: &Cluster, line: &str) -> Command {
@@ -49,10 +46,8 @@ fn until(cluster: &Cluster, line: &str, is_expected: impl Fn(&str) -> bool) -> R
 
 #[test]
 fn an_interrupted_drain_restores_the_operators_throttles() -> Result<()> {
-    let mut cluster = cluster(Topology::split(3, 1))?;
-    let ids: Vec<i32> =
-        cluster.nodes().iter().filter(|node| node.port.is_some()).map(|node| node.id).collect();
-    let [kept, target, leaving] = ids[..] else { anyhow::bail!("three brokers") };
+    let mut cluster = ready_cluster(Topology::split(3, 1))?;
+    let [kept, target, leaving] = broker_ids(&cluster)[..] else { anyhow::bail!("three brokers") };
     let mut before = Vec::new();
     for topic in ["all", "some"] {
         run(
@@ -105,7 +100,7 @@ fn an_interrupted_drain_restores_the_operators_throttles() -> Result<()> {
 
 #[test]
 fn a_rebalance_warns_of_a_replication_factor_below_min_insync_replicas() -> Result<()> {
-    let cluster = cluster(Topology::combined(1).with("min.insync.replicas", "2"))?;
+    let cluster = ready_cluster(Topology::combined(1).with("min.insync.replicas", "2"))?;
     run(&cluster, "kafka-topics --create --topic safe --config min.insync.replicas=1")?;
     ensure!(!run(&cluster, "rebalance --plan")?.contains("min.insync.replicas"));
     run(&cluster, "kafka-topics --create --topic single")?;
@@ -118,7 +113,7 @@ fn a_rebalance_warns_of_a_replication_factor_below_min_insync_replicas() -> Resu
 
 #[test]
 fn topic_commands_name_an_exceeded_quota() -> Result<()> {
-    let cluster = cluster(Topology::combined(1))?;
+    let cluster = ready_cluster(Topology::combined(1))?;
     let quota = "--entity-type clients --entity-default";
     run(&cluster, &format!("kafka-configs --alter {quota} --add-config controller_mutation_rate=0.001"))?;
     until(&cluster, &format!("kafka-configs --describe {quota}"), |text| text.contains("mutation_rate"))?;
@@ -140,14 +135,8 @@ fn topic_commands_name_an_exceeded_quota() -> Result<()> {
 
 #[test]
 fn tools_that_give_up_name_the_missing_leader_or_coordinator() -> Result<()> {
-    let mut cluster = cluster(Topology::split(2, 1).with("offsets.topic.replication.factor", "3"))?;
-    let stopped = cluster
-        .nodes()
-        .iter()
-        .filter(|node| node.port.is_some())
-        .map(|node| node.id)
-        .max()
-        .unwrap_or_default();
+    let mut cluster = ready_cluster(Topology::split(2, 1).with("offsets.topic.replication.factor", "3"))?;
+    let stopped = broker_ids(&cluster).into_iter().max().unwrap_or_default();
     run(&cluster, &format!("kafka-topics --create --topic t --replica-assignment {stopped}"))?;
     cluster.stop(stopped, LIMIT)?;
     let produce = "kafka-producer-perf-test --topic t --num-records 1 --record-size 1 --throughput -1 \
@@ -172,9 +161,8 @@ fn tools_that_give_up_name_the_missing_leader_or_coordinator() -> Result<()> {
 
 #[test]
 fn a_drain_names_a_broker_whose_throttle_it_could_not_restore() -> Result<()> {
-    let mut cluster = cluster(Topology::split(2, 1))?;
-    let ids: Vec<i32> =
-        cluster.nodes().iter().filter(|node| node.port.is_some()).map(|node| node.id).collect();
+    let mut cluster = ready_cluster(Topology::split(2, 1))?;
+    let ids = broker_ids(&cluster);
     // What an interrupted run has left on each broker.
     let left = "leader.replication.throttled.rate=50,ottla.saved.throttle.50.70.unset.unset=true";
     for id in &ids {

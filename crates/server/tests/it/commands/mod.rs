@@ -2,21 +2,20 @@
 
 mod admin;
 
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
-const LIMIT: Duration = Duration::from_secs(60);
+use crate::support::{LIMIT, OTTLA, Process, output, output_text};
 
 /// `ottla dev` on free ports.
 struct Dev {
-    process: Child,
+    _process: Process,
     bootstrap: String,
     dir: tempfile::TempDir,
 }
@@ -39,27 +38,16 @@ impl Dev {
             std::thread::sleep(Duration::from_millis(10));
         }
         let bootstrap = std::fs::read_to_string(&ready)?.trim().to_owned();
-        Ok(Dev { process, bootstrap, dir })
+        Ok(Dev { _process: Process(process), bootstrap, dir })
     }
 
     fn run(&self, words: &[&str], input: &[u8]) -> Result<Output> {
-        let mut child = Command::new(OTTLA)
-            .args(words)
-            .env("OTTLA_BOOTSTRAP", &self.bootstrap)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()?;
-        child.stdin.take().context("piped")?.write_all(input)?;
-        Ok(child.wait_with_output()?)
+        output(&self.bootstrap, words, input)
     }
 
     /// Runs a command that must succeed and returns its standard output.
     fn output_text(&self, words: &[&str], input: &[u8]) -> Result<String> {
-        let output = self.run(words, input)?;
-        let text = String::from_utf8(output.stdout)?;
-        ensure!(output.status.success(), "{words:?}: {}{text}", String::from_utf8_lossy(&output.stderr));
-        Ok(text)
+        output_text(&self.bootstrap, words, input)
     }
 
     /// Runs a command that must fail and returns its standard error.
@@ -77,13 +65,6 @@ impl Dev {
     }
 }
 
-impl Drop for Dev {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
 /// Returns the write end of a pipe whose read end is closed.
 fn closed_pipe() -> Result<OwnedFd> {
     let (reader, writer) = std::io::pipe()?;
@@ -93,23 +74,12 @@ fn closed_pipe() -> Result<OwnedFd> {
 
 /// Runs a command with a closed pipe as its output. A panic shows as exit status 101 or a signal.
 fn run_with_closed_output(words: &[&str], bootstrap: &str) -> Result<()> {
-    let mut child = Command::new(OTTLA)
-        .args(words)
-        .env("OTTLA_BOOTSTRAP", bootstrap)
-        .stdin(Stdio::null())
-        .stdout(closed_pipe()?)
-        .stderr(Stdio::piped())
-        .spawn()?;
-    let mut output_text = String::new();
-    child.stderr.take().context("piped")?.read_to_string(&mut output_text)?;
-    let code = child.wait()?.code();
-    ensure!(
-        code.is_some_and(|code| code < 100) && !output_text.contains("panic"),
-        "{words:?}: {code:?} {output_text}"
-    );
-    // Again, with both standard output and standard error closed.
     let mut command = Command::new(OTTLA);
     command.args(words).env("OTTLA_BOOTSTRAP", bootstrap).stdin(Stdio::null());
+    let output = command.stdout(closed_pipe()?).stderr(Stdio::piped()).output()?;
+    let (code, stderr) = (output.status.code(), String::from_utf8(output.stderr)?);
+    ensure!(code.is_some_and(|code| code < 100) && !stderr.contains("panic"), "{words:?}: {code:?} {stderr}");
+    // Again, with both standard output and standard error closed.
     let code = command.stdout(closed_pipe()?).stderr(closed_pipe()?).status()?.code();
     ensure!(code.is_some_and(|code| code < 100), "{words:?} 2>&1: {code:?}");
     Ok(())
@@ -335,25 +305,21 @@ fn write_in_transaction(dev: &Dev, topic: &str, value: &str, commit: Option<bool
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let properties =
             Properties::new().with("transactional.id", value).with("transaction.timeout.ms", "900000");
-        let producer =
-            Producer::new(Cluster::connect(&dev.bootstrap, &properties).await?, &properties).await?;
+        let connect = async || -> Result<Producer> {
+            Ok(Producer::new(Cluster::connect(&dev.bootstrap, &properties).await?, &properties).await?)
+        };
+        let producer = connect().await?;
         producer.init_transactions().await?;
         producer.begin_transaction()?;
         let value = Some(value.as_bytes());
-        producer
-            .send(&ToSend { topic, partition: None, timestamp: None, key: None, value, headers: &[] })
-            .await?
-            .await?;
+        producer.send(&ToSend { topic, value, ..Default::default() }).await?.await?;
         match commit {
             Some(true) => producer.commit_transaction().await?,
             Some(false) => producer.abort_transaction().await?,
             None => return Ok(()),
         }
         // This waits for the transaction's marker, which the coordinator writes after its response.
-        Producer::new(Cluster::connect(&dev.bootstrap, &properties).await?, &properties)
-            .await?
-            .init_transactions()
-            .await?;
+        connect().await?.init_transactions().await?;
         Ok(())
     })
 }
