@@ -2,6 +2,7 @@
 
 use http_body_util::Full;
 use hyper::header::CONTENT_TYPE;
+use hyper::http::request::Builder;
 use hyper::{Request, Response};
 use serde_json::{Value, json};
 
@@ -21,13 +22,22 @@ mod proxy;
 struct UnsecuredNode(NodeStatus);
 
 /// A node that requires authentication, with an optional SASL listener.
-struct SecuredNode(PublicEndpoints, Option<SaslListener>);
+struct SecuredNode {
+    status: NodeStatus,
+    open: PublicEndpoints,
+    listener: Option<SaslListener>,
+}
+
+/// Returns a starting node whose health and metrics are public.
+fn secured(listener: Option<&Listener>) -> SecuredNode {
+    SecuredNode { status: starting(), open: OPEN, listener: listener.map(Listener::sasl_listener) }
+}
 
 const OPEN: PublicEndpoints = PublicEndpoints { health: true, metrics: true };
 
 impl LocalNode for SecuredNode {
     fn status(&self) -> NodeStatus {
-        starting()
+        self.status.clone()
     }
 
     fn measure(&self, emit: &mut dyn FnMut(MetricSample<'_>)) {
@@ -43,11 +53,11 @@ impl LocalNode for SecuredNode {
     }
 
     fn public_endpoints(&self) -> PublicEndpoints {
-        self.0
+        self.open
     }
 
     fn sasl_listeners(&self, _: &str) -> Vec<SaslListener> {
-        self.1.iter().cloned().collect()
+        self.listener.iter().cloned().collect()
     }
 }
 
@@ -78,9 +88,26 @@ impl LocalNode for UnsecuredNode {
     }
 }
 
+fn shared_of(node: impl LocalNode) -> Arc<Shared> {
+    Shared::new(Names::new([]), Arc::new(node))
+}
+
+fn local_get(path: &str) -> Builder {
+    Request::get(path).header("host", "localhost")
+}
+
+/// Marks a request as one that the console sends.
+fn from_console(request: Builder) -> Builder {
+    request.header("host", "localhost").header(CONSOLE_HEADER, "1")
+}
+
+fn head_of(request: Builder) -> Parts {
+    request.body(()).expect("a request").into_parts().0
+}
+
 /// Handles a request without a body.
-async fn handle(shared: &Arc<Shared>, head: &Parts, from: Peer) -> HttpResponse {
-    super::handle(shared, head, Body::empty(), from).await
+async fn handle(shared: &Arc<Shared>, request: Builder, from: Peer) -> HttpResponse {
+    super::handle(shared, &head_of(request), Body::empty(), from).await
 }
 
 fn starting() -> NodeStatus {
@@ -88,31 +115,31 @@ fn starting() -> NodeStatus {
     NodeStatus { state: State::Starting, obstacles, leader: None, ..running() }
 }
 
-async fn send_with(at: NodeStatus, request: hyper::http::request::Builder) -> (HttpResponse, String) {
-    get_from(Arc::new(UnsecuredNode(at)), request).await
+async fn send_with(at: NodeStatus, request: Builder) -> (HttpResponse, String) {
+    get_from(UnsecuredNode(at), request).await
 }
 
-async fn get_from(
-    node: Arc<dyn LocalNode>,
-    request: hyper::http::request::Builder,
-) -> (HttpResponse, String) {
-    let shared = Shared::new(Names::new([]), node);
-    let (head, ()) = request.body(()).expect("a request").into_parts();
-    let response = handle(&shared, &head, HERE).await;
-    let (head, body) = response.into_parts();
+async fn get_from(node: impl LocalNode, request: Builder) -> (HttpResponse, String) {
+    let shared = shared_of(node);
+    let (head, body) = handle(&shared, request, HERE).await.into_parts();
     let body = body.collect().await.expect("it is all there").to_bytes();
     let text = String::from_utf8(body.to_vec()).expect("text");
     (Response::from_parts(head, Body::new(Full::new(body))), text)
 }
 
 async fn fetch(at: NodeStatus, path: &str) -> (u16, String) {
-    let (response, text) = send_with(at, Request::get(path).header("host", "localhost")).await;
+    let (response, text) = send_with(at, local_get(path)).await;
     (response.status().as_u16(), text)
+}
+
+async fn fetch_json(at: NodeStatus, path: &str) -> (u16, Value) {
+    let (status, text) = fetch(at, path).await;
+    (status, serde_json::from_str(&text).expect("JSON"))
 }
 
 #[tokio::test]
 async fn a_client_at_a_host_that_acls_restrict_cannot_borrow_the_nodes_address() {
-    let shared = Shared::new(Names::new([]), Arc::new(UnsecuredNode(starting())));
+    let shared = shared_of(UnsecuredNode(starting()));
     for (address, path, status) in [
         ([10, 0, 0, 1], "/api/node", 200),
         ([10, 0, 0, 2], "/api/node", 403),
@@ -120,9 +147,8 @@ async fn a_client_at_a_host_that_acls_restrict_cannot_borrow_the_nodes_address()
         ([10, 0, 0, 2], "/metrics", 200),
         ([10, 0, 0, 2], "/livez", 200),
     ] {
-        let (head, ()) = Request::get(path).header("host", "localhost").body(()).unwrap().into_parts();
         let from = Peer { address: address.into(), is_encrypted: false };
-        assert_eq!(handle(&shared, &head, from).await.status(), status, "{address:?} {path}");
+        assert_eq!(handle(&shared, local_get(path), from).await.status(), status, "{address:?} {path}");
     }
 }
 
@@ -132,33 +158,29 @@ async fn waiting_node_is_live_but_not_ready() {
     let why = "not ready\nWaiting for controller quorum: 1 of 2 reachable, need 2.\n".to_owned();
     assert_eq!(fetch(starting(), "/readyz").await, (503, why.clone()));
     assert_eq!(fetch(starting(), "/healthz").await, (503, why));
-    let (status, verbose) = fetch(starting(), "/healthz?verbose").await;
-    let verbose: Value = serde_json::from_str(&verbose).expect("JSON");
+    let (status, verbose) = fetch_json(starting(), "/healthz?verbose").await;
     assert_eq!((status, &verbose["is_ready"], &verbose["state"]), (503, &json!(false), &json!("STARTING")));
     assert_eq!(fetch(starting(), "/v1/broker-state").await, (200, "1\n".to_owned()));
     assert_eq!(fetch(running(), "/readyz").await, (200, "ready\n".to_owned()));
     assert_eq!(fetch(running(), "/healthz").await.0, 200);
-    let (status, node) = fetch(starting(), "/api/node").await;
-    assert_eq!((status, serde_json::from_str::<Value>(&node).expect("JSON")), (200, verbose));
+    assert_eq!(fetch_json(starting(), "/api/node").await, (200, verbose));
 }
 
 #[tokio::test]
 async fn starting_node_reports_why_without_querying_the_cluster() {
-    let (status, text) = fetch(starting(), "/api/topics").await;
-    let body_text: Value = serde_json::from_str(&text).expect("JSON");
-    assert_eq!((status, &body_text["error"]), (503, &json!(starting().obstacles[0])));
-    let (status, text) = fetch(starting(), "/api/overview").await;
-    let body_text: Value = serde_json::from_str(&text).expect("JSON");
+    let (status, body) = fetch_json(starting(), "/api/topics").await;
+    assert_eq!((status, &body["error"]), (503, &json!(starting().obstacles[0])));
+    let (status, body) = fetch_json(starting(), "/api/overview").await;
     assert_eq!(
-        (status, &body_text["cluster"], &body_text["error"]),
+        (status, &body["cluster"], &body["error"]),
         (200, &Value::Null, &json!(starting().obstacles[0]))
     );
     assert_eq!(
-        (&body_text["traffic"]["messages_in"], &body_text["traffic"]["bytes_in"]),
+        (&body["traffic"]["messages_in"], &body["traffic"]["bytes_in"]),
         (&json!(7), &json!(0)),
         "of all topics"
     );
-    assert_eq!(body_text["node"]["state"], json!("STARTING"));
+    assert_eq!(body["node"]["state"], json!("STARTING"));
 }
 
 #[tokio::test]
@@ -166,7 +188,7 @@ async fn every_response_has_security_headers() {
     for (path, status) in
         [("/", 200), ("/metrics", 200), ("/api", 200), ("/nothing", 404), ("/%ff", 400), ("/api/x", 404)]
     {
-        let (response, _) = send_with(running(), Request::get(path).header("host", "localhost")).await;
+        let (response, _) = send_with(running(), local_get(path)).await;
         assert_eq!(response.status().as_u16(), status, "{path}");
         let has = |name: &str| response.headers()[name].to_str().expect("text").to_owned();
         assert!(has("content-security-policy").contains("frame-ancestors 'none'"), "{path}");
@@ -225,7 +247,7 @@ async fn the_console_is_in_the_binary() {
         assert!(page.contains(file.trim_start_matches('/')), "the page loads {file}");
     }
     for (path, kind, body) in PAGE {
-        let (response, text) = send_with(running(), Request::get(*path).header("host", "localhost")).await;
+        let (response, text) = send_with(running(), local_get(path)).await;
         assert_eq!(
             (&response.headers()[CONTENT_TYPE], text.as_str()),
             (&HeaderValue::from_static(kind), *body),
@@ -238,13 +260,11 @@ async fn the_console_is_in_the_binary() {
 async fn unauthenticated_clients_get_only_public_information() {
     let listener = Listener::start().await;
     let reported = async |open: PublicEndpoints, path: &str| {
-        let request = Request::get(path).header("host", "localhost");
-        let (response, text) =
-            get_from(Arc::new(SecuredNode(open, Some(listener.sasl_listener()))), request).await;
+        let node = SecuredNode { open, ..secured(Some(&listener)) };
+        let (response, text) = get_from(node, local_get(path)).await;
         (response.status().as_u16(), response.headers().contains_key(WWW_AUTHENTICATE), text)
     };
-    let (open, shut) =
-        (PublicEndpoints { health: true, metrics: true }, PublicEndpoints { health: false, metrics: false });
+    let (open, shut) = (OPEN, PublicEndpoints { health: false, metrics: false });
     for path in ["/api", "/api/node", "/api/topics", "/api/overview"] {
         assert_eq!((reported(open, path).await.0, reported(open, path).await.1), (401, true), "{path}");
     }
@@ -264,12 +284,10 @@ async fn unauthenticated_clients_get_only_public_information() {
 
 #[tokio::test]
 async fn without_authentication_only_local_clients_can_make_changes() {
-    let shared = Shared::new(Names::new([]), Arc::new(UnsecuredNode(running())));
+    let shared = shared_of(UnsecuredNode(running()));
     let moved = async |from: Peer, forwarded: &str| {
-        let request = Request::post("/api/groups/g/offsets?to=earliest").header("host", "localhost");
-        let request =
-            request.header(CONSOLE_HEADER, "1").header(forwarded, "10.0.0.9").body(()).expect("a request");
-        handle(&shared, &request.into_parts().0, from).await.status().as_u16()
+        let request = from_console(Request::post("/api/groups/g/offsets?to=earliest"));
+        handle(&shared, request.header(forwarded, "10.0.0.9"), from).await.status().as_u16()
     };
     let other = Peer { address: "10.0.0.9".parse().expect("an address"), ..HERE };
     let mapped = Peer { address: "::ffff:127.0.0.1".parse().expect("an address"), ..HERE };
@@ -281,12 +299,11 @@ async fn without_authentication_only_local_clients_can_make_changes() {
 #[tokio::test]
 async fn failed_logins_are_delayed_and_rate_limited() {
     let listener = Listener::start().await;
-    let shared = Shared::new(Names::new([]), Arc::new(SecuredNode(OPEN, Some(listener.sasl_listener()))));
+    let shared = shared_of(secured(Some(&listener)));
     let guess = async |from: Peer| {
-        let request = Request::post("/login").header("host", "localhost").header(CONSOLE_HEADER, "1");
-        let request = request.header("authorization", "Basic YWxpY2U6YTpi").body(()).expect("a request");
+        let request = from_console(Request::post("/login")).header("authorization", "Basic YWxpY2U6YTpi");
         let began = tokio::time::Instant::now();
-        let response = handle(&shared, &request.into_parts().0, from).await;
+        let response = handle(&shared, request, from).await;
         assert!(
             !response.headers().contains_key(WWW_AUTHENTICATE)
                 && !response.headers().contains_key(SET_COOKIE)
@@ -312,7 +329,7 @@ async fn failed_logins_are_delayed_and_rate_limited() {
 #[tokio::test]
 async fn logout_clears_the_cookie() {
     let request = Request::post("/logout").header("host", "localhost");
-    let (response, _) = get_from(Arc::new(SecuredNode(OPEN, None)), request).await;
+    let (response, _) = get_from(secured(None), request).await;
     let cookie = response.headers()[SET_COOKIE].to_str().expect("text");
     assert_eq!(
         (response.status(), cookie),
@@ -322,8 +339,8 @@ async fn logout_clears_the_cookie() {
 
 #[tokio::test]
 async fn only_public_information_without_a_sasl_listener() {
-    let reported = async |metrics: bool, request: hyper::http::request::Builder| {
-        let node = Arc::new(SecuredNode(PublicEndpoints { metrics, ..OPEN }, None));
+    let reported = async |metrics: bool, request: Builder| {
+        let node = SecuredNode { open: PublicEndpoints { metrics, ..OPEN }, ..secured(None) };
         let (response, text) = get_from(node, request.header("host", "localhost")).await;
         assert!(!response.headers().contains_key(WWW_AUTHENTICATE), "no password would help");
         (response.status().as_u16(), text.contains("no listener of this node accepts passwords"))
@@ -342,12 +359,8 @@ async fn only_public_information_without_a_sasl_listener() {
 #[tokio::test]
 async fn revoked_password_cannot_make_changes() {
     let listener = Listener::start().await;
-    let shared = Shared::new(Names::new([]), Arc::new(SecuredNode(OPEN, Some(listener.sasl_listener()))));
-    let send = async |request: hyper::http::request::Builder| {
-        let request =
-            request.header("host", "localhost").header(CONSOLE_HEADER, "1").body(()).expect("a request");
-        handle(&shared, &request.into_parts().0, HERE).await
-    };
+    let shared = shared_of(secured(Some(&listener)));
+    let send = async |request: Builder| handle(&shared, from_console(request), HERE).await;
     let welcome = send(Request::post("/login").header("authorization", listener::ANN)).await;
     assert_eq!(welcome.status(), StatusCode::NO_CONTENT);
     let cookie = welcome.headers()[SET_COOKIE].to_str().expect("text");
@@ -361,51 +374,19 @@ async fn revoked_password_cannot_make_changes() {
     assert_eq!(send(look()).await.status(), StatusCode::UNAUTHORIZED, "the visit is over");
 }
 
-/// A running node that requires a password.
-struct Serving(SaslListener);
-
-impl LocalNode for Serving {
-    fn status(&self) -> NodeStatus {
-        running()
-    }
-
-    fn measure(&self, _: &mut dyn FnMut(MetricSample<'_>)) {}
-
-    fn local_endpoint(&self) -> Option<LocalEndpoint> {
-        None
-    }
-
-    fn requires_authentication(&self) -> bool {
-        true
-    }
-
-    fn sasl_listeners(&self, _: &str) -> Vec<SaslListener> {
-        vec![self.0.clone()]
-    }
-}
-
 #[tokio::test]
 async fn sessions_and_watches_end_after_revocation() {
     let listener = Listener::start().await;
-    let shared = Shared::new(Names::new([]), Arc::new(Serving(listener.sasl_listener())));
-    let head = |request: hyper::http::request::Builder| {
-        request
-            .header("host", "localhost")
-            .header(CONSOLE_HEADER, "1")
-            .body(())
-            .expect("a request")
-            .into_parts()
-            .0
-    };
-    let login = head(Request::post("/login").header("authorization", listener::ANN));
-    let welcome = handle(&shared, &login, HERE).await;
-    let with_cookie = |path| head(Request::get(path).header("cookie", &welcome.headers()[SET_COOKIE]));
-    let look = async || handle(&shared, &with_cookie("/api/node"), HERE).await.status();
-    let ann = shared.sessions.of(&with_cookie("/"), HERE).await.expect("she is known");
+    let shared = shared_of(SecuredNode { status: running(), ..secured(Some(&listener)) });
+    let send = async |request: Builder| handle(&shared, from_console(request), HERE).await;
+    let welcome = send(Request::post("/login").header("authorization", listener::ANN)).await;
+    let with_cookie = |path: &str| Request::get(path).header("cookie", &welcome.headers()[SET_COOKIE]);
+    let look = async || send(with_cookie("/api/node")).await.status();
+    let ann = shared.sessions.of(&head_of(from_console(with_cookie("/"))), HERE).await.expect("she is known");
     let a_minute_passes = async || *ann.verified_until.lock().await = tokio::time::Instant::now();
     a_minute_passes().await;
     assert_eq!(look().await, StatusCode::OK);
-    let watching = handle(&shared, &with_cookie("/api/watch"), HERE).await;
+    let watching = send(with_cookie("/api/watch")).await;
     assert_eq!(watching.status(), StatusCode::OK);
     listener.delete_ann();
     assert_eq!(look().await, StatusCode::OK, "not every question is a login");

@@ -21,14 +21,14 @@ impl LocalNode for ReadOnlyNode {
 }
 
 async fn post(shared: &Arc<Shared>, path: &str, body: Vec<u8>, from: Peer) -> u16 {
-    let request = Request::post(path).header("host", "localhost").header(CONSOLE_HEADER, "1");
+    let request = from_console(Request::post(path));
     let (head, body) = request.body(Body::new(Full::new(Bytes::from(body)))).unwrap().into_parts();
     crate::route::handle(shared, &head, body, from).await.status().as_u16()
 }
 
 #[tokio::test]
 async fn every_post_but_the_record_reader_and_the_planner_is_guarded_as_a_change() {
-    let description: Value = serde_json::from_str(&fetch(starting(), "/api/openapi.json").await.1).unwrap();
+    let (_, description) = fetch_json(starting(), "/api/openapi.json").await;
     let posts = description["paths"].as_object().unwrap().iter().filter(|(_, it)| it["post"].is_object());
     let queries = ["/api/topics/{topic}/records/read", "/api/reassignments/plan"];
     let paths: Vec<String> = posts
@@ -36,8 +36,8 @@ async fn every_post_but_the_record_reader_and_the_planner_is_guarded_as_a_change
         .map(|(path, _)| path.replace(['{', '}'], ""))
         .collect();
     assert!(paths.len() > 20, "{paths:?}");
-    let read_only = Shared::new(Names::new([]), Arc::new(ReadOnlyNode));
-    let writable = Shared::new(Names::new([]), Arc::new(UnsecuredNode(starting())));
+    let read_only = shared_of(ReadOnlyNode);
+    let writable = shared_of(UnsecuredNode(starting()));
     let remote = Peer { address: [10, 0, 0, 1].into(), is_encrypted: false };
     for path in &paths {
         assert_eq!(post(&read_only, path, Vec::new(), HERE).await, 403, "{path}");
@@ -48,7 +48,7 @@ async fn every_post_but_the_record_reader_and_the_planner_is_guarded_as_a_change
 
 #[tokio::test]
 async fn an_oversized_body_or_a_misspelled_preview_is_rejected() {
-    let shared = Shared::new(Names::new([]), Arc::new(UnsecuredNode(starting())));
+    let shared = shared_of(UnsecuredNode(starting()));
     let delete = "/api/topics/t/delete";
     assert_eq!(post(&shared, delete, Vec::new(), HERE).await, 503, "the handler finds the node starting");
     assert_eq!(post(&shared, delete, vec![b' '; 2 << 20], HERE).await, 413);

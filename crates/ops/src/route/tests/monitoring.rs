@@ -69,7 +69,7 @@ const UNSECURED: LocalOnlyNode = LocalOnlyNode { is_in_sync: true, open: None };
 
 /// Probes address a node by any name.
 async fn probe(node: LocalOnlyNode, path: &str) -> (u16, String) {
-    let (response, text) = get_from(Arc::new(node), Request::get(path).header("host", "pod.example")).await;
+    let (response, text) = get_from(node, Request::get(path).header("host", "pod.example")).await;
     (response.status().as_u16(), text)
 }
 
@@ -104,9 +104,8 @@ async fn restart_checks_fail_if_the_node_does_not_provide_them() {
 
 #[tokio::test]
 async fn the_overview_counts_each_record_and_request_once() {
-    let request = Request::get("/api/overview").header("host", "localhost");
-    let overview: Value =
-        serde_json::from_str(&get_from(Arc::new(UNSECURED), request).await.1).expect("JSON");
+    let request = local_get("/api/overview");
+    let overview: Value = serde_json::from_str(&get_from(UNSECURED, request).await.1).expect("JSON");
     assert_eq!(
         (&overview["traffic"]["messages_in"], &overview["traffic"]["requests"]),
         (&json!(7), &json!(13))
@@ -115,7 +114,7 @@ async fn the_overview_counts_each_record_and_request_once() {
 
 #[tokio::test]
 async fn a_local_only_node_serves_only_probes_and_metrics_to_other_hosts() {
-    let shared = Shared::new(Names::new([]), Arc::new(UNSECURED));
+    let shared = shared_of(UNSECURED);
     let remote = Peer { address: [10, 0, 0, 9].into(), ..HERE };
     for (from, header) in [(remote, "x-other"), (HERE, "x-forwarded-for")] {
         for (path, status) in [
@@ -127,12 +126,9 @@ async fn a_local_only_node_serves_only_probes_and_metrics_to_other_hosts() {
             ("/livez", 200),
             ("/insync", 200),
         ] {
-            let request = Request::get(path).header("host", "localhost").header(header, "10.0.0.9");
-            let head = request.body(()).expect("a request").into_parts().0;
-            assert_eq!(handle(&shared, &head, from).await.status(), status, "{header} {path}");
+            let request = local_get(path).header(header, "10.0.0.9");
+            assert_eq!(handle(&shared, request, from).await.status(), status, "{header} {path}");
         }
     }
-    let (local, _) =
-        get_from(Arc::new(UNSECURED), Request::get("/api/node").header("host", "localhost")).await;
-    assert_eq!(local.status(), 200);
+    assert_eq!(handle(&shared, local_get("/api/node"), HERE).await.status(), 200);
 }
