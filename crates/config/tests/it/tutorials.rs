@@ -24,6 +24,11 @@ fn edited(stock: &str, edits: &[&str]) -> String {
     lines.join("\n")
 }
 
+/// The stock file of a combined node with static voters, edited.
+fn server(edits: &[&str]) -> String {
+    edited(KRAFT_SERVER, edits)
+}
+
 fn without(text: &str, key: &str) -> String {
     text.lines()
         .filter(|line| line.split_once('=').is_none_or(|(k, _)| k != key))
@@ -40,13 +45,20 @@ fn good(text: &str) -> Loaded {
     load(text).unwrap_or_else(|problems| panic!("{problems}"))
 }
 
+/// The report on a file that is refused.
+struct Refusal(String);
+
 #[track_caller]
-fn bad(text: &str, parts: &[&str]) -> String {
-    let problems = load(text).expect_err("the file must be refused").to_string();
-    for part in parts {
-        assert!(problems.contains(part), "{part:?} is not in\n{problems}");
+fn bad(text: &str) -> Refusal {
+    Refusal(load(text).expect_err("the file must be refused").to_string())
+}
+
+impl Refusal {
+    #[track_caller]
+    fn reports(&self, part: &str) -> &Refusal {
+        assert!(self.0.contains(part), "{part:?} is not in\n{}", self.0);
+        self
     }
-    problems
 }
 
 #[track_caller]
@@ -104,19 +116,16 @@ fn the_stock_files_load_without_errors() {
 #[test]
 fn three_nodes_of_the_kraft_tutorial() {
     for id in 1..=3 {
-        let text = edited(
-            KRAFT_SERVER,
-            &[
-                &format!("node.id={id}"),
-                "controller.quorum.voters=1@kafka1.mydomain.com:9093,2@kafka2.mydomain.com:9093,3@kafka3.mydomain.com:9093",
-                &format!("listeners=PLAINTEXT://kafka{id}:9092,CONTROLLER://kafka{id}:9093"),
-                "inter.broker.listener.name=PLAINTEXT",
-                &format!("advertised.listeners=PLAINTEXT://kafka{id}.mydomain.com:9092"),
-                "num.partitions=6",
-                "offsets.topic.replication.factor=2",
-                "transaction.state.log.replication.factor=2",
-            ],
-        );
+        let text = server(&[
+            &format!("node.id={id}"),
+            "controller.quorum.voters=1@kafka1.mydomain.com:9093,2@kafka2.mydomain.com:9093,3@kafka3.mydomain.com:9093",
+            &format!("listeners=PLAINTEXT://kafka{id}:9092,CONTROLLER://kafka{id}:9093"),
+            "inter.broker.listener.name=PLAINTEXT",
+            &format!("advertised.listeners=PLAINTEXT://kafka{id}.mydomain.com:9092"),
+            "num.partitions=6",
+            "offsets.topic.replication.factor=2",
+            "transaction.state.log.replication.factor=2",
+        ]);
         let loaded = good(&text);
         assert!(loaded.warnings.is_empty(), "{:?}", loaded.warnings);
         let config = loaded.config;
@@ -139,84 +148,65 @@ fn three_nodes_of_the_kraft_tutorial() {
 /// Unknown and doubled roles.
 #[test]
 fn roles_are_checked() {
-    let text = edited(KRAFT_SERVER, &["process.roles=broker,kontroller"]);
+    let text = server(&["process.roles=broker,kontroller"]);
     let line = line_of(&text, "process.roles");
-    bad(
-        &text,
-        &[
-            &format!("server.properties:{line}: process.roles=broker,kontroller is not allowed"),
-            "Invalid value kontroller for configuration process.roles: String must be one of: broker, controller",
-            "allowed: a comma separated list of broker, controller",
-        ],
-    );
-    bad(&edited(KRAFT_SERVER, &["process.roles=broker,broker"]), &["names the role 'broker' twice"]);
-    bad(
-        &edited(KRAFT_SERVER, &["process.roles="]),
-        &["process.roles is set to nothing", "must not be empty"],
-    );
+    bad(&text)
+        .reports(&format!("server.properties:{line}: process.roles=broker,kontroller is not allowed"))
+        .reports(
+            "Invalid value kontroller for configuration process.roles: String must be one of: broker, \
+             controller",
+        )
+        .reports("allowed: a comma separated list of broker, controller");
+    bad(&server(&["process.roles=broker,broker"])).reports("names the role 'broker' twice");
+    bad(&server(&["process.roles="])).reports("process.roles is set to nothing").reports("must not be empty");
 }
 
 /// The voter entry with the clients' port.
 #[test]
 fn the_wrong_port_among_the_voters_is_named() {
-    let text = edited(KRAFT_SERVER, &["controller.quorum.voters=1@localhost:9092"]);
-    bad(
-        &text,
-        &[
-            "controller.quorum.voters says node 1 is at localhost:9092, but 9092 is the PLAINTEXT (client) listener; the \
-           controller listener is 9093. Use 1@localhost:9093",
-        ],
+    let text = server(&["controller.quorum.voters=1@localhost:9092"]);
+    bad(&text).reports(
+        "controller.quorum.voters says node 1 is at localhost:9092, but 9092 is the PLAINTEXT (client) \
+         listener; the controller listener is 9093. Use 1@localhost:9093",
     );
     // A port that is forwarded from elsewhere is possible.
-    warns(
-        &good(&edited(KRAFT_SERVER, &["controller.quorum.voters=1@localhost:19093"])),
-        "this works only if something",
-    );
+    let loaded = good(&server(&["controller.quorum.voters=1@localhost:19093"]));
+    warns(&loaded, "this works only if something");
 }
 
 /// The inter-broker listener must be advertised, and 0.0.0.0 must not be.
 #[test]
 fn listener_names_and_advertised_addresses_are_checked() {
-    bad(
-        &edited(KRAFT_SERVER, &["inter.broker.listener.name=INTERNAL"]),
-        &[
+    bad(&server(&["inter.broker.listener.name=INTERNAL"]))
+        .reports(
             "Listener with name INTERNAL defined in inter.broker.listener.name not found in \
-           listener.security.protocol.map.",
-            "allowed: the advertised listeners: PLAINTEXT\n",
-            "next: write inter.broker.listener.name=PLAINTEXT; ",
-        ],
+             listener.security.protocol.map.",
+        )
+        .reports("allowed: the advertised listeners: PLAINTEXT\n")
+        .reports("next: write inter.broker.listener.name=PLAINTEXT; ");
+    bad(&server(&["inter.broker.listener.name=SSL"])).reports(
+        "inter.broker.listener.name must be a listener name defined in advertised.listeners. The valid \
+         options based on currently configured listeners are PLAINTEXT",
     );
-    bad(
-        &edited(KRAFT_SERVER, &["inter.broker.listener.name=SSL"]),
-        &[
-            "inter.broker.listener.name must be a listener name defined in advertised.listeners. The valid options based \
-           on currently configured listeners are PLAINTEXT",
-        ],
-    );
-    bad(
-        &edited(KRAFT_SERVER, &["advertised.listeners=PLAINTEXT://0.0.0.0:9092"]),
-        &[
-            "advertised.listeners cannot use the nonroutable meta-address 0.0.0.0. Use a routable IP address.",
-            "advertised.listeners=PLAINTEXT://HOST:9092, or PLAINTEXT://localhost:9092 while",
-        ],
-    );
-    bad(
-        &edited(KRAFT_SERVER, &["advertised.listeners=PLAINTEXT://localhost:9092,EXTRA://localhost:9099"]),
-        &["No security protocol defined for listener EXTRA"],
-    );
-    bad(
-        &edited(KRAFT_SERVER, &["advertised.listeners=PLAINTEXT://localhost:9092,SSL://localhost:9099"]),
-        &[
-            "advertised.listeners listener names must be equal to or a subset of the ones defined in listeners. Found \
-           PLAINTEXT,SSL. The valid options based on the current configuration are PLAINTEXT,CONTROLLER",
-        ],
+    bad(&server(&["advertised.listeners=PLAINTEXT://0.0.0.0:9092"]))
+        .reports(
+            "advertised.listeners cannot use the nonroutable meta-address 0.0.0.0. Use a routable IP \
+             address.",
+        )
+        .reports("advertised.listeners=PLAINTEXT://HOST:9092, or PLAINTEXT://localhost:9092 while");
+    bad(&server(&["advertised.listeners=PLAINTEXT://localhost:9092,EXTRA://localhost:9099"]))
+        .reports("No security protocol defined for listener EXTRA");
+    bad(&server(&["advertised.listeners=PLAINTEXT://localhost:9092,SSL://localhost:9099"])).reports(
+        "advertised.listeners listener names must be equal to or a subset of the ones defined in \
+         listeners. Found PLAINTEXT,SSL. The valid options based on the current configuration are \
+         PLAINTEXT,CONTROLLER",
     );
 }
 
 /// The placeholder typed literally.
 #[test]
 fn a_placeholder_for_the_node_id_is_named_with_its_line() {
-    let text = edited(KRAFT_SERVER, &["node.id=node_number"]);
+    let text = server(&["node.id=node_number"]);
     let line = line_of(&text, "node.id");
     let problems = NodeConfig::load("config/kraft/server.properties", text.as_bytes(), &[]).unwrap_err();
     assert_eq!(
@@ -233,21 +223,18 @@ fn a_placeholder_for_the_node_id_is_named_with_its_line() {
 /// Leftover ZooKeeper keys are ignored, and `node.id=0` is valid.
 #[test]
 fn zookeeper_keys_beside_kraft_keys_are_ignored() {
-    let text = edited(
-        KRAFT_SERVER,
-        &["zookeeper.connect=localhost:2181", "zookeeper.connection.timeout.ms=18000", "broker.id=0"],
-    );
+    let text =
+        server(&["zookeeper.connect=localhost:2181", "zookeeper.connection.timeout.ms=18000", "broker.id=0"]);
     let text = edited(&without(&text, "node.id"), &["controller.quorum.voters=0@localhost:9093"]);
     let loaded = good(&text);
     assert_eq!(loaded.config.node_id, 0);
     warns(&loaded, "zookeeper.connect is ignored (no ZooKeeper in this product)");
     warns(&loaded, "zookeeper.connection.timeout.ms is ignored");
     warns(&loaded, "broker.id is the old name; used as node.id=0");
-    bad(
-        &edited(KRAFT_SERVER, &["broker.id=7"]),
-        &["You must set `node.id` to the same value as `broker.id`.", "7"],
-    );
-    assert!(good(&edited(KRAFT_SERVER, &["broker.id=1"])).config.node_id == 1);
+    bad(&server(&["broker.id=7"]))
+        .reports("You must set `node.id` to the same value as `broker.id`.")
+        .reports("7");
+    assert!(good(&server(&["broker.id=1"])).config.node_id == 1);
 }
 
 /// A file of the ZooKeeper era.
@@ -255,7 +242,7 @@ fn zookeeper_keys_beside_kraft_keys_are_ignored() {
 fn a_zookeeper_era_file_is_explained() {
     let text =
         "broker.id=1\nlisteners=PLAINTEXT://:9091\nlog.dirs=/tmp/broker1\nzookeeper.connect=localhost:2181\n";
-    bad(text, &["ZooKeeper-era file", "process.roles"]);
+    bad(text).reports("ZooKeeper-era file").reports("process.roles");
     let migrated =
         ottla_config::node::migrate(&ottla_config::Properties::parse("old", text.as_bytes()).unwrap())
             .unwrap();
@@ -269,9 +256,9 @@ fn a_zookeeper_era_file_is_explained() {
 #[test]
 fn the_number_of_controllers_is_commented() {
     warns(&good(KRAFT_SERVER), "no fault tolerance for metadata");
-    let two = good(&edited(KRAFT_SERVER, &["controller.quorum.voters=1@a:9093,2@b:9095"]));
+    let two = good(&server(&["controller.quorum.voters=1@a:9093,2@b:9095"]));
     warns(&two, "2 controllers tolerate no failure; use 1 or 3");
-    let four = good(&edited(KRAFT_SERVER, &["controller.quorum.voters=1@a:9093,2@b:1,3@c:1,4@d:1"]));
+    let four = good(&server(&["controller.quorum.voters=1@a:9093,2@b:1,3@c:1,4@d:1"]));
     warns(&four, "4 controllers tolerate 1 failure; use 3 or 5");
 }
 
@@ -297,93 +284,64 @@ fn a_controller_alone() {
     let snippet = "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://controller1.example.com:9093\n\
                    controller.quorum.voters=1@controller1.example.com:9093,2@controller2.example.com:9093,\
                    3@controller3.example.com:9093\n";
-    bad(
-        snippet,
-        &[
-            "controller.listener.names is missing",
-            "add controller.listener.names=CONTROLLER",
-            "Missing required",
-        ],
-    );
+    bad(snippet)
+        .reports("controller.listener.names is missing")
+        .reports("add controller.listener.names=CONTROLLER")
+        .reports("Missing required");
     let config = good(&format!("{snippet}controller.listener.names=CONTROLLER\n")).config;
     assert!(!config.roles.broker);
     assert_eq!(config.listeners.brokers().count(), 0);
     assert!(config.listeners.advertised.is_empty());
-    bad(
-        &edited(KRAFT_CONTROLLER, &["listeners=CONTROLLER://:9093,PLAINTEXT://:9092"]),
-        &[
-            "The listeners config must only contain KRaft controller listeners from controller.listener.names when \
-           process.roles=controller",
-        ],
+    bad(&edited(KRAFT_CONTROLLER, &["listeners=CONTROLLER://:9093,PLAINTEXT://:9092"])).reports(
+        "The listeners config must only contain KRaft controller listeners from \
+         controller.listener.names when process.roles=controller",
     );
-    bad(
-        &edited(KRAFT_CONTROLLER, &["node.id=9"]),
-        &[
-            "If process.roles contains the 'controller' role, the node id 9 must be included in the set of voters \
-           controller.quorum.voters=Set(1)",
-        ],
+    bad(&edited(KRAFT_CONTROLLER, &["node.id=9"])).reports(
+        "If process.roles contains the 'controller' role, the node id 9 must be included in the set of \
+         voters controller.quorum.voters=Set(1)",
     );
-    bad(
-        &edited(KRAFT_CONTROLLER, &["listeners=PLAINTEXT://:9093"]),
-        &[
-            "controller.listener.names must only contain values appearing in the 'listeners' configuration when \
-           running the KRaft controller role",
-        ],
+    bad(&edited(KRAFT_CONTROLLER, &["listeners=PLAINTEXT://:9093"])).reports(
+        "controller.listener.names must only contain values appearing in the 'listeners' configuration \
+         when running the KRaft controller role",
     );
 }
 
 /// A value for one listener alone.
 #[test]
 fn a_value_for_one_listener_is_refused_by_the_name_that_was_written() {
-    let text = edited(KRAFT_SERVER, &["listener.name.plaintext.max.connections=many"]);
+    let text = server(&["listener.name.plaintext.max.connections=many"]);
     let line = line_of(&text, "listener.name.plaintext.max.connections");
-    bad(
-        &text,
-        &[
-            &format!("server.properties:{line}"),
-            "listener.name.plaintext.max.connections must be ",
-            "got 'many'",
-        ],
-    );
+    bad(&text)
+        .reports(&format!("server.properties:{line}"))
+        .reports("listener.name.plaintext.max.connections must be ")
+        .reports("got 'many'");
 }
 
 /// Two listeners on one port.
 #[test]
 fn a_port_used_twice_is_named() {
-    bad(
-        &edited(KRAFT_SERVER, &["listeners=PLAINTEXT://:9093,CONTROLLER://:9093"]),
-        &[
-            "port 9093 is used by two listeners: PLAINTEXT and CONTROLLER",
-            "Each listener must have a different port",
-        ],
-    );
-    good(&edited(
-        KRAFT_SERVER,
-        &[
-            "listeners=PLAINTEXT://127.0.0.1:9092,SSL://[::1]:9092,CONTROLLER://:9093",
-            "advertised.listeners=PLAINTEXT://localhost:9092",
-        ],
-    ));
-    bad(
-        &edited(KRAFT_SERVER, &["listeners=PLAINTEXT://:9092,PLAINTEXT://:9094,CONTROLLER://:9093"]),
-        &["Each listener must have a different name"],
-    );
+    bad(&server(&["listeners=PLAINTEXT://:9093,CONTROLLER://:9093"]))
+        .reports("port 9093 is used by two listeners: PLAINTEXT and CONTROLLER")
+        .reports("Each listener must have a different port");
+    good(&server(&[
+        "listeners=PLAINTEXT://127.0.0.1:9092,SSL://[::1]:9092,CONTROLLER://:9093",
+        "advertised.listeners=PLAINTEXT://localhost:9092",
+    ]));
+    bad(&server(&["listeners=PLAINTEXT://:9092,PLAINTEXT://:9094,CONTROLLER://:9093"]))
+        .reports("Each listener must have a different name");
 }
 
 /// Two brokers and one controller of the lecture.
 #[test]
 fn the_lecture_with_two_brokers() {
-    let first = edited(
-        KRAFT_SERVER,
-        &[
-            "process.roles=broker, controller",
-            "controller.quorum.voters=1@192.168.56.101:9093",
-            "num.partitions=2",
-            "default.replication.factor=2",
-            "num.recovery.threads.per.data.dir=1",
-            "offsets.topic.replication.factor=2",
-        ],
-    )
+    let first = server(&[
+        "process.roles=broker, controller",
+        "controller.quorum.voters=1@192.168.56.101:9093",
+        "num.partitions=2",
+        "default.replication.factor=2",
+        "num.recovery.threads.per.data.dir=1",
+        "offsets.topic.replication.factor=2",
+    ])
     .replace("advertised.listeners=", "advertised.listener=");
     let line = line_of(&first, "advertised.listener");
     let loaded = good(&first);
@@ -411,46 +369,35 @@ fn the_lecture_with_two_brokers() {
     assert!(!config.roles.controller);
     assert_eq!(config.listeners.bound.len(), 1);
     assert_eq!(config.quorum.voters[0].to_string(), "1@192.168.56.101:9093");
-    bad(
-        &edited(&second, &["controller.quorum.voters=1@192.168.56.101:9093,2@192.168.57.101:9093"]),
-        &[
-            "If process.roles contains just the 'broker' role, the node id 2 must not be included in the set of voters \
-             controller.quorum.voters=Set(1, 2)",
-            "next: write process.roles=broker,controller if",
-        ],
+    bad(&edited(&second, &["controller.quorum.voters=1@192.168.56.101:9093,2@192.168.57.101:9093"]))
+        .reports(
+            "If process.roles contains just the 'broker' role, the node id 2 must not be included in the \
+             set of voters controller.quorum.voters=Set(1, 2)",
+        )
+        .reports("next: write process.roles=broker,controller if");
+    bad(&without(&second, "controller.listener.names")).reports("add controller.listener.names=CONTROLLER");
+    bad(&edited(&second, &["listeners=PLAINTEXT://:9092,CONTROLLER://:9093"])).reports(
+        "controller.listener.names must not contain a value appearing in the 'listeners' configuration \
+         when running KRaft with just the broker role",
     );
-    bad(&without(&second, "controller.listener.names"), &["add controller.listener.names=CONTROLLER"]);
-    bad(
-        &edited(&second, &["listeners=PLAINTEXT://:9092,CONTROLLER://:9093"]),
-        &[
-            "controller.listener.names must not contain a value appearing in the 'listeners' configuration when running \
-           KRaft with just the broker role",
-        ],
-    );
-    bad(
-        &without(&second, "controller.quorum.voters"),
-        &[
-            "If using process.roles, either controller.quorum.bootstrap.servers must contain the set of bootstrap \
-           controllers or controller.quorum.voters must contain a parseable set of controllers.",
-        ],
+    bad(&without(&second, "controller.quorum.voters")).reports(
+        "If using process.roles, either controller.quorum.bootstrap.servers must contain the set of \
+         bootstrap controllers or controller.quorum.voters must contain a parseable set of controllers.",
     );
 }
 
 /// As many replicas in sync as there are, and a flush after every few records.
 #[test]
 fn durability_settings_are_honoured_and_commented() {
-    let loaded = good(&edited(
-        KRAFT_SERVER,
-        &[
-            "log.flush.interval.messages=2",
-            "transaction.state.log.replication.factor=3",
-            "transaction.state.log.min.isr=3",
-        ],
-    ));
+    let loaded = good(&server(&[
+        "log.flush.interval.messages=2",
+        "transaction.state.log.replication.factor=3",
+        "transaction.state.log.min.isr=3",
+    ]));
     assert_eq!(loaded.config.topic_defaults.flush_messages, 2);
     warns(&loaded, "log.flush.interval.messages=2");
     warns(&loaded, "any broker that is down stops transactions");
-    let max = good(&edited(KRAFT_SERVER, &["log.flush.interval.messages=9223372036854775807"]));
+    let max = good(&server(&["log.flush.interval.messages=9223372036854775807"]));
     assert_eq!(max.config.topic_defaults.flush_messages, i64::MAX);
 }
 
@@ -478,7 +425,7 @@ fn overrides_and_the_environment_win_in_their_order() {
 
 #[test]
 fn every_error_is_reported_at_once_in_the_order_of_the_file() {
-    let text = edited(KRAFT_SERVER, &["num.partitions=many", "node.id=-1", "log.retention.hours=x"]);
+    let text = server(&["num.partitions=many", "node.id=-1", "log.retention.hours=x"]);
     let problems = load(&text).unwrap_err();
     let keys: Vec<&str> = problems.errors.iter().filter_map(|error| error.key.as_deref()).collect();
     assert_eq!(keys, ["node.id", "num.partitions", "log.retention.hours"]);
@@ -486,13 +433,12 @@ fn every_error_is_reported_at_once_in_the_order_of_the_file() {
 
 #[test]
 fn units_of_time_have_their_precedence() {
-    let retention = |edits: &[&str]| good(&edited(KRAFT_SERVER, edits)).config.topic_defaults.retention_ms;
+    let retention = |edits: &[&str]| good(&server(edits)).config.topic_defaults.retention_ms;
     assert_eq!(retention(&["log.retention.minutes=2"]), 120_000);
     assert_eq!(retention(&["log.retention.minutes=2", "log.retention.ms=5"]), 5);
     assert_eq!(retention(&["log.retention.hours=-1"]), -1);
-    bad(&edited(KRAFT_SERVER, &["log.retention.ms=0"]), &["log.retention.ms must be unlimited (-1) or"]);
-    let flush =
-        good(&edited(KRAFT_SERVER, &["log.flush.scheduler.interval.ms=7"])).config.topic_defaults.flush_ms;
+    bad(&server(&["log.retention.ms=0"])).reports("log.retention.ms must be unlimited (-1) or");
+    let flush = good(&server(&["log.flush.scheduler.interval.ms=7"])).config.topic_defaults.flush_ms;
     assert_eq!(flush, 7);
 }
 
@@ -505,36 +451,29 @@ fn duplicates_and_unknown_keys_are_warned() {
     assert_eq!(loaded.config.topics.partitions, 9);
     warns(&loaded, "num.partitions is set again in line");
     warns(&loaded, "unknown key my.own.thing");
-    warns(
-        &good(&edited(KRAFT_SERVER, &["sasl.kerberos.service.name=kafka"])),
-        "sasl.kerberos.service.name is accepted and waits for Kerberos",
-    );
-    warns(
-        &good(&edited(KRAFT_SERVER, &["queued.max.requests=9"])),
-        "queued.max.requests is accepted and has no effect",
-    );
-    let secret = good(&edited(KRAFT_SERVER, &["my.password=hunter2"]));
+    let loaded = good(&server(&["sasl.kerberos.service.name=kafka"]));
+    warns(&loaded, "sasl.kerberos.service.name is accepted and waits for Kerberos");
+    let loaded = good(&server(&["queued.max.requests=9"]));
+    warns(&loaded, "queued.max.requests is accepted and has no effect");
+    let secret = good(&server(&["my.password=hunter2"]));
     assert!(secret.warnings.iter().all(|warning| !warning.to_string().contains("hunter2")));
 }
 
 /// Unsupported features: Java classes, and tiered storage without a store.
 #[test]
 fn unsupported_features_are_reported() {
-    let loaded = good(&edited(
-        KRAFT_SERVER,
-        &["authorizer.class.name=com.example.Authorizer", "remote.log.storage.system.enable=true"],
-    ));
+    let loaded = good(&server(&[
+        "authorizer.class.name=com.example.Authorizer",
+        "remote.log.storage.system.enable=true",
+    ]));
     let all = loaded.unserved.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
     assert!(all.contains("com.example.Authorizer requires a Java class"), "{all}");
     assert!(all.contains("no store is configured"), "{all}");
-    warns(&good(&edited(KRAFT_SERVER, &["super.users=User:admin"])), "super.users has no effect");
-    let secured = good(&edited(
-        KRAFT_SERVER,
-        &[
-            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            "super.users=User:admin",
-        ],
-    ));
+    warns(&good(&server(&["super.users=User:admin"])), "super.users has no effect");
+    let secured = good(&server(&[
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:admin",
+    ]));
     assert!(secured.unserved.is_empty());
 }
 
