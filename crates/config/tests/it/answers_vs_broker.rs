@@ -4,16 +4,17 @@
 //! `KAFKA_LIBS=<directory of Kafka's jars> cargo test -p ottla-config --test it answers_vs_broker -- --ignored`
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use ottla_config::alter::{Change, Operation, apply, validate};
 use ottla_config::describe::{ConfigEntry, EffectiveConfig, describe_client_metrics, effective_topic};
 use ottla_config::keys::is_since_4_4;
 use ottla_config::{BrokerConfigs, ConfigError, NodeConfig, Overrides, Resource};
+
+use crate::jvm;
 
 /// Lines of the file that are not defaults, of every kind that DescribeConfigs treats in a way of its own.
 const FILE: &str = "\
@@ -169,12 +170,6 @@ fn free_ports() -> [u16; 2] {
     [(); 2].map(|()| free.next().expect("a port is free"))
 }
 
-fn java(libs: &str) -> Command {
-    let mut command = Command::new("java");
-    command.args(["-Xmx512m", "-cp", libs]);
-    command
-}
-
 /// Starts Apache Kafka on a fresh directory; gives its client port and the file it was started with.
 fn start(libs: &str, dir: &Path) -> (Node, u16, String) {
     let [port, controller] = free_ports();
@@ -187,17 +182,12 @@ fn start(libs: &str, dir: &Path) -> (Node, u16, String) {
     let file = dir.join("server.properties");
     std::fs::write(&file, &text).expect("the directory is writable");
     let file = file.to_str().expect("the path is UTF-8");
-    let quiet = || (Stdio::null(), Stdio::null());
+    let spawn = |args: &[&str]| {
+        jvm::java(libs).args(args).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("java starts")
+    };
     let format = ["kafka.tools.StorageTool", "format", "-t", "L5PYZLFDQZGPtCwp-Yj2lg", "-c", file];
-    let status = java(libs).args(format).stdout(quiet().0).stderr(quiet().1).status().expect("java starts");
-    assert!(status.success(), "Kafka formats the directory");
-    let child = java(libs)
-        .args(["kafka.Kafka", file])
-        .stdout(quiet().0)
-        .stderr(quiet().1)
-        .spawn()
-        .expect("java starts");
-    let node = Node(child);
+    assert!(spawn(&format).wait().expect("java ends").success(), "Kafka formats the directory");
+    let node = Node(spawn(&["kafka.Kafka", file]));
     let started = Instant::now();
     while TcpStream::connect(("127.0.0.1", port)).is_err() {
         assert!(started.elapsed() < Duration::from_secs(180), "Kafka listens");
@@ -207,18 +197,7 @@ fn start(libs: &str, dir: &Path) -> (Node, u16, String) {
 }
 
 fn ask(libs: &str, port: u16, questions: &str) -> Vec<String> {
-    let source = format!("{}/tests/java/AdminReference.java", env!("CARGO_MANIFEST_DIR"));
-    let mut child = java(libs)
-        .args([&source, &format!("127.0.0.1:{port}")])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::inherit())
-        .spawn()
-        .expect("java starts");
-    child.stdin.take().expect("stdin is piped").write_all(questions.as_bytes()).expect("java reads");
-    let output = child.wait_with_output().expect("java ends");
-    assert!(output.status.success(), "the Java program succeeds");
-    let text = String::from_utf8(output.stdout).expect("java writes UTF-8");
+    let text = jvm::run(libs, "AdminReference.java", &[&format!("127.0.0.1:{port}")], questions.as_bytes());
     let mut answers: Vec<String> = text.split("\n.\n").map(str::to_owned).collect();
     answers.pop();
     answers
@@ -368,8 +347,7 @@ fn unwrapped(answer: &str) -> String {
 #[test]
 #[ignore = "needs a JDK and Apache Kafka's jars"]
 fn answers_are_kafkas() {
-    let libs = std::env::var("KAFKA_LIBS").expect("set KAFKA_LIBS to the directory of Apache Kafka's jars");
-    let libs = format!("{libs}/*");
+    let libs = jvm::libs();
     let dir = std::env::temp_dir().join(format!("ottla-config-reference-{}", std::process::id()));
     std::fs::create_dir_all(&dir).expect("the temporary directory is writable");
     let (node, port, text) = start(&libs, &dir);
@@ -405,17 +383,12 @@ fn answers_are_kafkas() {
         let is_newer = |line: &str| line.split(['=', '\t', ' ']).next().is_some_and(is_since_4_4);
         ours.retain(|line| !is_newer(line) || theirs.contains(line));
         let question = question.replace('\t', " ");
-        differences.extend(
-            theirs
-                .iter()
-                .filter(|line| !ours.contains(line))
-                .map(|line| format!("{question}\n    kafka: {line}")),
-        );
-        differences.extend(
-            ours.iter()
-                .filter(|line| !theirs.contains(line))
-                .map(|line| format!("{question}\n    ours:  {line}")),
-        );
+        for line in theirs.iter().filter(|line| !ours.contains(line)) {
+            differences.push(format!("{question}\n    kafka: {line}"));
+        }
+        for line in ours.iter().filter(|line| !theirs.contains(line)) {
+            differences.push(format!("{question}\n    ours:  {line}"));
+        }
     }
     assert!(differences.is_empty(), "\n{}", differences.join("\n"));
 }

@@ -3,10 +3,9 @@
 //!
 //! `KAFKA_LIBS=<directory of Kafka's jars> cargo test -p ottla-config --test it files_vs_jar -- --ignored`
 
-use std::io::Write as _;
-use std::process::{Command, Stdio};
-
 use ottla_config::NodeConfig;
+
+use crate::jvm;
 
 const STOCK: [(&str, &str); 6] = [
     ("server", include_str!("../../../../config/server.properties")),
@@ -236,7 +235,6 @@ fn deliberate(edits: &str) -> Option<&'static str> {
 #[test]
 #[ignore = "needs a JDK and Apache Kafka's jars"]
 fn files_are_judged_as_kafka_judges_them() {
-    let libs = std::env::var("KAFKA_LIBS").expect("set KAFKA_LIBS to the directory of Apache Kafka's jars");
     let cases: Vec<(String, String)> = EDITS
         .lines()
         .map(|line| {
@@ -249,18 +247,7 @@ fn files_are_judged_as_kafka_judges_them() {
     for (_, text) in &cases {
         input.extend_from_slice(format!("{}\n{text}", text.len()).as_bytes());
     }
-    let source = format!("{}/tests/java/FileReference.java", env!("CARGO_MANIFEST_DIR"));
-    let mut child = Command::new("java")
-        .args(["-cp", &format!("{libs}/*"), &source])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .expect("java starts");
-    child.stdin.take().expect("stdin is piped").write_all(&input).expect("java reads");
-    let output = child.wait_with_output().expect("java ends");
-    assert!(output.status.success(), "the Java program succeeds");
-    let output = String::from_utf8(output.stdout).expect("java writes UTF-8");
+    let output = jvm::run(&jvm::libs(), "FileReference.java", &[], &input);
     let verdicts: Vec<&str> =
         output.lines().filter(|line| !line.contains(" WARN ") && !line.contains(" ERROR ")).collect();
     assert_eq!(verdicts.len(), cases.len(), "every file has a result");

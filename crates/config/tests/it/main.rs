@@ -5,6 +5,7 @@ mod as_people_write;
 mod changes;
 mod documented_support;
 mod files_vs_jar;
+mod jvm;
 #[path = "../../examples/keys.rs"]
 mod keys_doc;
 mod status_doc;

@@ -5,33 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::io::Write as _;
-use std::process::{Command, Stdio};
 
 use ottla_config::key::{Check, Fallback, Importance, Key, Update};
 use ottla_config::{Kind, Properties, keys};
 
-fn libs() -> String {
-    let libs = std::env::var("KAFKA_LIBS").expect("set KAFKA_LIBS to the directory of Apache Kafka's jars");
-    format!("{libs}/*")
-}
-
-fn java(source: &str, class_path: &str, input: &[u8]) -> String {
-    let source = format!("{}/tests/java/{source}", env!("CARGO_MANIFEST_DIR"));
-    let mut child = Command::new("java")
-        .args(["-cp", class_path, &source])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("java starts");
-    let mut stdin = child.stdin.take().expect("stdin is piped");
-    let input = input.to_vec();
-    let writer = std::thread::spawn(move || stdin.write_all(&input));
-    let output = child.wait_with_output().expect("java ends");
-    writer.join().expect("the writer ends").expect("java reads its input");
-    assert!(output.status.success(), "java failed");
-    String::from_utf8(output.stdout).expect("java writes UTF-8")
-}
+use crate::jvm;
 
 /// A number as Java prints it in a range.
 fn number(bound: f64) -> String {
@@ -121,7 +99,7 @@ fn table_equals_the_jar() {
             ours.push(format!("group-synonym\t{}\t{}", key.name, synonym.name));
         }
     }
-    let dump = java("ConfigDump.java", &libs(), b"");
+    let dump = jvm::run(&jvm::libs(), "ConfigDump.java", &[], b"");
     let mut theirs: Vec<&str> = dump.lines().collect();
     // Apache Kafka 4.3 does not have these yet.
     if !dump.contains("errors.deadletterqueue.") {
@@ -174,7 +152,7 @@ fn the_parser_reads_what_java_reads() {
         input.extend_from_slice(format!("{}\n", document.len()).as_bytes());
         input.extend_from_slice(document);
     }
-    let output = java("PropertiesDump.java", ".", &input);
+    let output = jvm::run(".", "PropertiesDump.java", &[], &input);
     let mut theirs = output.split(".\n");
     let hex = |text: &str| {
         text.encode_utf16().fold(String::new(), |mut out, unit| {
