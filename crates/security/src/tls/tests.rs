@@ -3,13 +3,39 @@
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::Acceptor;
-use rustls::{CertificateError, ClientConnection, Error, HandshakeKind, ServerConnection};
+use rustls::{CertificateError, ClientConnection, ConnectionCommon, Error, HandshakeKind, ServerConnection};
 
 use super::*;
 use crate::stores::test_settings as settings;
 
 const JAVA: &str = "keystore.location=$java.p12 keystore.password=store-secret";
 const TRUST: &str = "truststore.location=$trust.jks endpoint.identification.algorithm=https";
+
+/// Passes all that one side has to send to the other side, and returns the receiver's error.
+fn deliver<A, B>(from: &mut ConnectionCommon<A>, to: &mut ConnectionCommon<B>) -> Result<(), Error> {
+    let mut bytes = Vec::new();
+    while from.wants_write() {
+        from.write_tls(&mut bytes).unwrap();
+    }
+    let mut rest = &bytes[..];
+    while !rest.is_empty() {
+        to.read_tls(&mut rest).unwrap();
+        to.process_new_packets()?;
+    }
+    Ok(())
+}
+
+/// Checks that a certificate is accepted only within its validity period.
+fn assert_validity_is_checked(verify: impl Fn(UnixTime) -> Result<(), Error>) {
+    use CertificateError::{ExpiredContext, NotValidYetContext};
+    assert_eq!(verify(time(2_000_000_000)), Ok(()));
+    assert!(matches!(verify(time(1_000_000_000)), Err(Error::InvalidCertificate(NotValidYetContext { .. }))));
+    assert!(matches!(verify(time(9_000_000_000)), Err(Error::InvalidCertificate(ExpiredContext { .. }))));
+}
+
+fn time(seconds: u64) -> UnixTime {
+    UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds))
+}
 
 /// Performs a handshake as a broker does.
 fn meet(
@@ -27,24 +53,8 @@ fn meet(
     let config = listener.for_client(&accepted.client_hello()).clone();
     let mut server = accepted.into_connection(config).map_err(|(error, _)| message("server", error))?;
     for _ in 0..4 {
-        let mut bytes = Vec::new();
-        while server.wants_write() {
-            server.write_tls(&mut bytes).unwrap();
-        }
-        let mut from = &bytes[..];
-        while !from.is_empty() {
-            client.read_tls(&mut from).unwrap();
-            client.process_new_packets().map_err(|error| message("client", error))?;
-        }
-        let mut bytes = Vec::new();
-        while client.wants_write() {
-            client.write_tls(&mut bytes).unwrap();
-        }
-        let mut from = &bytes[..];
-        while !from.is_empty() {
-            server.read_tls(&mut from).unwrap();
-            server.process_new_packets().map_err(|error| message("server", error))?;
-        }
+        deliver(&mut server, &mut client).map_err(|error| message("client", error))?;
+        deliver(&mut client, &mut server).map_err(|error| message("server", error))?;
     }
     assert!(!client.is_handshaking() && !server.is_handshaking());
     Ok(server)
@@ -68,22 +78,16 @@ fn server_is_verified_by_ca_and_host_name() {
     let requests_certificate = (JAVA, ClientAuth::None);
     assert_eq!(shake(requests_certificate, TRUST, "localhost"), Ok(None));
     assert_eq!(shake(requests_certificate, TRUST, "127.0.0.1"), Ok(None));
-    assert!(
-        shake(requests_certificate, TRUST, "example.com")
-            .unwrap_err()
-            .contains("client: invalid peer certificate")
-    );
+    let error = shake(requests_certificate, TRUST, "example.com").unwrap_err();
+    assert!(error.contains("client: invalid peer certificate"), "{error}");
     assert_eq!(
         shake(requests_certificate, "truststore.location=$trust.jks", "example.com"),
         Ok(None),
         "names are not compared"
     );
     let other = "truststore.type=PEM truststore.location=$self-signed.pem";
-    assert!(
-        shake(requests_certificate, other, "localhost")
-            .unwrap_err()
-            .contains("client: invalid peer certificate")
-    );
+    let error = shake(requests_certificate, other, "localhost").unwrap_err();
+    assert!(error.contains("client: invalid peer certificate"), "{error}");
     let jks = "keystore.location=$java.jks keystore.password=jks-secret key.password=key-secret enabled.protocols=TLSv1.2";
     assert_eq!(shake((jks, ClientAuth::None), TRUST, "localhost"), Ok(None));
 }
@@ -127,11 +131,8 @@ fn v1_certificates_work_for_clients_and_servers() {
             format!("{OLD} {OLD_TRUST} endpoint.identification.algorithm=https enabled.protocols={protocol}");
         let requests_certificate = (&*both, ClientAuth::Required);
         assert_eq!(shake(requests_certificate, &both, "localhost"), Ok(Some("CN=localhost".to_owned())));
-        assert!(
-            shake(requests_certificate, &both, "example.com")
-                .unwrap_err()
-                .starts_with("client: invalid peer")
-        );
+        let error = shake(requests_certificate, &both, "example.com").unwrap_err();
+        assert!(error.starts_with("client: invalid peer"), "{error}");
         let doubting = format!("{OLD} {TRUST}");
         let unknown = |peer_name| Err(format!("{peer_name}: invalid peer certificate: UnknownIssuer"));
         assert_eq!(shake(requests_certificate, &doubting, "localhost"), unknown("client"));
@@ -145,26 +146,14 @@ fn v1_certificate_is_checked_for_tampering_and_expiry() {
     let chain: Vec<Vec<u8>> = store.identities[0].key.cert.iter().map(|der| der.to_vec()).collect();
     let trust = TrustStore::load(&settings(OLD_TRUST)).unwrap();
     let verifier = verifier::Clients::new(&trust, true, &whole_provider());
-    let at = |own: &[u8], seconds| {
-        let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
-        verifier.verify_client_cert(&own.into(), &[chain[1].as_slice().into()], now).map(drop)
-    };
-    assert_eq!(at(&chain[0], 2_000_000_000), Ok(()));
-    assert!(matches!(
-        at(&chain[0], 1_000_000_000),
-        Err(Error::InvalidCertificate(CertificateError::NotValidYetContext { .. }))
-    ));
-    assert!(matches!(
-        at(&chain[0], 9_000_000_000),
-        Err(Error::InvalidCertificate(CertificateError::ExpiredContext { .. }))
-    ));
+    let issuers = [CertificateDer::from(chain[1].as_slice())];
+    let verify = |own: &[u8], now| verifier.verify_client_cert(&own.into(), &issuers, now).map(drop);
+    assert_validity_is_checked(|now| verify(&chain[0], now));
+    let now = time(2_000_000_000);
     for place in 0..chain[0].len() {
         let mut forged = chain[0].clone();
         forged[place] ^= 1;
-        assert!(
-            at(&forged, 2_000_000_000).is_err() && at(&forged[..place], 2_000_000_000).is_err(),
-            "{place}"
-        );
+        assert!(verify(&forged, now).is_err() && verify(&forged[..place], now).is_err(), "{place}");
     }
 }
 
@@ -173,26 +162,8 @@ fn certificate_validity_period_is_enforced() {
     let trust =
         TrustStore::load(&settings("truststore.type=PEM truststore.location=$self-signed.pem")).unwrap();
     let verifier = verifier::Servers::new(&trust, false, &whole_provider());
-    let at = |seconds| {
-        let (own, name) = (CertificateDer::from(trust.0[0].as_slice()), ServerName::try_from("x").unwrap());
-        verifier.verify_server_cert(
-            &own,
-            &[],
-            &name,
-            &[],
-            UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds)),
-        )
-    };
-    assert!(at(2_000_000_000).is_ok());
-    let refused = |seconds| at(seconds).unwrap_err();
-    assert!(matches!(
-        refused(1_000_000_000),
-        Error::InvalidCertificate(CertificateError::NotValidYetContext { .. })
-    ));
-    assert!(matches!(
-        refused(9_000_000_000),
-        Error::InvalidCertificate(CertificateError::ExpiredContext { .. })
-    ));
+    let (own, name) = (CertificateDer::from(trust.0[0].as_slice()), ServerName::try_from("x").unwrap());
+    assert_validity_is_checked(|now| verifier.verify_server_cert(&own, &[], &name, &[], now).map(drop));
 }
 
 #[test]
