@@ -23,8 +23,7 @@ async fn batches_before_a_corrupt_one_are_served() {
         |log, at| log.truncate(at + 100),
     ];
     for damage in damages {
-        let fixture = Fixture::new();
-        let storage = fixture.open("");
+        let (fixture, storage) = Fixture::opened("");
         let sample = sample(0, &[3000; 60]).upload(&storage).await;
         let key = fixture.store.edit(".log", |log| damage(log, sample.positions[30]));
         let (bytes, error) = sample.consume(&storage).await;
@@ -36,8 +35,7 @@ async fn batches_before_a_corrupt_one_are_served() {
 
 #[tokio::test]
 async fn a_consumer_can_skip_to_the_offset_in_the_error() {
-    let fixture = Fixture::new();
-    let storage = fixture.open("");
+    let (fixture, storage) = Fixture::opened("");
     let sample = sample(0, &[3000; 60]).upload(&storage).await;
     fixture.store.edit(".log", |log| log[100] ^= 1);
     let message = sample.consume(&storage).await.1.unwrap().to_string();
@@ -48,8 +46,7 @@ async fn a_consumer_can_skip_to_the_offset_in_the_error() {
 #[tokio::test]
 async fn errors_are_cached_briefly_and_repairs_are_noticed() {
     let case = async |suffix, form, kind| {
-        let fixture = Fixture::new();
-        let storage = fixture.open(form);
+        let (fixture, storage) = Fixture::opened(form);
         let sample = sample(0, &[3000; 30]).upload(&storage).await;
         let (key, intact) = fixture.store.find(suffix);
         fixture.store.edit(suffix, |bytes| bytes[0] ^= 1);
@@ -131,8 +128,7 @@ async fn arbitrary_custom_metadata_falls_back_to_the_configured_key() {
 
 #[tokio::test]
 async fn verify_reports_missing_and_orphaned_objects() {
-    let fixture = Fixture::new();
-    let storage = fixture.open("key.prefix=a/");
+    let (fixture, storage) = Fixture::opened("key.prefix=a/");
     storage.check(1).await.unwrap();
     sample(0, &[1]).upload(&fixture.open("key.prefix=a/nested/")).await;
     let mut segments = Vec::new();

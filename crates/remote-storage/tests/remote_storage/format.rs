@@ -134,8 +134,7 @@ async fn messages_of_magic_0_round_trip() {
     let crc = ottla_records::crc::crc32(body).to_be_bytes();
     let log =
         (9072..9080i64).flat_map(|offset| [&offset.to_be_bytes()[..], &[0, 0, 0, 14], &crc, body].concat());
-    let fixture = Fixture::new();
-    let storage = fixture.open("storage.s3.multipart.upload.part.size=7");
+    let (_fixture, storage) = Fixture::opened("storage.s3.multipart.upload.part.size=7");
     with_log(log.collect()).upload(&storage).await.assert_readable(&storage).await;
 }
 
@@ -197,8 +196,7 @@ async fn impossible_manifests_are_rejected() {
         ("/segmentIndexes/offset/size", json!(u32::MAX)),
         ("/segmentIndexes/leaderEpoch", Value::Null),
     ] {
-        let fixture = Fixture::new();
-        let storage = fixture.open("");
+        let (fixture, storage) = Fixture::opened("");
         let sample = sample(0, &[50_000]).upload(&storage).await;
         fixture.edit_manifest(|manifest| *manifest.pointer_mut(pointer).unwrap() = value);
         let key = fixture.store.find(".rsm-manifest").0;

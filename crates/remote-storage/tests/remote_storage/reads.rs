@@ -63,8 +63,7 @@ async fn gaps_at_the_ends_of_a_segment_are_skipped() {
 
 #[tokio::test]
 async fn transaction_indexes_are_read_once_and_only_if_they_may_exist() {
-    let fixture = Fixture::new();
-    let storage = fixture.open("");
+    let (_fixture, storage) = Fixture::opened("");
     let mut without = sample(0, &[1]).segment;
     Arc::make_mut(&mut without).txn_index_empty = true;
     assert!(
@@ -86,8 +85,7 @@ async fn transaction_indexes_are_read_once_and_only_if_they_may_exist() {
 
 #[tokio::test]
 async fn a_load_outlives_its_callers_and_is_shared() {
-    let fixture = Fixture::new();
-    let storage = fixture.open("");
+    let (fixture, storage) = Fixture::opened("");
     let sample = sample(0, &[100]).upload(&storage).await;
     let poll = || storage.poll_read(&sample.request(0, 1), Waker::noop());
     fixture.store.hold(".log");
@@ -105,8 +103,7 @@ async fn a_load_outlives_its_callers_and_is_shared() {
 #[tokio::test]
 async fn read_ahead_hides_latency_within_and_across_segments() {
     for (count, batches) in [(1, 1000), (10, 100), (125, 8)] {
-        let fixture = Fixture::new();
-        let storage = fixture.open("ottla.tiered.cache.bytes=4194304");
+        let (_fixture, storage) = Fixture::opened("ottla.tiered.cache.bytes=4194304");
         let mut segments = Vec::new();
         for n in 0..count {
             segments
@@ -131,8 +128,8 @@ async fn read_ahead_hides_latency_within_and_across_segments() {
 
 #[tokio::test]
 async fn neighbouring_blocks_share_a_chunk() {
-    let fixture = Fixture::new();
-    let storage = fixture.open("compression.enabled=true chunk.size=131072 ottla.tiered.cache.bytes=4194304");
+    let (_fixture, storage) =
+        Fixture::opened("compression.enabled=true chunk.size=131072 ottla.tiered.cache.bytes=4194304");
     sample(0, &[5000; 1000]).upload(&storage).await.assert_readable(&storage).await;
     // 39 chunks, the manifest and the offset index.
     assert_eq!(storage.stats().get_requests, 41);
@@ -141,8 +138,7 @@ async fn neighbouring_blocks_share_a_chunk() {
 #[tokio::test]
 async fn many_cold_partitions_share_a_small_cache() {
     for form in &FORMS[..2] {
-        let fixture = Fixture::new();
-        let storage = fixture.open(form);
+        let (_fixture, storage) = Fixture::opened(form);
         let samples = join_all((0..100).map(|n| sample(n * 100, &[20_000; 7]).upload(&storage))).await;
         let mut peak = 0;
         let watch = async {
@@ -161,8 +157,7 @@ async fn many_cold_partitions_share_a_small_cache() {
 
 #[tokio::test]
 async fn loading_many_indexes_does_not_evict_a_segment_in_use() {
-    let fixture = Fixture::new();
-    let storage = fixture.open("");
+    let (fixture, storage) = Fixture::opened("");
     let hot = sample(0, &[100]).upload(&storage).await;
     hot.assert_readable(&storage).await;
     fixture.store.hold("get");
@@ -175,8 +170,7 @@ async fn loading_many_indexes_does_not_evict_a_segment_in_use() {
 
 #[tokio::test]
 async fn a_loaded_block_waits_for_its_reader() {
-    let fixture = Fixture::new();
-    let storage = fixture.open("");
+    let (fixture, storage) = Fixture::opened("");
     let mut waiting = join_all((0..100).map(|_| sample(0, &[60_000]).upload(&storage))).await;
     let start = std::time::Instant::now();
     until(async || {
@@ -194,8 +188,7 @@ async fn a_loaded_block_waits_for_its_reader() {
 
 #[tokio::test]
 async fn batches_larger_than_the_cache_are_loaded_one_at_a_time() {
-    let fixture = Fixture::new();
-    let storage = fixture.open("");
+    let (_fixture, storage) = Fixture::opened("");
     let samples = join_all((0..5).map(|_| sample(0, &[10, 2_000_000, 2_000_000, 10]).upload(&storage))).await;
     join_all(samples.iter().map(async |sample| {
         sample.assert_readable(&storage).await;
@@ -206,8 +199,7 @@ async fn batches_larger_than_the_cache_are_loaded_one_at_a_time() {
 
 #[tokio::test]
 async fn unsent_responses_are_counted_and_do_not_starve_others() {
-    let fixture = Fixture::new();
-    let storage = fixture.open("");
+    let (_fixture, storage) = Fixture::opened("");
     let mut unsent = Vec::new();
     for _ in 0..40 {
         let sample = sample(0, &[60_000, 100]).upload(&storage).await;

@@ -82,9 +82,8 @@ async fn a_completion_whose_response_is_lost_counts_only_if_the_object_exists() 
 
 #[tokio::test]
 async fn an_attempt_that_hangs_is_repeated() {
-    let fixture = Fixture::new();
-    let storage =
-        fixture.open("storage.s3.multipart.upload.part.size=1000 storage.s3.api.call.attempt.timeout=200");
+    let (fixture, storage) =
+        Fixture::opened("storage.s3.multipart.upload.part.size=1000 storage.s3.api.call.attempt.timeout=200");
     fixture.store.hold("#2 part");
     sample(0, &[2500]).upload(&storage).await.assert_readable(&storage).await;
     assert!(fixture.store.count(" part ") > 3);
@@ -98,22 +97,13 @@ async fn after_a_timeout_one_attempt_may_take_the_whole_configured_time() {
     storage.upload(&sample.segment, sample.data.clone()).await.unwrap_err();
     fixture.store.calls.lock().clear();
     storage.upload(&sample.segment, sample.data).await.unwrap_err();
-    assert_eq!(
-        fixture
-            .store
-            .calls
-            .lock()
-            .iter()
-            .filter(|call| call.contains(" put ") && call.ends_with(".log"))
-            .count(),
-        1
-    );
+    let calls = fixture.store.calls.lock();
+    assert_eq!(calls.iter().filter(|call| call.contains(" put ") && call.ends_with(".log")).count(), 1);
 }
 
 #[tokio::test]
 async fn an_upload_outlasts_more_failures_than_a_read() {
-    let fixture = Fixture::new();
-    let storage = fixture.open("key.prefix=hidden/ key.prefix.mask=true");
+    let (fixture, storage) = Fixture::opened("key.prefix=hidden/ key.prefix.mask=true");
     *fixture.store.failures.lock() = 6;
     let (sample, ()) = tokio::join!(sample(0, &[1]).upload(&storage), finishes(storage.persistent_failure()));
     *fixture.store.failures.lock() = 6;

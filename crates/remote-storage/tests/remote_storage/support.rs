@@ -140,6 +140,13 @@ impl Fixture {
         Fixture { store: Arc::default(), dir: tempfile::tempdir().unwrap() }
     }
 
+    /// Returns a new fixture and a storage opened on it.
+    pub(crate) fn opened(settings: &str) -> (Fixture, RemoteStorage) {
+        let fixture = Fixture::new();
+        let storage = fixture.open(settings);
+        (fixture, storage)
+    }
+
     /// Writes key pair 0 or 1, and returns its settings.
     pub(crate) fn key_pair(&self, number: usize) -> String {
         static KEYS: [OnceLock<PrivateDecryptingKey>; 2] = [const { OnceLock::new() }; 2];
