@@ -54,6 +54,10 @@ async fn read(servers: &str, group: &str, count: usize) -> Result<(Consumer, Vec
     Ok((consumer, values))
 }
 
+fn values(servers: &str, group: &str, count: usize) -> Result<Vec<String>> {
+    Ok(run(read(servers, group, count))?.1)
+}
+
 /// Returns a node's metadata, or `None` if it does not respond.
 fn metadata_of(cluster: &Cluster, id: i32) -> Option<View> {
     let servers = cluster.bootstrap_servers();
@@ -85,8 +89,7 @@ fn acknowledged_records_survive_a_killed_node() -> Result<()> {
         run(send(&servers, value))?;
         cluster.restart(id)?;
     }
-    let (_, values) = run(read(&servers, "readers", 4))?;
-    assert_eq!(values, ["one", "two", "three", "four"]);
+    assert_eq!(values(&servers, "readers", 4)?, ["one", "two", "three", "four"]);
     assert!(matches!(cluster.node(7), Err(Error::NoNode(7))));
     Ok(())
 }
@@ -102,8 +105,7 @@ fn a_single_node_comes_back_with_its_data() -> Result<()> {
     cluster.restart(1)?;
     run(send(&servers, "two"))?;
     cluster.restart(1)?;
-    let (_, values) = run(read(&servers, "readers", 2))?;
-    assert_eq!(values, ["one", "two"]);
+    assert_eq!(values(&servers, "readers", 2)?, ["one", "two"]);
     Ok(())
 }
 
@@ -114,8 +116,7 @@ fn cluster_recovers_from_a_full_outage() -> Result<()> {
     run(send(&servers, "one"))?;
     cluster.node_ids().into_iter().try_for_each(|id| cluster.kill(id))?;
     cluster.restart_all()?;
-    let (_, values) = run(read(&servers, "readers", 1))?;
-    assert_eq!(values, ["one"]);
+    assert_eq!(values(&servers, "readers", 1)?, ["one"]);
     Ok(())
 }
 
@@ -148,8 +149,7 @@ fn advance_time_expires_records_and_sessions() -> Result<()> {
     drop(run(read(&servers, "readers", 1))?);
     cluster.advance_time(Duration::from_secs(8 * 86_400));
     run(send(&servers, "new"))?;
-    let (_, values) = run(read(&servers, "others", 1))?;
-    assert_eq!(values, ["new"], "records are kept for seven days");
+    assert_eq!(values(&servers, "others", 1)?, ["new"], "records are kept for seven days");
     run(read(&servers, "readers", 1))?;
     Ok(())
 }
@@ -168,8 +168,7 @@ fn full_disk_moves_leadership_to_another_node() -> Result<()> {
     until(&cluster, 1, "leadership moves", |view| leader(view).filter(|id| *id != full))?;
     run(send(&servers, "two"))?;
     cluster.free_disk(full)?;
-    let (_, values) = run(read(&servers, "readers", 2))?;
-    assert_eq!(values, ["one", "two"]);
+    assert_eq!(values(&servers, "readers", 2)?, ["one", "two"]);
     Ok(())
 }
 
@@ -224,8 +223,7 @@ fn paused_node_fails_over_and_rejoins() -> Result<()> {
         run(send(&servers, "more"))?;
         cluster.resume(id)?;
     }
-    let (_, values) = run(read(&servers, "readers", 4))?;
-    assert_eq!(values, ["one", "more", "more", "more"]);
+    assert_eq!(values(&servers, "readers", 4)?, ["one", "more", "more", "more"]);
     Ok(())
 }
 
@@ -244,7 +242,6 @@ fn isolated_node_is_fenced_and_rejoins() -> Result<()> {
             until(&cluster, queried, "the node rejoins", |view| (view.brokers == [1, 2, 3]).then_some(()))?;
         }
     }
-    let (_, values) = run(read(&servers, "readers", 3))?;
-    assert_eq!(values, ["one", "more", "more"]);
+    assert_eq!(values(&servers, "readers", 3)?, ["one", "more", "more"]);
     Ok(())
 }
