@@ -63,20 +63,27 @@ fn exchange_matches_the_rfc_example() {
     assert!(proven.verify(b"v=AAAA").is_err() && proven.verify(b"e=other-error").is_err());
 }
 
+/// Runs a whole exchange. Returns the user and, for a delegation token, its lifetime.
+fn exchange(
+    hash: Hash,
+    client: Client,
+    users: &dyn Users,
+) -> Result<(String, Option<i64>), AuthenticationError> {
+    let mut server = Server::new(hash, "server".to_owned());
+    let Step::Challenge(challenge) = server.receive(&client.first(), users, b"decoy")? else {
+        panic!("nobody is let in by a name")
+    };
+    let (last, proven) = client.respond(&challenge)?;
+    match server.receive(&last, users, b"decoy")? {
+        Step::Done { answer, user, token_ms } => proven.verify(&answer).map(|()| (user, token_ms)),
+        Step::Challenge(_) => panic!("two messages are all"),
+    }
+}
+
 /// Authenticates with extensions that are signed but otherwise ignored.
 fn log_in(hash: Hash, user: &str, password: &str) -> Result<String, AuthenticationError> {
     let users = One("a,b", hash, credential(hash, "right", b"salt", 4096));
-    let mut server = Server::new(hash, "server".to_owned());
-    let client = Client::new(hash, user, password, "client");
-    let challenge = match server.receive(&client.first(), &users, b"decoy")? {
-        Step::Challenge(challenge) => challenge,
-        Step::Done { .. } => panic!("nobody is let in by a name"),
-    };
-    let (last, proven) = client.respond(&challenge)?;
-    match server.receive(&last, &users, b"decoy")? {
-        Step::Done { answer, user, .. } => proven.verify(&answer).map(|()| user),
-        Step::Challenge(_) => panic!("two messages are all"),
-    }
+    exchange(hash, Client::new(hash, user, password, "client"), &users).map(|(user, _)| user)
 }
 
 #[test]
@@ -136,17 +143,7 @@ impl Users for TokenOwner {
 
 #[test]
 fn delegation_token_authenticates_as_its_owner() {
-    let log_in = |client: Client| {
-        let mut server = Server::new(Hash::Sha512, "server".to_owned());
-        let Step::Challenge(challenge) = server.receive(&client.first(), &TokenOwner, b"")? else {
-            panic!("a challenge")
-        };
-        let (last, proven) = client.respond(&challenge)?;
-        match server.receive(&last, &TokenOwner, b"")? {
-            Step::Done { answer, user, token_ms } => proven.verify(&answer).map(|()| (user, token_ms)),
-            Step::Challenge(_) => panic!("two messages are all"),
-        }
-    };
+    let log_in = |client| exchange(Hash::Sha512, client, &TokenOwner);
     let client = |id: &str, password: &str| Client::new(Hash::Sha512, id, password, "client");
     assert_eq!(log_in(client("id", "hmac").by_token()), Ok(("bob".to_owned(), Some(7))));
     assert!(log_in(client("id", "hmac")).is_err(), "it is no user's password");
