@@ -3,13 +3,15 @@
 
 use bytes::Bytes;
 use ottla_groups::{Client, Config, Effect, Record, Request, Response, Shard};
-use ottla_protocol::messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
+use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla_protocol::messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
+use ottla_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use uuid::Uuid;
+
+use crate::support::requests::{join_group, sync_group};
 
 /// Key and value, in the order of the log.
 const WRITTEN_BY_KAFKA: [(&[u8], &[u8]); 5] = [
@@ -79,21 +81,9 @@ impl Run {
     }
 
     fn join(&mut self, now_ms: i64, member_id: &str) {
-        let request = JoinGroupRequest {
-            group_id: "classic1".into(),
-            session_timeout_ms: 45_000,
-            rebalance_timeout_ms: 300_000,
-            member_id: member_id.into(),
-            protocol_type: "consumer".into(),
-            protocols: vec![
-                JoinGroupRequestProtocol { name: "range".into(), metadata: Bytes::from_static(SUBSCRIPTION) },
-                JoinGroupRequestProtocol {
-                    name: "cooperative-sticky".into(),
-                    metadata: Bytes::from_static(b"not chosen"),
-                },
-            ],
-            ..Default::default()
-        };
+        let mut request = join_group("classic1", member_id, SUBSCRIPTION);
+        let metadata = Bytes::from_static(b"not chosen");
+        request.protocols.push(JoinGroupRequestProtocol { name: "cooperative-sticky".into(), metadata });
         let fresh = Uuid::parse_str("007bf5ef-5a21-4cfe-b239-aeafb7ea3b3b").unwrap();
         self.send(now_ms, Request::JoinGroup { request, fresh });
     }
@@ -110,18 +100,7 @@ fn same_requests_write_the_same_bytes_as_kafka() {
     run.carry_out(1_795_230_957_094);
     let assignment =
         SyncGroupRequestAssignment { member_id: MEMBER.into(), assignment: Bytes::from_static(ASSIGNMENT) };
-    run.send(
-        1_795_230_957_100,
-        Request::SyncGroup(SyncGroupRequest {
-            group_id: "classic1".into(),
-            generation_id: 1,
-            member_id: MEMBER.into(),
-            protocol_type: Some("consumer".into()),
-            protocol_name: Some("range".into()),
-            assignments: vec![assignment],
-            ..Default::default()
-        }),
-    );
+    run.send(1_795_230_957_100, sync_group("classic1", MEMBER, 1, vec![assignment]));
     let partition =
         |partition_index, committed_offset, committed_leader_epoch| OffsetCommitRequestPartition {
             partition_index,

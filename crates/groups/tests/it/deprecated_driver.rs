@@ -6,10 +6,9 @@ use ottla_groups::{
     Client, Config, Journal, Keeper, Moment, Request, Response, Said, Token, TransactionCheck,
 };
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::offset_commit_request::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
 use ottla_records::{Batch, Decompressor};
+
+use crate::support::requests::offset_commit;
 
 const NOW: Moment = Moment { running_ms: 5, wall_ms: 1_000 };
 
@@ -55,17 +54,8 @@ fn settle(driver: &mut Keeper, log: &mut Memory) -> Vec<(Token, i16)> {
 }
 
 fn commit(driver: &mut Keeper, token: Token) {
-    let partitions = vec![OffsetCommitRequestPartition { committed_offset: 7, ..Default::default() }];
-    let topic = OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() };
-    let request = OffsetCommitRequest {
-        group_id: "g".into(),
-        generation_id_or_member_epoch: -1,
-        retention_time_ms: -1,
-        topics: vec![topic],
-        ..Default::default()
-    };
     let client = Client { id: "c", host: "/127.0.0.1", api_version: 8 };
-    driver.handle(NOW, client, token, Request::OffsetCommit(request));
+    driver.handle(NOW, client, token, Request::OffsetCommit(offset_commit("g", "", -1, 0, 7)));
 }
 
 #[test]

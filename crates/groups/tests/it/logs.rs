@@ -1,6 +1,7 @@
 //! Tests loading logs written by other coordinators: other group types, transactions, and old or corrupt
 //! records.
 
+use crate::support::requests::{join_group, offset_commit, offset_fetch};
 use crate::support::{short, show_effect, uuid};
 use ottla_groups::{Client, Config, Effect, LogRecord, Record, ReplayError, Request, Shard};
 use ottla_protocol::coordinator_records::consumer_group_current_member_assignment_value::ConsumerGroupCurrentMemberAssignmentValue;
@@ -15,16 +16,12 @@ use ottla_protocol::coordinator_records::offset_commit_key::OffsetCommitKey;
 use ottla_protocol::coordinator_records::offset_commit_value::OffsetCommitValue;
 use ottla_protocol::coordinator_records::share_group_metadata_value::ShareGroupMetadataValue;
 use ottla_protocol::coordinator_records::share_group_state_partition_metadata_value::ShareGroupStatePartitionMetadataValue;
+use ottla_protocol::coordinator_records::streams_group_member_metadata_value::StreamsGroupMemberMetadataValue;
 use ottla_protocol::coordinator_records::streams_group_metadata_value::StreamsGroupMetadataValue;
-use ottla_protocol::messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use ottla_protocol::messages::list_groups_request::ListGroupsRequest;
-use ottla_protocol::messages::offset_commit_request::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
 use ottla_protocol::messages::offset_delete_request::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use ottla_protocol::wire::Message;
 
 /// A shard with the log it reads.
@@ -95,14 +92,7 @@ impl Reader {
     }
 
     fn fetch(&mut self, group: &str, require_stable: bool) -> String {
-        let topic =
-            OffsetFetchRequestTopics { name: "t".into(), partition_indexes: vec![0], ..Default::default() };
-        let group = OffsetFetchRequestGroup {
-            group_id: group.into(),
-            topics: Some(vec![topic]),
-            ..Default::default()
-        };
-        self.send(9, Request::OffsetFetch { group, require_stable }).remove(0)
+        self.send(9, offset_fetch(group, vec![0], require_stable)).remove(0)
     }
 
     fn list(&mut self) -> String {
@@ -110,33 +100,17 @@ impl Reader {
     }
 
     fn join(&mut self, group: &str, member_id: &str) -> Vec<String> {
-        let request = JoinGroupRequest {
-            group_id: group.into(),
-            session_timeout_ms: 10_000,
-            rebalance_timeout_ms: 10_000,
-            member_id: member_id.into(),
-            protocol_type: "consumer".into(),
-            protocols: vec![JoinGroupRequestProtocol { name: "range".into(), metadata: "m".into() }],
-            ..Default::default()
-        };
+        let mut request = join_group(group, member_id, "m");
+        (request.session_timeout_ms, request.rebalance_timeout_ms) = (10_000, 10_000);
         self.send(9, Request::JoinGroup { request, fresh: uuid(1) })
     }
 
     fn commit(&mut self, group: &str, member_id: &str, generation: i32) -> Vec<String> {
-        let partition =
-            OffsetCommitRequestPartition { partition_index: 0, committed_offset: 9, ..Default::default() };
-        let topic =
-            OffsetCommitRequestTopic { name: "t".into(), partitions: vec![partition], ..Default::default() };
-        self.send(
-            9,
-            Request::OffsetCommit(OffsetCommitRequest {
-                group_id: group.into(),
-                generation_id_or_member_epoch: generation,
-                member_id: member_id.into(),
-                topics: vec![topic],
-                ..Default::default()
-            }),
-        )
+        self.send(9, Request::OffsetCommit(offset_commit(group, member_id, generation, 0, 9)))
+    }
+
+    fn delete(&mut self, group: &str) -> Vec<String> {
+        self.send(2, Request::DeleteGroups(vec![group.into()]))
     }
 
     fn delete_offset(&mut self, group: &str) -> Vec<String> {
@@ -170,10 +144,7 @@ fn a_consumer_group_is_kept_with_its_members_and_offsets() {
     assert_eq!(reader.join("k848", ""), ["JoinGroup INCONSISTENT_GROUP_PROTOCOL member="]);
     assert_eq!(reader.commit("k848", "", -1), ["OffsetCommit [t-0 UNKNOWN_MEMBER_ID]"]);
     assert_eq!(reader.delete_offset("k848"), ["OffsetDelete NONE [t-0 GROUP_SUBSCRIBED_TO_TOPIC]"]);
-    assert_eq!(
-        reader.send(2, Request::DeleteGroups(vec!["k848".into()])),
-        ["DeleteGroups [k848 NON_EMPTY_GROUP]"]
-    );
+    assert_eq!(reader.delete("k848"), ["DeleteGroups [k848 NON_EMPTY_GROUP]"]);
     assert_eq!(
         reader.send(6, Request::DescribeGroups(vec!["k848".into()])),
         ["DescribeGroups k848: GROUP_ID_NOT_FOUND Group k848 is not a classic group. 'Dead' type='' data=''"]
@@ -243,9 +214,8 @@ fn deleting_an_empty_consumer_group_leaves_nothing_of_it() {
     consumer_group(&mut reader, 3);
     reader.read(&of_member(5, "k848", "m", None::<&ConsumerGroupMetadataValue>));
     reader.shard.loaded(0);
-    let done = reader.send(2, Request::DeleteGroups(vec!["k848".into()]));
     assert_eq!(
-        done,
+        reader.delete("k848"),
         [
             "append 1\n  offset k848 t-0 tombstone\n  type 8 \\x00\\x04k848\\x00\\x01m tombstone\n  type 6 \
              \\x00\\x04k848 tombstone\n  type 4 \\x00\\x04k848 tombstone\n  type 3 \\x00\\x04k848 tombstone",
@@ -260,12 +230,10 @@ fn share_and_streams_groups_are_not_treated_as_classic() {
     let mut reader = Reader::new();
     reader.read(&of_group(11, "share", Some(&ShareGroupMetadataValue { epoch: 1, ..Default::default() })));
     reader.read(&of_group(15, "share", Some(&ShareGroupStatePartitionMetadataValue::default())));
-    reader.read(&of_group(
-        17,
-        "streams",
-        Some(&StreamsGroupMetadataValue { epoch: 1, ..Default::default() }),
-    ));
-    reader.read(&of_member(19, "streams", "m", Some(&member_of_streams())));
+    let streams = StreamsGroupMetadataValue { epoch: 1, ..Default::default() };
+    reader.read(&of_group(17, "streams", Some(&streams)));
+    let member = StreamsGroupMemberMetadataValue { user_endpoint: None, ..Default::default() };
+    reader.read(&of_member(19, "streams", "m", Some(&member)));
     reader.shard.loaded(0);
     assert_eq!(
         reader.list(),
@@ -278,13 +246,6 @@ fn share_and_streams_groups_are_not_treated_as_classic() {
     let gone = [12, 15, 11].map(|kind| format!("\n  type {kind} \\x00\\x05share tombstone")).concat();
     let response = "DeleteGroups [share NONE] [streams NON_EMPTY_GROUP]".to_owned();
     assert_eq!(reader.send(2, delete), [format!("append 1{gone}"), response]);
-}
-
-fn member_of_streams() -> impl Message {
-    ottla_protocol::coordinator_records::streams_group_member_metadata_value::StreamsGroupMemberMetadataValue {
-        user_endpoint: None,
-        ..Default::default()
-    }
 }
 
 #[test]
@@ -314,7 +275,7 @@ fn transactional_offsets_wait_for_their_marker() {
     // A group created only by an open transaction can be deleted, along with its pending offsets.
     reader.read_as(80, &offset("h", 0, Some(7))).unwrap();
     assert_eq!(
-        reader.send(2, Request::DeleteGroups(vec!["h".into()])),
+        reader.delete("h"),
         ["append 1\n  offset h t-0 tombstone\n  group h tombstone", "DeleteGroups [h NONE]"]
     );
     reader.shard.replay_marker(80, true);

@@ -19,11 +19,13 @@ use ottla_protocol::messages::consumer_group_heartbeat_request::{
 };
 use ottla_protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use ottla_protocol::messages::heartbeat_request::HeartbeatRequest;
-use ottla_protocol::messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
+use ottla_protocol::messages::join_group_request::JoinGroupRequest;
 use ottla_protocol::messages::join_group_response::JoinGroupResponse;
-use ottla_protocol::messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
+use ottla_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use ottla_protocol::wire::Message;
 use uuid::Uuid;
+
+use crate::support::requests::{join_group, sync_group};
 
 const CLIENT: Client<'static> = Client { id: "c", host: "/127.0.0.1", api_version: 9 };
 
@@ -193,15 +195,7 @@ impl Stage {
         let output = ConsumerProtocolSubscription { topics: vec!["t".into()], ..Default::default() };
         let mut metadata = vec![0, 3];
         output.encode(&mut metadata, 3).unwrap();
-        let request = JoinGroupRequest {
-            group_id: "g".into(),
-            member_id: member.into(),
-            session_timeout_ms: 45_000,
-            rebalance_timeout_ms: 60_000,
-            protocol_type: "consumer".into(),
-            protocols: vec![JoinGroupRequestProtocol { name: "range".into(), metadata: metadata.into() }],
-            ..Default::default()
-        };
+        let request = JoinGroupRequest { rebalance_timeout_ms: 60_000, ..join_group("g", member, metadata) };
         self.drawn += 1;
         let mut reply = self.call(Request::JoinGroup { request, fresh: Uuid::from_u128(self.drawn) });
         if reply.is_none() {
@@ -234,16 +228,7 @@ impl Stage {
             assignment.encode(&mut bytes, 3).unwrap();
             SyncGroupRequestAssignment { member_id: member.clone(), assignment: bytes.into() }
         });
-        let request = SyncGroupRequest {
-            group_id: "g".into(),
-            member_id: member.into(),
-            generation_id,
-            protocol_type: Some("consumer".into()),
-            protocol_name: Some("range".into()),
-            assignments: assignments.collect(),
-            ..Default::default()
-        };
-        let output = match self.call(Request::SyncGroup(request)) {
+        let output = match self.call(sync_group("g", member, generation_id, assignments.collect())) {
             Some(Response::SyncGroup(output)) => output,
             None => return (ErrorCode::RequestTimedOut.code(), Vec::new()),
             other => panic!("{other:?}"),
@@ -259,15 +244,7 @@ impl Stage {
     pub(crate) fn sync_classic_bytes(&mut self, member: &str, assignment: &[u8]) {
         let own =
             SyncGroupRequestAssignment { member_id: member.into(), assignment: assignment.to_vec().into() };
-        self.call(Request::SyncGroup(SyncGroupRequest {
-            group_id: "g".into(),
-            member_id: member.into(),
-            generation_id: 1,
-            protocol_type: Some("consumer".into()),
-            protocol_name: Some("range".into()),
-            assignments: vec![own],
-            ..Default::default()
-        }));
+        self.call(sync_group("g", member, 1, vec![own]));
     }
 
     pub(crate) fn beat_classic(&mut self, member: &str, generation_id: i32) -> i16 {

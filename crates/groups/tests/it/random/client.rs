@@ -7,25 +7,26 @@ use ottla_protocol::messages::heartbeat_request::HeartbeatRequest;
 use ottla_protocol::messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use ottla_protocol::messages::join_group_response::JoinGroupResponse;
 use ottla_protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
-use ottla_protocol::messages::offset_commit_request::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
+use ottla_protocol::messages::offset_commit_request::OffsetCommitRequest;
 use ottla_protocol::messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
 
+use crate::support::requests::offset_commit;
 use crate::support::uuid;
 
 pub(crate) const PARTITIONS: u8 = 6;
 pub(crate) const SESSION_MS: i32 = 10_000;
 pub(crate) const REBALANCE_MS: i32 = 15_000;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
+    #[default]
     Off,
     Joining,
     Syncing,
     Member,
 }
 
+#[derive(Default)]
 pub(crate) struct Client {
     pub(crate) name: String,
     pub(crate) group: String,
@@ -46,21 +47,7 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(name: String, group: String, instance: Option<String>, api_version: i16) -> Client {
-        Client {
-            name,
-            group,
-            instance,
-            api_version,
-            stage: Stage::Off,
-            member_id: String::new(),
-            generation: -1,
-            assignment: Bytes::new(),
-            mood: 0,
-            paused_until_ms: 0,
-            waits: None,
-            to_assign: Vec::new(),
-            generation_before: None,
-        }
+        Client { name, group, instance, api_version, generation: -1, ..Client::default() }
     }
 
     /// Returns its identity as a partition owner. For a static member that is the instance id.
@@ -120,22 +107,8 @@ impl Client {
             }),
             Stage::Member if draw.is_multiple_of(3) => {
                 let partition = (draw % u64::from(PARTITIONS)) as i32;
-                Request::OffsetCommit(OffsetCommitRequest {
-                    group_id,
-                    generation_id_or_member_epoch: self.generation,
-                    member_id,
-                    group_instance_id,
-                    retention_time_ms: -1,
-                    topics: vec![OffsetCommitRequestTopic {
-                        name: "t".into(),
-                        partitions: vec![OffsetCommitRequestPartition {
-                            partition_index: partition,
-                            committed_offset: draw as i64,
-                            ..Default::default()
-                        }],
-                        ..Default::default()
-                    }],
-                })
+                let commit = offset_commit(&group_id, &member_id, self.generation, partition, draw as i64);
+                Request::OffsetCommit(OffsetCommitRequest { group_instance_id, ..commit })
             }
             Stage::Member => Request::Heartbeat(HeartbeatRequest {
                 group_id,

@@ -5,11 +5,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use ottla_groups::{Append, Config, Effect, Request, Response, Shard};
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use ottla_records::random::Random;
 
 use super::checks::Checks;
 use super::client::{Client, PARTITIONS, REBALANCE_MS, Stage};
+use crate::support::requests::offset_fetch;
 use crate::support::{Log, check_encodable, show_effect};
 
 const CHURN_MS: i64 = 240_000;
@@ -309,19 +309,9 @@ impl World {
             return;
         }
         for group in ["g0", "g1"] {
-            let topic = OffsetFetchRequestTopics {
-                name: "t".into(),
-                partition_indexes: (0..i32::from(PARTITIONS)).collect(),
-                ..Default::default()
-            };
-            let wanted = OffsetFetchRequestGroup {
-                group_id: group.into(),
-                topics: Some(vec![topic]),
-                ..Default::default()
-            };
             let requester = ottla_groups::Client { id: "", host: "", api_version: 8 };
             let mut waiting = Vec::new();
-            let request = Request::OffsetFetch { group: wanted, require_stable: false };
+            let request = offset_fetch(group, (0..i32::from(PARTITIONS)).collect(), false);
             self.shard.handle(self.now_ms, requester, 0, request);
             while let Some(effect) = self.shard.poll_effect() {
                 match effect {

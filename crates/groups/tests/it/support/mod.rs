@@ -2,6 +2,8 @@
 
 #![allow(dead_code)]
 
+pub(crate) mod requests;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
