@@ -18,10 +18,8 @@ fn new_coordinator_restores_the_group() {
     stage.pass(1_000);
     assert_eq!(stage.beat(join("m2", &["t"])), "3 Some({})");
     assert_eq!(stage.beat(heartbeat("m1", 2)), "2 Some({\"t\": [0, 1]})");
-    let mut next = stage.next();
-    assert_eq!(next.dump(), stage.shard.dump());
-    next.loaded(stage.now_ms);
-    stage.shard = next;
+    assert_eq!(stage.next().dump(), stage.shard.dump());
+    stage.fail_over();
     assert_eq!(stage.beat(heartbeat("m1", 2)), "2 None");
     // It never revokes its partitions and is removed after its rebalance timeout.
     for _ in 0..2 {
@@ -71,8 +69,7 @@ fn assignment_is_repeated_until_it_is_acknowledged() {
 #[test]
 fn new_coordinator_repeats_a_pending_revocation() {
     let mut stage = revoking();
-    stage.shard = stage.next();
-    stage.shard.loaded(stage.now_ms);
+    stage.fail_over();
     stage.beat(heartbeat("m1", 2));
     stage.pass(5_000);
     assert_eq!(stage.beat(heartbeat("m1", 2)), "2 Some({\"t\": [0, 1]})");

@@ -117,8 +117,7 @@ fn assignment_is_recomputed_after_a_failed_write() {
 #[test]
 fn new_coordinator_ignores_assignments_of_the_old_one() {
     let mut stage = stage(join("m", &["u"]));
-    stage.shard = stage.next();
-    stage.shard.loaded(stage.now_ms);
+    stage.fail_over();
     stage.beat(join("m", &["t"]));
     let before = stage.log.len();
     stage.compute();

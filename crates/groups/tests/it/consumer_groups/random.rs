@@ -4,12 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::consumer_group_heartbeat_request::{
-    ConsumerGroupHeartbeatRequest, TopicPartitions,
-};
 use ottla_records::random::Random;
 
-use crate::consumer_groups::stage::{Stage, heartbeat, id_of, join};
+use crate::consumer_groups::stage::{Stage, heartbeat, join, owning};
 
 #[derive(Debug, Default)]
 struct Member {
@@ -27,14 +24,10 @@ impl Member {
     }
 
     fn beat(&mut self, stage: &mut Stage) {
-        let owned =
-            TopicPartitions { topic_id: id_of("t"), partitions: self.owned.iter().copied().collect() };
+        let owned: Vec<i32> = self.owned.iter().copied().collect();
         let request = match self.epoch {
             0 => join(&self.id, &["t"]),
-            epoch => ConsumerGroupHeartbeatRequest {
-                topic_partitions: Some(vec![owned]),
-                ..heartbeat(&self.id, epoch)
-            },
+            epoch => owning(&self.id, epoch, "t", &owned),
         };
         let output = stage.send(request);
         match ErrorCode::from_i16(output.error_code).expect("a known code") {
@@ -108,9 +101,7 @@ fn run(seed: u64, offload_from: usize) {
         stage.pass(random.below(300));
         stage.is_full = step < 200 && random.one_in(15);
         if step < 200 && random.one_in(15) {
-            let mut next = stage.next();
-            next.loaded(stage.now_ms);
-            stage.shard = next;
+            stage.fail_over();
         }
         // One classic member at a time, because this test does not simulate delayed joins.
         let has_classic = members.iter().any(|member| member.is_classic);

@@ -33,7 +33,7 @@ const CLIENT: Client<'static> = Client { id: "c", host: "/127.0.0.1", api_versio
 #[derive(Debug)]
 struct Image(&'static [&'static str]);
 
-pub(crate) fn id_of(topic: &str) -> Uuid {
+fn id_of(topic: &str) -> Uuid {
     Uuid::from_u128(topic.bytes().fold(0, |id, byte| id * 256 + u128::from(byte)))
 }
 
@@ -124,6 +124,12 @@ impl Stage {
             shard.replay(LogRecord { offset, producer_id: -1, key, value }).unwrap();
         }
         shard
+    }
+
+    /// Replaces the shard with a new coordinator that has loaded the log.
+    pub(crate) fn fail_over(&mut self) {
+        self.shard = self.next();
+        self.shard.loaded(self.now_ms);
     }
 
     fn settle(&mut self) -> Option<GroupResponse> {
