@@ -20,6 +20,8 @@ mod kind;
 mod reconcile;
 mod request;
 mod step;
+#[cfg(test)]
+pub(crate) mod testing;
 mod topics;
 
 pub use assignment::OFFLOAD_FROM;

@@ -3,37 +3,15 @@
 
 mod random;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::consumer_group_heartbeat_request::{
     ConsumerGroupHeartbeatRequest, TopicPartitions,
 };
-use uuid::Uuid;
 
 use super::*;
-
-/// Topics `t1`, `t2`, ... with their partition counts.
-#[derive(Debug, Clone, Default)]
-struct Cluster(BTreeMap<String, i32>);
-
-impl Cluster {
-    fn of(topics: &[(&str, i32)]) -> Cluster {
-        Cluster(topics.iter().map(|(name, count)| ((*name).to_owned(), *count)).collect())
-    }
-}
-
-fn id_of(topic: &str) -> Uuid {
-    Uuid::from_u128(topic.bytes().fold(0, |id, byte| id * 256 + u128::from(byte)))
-}
-
-impl Topics for Cluster {
-    fn topic(&self, name: &str) -> Option<Topic> {
-        let partitions = *self.0.get(name)?;
-        let (id, racks) = (id_of(name), vec![BTreeSet::new(); partitions as usize]);
-        Some(Topic { id, partitions, hash: topic_hash(id, name, &racks) })
-    }
-}
+use crate::modern::testing::{Cluster, id_of, replay};
 
 /// A group, a copy replayed from its records, and the records written since the last check.
 struct Stage {
@@ -75,14 +53,7 @@ impl Stage {
         self.group.needs_metadata_refresh = before.needs_metadata_refresh;
         assert!(self.group == before, "a step that is taken back was never taken");
         let step = act(&mut self.group, &self.cluster, &self.config)?;
-        for record in &step.records {
-            let parsed = Change::parse(&record.key, record.value.as_deref()).unwrap();
-            let (group, change) = parsed.expect("it is a record of a consumer group");
-            assert_eq!((&*group, change.record("g")), ("g", record.clone()));
-            let sign = if record.value.is_some() { '+' } else { '-' };
-            self.written.push(format!("{}{sign}", record.key[1]));
-            drop(self.replayed.apply(change));
-        }
+        self.written.extend(replay(&mut self.replayed, &step));
         self.replayed.needs_metadata_refresh = self.group.needs_metadata_refresh;
         assert!(self.replayed == self.group, "the log says what the group is");
         Ok(step)

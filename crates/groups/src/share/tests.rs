@@ -7,21 +7,11 @@ use ottla_protocol::messages::share_group_heartbeat_request::ShareGroupHeartbeat
 use uuid::Uuid;
 
 use super::*;
-use crate::modern::{Sender, Topic, Topics};
+use crate::modern::Sender;
+use crate::modern::testing::{Cluster, replay};
 
-const TOPIC: Uuid = Uuid::from_u128(7);
-
-struct Cluster(BTreeMap<&'static str, Topic>);
-
-impl Topics for Cluster {
-    fn topic(&self, name: &str) -> Option<Topic> {
-        self.0.get(name).copied()
-    }
-}
-
-fn cluster(partitions: i32) -> Cluster {
-    Cluster(BTreeMap::from([("t", Topic { id: TOPIC, partitions, hash: partitions.into() })]))
-}
+/// The id that [`Cluster`] gives the topic `t`.
+const TOPIC: Uuid = Uuid::from_u128(b't' as u128);
 
 struct World {
     group: ShareGroup,
@@ -31,7 +21,7 @@ struct World {
 
 impl World {
     fn new() -> World {
-        World { group: ShareGroup::new("g"), cluster: cluster(2), now_ms: 1_000_000 }
+        World { group: ShareGroup::new("g"), cluster: Cluster::of(&[("t", 2)]), now_ms: 1_000_000 }
     }
 
     /// Sends a heartbeat. Also returns the types of the records written, negated for tombstones.
@@ -145,24 +135,14 @@ fn epochs_are_checked_and_the_previous_one_is_accepted() {
 fn replay_and_rollback_reproduce_the_group() {
     let mut world = World::new();
     let mut read = ShareGroup::new("g");
-    let mut follow = |step: &Step| {
-        for record in &step.records {
-            let (id, change) = Change::parse(&record.key, record.value.as_deref()).unwrap().unwrap();
-            assert_eq!(id, "g");
-            read.apply(change);
-        }
-        read.clone()
-    };
-    let (joined, _) = world.beat("m", 0);
-    follow(&joined);
-    follow(&world.group.initialized_by(&[(TOPIC, 0), (TOPIC, 1)], &[]));
+    replay(&mut read, &world.beat("m", 0).0);
+    replay(&mut read, &world.group.initialized_by(&[(TOPIC, 0), (TOPIC, 1)], &[]));
     world.now_ms += 1_000;
     let before = world.group.logged();
     let (next, _) = world.beat("m", 2);
     world.group.roll_back(next.undo);
     assert_eq!(world.group, before);
-    let (next, _) = world.beat("m", 2);
-    let read = follow(&next);
+    replay(&mut read, &world.beat("m", 2).0);
     assert_eq!(read, world.group.logged());
 }
 

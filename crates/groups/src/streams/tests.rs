@@ -15,21 +15,10 @@ use ottla_protocol::messages::streams_group_heartbeat_request::{
 use ottla_protocol::messages::streams_group_heartbeat_response::{
     StreamsGroupHeartbeatResponse, TaskIds as TaskIdsGiven,
 };
-use uuid::Uuid;
 
 use super::*;
-use crate::modern::{Change, Sender, Topic, Topics};
-
-#[derive(Debug, Clone, Default)]
-struct Cluster(BTreeMap<String, i32>);
-
-impl Topics for Cluster {
-    fn topic(&self, name: &str) -> Option<Topic> {
-        let partitions = *self.0.get(name)?;
-        let id = Uuid::from_u128(name.bytes().fold(0, |id, byte| id * 31 + u128::from(byte)));
-        Some(Topic { id, partitions, hash: i64::from(partitions) + name.len() as i64 })
-    }
-}
+use crate::modern::Sender;
+use crate::modern::testing::{Cluster, replay};
 
 struct Stage {
     group: StreamsGroup,
@@ -47,7 +36,7 @@ impl Stage {
             group: StreamsGroup::new("g"),
             replayed: StreamsGroup::new("g"),
             written: Vec::new(),
-            cluster: Cluster(BTreeMap::from([("in".into(), 3), ("other".into(), 3)])),
+            cluster: Cluster::of(&[("in", 3), ("other", 3)]),
             config: StreamsConfig::default(),
             is_delayed: false,
             now_ms: 100_000,
@@ -55,14 +44,7 @@ impl Stage {
     }
 
     fn follow(&mut self, step: &Step) {
-        for record in &step.records {
-            let parsed = Change::<Streams>::parse(&record.key, record.value.as_deref()).unwrap();
-            let (group, change) = parsed.expect("it is a record of a streams group");
-            assert_eq!((&*group, change.record("g")), ("g", record.clone()));
-            let sign = if record.value.is_some() { '+' } else { '-' };
-            self.written.push(format!("{}{sign}", record.key[1]));
-            drop(self.replayed.apply(change));
-        }
+        self.written.extend(replay(&mut self.replayed, step));
         assert_eq!(self.replayed.logged(), self.group.logged(), "the log says what the group is");
     }
 
@@ -242,11 +224,18 @@ fn tasks_are_assigned_once_topics_exist_and_the_initial_delay_ends() {
     assert_eq!(gone, [20, 17, 23]);
 }
 
-/// A group whose topics exist, with one member that owns all tasks in epoch 3.
-fn settled() -> Stage {
+/// A group that `m1` has joined, and whose internal topics have just been created.
+fn with_standbys(count: i32) -> Stage {
     let mut stage = Stage::new();
+    stage.config.num_standby_replicas = count;
     let joined = stage.send(&join("m1")).unwrap();
     stage.create(&joined);
+    stage
+}
+
+/// A group whose topics exist, with one member that owns all tasks in epoch 3.
+fn settled() -> Stage {
+    let mut stage = with_standbys(0);
     stage.now_ms += 1_000;
     assert_eq!(stage.beat(&heartbeat("m1", 2)), "3 0:0,1,2 1:0,1,2 []");
     stage
@@ -285,10 +274,7 @@ fn second_member_gets_tasks_after_the_first_revokes_them() {
 
 #[test]
 fn standbys_are_in_other_processes() {
-    let mut stage = Stage::new();
-    stage.config.num_standby_replicas = 1;
-    let joined = stage.send(&join("m1")).unwrap();
-    stage.create(&joined);
+    let mut stage = with_standbys(1);
     let neighbour = StreamsGroupHeartbeatRequest { process_id: join("m1").process_id, ..join("m2") };
     stage.beat(&neighbour);
     stage.beat(&join("m3"));

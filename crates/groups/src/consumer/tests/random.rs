@@ -1,7 +1,10 @@
 //! Clients join, leave, pause and lose responses at random. No partition ever has two owners, and each
 //! eventually has one.
 
+use std::collections::BTreeMap;
+
 use ottla_records::random::Random;
+use uuid::Uuid;
 
 use super::*;
 

@@ -4,20 +4,12 @@ use ottla_protocol::messages::streams_group_heartbeat_request::{KeyValue, TaskOf
 
 use super::*;
 
-/// Two members in two processes, each with standbys of the other's active tasks.
-fn copied() -> Stage {
-    let mut stage = Stage::new();
-    stage.config.num_standby_replicas = 1;
-    let joined = stage.send(&join("m1")).unwrap();
-    stage.create(&joined);
-    stage.beat(&join("m2"));
-    stage.settle(&["m1", "m2"]);
-    stage
-}
-
 #[test]
 fn standby_becomes_active_in_one_step() {
-    let mut stage = copied();
+    // Two members in two processes, each with standbys of the other's active tasks.
+    let mut stage = with_standbys(1);
+    stage.beat(&join("m2"));
+    stage.settle(&["m1", "m2"]);
     let copies = stage.group.currents["m2"].assigned[&(TaskRole::Standby, "1".to_owned())].len();
     assert!(copies > 0, "{:?}", stage.group.currents);
     stage.beat(&heartbeat("m1", -1));
@@ -30,10 +22,7 @@ fn standby_becomes_active_in_one_step() {
 
 #[test]
 fn demoted_member_keeps_a_standby_and_the_new_owner_waits() {
-    let mut stage = Stage::new();
-    stage.config.num_standby_replicas = 1;
-    let joined = stage.send(&join("m1")).unwrap();
-    stage.create(&joined);
+    let mut stage = with_standbys(1);
     stage.settle(&["m1"]);
     stage.beat(&join("m2"));
     stage.now_ms += 1_000;

@@ -1,6 +1,7 @@
 //! One record of each type, as Apache Kafka 4.3.1 wrote it.
 
 use super::*;
+use crate::modern::Change;
 
 const WRITTEN: [(&[u8], &[u8]); 6] = [
     (b"\0\x11\0\x01g", b"\0\0\0\0\0\x09g\x12m\x90\x86V6\x87\x02\0\x04\0\0\0\0\x01\x19\x02\x15num.standby.replicas\x021\0"),
