@@ -167,21 +167,14 @@ fn random_changes_keep_assignments_complete_balanced_and_sticky() {
             if is_alike {
                 assert!(most - least <= 1, "seed {seed}: {sizes:?}");
                 // No member loses a partition that it could have kept.
-                let too_many = members.iter().zip(&sizes).map(|(before, now)| {
-                    let still_there = |(topic, partitions): (&Uuid, &BTreeSet<i32>)| {
-                        partitions.range(0..topics.get(topic).copied().unwrap_or(0)).count()
-                    };
-                    before.target.iter().map(still_there).sum::<usize>().saturating_sub(*now)
+                let still_there = |(topic, partitions): (&Uuid, &BTreeSet<i32>)| {
+                    partitions.range(0..topics.get(topic).copied().unwrap_or(0)).count()
+                };
+                let must_lose = members.iter().zip(&sizes).map(|(before, now)| {
+                    let keepable = before.target.iter().map(still_there).sum::<usize>().min(*now);
+                    size(&before.target) - keepable
                 });
-                let gone: usize = members.iter().map(|it| size(&it.target)).sum::<usize>()
-                    - members
-                        .iter()
-                        .flat_map(|it| &it.target)
-                        .map(|(topic, partitions)| {
-                            partitions.range(0..topics.get(topic).copied().unwrap_or(0)).count()
-                        })
-                        .sum::<usize>();
-                assert_eq!(moved(&members, &assigned), too_many.sum::<usize>() + gone, "seed {seed}");
+                assert_eq!(moved(&members, &assigned), must_lose.sum::<usize>(), "seed {seed}");
             }
             for (member, now) in members.iter_mut().zip(&assigned) {
                 member.target.clone_from(now);
