@@ -156,20 +156,17 @@ mod tests {
     use ottla_log::fs::RealDisk;
     use ottla_raft::SnapshotId;
 
+    fn create(directory: &Path, id: SnapshotId, header: &SnapshotHeader, timestamp: i64) -> SnapshotWriter {
+        let names = PartialFileNames::default();
+        SnapshotWriter::create(Arc::new(RealDisk), directory, &names, id, header, timestamp).expect("created")
+    }
+
     #[test]
     fn a_snapshot_round_trips() {
         let directory = tempfile::tempdir().expect("a directory");
         let id = SnapshotId { epoch: 3, end_offset: 50 };
         let header = SnapshotHeader { last_contained_timestamp: 77, ..Default::default() };
-        let mut writer = SnapshotWriter::create(
-            Arc::new(RealDisk),
-            directory.path(),
-            &PartialFileNames::default(),
-            id,
-            &header,
-            99,
-        )
-        .expect("created");
+        let mut writer = create(directory.path(), id, &header, 99);
         let values: Vec<Bytes> = (0..3000).map(|i| Bytes::from(format!("record {i}"))).collect();
         values.iter().for_each(|value| writer.append(value.clone()).expect("appended"));
         let size = writer.finish().expect("finished");
@@ -189,38 +186,27 @@ mod tests {
     fn truncated_and_corrupt_files_are_rejected() {
         let directory = tempfile::tempdir().expect("a directory");
         let id = SnapshotId { epoch: 1, end_offset: 9 };
-        let mut writer = SnapshotWriter::create(
-            Arc::new(RealDisk),
-            directory.path(),
-            &PartialFileNames::default(),
-            id,
-            &SnapshotHeader::default(),
-            1,
-        )
-        .expect("created");
+        let mut writer = create(directory.path(), id, &SnapshotHeader::default(), 1);
         writer.append(Bytes::from_static(b"a record")).expect("appended");
         writer.finish().expect("finished");
         let path = crate::snapshots::path(directory.path(), id);
         let whole = std::fs::read(&path).expect("readable");
         let path = directory.path().join("changed");
+        let is_rejected = |bytes: &[u8]| {
+            std::fs::write(&path, bytes).expect("writable");
+            SnapshotReader::open(&RealDisk, &path).and_then(SnapshotReader::verify).is_err()
+        };
         for cut in 0..whole.len() {
-            std::fs::write(&path, &whole[..cut]).expect("writable");
-            assert!(
-                SnapshotReader::open(&RealDisk, &path).and_then(SnapshotReader::verify).is_err(),
-                "cut at {cut}"
-            );
+            assert!(is_rejected(&whole[..cut]), "cut at {cut}");
         }
         for at in 12..whole.len() {
             let mut bad = whole.clone();
             bad[at] ^= 0x40;
-            std::fs::write(&path, &bad).expect("writable");
-            let outcome = SnapshotReader::open(&RealDisk, &path).and_then(SnapshotReader::verify);
             // The checksum does not cover the leader epoch, which snapshots do not use.
             let covered = ![12usize, 13, 14, 15].iter().any(|field| is_epoch_byte(&whole, at, *field));
-            assert_eq!(outcome.is_err(), covered, "byte {at}");
+            assert_eq!(is_rejected(&bad), covered, "byte {at}");
         }
-        std::fs::write(&path, [whole.as_slice(), whole.as_slice()].concat()).expect("writable");
-        assert!(SnapshotReader::open(&RealDisk, &path).and_then(SnapshotReader::verify).is_err(), "twice");
+        assert!(is_rejected(&whole.repeat(2)), "twice");
     }
 
     /// Returns whether `at` is byte `field` of a batch, or in its base offset, which the checksum does not

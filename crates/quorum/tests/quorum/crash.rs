@@ -1,9 +1,7 @@
 //! Simulates a power loss at each write, sync, rename and removal of a short run. The node must recover
 //! everything that it acknowledged.
 
-use std::cell::RefCell;
 use std::path::Path;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,36 +11,29 @@ use ottla_quorum::{Replica, ReplicaConfig, Retention, Time};
 use ottla_raft::{Request, SnapshotId};
 use parking_lot::Mutex;
 
-use crate::node::{Recorder, config_on, fixed};
+use crate::node::{Nowhere, Recorder, config_in, config_on, fixed};
 
 type Incarnation = Replica<Recorder, Nowhere>;
 
-struct Nowhere;
-
-impl ottla_quorum::Transport for Nowhere {
-    fn send(&mut self, _: ottla_raft::Destination, _: u64, _: Request) {}
-}
-
 fn now(tick: i64) -> Time {
     Time { monotonic: tick, wall: 1_700_000_000_000 + tick }
+}
+
+/// A disk with the durable, empty directory `/d`.
+fn new_disk() -> SimDisk {
+    let disk = SimDisk::new();
+    disk.create_dir(Path::new("/d")).expect("made");
+    disk.sync_dir(Path::new("/")).expect("synced");
+    disk
 }
 
 fn open(disk: &SimDisk, tick: i64) -> Option<(Incarnation, Recorder)> {
     let options = DirOptions { disk: Arc::new(disk.clone()), ..DirOptions::default() };
     let log_dir = LogDir::open(Path::new("/d"), options).ok()?;
     let retention = Retention { bytes: 0, ms: -1 };
-    let config = ReplicaConfig { log_dir, retention, ..config_on_any(tick) };
+    let config = ReplicaConfig { retention, seed: tick as u64, ..config_in(log_dir, fixed(1, &[1])) };
     let recorder = Recorder::default();
     Replica::open(config, recorder.clone(), Nowhere, now(tick)).ok().map(|replica| (replica, recorder))
-}
-
-/// Everything but the directory, which the caller replaces.
-fn config_on_any(tick: i64) -> ReplicaConfig {
-    let spare = tempfile::tempdir().expect("a directory");
-    ReplicaConfig {
-        seed: tick as u64,
-        ..config_on(Arc::new(ottla_log::fs::RealDisk), spare.path(), fixed(1, &[1]))
-    }
 }
 
 /// The proposed and the acknowledged values, in order.
@@ -53,12 +44,12 @@ struct Ledger {
 }
 
 /// Proposes, writes a snapshot, applies retention and proposes again, until the power fails.
-fn live(replica: &mut Incarnation, recorder: &Recorder, ledger: &Rc<RefCell<Ledger>>) -> Option<()> {
+fn live(replica: &mut Incarnation, recorder: &Recorder, ledger: &mut Ledger) -> Option<()> {
     for round in 0..6i64 {
         for i in 0..2 {
             let text = format!("{round}.{i}.{}", "x".repeat(40));
-            ledger.borrow_mut().proposed.push(text.clone());
-            let promised = ledger.borrow().promised.clone();
+            ledger.proposed.push(text.clone());
+            let promised = ledger.promised.clone();
             let note = text.clone();
             let done = Box::new(move |result: Result<_, _>| {
                 if result.is_ok() {
@@ -90,20 +81,18 @@ fn texts(recorder: &Recorder) -> Vec<String> {
 /// Runs once with a power loss at disk call `cut`, or at the end if that call has no effect. Returns the
 /// number of calls.
 fn cut_at(cut: u64, seed: u64) -> u64 {
-    let disk = SimDisk::new();
-    disk.create_dir(Path::new("/d")).expect("made");
-    disk.sync_dir(Path::new("/")).expect("synced");
+    let disk = new_disk();
     disk.fail_at(disk.calls() + cut, Fault::PowerCut);
-    let ledger = Rc::new(RefCell::new(Ledger::default()));
+    let mut ledger = Ledger::default();
     if let Some((mut replica, recorder)) = open(&disk, 0) {
-        let _ = live(&mut replica, &recorder, &ledger);
+        let _ = live(&mut replica, &recorder, &mut ledger);
     }
     let calls = disk.calls();
     disk.power_off();
     disk.power_on(seed);
     let place = format!("cut at call {cut}, seed {seed}");
     let (mut replica, recorder) = open(&disk, 100).unwrap_or_else(|| panic!("{place}: does not open again"));
-    let (found, ledger) = (texts(&recorder), ledger.borrow());
+    let found = texts(&recorder);
     let promised = ledger.promised.lock().clone();
     assert!(found.len() >= promised.len(), "{place}: {promised:?} was promised, {found:?} is there");
     assert_eq!(found[..promised.len()], promised[..], "{place}");
@@ -132,9 +121,7 @@ fn acknowledged_records_survive_power_loss_at_any_point() {
 /// it must make them and their directory durable before it sends anything.
 #[test]
 fn unsynced_records_are_flushed_at_startup() {
-    let disk = SimDisk::new();
-    disk.create_dir(Path::new("/d")).expect("made");
-    disk.sync_dir(Path::new("/")).expect("synced");
+    let disk = new_disk();
     let (mut replica, _) = open(&disk, 0).expect("opens");
     replica.propose(now(1), None, vec![Bytes::from_static(b"unsynced")], Box::new(|_| ()));
     // Killed mid-step: the batch is written by the next call, but never synced.
@@ -155,14 +142,8 @@ fn unsynced_records_are_flushed_at_startup() {
 /// created.
 #[test]
 fn a_vote_in_a_new_directory_is_durable() {
-    let disk = SimDisk::new();
-    disk.create_dir(Path::new("/d")).expect("made");
-    disk.sync_dir(Path::new("/")).expect("synced");
-    let options = DirOptions { disk: Arc::new(disk.clone()), ..DirOptions::default() };
-    let log_dir = LogDir::open(Path::new("/d"), options).expect("a directory");
-    let spare = tempfile::tempdir().expect("a directory");
-    let three = config_on(Arc::new(ottla_log::fs::RealDisk), spare.path(), fixed(1, &[1, 2, 3]));
-    let config = ReplicaConfig { log_dir, ..three };
+    let disk = new_disk();
+    let config = config_on(Arc::new(disk.clone()), Path::new("/d"), fixed(1, &[1, 2, 3]));
     let mut replica = Replica::open(config, Recorder::default(), Nowhere, now(0)).expect("opens");
     let vote = ottla_raft::message::VoteRequest {
         cluster_id: None,

@@ -102,6 +102,13 @@ impl Transport for Wire {
     }
 }
 
+/// A transport that drops every request.
+pub struct Nowhere;
+
+impl Transport for Nowhere {
+    fn send(&mut self, _: Destination, _: u64, _: Request) {}
+}
+
 pub fn voter(id: i32) -> Voter {
     Voter {
         key: ottla_raft::ReplicaKey::new(id, Uuid::from_u128(0xd0 + id as u128)),
@@ -133,14 +140,12 @@ pub fn replica_config(directory: &Path, raft: Config) -> ReplicaConfig {
 
 pub fn config_on(disk: Arc<dyn Disk>, directory: &Path, raft: Config) -> ReplicaConfig {
     let options = DirOptions { disk, ..DirOptions::default() };
-    ReplicaConfig {
-        log_dir: LogDir::open(directory, options).expect("a log directory"),
-        clean: false,
-        raft,
-        limits: LogLimits::default(),
-        retention: Retention::default(),
-        seed: 7,
-    }
+    config_in(LogDir::open(directory, options).expect("a log directory"), raft)
+}
+
+pub fn config_in(log_dir: LogDir, raft: Config) -> ReplicaConfig {
+    let (limits, retention) = (LogLimits::default(), Retention::default());
+    ReplicaConfig { log_dir, clean: false, raft, limits, retention, seed: 7 }
 }
 
 pub struct Node {

@@ -7,7 +7,7 @@ use ottla_raft::{Proposed, Request, Response, SnapshotId, VoterSet};
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 
-use crate::node::{Network, Node, Recorder, eventually, fixed, raft, replica_config, voter};
+use crate::node::{Network, Node, Nowhere, Recorder, eventually, fixed, raft, replica_config, voter};
 
 #[test]
 fn single_voter_leads_immediately_and_commits_proposals() {
@@ -211,7 +211,7 @@ fn retention_keeps_enough_history_to_restart() {
     assert_eq!(checkpoints(), 3);
 
     // The driver applies retention once a minute; this calls it directly.
-    let recorder = crate::node::Recorder::default();
+    let recorder = Recorder::default();
     let mut replica = ottla_quorum::Replica::open(config(), recorder, Nowhere, wall(10)).expect("opens");
     replica.clean(wall(20)).expect("cleaned");
     assert_eq!((checkpoints(), replica.status().log_start), (1, ends[2]));
@@ -220,12 +220,6 @@ fn retention_keeps_enough_history_to_restart() {
     let node = Node::start(directory.path(), fixed(1, &[1]));
     assert_eq!(node.texts(), ["a", "b", "c", "d"]);
     node.stop();
-}
-
-struct Nowhere;
-
-impl ottla_quorum::Transport for Nowhere {
-    fn send(&mut self, _: ottla_raft::Destination, _: u64, _: Request) {}
 }
 
 /// Reports the callbacks for its two values, in order.
