@@ -25,6 +25,11 @@ impl Line<'_> {
         let (a, b) = self.text(key)?.split_once(':')?;
         Some((a.parse().ok()?, b.parse().ok()?))
     }
+
+    /// `epoch:end`
+    fn snapshot(&self, key: &str) -> Option<SnapshotId> {
+        self.pair(key).map(|(epoch, end_offset)| SnapshotId { epoch, end_offset })
+    }
 }
 
 pub fn voter(id: i32) -> Voter {
@@ -48,43 +53,33 @@ pub struct OneNode {
 impl Stage for OneNode {
     fn act(&mut self, line: &Line, out: &mut Vec<String>) {
         self.now = line.or("at", self.now);
+        if line.verb == "wait" {
+            self.now += line.or("ms", 0);
+        }
+        let now = self.now;
         match line.verb {
             "new" => self.create(line),
-            "wait" => {
-                self.now += line.or("ms", 0);
-                let now = self.now;
-                self.node().handle_timeout(now);
-            }
+            "wait" => self.node().handle_timeout(now),
             "flushed" => {
-                let (now, token) = (self.now, self.tokens.pop().expect("a pending flush"));
+                let token = self.tokens.pop().expect("a pending flush");
                 self.node().handle_flushed(now, token);
             }
             "propose" => {
-                let (now, values) = (self.now, vec![Bytes::from_static(b"v"); line.or("n", 1)]);
-                let result = self.node().propose(now, values);
+                let result = self.node().propose(now, vec![Bytes::from_static(b"v"); line.or("n", 1)]);
                 out.push(match result {
                     Ok(at) => format!("proposed {}..={} epoch {}", at.base_offset, at.last_offset, at.epoch),
                     Err(error) => format!("refused: {error}"),
                 });
             }
             "resign" => {
-                let (now, epoch) = (self.now, line.or("epoch", self.node().epoch()));
+                let epoch = line.or("epoch", self.node().epoch());
                 self.node().resign(now, epoch);
             }
-            "read" => {
-                let (now, read) = (self.now, ReadId(line.or("id", 1)));
-                self.node().read_index(now, read);
-            }
-            "refused" => {
-                let (now, peer) = (self.now, line.or("peer", 2));
-                self.node().handle_peer_refused(now, peer);
-            }
-            "shutdown" => {
-                let (now, ms) = (self.now, line.or("ms", 1000));
-                self.node().shutdown(now, ms);
-            }
+            "read" => self.node().read_index(now, ReadId(line.or("id", 1))),
+            "refused" => self.node().handle_peer_refused(now, line.or("peer", 2)),
+            "shutdown" => self.node().shutdown(now, line.or("ms", 1000)),
             "upgrade" => {
-                let (now, epoch) = (self.now, self.node().epoch());
+                let epoch = self.node().epoch();
                 let result =
                     self.node().upgrade_kraft_version(now, epoch, line.or("to", 1), line.has("check"));
                 out.push(match result {
@@ -93,29 +88,22 @@ impl Stage for OneNode {
                 });
             }
             "installed" => {
-                let (now, (epoch, end_offset)) = (self.now, line.pair("id").expect("id=epoch:end"));
-                let id = SnapshotId { epoch, end_offset };
-                self.node().handle_snapshot_installed(
-                    now,
-                    id,
-                    line.or("size", 0),
-                    SnapshotContent::default(),
-                );
+                let (id, size) = (line.snapshot("id").expect("id=epoch:end"), line.or("size", 0));
+                self.node().handle_snapshot_installed(now, id, size, SnapshotContent::default());
             }
             "snapshot" => {
-                let (epoch, end_offset) = line.pair("id").expect("id=epoch:end");
-                let id = SnapshotId { epoch, end_offset };
+                let id = line.snapshot("id").expect("id=epoch:end");
                 out.push(format!("allowed: {}", self.node().may_snapshot(id)));
                 if self.node().may_snapshot(id) {
                     self.node().snapshot_created(id, line.or("size", 100));
-                    self.node().log_start_raised(end_offset);
+                    self.node().log_start_raised(id.end_offset);
                 }
             }
             "answer" | "fail" => self.respond(line),
             _ => {
                 let request = self.request(line);
                 self.requests += 1;
-                let (now, id) = (self.now, RequestId(self.requests));
+                let id = RequestId(self.requests);
                 self.node().handle_request(now, id, "CONTROLLER", request);
             }
         }
@@ -174,8 +162,7 @@ impl OneNode {
             epochs.push((epoch.parse().expect("an epoch"), end));
             end += count.parse::<i64>().expect("a count");
         }
-        let snapshot =
-            line.pair("snapshot").map(|(epoch, end_offset)| (SnapshotId { epoch, end_offset }, 100));
+        let snapshot = line.snapshot("snapshot").map(|id| (id, 100));
         let log = LogView::new(line.or("start", 0), end, epochs, snapshot);
         let election = line.has("epoch").then(|| Election {
             epoch: line.or("epoch", 0),
@@ -235,17 +222,14 @@ impl OneNode {
                 max_wait_ms: line.or("wait", 500),
                 max_bytes: 1 << 20,
             }),
-            "fetch-snapshot" => {
-                let (snapshot_epoch, end_offset) = line.pair("id").expect("id=epoch:end");
-                Request::FetchSnapshot(FetchSnapshotRequest {
-                    cluster_id,
-                    replica: key,
-                    epoch,
-                    snapshot: SnapshotId { epoch: snapshot_epoch, end_offset },
-                    position: line.or("position", 0),
-                    max_bytes: 64,
-                })
-            }
+            "fetch-snapshot" => Request::FetchSnapshot(FetchSnapshotRequest {
+                cluster_id,
+                replica: key,
+                epoch,
+                snapshot: line.snapshot("id").expect("id=epoch:end"),
+                position: line.or("position", 0),
+                max_bytes: 64,
+            }),
             "describe" => Request::DescribeQuorum,
             "add" => Request::AddVoter(AddVoterRequest {
                 cluster_id,
@@ -314,9 +298,7 @@ impl OneNode {
                     diverging: line
                         .pair("diverging")
                         .map(|(epoch, end_offset)| EpochEnd { epoch, end_offset }),
-                    snapshot: line
-                        .pair("snapshot")
-                        .map(|(epoch, end_offset)| SnapshotId { epoch, end_offset }),
+                    snapshot: line.snapshot("snapshot"),
                     records: Bytes::from(vec![0; batches.iter().map(|batch| batch.len).sum()]),
                     batches,
                 })
@@ -324,7 +306,7 @@ impl OneNode {
             _ => Response::FetchSnapshot(FetchSnapshotResponse {
                 error,
                 leader,
-                snapshot: line.pair("id").map(|(epoch, end_offset)| SnapshotId { epoch, end_offset }),
+                snapshot: line.snapshot("id"),
                 size: line.or("size", 0),
                 position: line.or("position", 0),
                 bytes: Bytes::from(vec![0; line.or("bytes", 0)]),
