@@ -21,7 +21,7 @@ mod reconcile;
 mod request;
 mod step;
 #[cfg(test)]
-pub(crate) mod testing;
+pub(crate) mod tests;
 mod topics;
 
 pub use assignment::OFFLOAD_FROM;

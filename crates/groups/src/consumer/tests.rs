@@ -11,7 +11,7 @@ use ottla_protocol::messages::consumer_group_heartbeat_request::{
 };
 
 use super::*;
-use crate::modern::testing::{Cluster, id_of, replay};
+use crate::modern::tests::{Cluster, id_of, replay};
 
 /// A group, a copy replayed from its records, and the records written since the last check.
 struct Stage {

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::modern::Sender;
-use crate::modern::testing::{Cluster, replay};
+use crate::modern::tests::{Cluster, replay};
 
 /// The id that [`Cluster`] gives the topic `t`.
 const TOPIC: Uuid = Uuid::from_u128(b't' as u128);

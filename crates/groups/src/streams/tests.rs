@@ -18,7 +18,7 @@ use ottla_protocol::messages::streams_group_heartbeat_response::{
 
 use super::*;
 use crate::modern::Sender;
-use crate::modern::testing::{Cluster, replay};
+use crate::modern::tests::{Cluster, replay};
 
 struct Stage {
     group: StreamsGroup,
