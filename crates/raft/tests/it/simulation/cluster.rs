@@ -1,7 +1,6 @@
 //! Nodes, disks, a clock and a network, all in one thread and all from one seed.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeSet, BinaryHeap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use ottla_raft::message::ApiVersionsResponse;
@@ -75,8 +74,8 @@ pub struct Cluster {
     pub drop_percent: u64,
     setup: Setup,
     blocked: BTreeSet<(usize, usize)>,
-    events: BinaryHeap<Reverse<(i64, u64)>>,
-    payloads: HashMap<u64, Event>,
+    /// By time and sequence number.
+    events: BTreeMap<(i64, u64), Event>,
     sequence: u64,
     requests: HashMap<u64, (usize, u64, u64)>,
     /// The candidate and epoch of each standard (not pre-vote) Vote request.
@@ -112,8 +111,7 @@ impl Cluster {
             drop_percent: 0,
             setup,
             blocked: BTreeSet::new(),
-            events: BinaryHeap::new(),
-            payloads: HashMap::new(),
+            events: BTreeMap::new(),
             sequence: 0,
             requests: HashMap::new(),
             votes: HashMap::new(),
@@ -287,8 +285,7 @@ impl Cluster {
 
     fn post(&mut self, after: i64, event: Event) {
         self.sequence += 1;
-        self.events.push(Reverse((self.now + after, self.sequence)));
-        self.payloads.insert(self.sequence, event);
+        self.events.insert((self.now + after, self.sequence), event);
     }
 
     fn is_lost(&mut self, from: usize, to: usize) -> bool {
@@ -387,16 +384,8 @@ impl Cluster {
                 let Some((to, incarnation, correlation)) = self.requests.remove(&request.0) else { return };
                 if !self.is_lost(index, to) {
                     let delay = 1 + self.draw(30) as i64;
-                    self.post(
-                        delay,
-                        Event::Response {
-                            to,
-                            incarnation,
-                            correlation,
-                            response: Some(response),
-                            promised_ms,
-                        },
-                    );
+                    let response = Some(response);
+                    self.post(delay, Event::Response { to, incarnation, correlation, response, promised_ms });
                 }
             }
             Effect::HighWatermark(to) => {
@@ -469,13 +458,9 @@ impl Cluster {
 
     /// Lets time pass until `until`.
     pub fn run_until(&mut self, until: i64) {
-        while let Some(Reverse((at, sequence))) = self.events.peek().copied() {
-            if at > until {
-                break;
-            }
-            self.events.pop();
+        while let Some(next) = self.events.first_entry().filter(|next| next.key().0 <= until) {
+            let ((at, _), event) = next.remove_entry();
             self.now = at;
-            let event = self.payloads.remove(&sequence).expect("posted with its payload");
             self.happen(event);
         }
         self.now = until;
@@ -491,16 +476,18 @@ impl Cluster {
             Event::Request { from, incarnation, correlation, to, request } => {
                 self.sequence += 1;
                 let id = self.sequence;
+                let respond = |response| Event::Response {
+                    to: from,
+                    incarnation,
+                    correlation,
+                    response,
+                    promised_ms: 0,
+                };
                 if request == Request::ApiVersions && self.is_up(to) {
                     // The host responds to ApiVersions from its own feature ranges.
                     let kraft_versions = Some(VersionRange { min: 0, max: 1 });
                     let result = ApiVersionsResponse { error: Fault::None, kraft_versions };
-                    let response = Some(Response::ApiVersions(result));
-                    let promised_ms = 0;
-                    self.post(
-                        1,
-                        Event::Response { to: from, incarnation, correlation, response, promised_ms },
-                    );
+                    self.post(1, respond(Some(Response::ApiVersions(result))));
                 } else if self.is_up(to) {
                     self.requests.insert(id, (from, incarnation, correlation));
                     if let Request::Vote(vote) = &request
@@ -516,11 +503,7 @@ impl Cluster {
                     self.with(to, |node, now| node.handle_request(now, RequestId(id), "CONTROLLER", request));
                 } else {
                     // A refused connection is noticed immediately.
-                    let (response, promised_ms) = (None, 0);
-                    self.post(
-                        1,
-                        Event::Response { to: from, incarnation, correlation, response, promised_ms },
-                    );
+                    self.post(1, respond(None));
                 }
             }
             Event::Response { to, incarnation, correlation, response, promised_ms } => {

@@ -18,6 +18,14 @@ fn survive(seed: u64, setup: Setup, faults: Faults) {
     workload::heal_and_expect_progress(&mut cluster);
 }
 
+/// Starts a cluster without faults. Also returns its leader.
+fn quiet_start(seed: u64, setup: Setup) -> (Cluster, usize) {
+    let mut cluster = Cluster::new(seed, setup);
+    workload::heal_and_expect_progress(&mut cluster);
+    let leader = cluster.leader().expect("a leader after a quiet start");
+    (cluster, leader)
+}
+
 /// A hash of everything that happened.
 fn digest(seed: u64) -> u64 {
     let mut cluster = Cluster::new(seed, Setup::dynamic(3, 2));
@@ -75,9 +83,7 @@ fn the_same_seed_gives_the_same_run() {
 #[test]
 fn a_returning_node_disturbs_nobody() {
     for seed in seeds(4_000_000, 20) {
-        let mut cluster = Cluster::new(seed, Setup::fixed(3));
-        workload::heal_and_expect_progress(&mut cluster);
-        let leader = cluster.leader().expect("a leader after a quiet start");
+        let (mut cluster, leader) = quiet_start(seed, Setup::fixed(3));
         let epoch = cluster.epoch(leader);
         let outcast = (0..3).find(|node| *node != leader).expect("three nodes");
         cluster.isolate(outcast);
@@ -94,9 +100,7 @@ fn a_returning_node_disturbs_nobody() {
 #[test]
 fn a_leader_hands_over() {
     for seed in seeds(5_000_000, 20) {
-        let mut cluster = Cluster::new(seed, Setup::fixed(3));
-        workload::heal_and_expect_progress(&mut cluster);
-        let leader = cluster.leader().expect("a leader after a quiet start");
+        let (mut cluster, leader) = quiet_start(seed, Setup::fixed(3));
         cluster.resign(leader);
         cluster.run_for(1_500);
         let next = cluster.leader().expect("a successor");
@@ -108,9 +112,7 @@ fn a_leader_hands_over() {
 #[test]
 fn a_partitioned_leader_serves_no_read() {
     for seed in seeds(6_000_000, 20) {
-        let mut cluster = Cluster::new(seed, Setup::fixed(3));
-        workload::heal_and_expect_progress(&mut cluster);
-        let leader = cluster.leader().expect("a leader after a quiet start");
+        let (mut cluster, leader) = quiet_start(seed, Setup::fixed(3));
         let completed = cluster.checks.reads_completed;
         cluster.isolate(leader);
         cluster.read(leader);
@@ -131,9 +133,7 @@ fn reads_by_lease_are_linearizable_while_clocks_drift() {
 /// A leader serves reads locally exactly as long as it holds a lease from a majority.
 #[test]
 fn a_lease_avoids_the_round_trip_until_it_expires() {
-    let mut cluster = Cluster::new(8_000_000, Setup::fixed(3).with_leases(0));
-    workload::heal_and_expect_progress(&mut cluster);
-    let leader = cluster.leader().expect("a leader after a quiet start");
+    let (mut cluster, leader) = quiet_start(8_000_000, Setup::fixed(3).with_leases(0));
     cluster.read(leader);
     cluster.run_for(100);
     let mut completed = cluster.checks.reads_completed;
