@@ -11,47 +11,30 @@ use ottla_replication::{BrokerId, Ends, compare_ends};
 use crate::interleavings::controller::Controller;
 use crate::interleavings::node::{LAG_MS, Node, Record, Role};
 
+/// Selects an in-flight message, modulo their number.
+type Pick = u8;
+
 #[derive(Clone, Debug)]
 pub enum Event {
     Produce {
         at: BrokerId,
         count: u8,
     },
-    SendFetch {
-        from: BrokerId,
-    },
-    ServeFetch {
-        which: u8,
-    },
-    DeliverResponse {
-        which: u8,
-    },
-    LoseMessage {
-        which: u8,
-    },
-    ApplyImage {
-        at: BrokerId,
-    },
-    ServeProposal {
-        which: u8,
-    },
-    TakeDecision {
-        which: u8,
-    },
+    SendFetch(BrokerId),
+    ServeFetch(Pick),
+    DeliverResponse(Pick),
+    LoseMessage(Pick),
+    ApplyImage(BrokerId),
+    ServeProposal(Pick),
+    TakeDecision(Pick),
     Poll {
         at: BrokerId,
         ms: i64,
     },
-    Fence {
-        id: BrokerId,
-    },
-    Unfence {
-        id: BrokerId,
-    },
+    Fence(BrokerId),
+    Unfence(BrokerId),
     /// A clean restart: the log stays.
-    Restart {
-        id: BrokerId,
-    },
+    Restart(BrokerId),
     /// A restart that loses the log's tail, allowed only while another leader candidate remains.
     PowerCut {
         id: BrokerId,
@@ -90,22 +73,6 @@ pub struct Coverage {
     pub stale_epochs: usize,
     pub not_admitted: usize,
     pub power_cuts: usize,
-}
-
-impl Coverage {
-    pub fn add(&mut self, other: &Coverage) {
-        self.acked += other.acked;
-        self.elections += other.elections;
-        self.eligible_elections += other.eligible_elections;
-        self.truncations += other.truncations;
-        self.shrinks += other.shrinks;
-        self.expansions += other.expansions;
-        self.ineligible += other.ineligible;
-        self.stale_versions += other.stale_versions;
-        self.stale_epochs += other.stale_epochs;
-        self.not_admitted += other.not_admitted;
-        self.power_cuts += other.power_cuts;
-    }
 }
 
 pub struct Cluster {
@@ -152,21 +119,21 @@ impl Cluster {
     }
 
     pub fn happens(&mut self, event: Event) {
-        let pick = |which: u8, len: usize| (len > 0).then(|| usize::from(which) % len);
+        let pick = |which: Pick, len: usize| (len > 0).then(|| usize::from(which) % len);
         match event {
             Event::Produce { at, count } => self.produce(at, count),
-            Event::SendFetch { from } => self.send_fetch(from),
-            Event::ServeFetch { which } => {
+            Event::SendFetch(from) => self.send_fetch(from),
+            Event::ServeFetch(which) => {
                 if let Some(at) = pick(which, self.requests.len()) {
                     self.serve_fetch(at);
                 }
             }
-            Event::DeliverResponse { which } => {
+            Event::DeliverResponse(which) => {
                 if let Some(at) = pick(which, self.responses.len()) {
                     self.deliver_response(at);
                 }
             }
-            Event::LoseMessage { which } => {
+            Event::LoseMessage(which) => {
                 if let Some(at) = pick(which, self.requests.len()) {
                     self.requests.remove(at);
                 } else if let Some(at) = pick(which, self.responses.len()) {
@@ -176,13 +143,13 @@ impl Cluster {
                     self.decisions[at].3 = AlterPartitionResult::Refused(AlterIsrError::Other);
                 }
             }
-            Event::ApplyImage { at } => self.apply(at),
-            Event::ServeProposal { which } => {
+            Event::ApplyImage(at) => self.apply(at),
+            Event::ServeProposal(which) => {
                 if let Some(at) = pick(which, self.proposals.len()) {
                     self.serve_proposal(at);
                 }
             }
-            Event::TakeDecision { which } => {
+            Event::TakeDecision(which) => {
                 if let Some(at) = pick(which, self.decisions.len()) {
                     self.take_decision(at);
                 }
@@ -191,14 +158,14 @@ impl Cluster {
                 self.now += ms;
                 self.poll(at);
             }
-            Event::Fence { id } => self.controller.fence(id),
-            Event::Unfence { id } => {
+            Event::Fence(id) => self.controller.fence(id),
+            Event::Unfence(id) => {
                 // A broker asks to be unfenced only once it has caught up with the metadata.
                 if self.nodes[&id].broker_epoch == self.controller.image().brokers[&id].epoch {
                     self.controller.unfence(id);
                 }
             }
-            Event::Restart { id } => self.restart(id, None),
+            Event::Restart(id) => self.restart(id, None),
             Event::PowerCut { id, kept } => {
                 if self.controller.candidates().iter().any(|it| *it != id) {
                     self.restart(id, Some(kept));

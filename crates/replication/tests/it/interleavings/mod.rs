@@ -10,25 +10,25 @@ mod cluster;
 mod controller;
 mod node;
 
-use cluster::{Cluster, Event};
+use cluster::{Cluster, Coverage, Event};
 use proptest::prelude::*;
 
 fn event() -> impl Strategy<Value = Event> {
     let broker = 1..=3i32;
     prop_oneof![
         16 => (broker.clone(), 1..4u8).prop_map(|(at, count)| Event::Produce { at, count }),
-        24 => broker.clone().prop_map(|from| Event::SendFetch { from }),
-        26 => any::<u8>().prop_map(|which| Event::ServeFetch { which }),
-        26 => any::<u8>().prop_map(|which| Event::DeliverResponse { which }),
-        3 => any::<u8>().prop_map(|which| Event::LoseMessage { which }),
-        14 => broker.clone().prop_map(|at| Event::ApplyImage { at }),
-        8 => any::<u8>().prop_map(|which| Event::ServeProposal { which }),
-        8 => any::<u8>().prop_map(|which| Event::TakeDecision { which }),
+        24 => broker.clone().prop_map(Event::SendFetch),
+        26 => any::<u8>().prop_map(Event::ServeFetch),
+        26 => any::<u8>().prop_map(Event::DeliverResponse),
+        3 => any::<u8>().prop_map(Event::LoseMessage),
+        14 => broker.clone().prop_map(Event::ApplyImage),
+        8 => any::<u8>().prop_map(Event::ServeProposal),
+        8 => any::<u8>().prop_map(Event::TakeDecision),
         6 => (broker.clone(), prop_oneof![3 => 1..50i64, 1 => 500..1500i64])
             .prop_map(|(at, ms)| Event::Poll { at, ms }),
-        2 => broker.clone().prop_map(|id| Event::Fence { id }),
-        4 => broker.clone().prop_map(|id| Event::Unfence { id }),
-        1 => broker.clone().prop_map(|id| Event::Restart { id }),
+        2 => broker.clone().prop_map(Event::Fence),
+        4 => broker.clone().prop_map(Event::Unfence),
+        1 => broker.clone().prop_map(Event::Restart),
         1 => (broker, any::<u8>()).prop_map(|(id, kept)| Event::PowerCut { id, kept }),
         1 => Just(Event::ElectAgain),
         4 => Just(Event::Breathe),
@@ -40,6 +40,17 @@ fn cases(count: u32) -> ProptestConfig {
     ProptestConfig { cases: count * factor, max_shrink_iters: 4000, ..ProptestConfig::default() }
 }
 
+/// Checks the invariants after each event, and that the cluster heals in the end.
+fn run(minimum: usize, events: Vec<Event>) -> Coverage {
+    let mut cluster = Cluster::new(minimum);
+    for event in events {
+        cluster.happens(event);
+        cluster.check();
+    }
+    cluster.heal();
+    cluster.seen
+}
+
 proptest! {
     #![proptest_config(cases(400))]
 
@@ -48,12 +59,7 @@ proptest! {
         minimum in 1..=3usize,
         events in prop::collection::vec(event(), 1..800),
     ) {
-        let mut cluster = Cluster::new(minimum);
-        for event in events {
-            cluster.happens(event);
-            cluster.check();
-        }
-        cluster.heal();
+        run(minimum, events);
     }
 }
 
@@ -64,21 +70,22 @@ fn generated_events_cover_the_important_faults() {
     use proptest::test_runner::TestRunner;
 
     let mut runner = TestRunner::deterministic();
-    let mut seen = cluster::Coverage::default();
+    let mut runs = Vec::new();
     for round in 0..150 {
         let events =
             prop::collection::vec(event(), 800..1000).new_tree(&mut runner).expect("events").current();
-        let mut cluster = Cluster::new(1 + round % 3);
-        for event in events {
-            cluster.happens(event);
-            cluster.check();
-        }
-        cluster.heal();
-        seen.add(&cluster.seen);
+        runs.push(run(1 + round % 3, events));
     }
-    assert!(seen.acked > 1000, "{seen:?}");
-    assert!(seen.elections > 100 && seen.eligible_elections > 5, "{seen:?}");
-    assert!(seen.truncations > 20 && seen.shrinks > 50 && seen.expansions > 50, "{seen:?}");
-    assert!(seen.ineligible > 5 && seen.stale_versions > 5 && seen.stale_epochs > 5, "{seen:?}");
-    assert!(seen.not_admitted > 20 && seen.power_cuts > 20, "{seen:?}");
+    let total = |count: fn(&Coverage) -> usize| runs.iter().map(count).sum::<usize>();
+    assert!(total(|it| it.acked) > 1000);
+    assert!(total(|it| it.elections) > 100);
+    assert!(total(|it| it.eligible_elections) > 5);
+    assert!(total(|it| it.truncations) > 20);
+    assert!(total(|it| it.shrinks) > 50);
+    assert!(total(|it| it.expansions) > 50);
+    assert!(total(|it| it.ineligible) > 5);
+    assert!(total(|it| it.stale_versions) > 5);
+    assert!(total(|it| it.stale_epochs) > 5);
+    assert!(total(|it| it.not_admitted) > 20);
+    assert!(total(|it| it.power_cuts) > 20);
 }
