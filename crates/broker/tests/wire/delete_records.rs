@@ -1,7 +1,5 @@
 //! Deleting records from the start of a log, by DeleteRecords and by retention.
 
-use std::time::{Duration, Instant};
-
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::DeleteRecordsRequest;
 use ottla_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -9,7 +7,7 @@ use ottla_records::Compression;
 
 use crate::fetch::{fetch, part, read};
 use crate::offsets::moment;
-use crate::support::{Client, Server, TEST_TIMEOUT, batch, batch_at, code, large};
+use crate::support::{Client, Server, batch, batch_at, code, large, wait_until};
 
 /// Deletes the records before `offset`. Returns the error code and the low watermark.
 pub(crate) fn delete(client: &mut Client, topic: &str, partition_index: i32, offset: i64) -> (i16, i64) {
@@ -70,11 +68,7 @@ fn retention_takes_old_segments() {
     for _ in 0..4 {
         client.append("big", 0, large(900_000, Compression::None));
     }
-    let begun = Instant::now();
-    while earliest(&mut client, "old") != 1 || earliest(&mut client, "big") < 2 {
-        assert!(begun.elapsed() < TEST_TIMEOUT, "{}", earliest(&mut client, "big"));
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    wait_until("both are trimmed", || earliest(&mut client, "old") == 1 && earliest(&mut client, "big") >= 2);
     assert_eq!(earliest(&mut client, "big"), 2, "no more than is over the limit");
     assert_eq!(client.append("old", 0, batch(&["new"])), 1);
 }

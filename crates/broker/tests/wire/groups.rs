@@ -1,7 +1,7 @@
 //! Classic consumer groups, request by request: joins, rebalances, leaves, session timeouts and coordinator
 //! loss.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_protocol::ErrorCode;
@@ -18,7 +18,7 @@ use ottla_protocol::messages::{
 
 use crate::metrics::metrics;
 use crate::offsets::{committed, find_group};
-use crate::support::{Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, code, wait_until};
+use crate::support::{Client, LONG_WAIT_MS, Server, code, wait_until};
 
 /// A JoinGroup version without the `MEMBER_ID_REQUIRED` round trip.
 const OLD: i16 = 2;
@@ -148,10 +148,8 @@ fn second_member_joins_and_leaves() {
     assert_eq!(a.heartbeat(), 0);
 
     b.send_join();
-    let begun = Instant::now();
-    while a.heartbeat() != code(ErrorCode::RebalanceInProgress) {
-        assert!(begun.elapsed() < TEST_TIMEOUT, "the first member learns of the rebalance");
-    }
+    let rebalancing = code(ErrorCode::RebalanceInProgress);
+    wait_until("the first member learns of the rebalance", || a.heartbeat() == rebalancing);
     let first = a.join();
     let second = b.joined();
     assert_eq!((first.generation_id, second.generation_id), (2, 2));
@@ -277,10 +275,7 @@ fn pending_join_completes_when_its_coordinator_resigns() {
     a.join_alone("everything");
     // This join waits for the rebalance timeout, because the first member does not rejoin.
     b.send_join();
-    let begun = Instant::now();
-    while described(&mut server.client()).1.len() != 2 {
-        assert!(begun.elapsed() < TEST_TIMEOUT, "the join has arrived");
-    }
+    wait_until("the join has arrived", || described(&mut server.client()).1.len() == 2);
     crate::topics::delete(&mut server.client(), "__consumer_offsets");
     // The rebalance timeout is far away, so only the resignation can complete the join.
     assert_eq!(b.joined().error_code, code(ErrorCode::NotCoordinator));

@@ -18,7 +18,7 @@ use ottla_protocol::messages::{
 use ottla_records::clock::now_ms;
 use uuid::Uuid;
 
-use crate::support::{Client, Server, TEST_TIMEOUT, batch_at, code};
+use crate::support::{Client, Server, batch_at, code, wait_until};
 
 pub(crate) fn moment(topic: &str, partition_index: i32, timestamp: i64) -> ListOffsetsRequest {
     let partition = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
@@ -28,17 +28,11 @@ pub(crate) fn moment(topic: &str, partition_index: i32, timestamp: i64) -> ListO
 
 /// Finds a group's coordinator, retrying while it is unavailable.
 pub(crate) fn find_group(client: &mut Client, group: &str) {
-    let begun = std::time::Instant::now();
-    loop {
-        let request = FindCoordinatorRequest { key: group.into(), ..Default::default() };
-        let found = client.call(3, &request);
-        let offsets = OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() };
-        if found.error_code == 0 && client.call(7, &offsets).error_code == 0 {
-            return;
-        }
-        assert!(begun.elapsed() < TEST_TIMEOUT, "{found:?}");
-        std::thread::sleep(std::time::Duration::from_millis(10));
-    }
+    let find = FindCoordinatorRequest { key: group.into(), ..Default::default() };
+    let offsets = OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() };
+    wait_until("the group's coordinator is available", || {
+        client.call(3, &find).error_code == 0 && client.call(7, &offsets).error_code == 0
+    });
 }
 
 /// Commits `offset` for partition `index` and returns the error code.

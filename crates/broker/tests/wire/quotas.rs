@@ -302,10 +302,7 @@ fn connection_rate_quota_on_a_controller_exempts_cluster_nodes() {
     assert_eq!(served([127, 0, 0, 2], controller), 20, "nobody has a quota");
     assert_eq!(alter(&server, &[("ip", None)], "connection_creation_rate", Some(2.0)), 0);
     // The nodes' addresses must be resolved first.
-    let began = Instant::now();
-    while served([127, 0, 0, 2], controller) > 6 {
-        assert!(began.elapsed() < TEST_TIMEOUT, "strangers come as they like");
-    }
+    wait_until("other addresses are throttled", || served([127, 0, 0, 2], controller) <= 6);
     assert_eq!(served([127, 0, 0, 1], controller), 20, "a node is there");
     // These metrics cover only the last two windows, so read them right after new connections.
     wait_until("the metrics show the throttled connections", || {

@@ -3,7 +3,6 @@
 
 use std::io::ErrorKind;
 use std::net::TcpListener;
-use std::time::{Duration, Instant};
 
 use ottla_metadata::features;
 use ottla_protocol::messages::broker_registration_request::Listener;
@@ -16,9 +15,7 @@ use uuid::Uuid;
 
 use crate::fetch::read;
 use crate::quotas::{CLIENT, alter};
-use crate::support::{
-    CLUSTER, Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, batch, frame, produce, wait_until,
-};
+use crate::support::{CLUSTER, Client, LONG_WAIT_MS, Server, batch, frame, produce, wait_until};
 
 /// Keeps the follower unfenced and in the ISR for the whole test.
 const SETTINGS: &str = "broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n";
@@ -115,11 +112,7 @@ impl Follower {
 
     /// Waits until the leader's log has these values, without acknowledging any of them.
     fn await_log(&mut self, values: &[&str]) {
-        let begun = Instant::now();
-        while read(&self.fetch(0)) != values {
-            assert!(begun.elapsed() < TEST_TIMEOUT, "only {:?} is in the log", read(&self.fetch(0)));
-            std::thread::sleep(Duration::from_millis(2));
-        }
+        wait_until(&format!("the log has {values:?}"), || read(&self.fetch(0)) == values);
     }
 }
 

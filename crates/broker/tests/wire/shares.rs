@@ -1,7 +1,5 @@
 //! What a member of a share group gets with one fetch.
 
-use std::time::Instant;
-
 use ottla_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use ottla_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use ottla_protocol::messages::{DeleteAclsRequest, ShareFetchRequest};
@@ -9,7 +7,7 @@ use uuid::Uuid;
 
 use crate::authentication::allow_bob_to_read;
 use crate::dead_letters::{Member, NODE, set};
-use crate::support::{Server, TEST_TIMEOUT, batch};
+use crate::support::{Server, batch, wait_until};
 
 #[test]
 fn max_bytes_0_returns_nothing_and_1_returns_a_batch() {
@@ -48,10 +46,7 @@ fn session_keeps_its_partitions_while_read_access_is_revoked_and_restored() {
     Member::join(&server, "t", topic_id);
     // An ACL that allows Bob to read denies everyone else.
     allow_bob_to_read(&mut client, "t");
-    let began = Instant::now();
-    while client.produce("t", 1, batch(&["nowhere"])).error_code != 29 {
-        assert!(began.elapsed() < TEST_TIMEOUT, "the entry never counts");
-    }
+    wait_until("the ACL applies", || client.produce("t", 1, batch(&["nowhere"])).error_code == 29);
     let mut epochs = 0..;
     // For the one partition in the response: the fetch error, the acknowledge error and the number of
     // acquired ranges.
@@ -91,10 +86,7 @@ fn session_keeps_its_partitions_while_read_access_is_revoked_and_restored() {
         permission_type: 1,
     };
     server.client().call(2, &DeleteAclsRequest { filters: vec![all] });
-    let began = Instant::now();
-    while fetch(None) != [(0, 0, 1)] {
-        assert!(began.elapsed() < TEST_TIMEOUT, "the session has lost its partition");
-    }
+    wait_until("the session still has its partition", || fetch(None) == [(0, 0, 1)]);
     assert_eq!(fetch(Some((Uuid::new_v4(), vec![]))), [(100, 0, 0)]);
 }
 

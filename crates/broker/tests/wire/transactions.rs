@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 use crate::fetch::{fetch, part};
 use crate::offsets::find_group;
-use crate::support::{Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, batch, code, produce};
+use crate::support::{Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, batch, code, produce, wait_until};
 
 const SETTINGS: &str = "transaction.state.log.num.partitions=3\ntransaction.state.log.replication.factor=1\n\
                         transaction.state.log.min.isr=1\ntransaction.abort.timed.out.transaction.cleanup.interval.ms=50";
@@ -30,11 +30,8 @@ const SETTINGS: &str = "transaction.state.log.num.partitions=3\ntransaction.stat
 type Id = (i64, i16);
 
 fn find(client: &mut Client, id: &str) {
-    let begun = Instant::now();
     let request = FindCoordinatorRequest { key: id.into(), key_type: 1, ..Default::default() };
-    while client.call(3, &request).error_code != 0 {
-        assert!(begun.elapsed() < TEST_TIMEOUT);
-    }
+    wait_until("the coordinator is found", || client.call(3, &request).error_code == 0);
 }
 
 /// Sends InitProducerId, retrying on retriable errors as clients do.
@@ -145,14 +142,6 @@ pub(crate) fn committed(client: &mut Client, index: i32) -> Vec<String> {
     seen
 }
 
-fn eventually(mut condition: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !condition() {
-        assert!(begun.elapsed() < TEST_TIMEOUT);
-        std::thread::sleep(Duration::from_millis(5));
-    }
-}
-
 pub(crate) fn started() -> (Server, Client) {
     let server = Server::with(SETTINGS);
     server.topic("t", 2, &[]);
@@ -178,14 +167,16 @@ fn clients_from_before_version_2_add_partitions_themselves() {
     client.append("t", 0, batch(&["plain"]));
     assert_eq!(committed(&mut client, 0), [""; 0], "nothing behind an open transaction is shown");
     assert_eq!(end(&mut client, 4, me, true), (0, (-1, -1)));
-    eventually(|| committed(&mut client, 0) == ["a", "b", "plain"] && committed(&mut client, 1) == ["c"]);
+    wait_until("the commit is visible", || {
+        committed(&mut client, 0) == ["a", "b", "plain"] && committed(&mut client, 1) == ["c"]
+    });
     assert_eq!(end(&mut client, 4, me, true).0, 0, "a retry");
     assert_eq!(end(&mut client, 4, me, false).0, code(ErrorCode::InvalidTxnState));
     // The producer epoch does not change.
     assert_eq!(add(&mut client, me, &[0]), [0]);
     assert_eq!(write(&mut client, 11, 0, records(me, 2, &["dropped"])), 0);
     assert_eq!(end(&mut client, 4, me, false).0, 0);
-    eventually(|| {
+    wait_until("the abort ends the transaction", || {
         client.append("t", 0, batch(&["."]));
         committed(&mut client, 0).last().is_some_and(|last| last == ".")
     });
@@ -201,7 +192,7 @@ fn with_version_2_each_end_has_an_epoch_of_its_own() {
     assert_eq!(end(&mut client, 5, first, true), (0, (first.0, first.1 + 1)));
     let second = (first.0, first.1 + 1);
     assert_eq!(end(&mut client, 5, first, true), (0, second), "a retry");
-    eventually(|| write(&mut client, 12, 0, records(second, 0, &["c"])) == 0);
+    wait_until("the next transaction begins", || write(&mut client, 12, 0, records(second, 0, &["c"])) == 0);
     assert_eq!(end(&mut client, 5, first, true).0, code(ErrorCode::ProducerFenced), "that one is over");
     assert_eq!(
         write(&mut client, 12, 0, records(first, 2, &["late"])),
@@ -223,14 +214,14 @@ fn with_version_2_each_end_has_an_epoch_of_its_own() {
     let server = server.restart();
     let mut client = server.client();
     find(&mut client, "tx");
-    eventually(|| {
+    wait_until("the coordinator has loaded", || {
         let (error, _) = end(&mut client, 5, third, true);
         error == 0 || {
             assert_eq!(error, code(ErrorCode::CoordinatorLoadInProgress));
             false
         }
     });
-    eventually(|| committed(&mut client, 1) == ["d"]);
+    wait_until("the commit is visible", || committed(&mut client, 1) == ["d"]);
 }
 
 #[test]
@@ -282,14 +273,14 @@ fn offsets_count_with_the_transaction() {
     assert_eq!(fetched(&mut client, false), (0, -1));
     assert_eq!(fetched(&mut client, true), (code(ErrorCode::UnstableOffsetCommit), -1));
     assert_eq!(end(&mut client, 4, me, true).0, 0);
-    eventually(|| fetched(&mut client, true) == (0, 5));
+    wait_until("the offset is committed", || fetched(&mut client, true) == (0, 5));
     // Transaction version 2 needs no AddOffsetsToTxn.
     for (offset, committed, shown) in [(6, false, 5), (7, true, 7)] {
-        eventually(|| commit(&mut client, 5, me, offset) == 0);
+        wait_until("the next transaction takes the offset", || commit(&mut client, 5, me, offset) == 0);
         let (error, next) = end(&mut client, 5, me, committed);
         assert_eq!(error, 0);
         me = next;
-        eventually(|| fetched(&mut client, true) == (0, shown));
+        wait_until("the offset is stable", || fetched(&mut client, true) == (0, shown));
     }
     // Version 6 names topics by id, and knows of groups whose members have epochs.
     let named = MetadataRequestTopic { name: Some("t".into()), ..Default::default() };
@@ -314,10 +305,12 @@ fn offsets_count_with_the_transaction() {
     };
     let strange = Uuid::from_u128(3);
     assert_eq!(commit_result(by_id(strange, "g", -1)), (strange, code(ErrorCode::UnknownTopicId)));
-    eventually(|| commit_result(by_id(id, "g", -1)) == (id, 0));
-    eventually(|| commit_result(by_id(id, "nobody", 4)) == (id, code(ErrorCode::GroupIdNotFound)));
+    wait_until("the topic id is accepted", || commit_result(by_id(id, "g", -1)) == (id, 0));
+    wait_until("the unknown group is rejected", || {
+        commit_result(by_id(id, "nobody", 4)) == (id, code(ErrorCode::GroupIdNotFound))
+    });
     assert_eq!(end(&mut client, 5, me, true).0, 0);
-    eventually(|| fetched(&mut client, true) == (0, 8));
+    wait_until("the offset is committed", || fetched(&mut client, true) == (0, 8));
 }
 
 #[test]
@@ -345,8 +338,8 @@ fn a_transaction_whose_producer_is_gone_is_aborted_in_time() {
         transactional_id_pattern: Some("t.".into()),
         ..Default::default()
     };
-    eventually(|| committed(&mut client, 0) == ["behind"]);
-    eventually(|| described(&mut client).transaction_state == "CompleteAbort");
+    wait_until("the transaction is aborted", || committed(&mut client, 0) == ["behind"]);
+    wait_until("the abort is complete", || described(&mut client).transaction_state == "CompleteAbort");
     let listed = client.call(2, &list);
     assert_eq!(listed.unknown_state_filters, ["Lost"]);
     assert_eq!(listed.transaction_states[0].transactional_id, "tx");
@@ -386,7 +379,9 @@ fn a_topic_that_is_deleted_keeps_no_transaction_open() {
     crate::topics::delete(&mut client, "t");
     assert_eq!(end(&mut client, 5, me, true).0, 0);
     let request = DescribeTransactionsRequest { transactional_ids: vec!["tx".into()] };
-    eventually(|| client.call(0, &request).transaction_states[0].transaction_state == "CompleteCommit");
+    wait_until("the commit is complete", || {
+        client.call(0, &request).transaction_states[0].transaction_state == "CompleteCommit"
+    });
 }
 
 #[test]
