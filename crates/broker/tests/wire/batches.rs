@@ -2,15 +2,14 @@
 
 use bytes::Bytes;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::ListOffsetsRequest;
 use ottla_protocol::messages::produce_request::TopicProduceData;
 use ottla_records::clock::now_ms;
 use ottla_records::{Attributes, Batch, BatchBuilder, BatchHeader, Compression, HEADER_SIZE, NewRecord, crc};
 use uuid::Uuid;
 
 use crate::fetch::{fetch, part};
-use crate::offsets::moment;
-use crate::support::{Client, Server, batch, code, frame, large, produce};
+use crate::offsets::offset_at;
+use crate::support::{Server, batch, code, frame, large, produce};
 
 /// Changes a batch's header and recomputes its CRC.
 fn with_header(bytes: &[u8], change: impl FnOnce(&mut BatchHeader)) -> Vec<u8> {
@@ -19,11 +18,6 @@ fn with_header(bytes: &[u8], change: impl FnOnce(&mut BatchHeader)) -> Vec<u8> {
     let body = &bytes[HEADER_SIZE..];
     header.crc = crc::crc32c_of_two(&header.encode()[21..], body);
     [&header.encode()[..], body].concat()
-}
-
-fn end(client: &mut Client, topic: &str) -> i64 {
-    let response = client.call::<ListOffsetsRequest>(7, &moment(topic, 0, -1));
-    response.topics[0].partitions[0].offset
 }
 
 #[test]
@@ -66,9 +60,9 @@ fn each_fault_of_a_batch_has_its_error() {
         let response = client.produce("t", 0, bytes);
         assert_eq!((response.error_code, response.base_offset), (code(expected), -1), "{description}");
     }
-    assert_eq!(end(&mut client, "t"), 0, "nothing of it was taken");
+    assert_eq!(offset_at(&mut client, "t", 0, -1), 0, "nothing of it was taken");
     assert_eq!(client.append("t", 0, good), 0);
-    assert_eq!(end(&mut client, "t"), 3);
+    assert_eq!(offset_at(&mut client, "t", 0, -1), 3);
 }
 
 fn batch_of(timestamp_ms: i64) -> Vec<u8> {

@@ -1,12 +1,11 @@
 //! Requests whose records and indexes are not in the page cache.
 
-use ottla_protocol::messages::ListOffsetsRequest;
-use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_records::clock::now_ms;
 use rustix::fs::{Advice, fadvise};
 
 use crate::dead_letters::{Member, NODE, set};
 use crate::fetch::{fetch, part, read};
+use crate::offsets::moment;
 use crate::support::{Server, batch, batch_at};
 
 const PARTITIONS: i32 = 6;
@@ -46,14 +45,10 @@ fn cold_fetches_and_offset_lookups_return_everything_at_the_first_request() {
         }
     }
     evict(&server);
-    let at = |partition_index| ListOffsetsPartition {
-        partition_index,
-        timestamp: first_ms + 77,
-        ..Default::default()
-    };
-    let topic = ListOffsetsTopic { name: "t".into(), partitions: (0..PARTITIONS).map(at).collect() };
-    let response =
-        client.call(6, &ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() });
+    let mut request = moment("t", 0, first_ms + 77);
+    let at = |index| moment("t", index, first_ms + 77).topics[0].partitions[0].clone();
+    request.topics[0].partitions.extend((1..PARTITIONS).map(at));
+    let response = client.call(6, &request);
     let found: Vec<_> = response.topics[0].partitions.iter().map(|it| (it.error_code, it.offset)).collect();
     assert_eq!(found, [(0, 77); PARTITIONS as usize]);
 }

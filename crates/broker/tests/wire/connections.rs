@@ -3,8 +3,9 @@
 use std::io::Read;
 use std::time::{Duration, Instant};
 
-use ottla_protocol::messages::{FetchRequest, MetadataRequest, fetch_request};
+use ottla_protocol::messages::MetadataRequest;
 
+use crate::fetch::{fetch, part};
 use crate::support::{BROKER, Client, Server, TEST_TIMEOUT, wait_until};
 
 fn all() -> MetadataRequest {
@@ -110,14 +111,7 @@ fn a_lower_limit_closes_those_that_were_silent_for_longest() {
 fn controller_rejects_a_fetch_by_topic_name() {
     let server = Server::start();
     let mut client = Client::connect(server.at("CONTROLLER"));
-    let request = FetchRequest {
-        topics: vec![fetch_request::FetchTopic {
-            topic: "__cluster_metadata".to_owned(),
-            partitions: vec![fetch_request::FetchPartition::default()],
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
+    let request = fetch(&[part("__cluster_metadata", 0, 0)]);
     for version in 4..=12 {
         let response = client.call(version, &request);
         // The top-level error code exists from version 7. Earlier versions get an empty response.

@@ -12,7 +12,7 @@ use ottla_records::clock::now_ms;
 use ottla_records::{BatchBuilder, Compression, NewRecord};
 
 use crate::fetch::{fetch, part, read};
-use crate::offsets::moment;
+use crate::offsets::{moment, offset_at};
 use crate::support::{Client, Server, batch, code};
 
 /// A request that names these partitions of topics in this order.
@@ -44,10 +44,6 @@ fn of_transaction(producer_id: i64) -> Vec<u8> {
     let mut batch = BatchBuilder::new(0).producer(producer_id, 0, 0).transactional(true);
     batch.append(&NewRecord::new(now_ms(), None, Some(b"v")));
     batch.build()
-}
-
-fn end(client: &mut Client, topic: &str, index: i32) -> i64 {
-    client.call(7, &moment(topic, index, -1)).topics[0].partitions[0].offset
 }
 
 #[test]
@@ -157,7 +153,8 @@ fn a_part_that_may_not_be_written_keeps_the_whole_request_out() {
 
     client.send(11, &produce(0, without_id()));
     assert!(client.is_closed());
-    assert_eq!([0, 1, 2].map(|index| end(&mut server.client(), "t", index)), [0; 3], "nothing was written");
+    let ends = [0, 1, 2].map(|index| offset_at(&mut server.client(), "t", index, -1));
+    assert_eq!(ends, [0; 3], "nothing was written");
 }
 
 #[test]

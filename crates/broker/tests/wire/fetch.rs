@@ -33,6 +33,11 @@ pub(crate) fn fetch(parts: &[Part]) -> FetchRequest {
     }
 }
 
+/// Returns a sessionless fetch that waits for the first byte.
+pub(crate) fn long_poll(max_wait_ms: i32, parts: &[Part]) -> FetchRequest {
+    FetchRequest { max_wait_ms, min_bytes: 1, ..fetch(parts) }
+}
+
 /// Returns a fetch that identifies the topic by id.
 fn by_id(id: Uuid, part: Part) -> FetchRequest {
     let mut request = fetch(&[part]);
@@ -56,8 +61,7 @@ fn a_waiting_fetch_wakes_when_something_is_produced() {
     let (mut consumer, mut producer) = (server.client(), server.client());
     for n in 0..10 {
         let wanted = [part("t", 0, 0), part("t", 1, n)];
-        let id = consumer
-            .send(12, &FetchRequest { max_wait_ms: LONG_WAIT_MS, min_bytes: 1, ..fetch(&wanted[1..]) });
+        let id = consumer.send(12, &long_poll(LONG_WAIT_MS, &wanted[1..]));
         std::thread::sleep(Duration::from_millis(20));
         producer.append("t", 1, batch(&[&format!("v{n}")]));
         let (correlation_id, response) = consumer.receive::<FetchRequest>(12);
@@ -72,8 +76,7 @@ fn a_waiting_fetch_returns_after_max_wait() {
     server.topic("t", 1, &[]);
     let (mut consumer, mut producer) = (server.client(), server.client());
     let begun = Instant::now();
-    let response =
-        one(&mut consumer, &FetchRequest { max_wait_ms: 250, min_bytes: 1, ..fetch(&[part("t", 0, 0)]) });
+    let response = one(&mut consumer, &long_poll(250, &[part("t", 0, 0)]));
     let took = begun.elapsed();
     assert_eq!((response.error_code, response.high_watermark, read(&response).len()), (0, 0, 0));
     assert!(took >= Duration::from_millis(245), "{took:?}");
@@ -101,15 +104,14 @@ fn an_unknown_topic_does_not_end_a_fetch_early() {
     let mut client = server.client();
     let begun = Instant::now();
     let wanted = [part("gone", 0, 0), part("t", 0, 0)];
-    let response = client.call(12, &FetchRequest { max_wait_ms: 300, min_bytes: 1, ..fetch(&wanted) });
+    let response = client.call(12, &long_poll(300, &wanted));
     assert!(begun.elapsed() >= Duration::from_millis(290), "a client would ask again at once, for ever");
     let gone = &response.responses.iter().find(|t| t.topic == "gone").unwrap().partitions[0];
     assert_eq!(gone.error_code, code(ErrorCode::UnknownTopicOrPartition));
     // A fetch of only unknown partitions does not wait.
-    client.call(12, &FetchRequest { max_wait_ms: LONG_WAIT_MS, min_bytes: 1, ..fetch(&wanted[..1]) });
+    client.call(12, &long_poll(LONG_WAIT_MS, &wanted[..1]));
     // Deleting the topic completes the waiting fetch immediately.
-    let id =
-        client.send(12, &FetchRequest { max_wait_ms: LONG_WAIT_MS, min_bytes: 1, ..fetch(&wanted[1..]) });
+    let id = client.send(12, &long_poll(LONG_WAIT_MS, &wanted[1..]));
     crate::topics::delete(&mut server.client(), "t");
     let (correlation_id, response) = client.receive::<FetchRequest>(12);
     assert_eq!(correlation_id, id);

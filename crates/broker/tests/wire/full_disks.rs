@@ -5,7 +5,7 @@ use ottla_records::clock::now_ms;
 
 use crate::compaction::set;
 use crate::metrics::metrics;
-use crate::offsets::{self, find_group, moment};
+use crate::offsets::{self, find_group, moment, offset_at};
 use crate::support::{Server, batch, batch_at, code, wait_until};
 use crate::transactions::{committed, end, init, records, started, write};
 
@@ -23,7 +23,7 @@ fn three_segments(server: &Server, topic: &str, minutes: i64) -> usize {
 }
 
 fn log_start(server: &Server, topic: &str) -> i64 {
-    server.client().call(7, &moment(topic, 0, -2)).topics[0].partitions[0].offset
+    offset_at(&mut server.client(), topic, 0, -2)
 }
 
 fn assert_refuses(server: &Server, topic: &str) {

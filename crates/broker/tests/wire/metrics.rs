@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::{ApiVersionsRequest, FetchRequest};
+use ottla_protocol::messages::ApiVersionsRequest;
 use ottla_records::Compression;
 
-use crate::fetch::{fetch, part};
+use crate::fetch::{fetch, long_poll, part};
 use crate::offsets::{commit, find_group};
 use crate::producers::{numbered, producer_id};
 use crate::support::{Server, batch, code, large, produce, wait_until};
@@ -65,7 +65,7 @@ fn traffic_is_counted_by_topic() {
     let mut damaged = second.clone();
     *damaged.last_mut().unwrap() ^= 1;
     assert_eq!(client.produce("t", 0, damaged).error_code, code(ErrorCode::CorruptMessage));
-    let response = client.call(12, &FetchRequest { ..fetch(&[part("t", 0, 0)]) });
+    let response = client.call(12, &fetch(&[part("t", 0, 0)]));
     let read = response.responses[0].partitions[0].records.as_ref().unwrap().as_bytes().unwrap().len();
     assert!(read > 0 && read < written);
 
@@ -177,7 +177,7 @@ fn a_long_poll_counts_as_remote_time_and_the_phases_add_up() {
     let server = Server::start();
     server.topic("t", 1, &[]);
     let mut client = server.client();
-    client.call(12, &FetchRequest { max_wait_ms: 300, min_bytes: 1, ..fetch(&[part("t", 0, 0)]) });
+    client.call(12, &long_poll(300, &[part("t", 0, 0)]));
     client.send(9, &produce("t", 0, 0, batch(&["a"])));
     // The connection records a request's times before it handles the next.
     assert!(client.is_served());

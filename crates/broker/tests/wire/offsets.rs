@@ -26,6 +26,11 @@ pub(crate) fn moment(topic: &str, partition_index: i32, timestamp: i64) -> ListO
     ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() }
 }
 
+/// Returns the offset that ListOffsets finds for `timestamp`: -1 is the latest, -2 the earliest.
+pub(crate) fn offset_at(client: &mut Client, topic: &str, index: i32, timestamp: i64) -> i64 {
+    client.call(7, &moment(topic, index, timestamp)).topics[0].partitions[0].offset
+}
+
 /// Finds a group's coordinator, retrying while it is unavailable.
 pub(crate) fn find_group(client: &mut Client, group: &str) {
     let find = FindCoordinatorRequest { key: group.into(), ..Default::default() };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_protocol::messages::{ApiVersionsRequest, FetchRequest, MetadataRequest, ProduceRequest};
 use ottla_protocol::{ApiKey, ErrorCode};
 
-use crate::fetch::{fetch, part};
+use crate::fetch::{fetch, long_poll, part};
 use crate::support::{Server, batch, code, decode, frame, produce};
 
 fn versions() -> ApiVersionsRequest {
@@ -21,7 +21,7 @@ fn a_delayed_response_holds_back_later_ones() {
     server.topic("t", 1, &[]);
     let mut client = server.client();
     // It waits for longer than this test does.
-    let wait = FetchRequest { max_wait_ms: 600_000, min_bytes: 1, ..fetch(&[part("t", 0, 0)]) };
+    let wait = long_poll(600_000, &[part("t", 0, 0)]);
     let bytes = [frame(1, 3, &versions()), frame(2, 12, &wait), frame(3, 3, &versions())].concat();
     client.write(&bytes);
     assert_eq!(decode::<ApiVersionsRequest>(&client.receive_bytes(), 3).0, 1, "not held back by the second");

@@ -11,7 +11,6 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::frame::RequestHead;
 use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::share_fetch_request::{
     FetchPartition as ShareFetchPartition, FetchTopic as ShareFetchTopic,
 };
@@ -24,6 +23,7 @@ use ottla_records::Compression;
 #[cfg(target_os = "linux")]
 use socket2::{Domain, Socket, Type};
 
+use crate::fetch::part;
 use crate::metrics::metrics;
 use crate::offsets::find_group;
 use crate::support::{
@@ -120,18 +120,9 @@ fn request_quota_throttles_for_at_most_one_window() {
     assert!(began.elapsed() >= Duration::from_secs(1), "{:?}", began.elapsed());
 }
 
-fn fetch(client: &mut Client, session: (i32, i32)) -> FetchResponse {
-    let partition = FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() };
-    let topic = FetchTopic { topic: "t".to_owned(), partitions: vec![partition], ..Default::default() };
-    let request = FetchRequest {
-        min_bytes: 1,
-        max_bytes: 1 << 20,
-        session_id: session.0,
-        session_epoch: session.1,
-        topics: if session.1 == 0 { vec![topic] } else { Vec::new() },
-        ..Default::default()
-    };
-    client.call(11, &request)
+fn fetch(client: &mut Client, (session_id, session_epoch): (i32, i32)) -> FetchResponse {
+    let parts = if session_epoch == 0 { vec![part("t", 0, 0)] } else { Vec::new() };
+    client.call(11, &FetchRequest { min_bytes: 1, session_id, session_epoch, ..crate::fetch::fetch(&parts) })
 }
 
 #[test]

@@ -4,10 +4,9 @@ use std::io::{Read, Write};
 use std::sync::mpsc;
 
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest, MetadataRequest};
 
-use crate::fetch::{fetch, part, read};
+use crate::fetch::{fetch, long_poll, part, read};
 use crate::offsets::{commit, committed, find_group, moment};
 use crate::support::{Client, LONG_WAIT_MS, Server, batch, code, decode, frame};
 
@@ -89,12 +88,9 @@ fn the_last_broker_to_stop_never_reports_a_missing_leader() {
     let server = Server::start();
     server.topic("t", 1, &[]);
     let mut reader = server.client();
-    let partition =
-        FetchPartition { partition_max_bytes: 1_000, current_leader_epoch: 0, ..Default::default() };
-    let topic = FetchTopic { topic: "t".to_owned(), partitions: vec![partition], ..Default::default() };
-    let fetch =
-        FetchRequest { topics: vec![topic], max_wait_ms: LONG_WAIT_MS, min_bytes: 1, ..Default::default() };
-    reader.send(11, &fetch);
+    let mut waiting = long_poll(LONG_WAIT_MS, &[part("t", 0, 0)]);
+    waiting.topics[0].partitions[0].current_leader_epoch = 0;
+    reader.send(11, &waiting);
     let at = server.at("PLAINTEXT");
     let (polled, polls) = mpsc::channel();
     let poller = std::thread::spawn(move || leaders_until_the_end(at, &polled));

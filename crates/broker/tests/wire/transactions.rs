@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use ottla_protocol::messages::txn_offset_commit_request::{
@@ -21,7 +20,7 @@ use ottla_records::{Batch, BatchBuilder, BatchIter, NewRecord};
 use uuid::Uuid;
 
 use crate::fetch::{fetch, part};
-use crate::offsets::find_group;
+use crate::offsets::{find_group, moment};
 use crate::support::{Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, batch, code, produce, wait_until};
 
 const SETTINGS: &str = "transaction.state.log.num.partitions=3\ntransaction.state.log.replication.factor=1\n\
@@ -107,6 +106,20 @@ pub(crate) fn end(client: &mut Client, version: i16, producer: Id, committed: bo
             return (response.error_code, (response.producer_id, response.producer_epoch));
         }
         assert!(begun.elapsed() < TEST_TIMEOUT);
+    }
+}
+
+/// Returns a commit of group `g` for partition 0, from outside of any generation.
+fn offset_commit(producer: Id, committed_offset: i64) -> TxnOffsetCommitRequest {
+    let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset, ..Default::default() }];
+    TxnOffsetCommitRequest {
+        transactional_id: "tx".into(),
+        group_id: "g".into(),
+        producer_id: producer.0,
+        producer_epoch: producer.1,
+        generation_id: -1,
+        topics: vec![TxnOffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }],
+        ..Default::default()
     }
 }
 
@@ -241,21 +254,7 @@ fn offsets_count_with_the_transaction() {
         (partition.error_code, partition.committed_offset)
     };
     let commit = |client: &mut Client, version, me: Id, offset| {
-        let partition = TxnOffsetCommitRequestPartition { committed_offset: offset, ..Default::default() };
-        let request = TxnOffsetCommitRequest {
-            transactional_id: "tx".into(),
-            group_id: "g".into(),
-            producer_id: me.0,
-            producer_epoch: me.1,
-            generation_id: -1,
-            topics: vec![TxnOffsetCommitRequestTopic {
-                name: "t".into(),
-                partitions: vec![partition],
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
-        client.call(version, &request).topics[0].partitions[0].error_code
+        client.call(version, &offset_commit(me, offset)).topics[0].partitions[0].error_code
     };
     assert_eq!(
         commit(&mut client, 3, me, 5),
@@ -286,18 +285,12 @@ fn offsets_count_with_the_transaction() {
     let named = MetadataRequestTopic { name: Some("t".into()), ..Default::default() };
     let id = client.call(12, &MetadataRequest { topics: Some(vec![named]), ..Default::default() });
     let id = id.topics[0].topic_id;
-    let by_id = |topic_id, group: &str, generation_id| TxnOffsetCommitRequest {
-        transactional_id: "tx".into(),
-        group_id: group.into(),
-        producer_id: me.0,
-        producer_epoch: me.1,
-        generation_id,
-        topics: vec![TxnOffsetCommitRequestTopic {
-            topic_id,
-            partitions: vec![TxnOffsetCommitRequestPartition { committed_offset: 8, ..Default::default() }],
-            ..Default::default()
-        }],
-        ..Default::default()
+    let by_id = |topic_id, group: &str, generation_id| {
+        let mut request =
+            TxnOffsetCommitRequest { group_id: group.into(), generation_id, ..offset_commit(me, 8) };
+        request.topics[0].topic_id = topic_id;
+        request.topics[0].name.clear();
+        request
     };
     let mut commit_result = |request: TxnOffsetCommitRequest| {
         let topic = client.call(6, &request).topics.remove(0);
@@ -344,12 +337,7 @@ fn a_transaction_whose_producer_is_gone_is_aborted_in_time() {
     assert_eq!(listed.unknown_state_filters, ["Lost"]);
     assert_eq!(listed.transaction_states[0].transactional_id, "tx");
     assert_eq!(end(&mut client, 4, me, true).0, code(ErrorCode::ProducerFenced));
-    let latest = ListOffsetsTopic {
-        name: "t".into(),
-        partitions: vec![ListOffsetsPartition { timestamp: -1, ..Default::default() }],
-    };
-    let request =
-        ListOffsetsRequest { replica_id: -1, isolation_level: 1, topics: vec![latest], ..Default::default() };
+    let request = ListOffsetsRequest { isolation_level: 1, ..moment("t", 0, -1) };
     assert_eq!(client.call(7, &request).topics[0].partitions[0].offset, 3, "records and marker");
 }
 
