@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::produce_request::TopicProduceData;
 use ottla_records::clock::now_ms;
-use ottla_records::{Attributes, Batch, BatchBuilder, BatchHeader, Compression, HEADER_SIZE, NewRecord, crc};
+use ottla_records::{Attributes, Batch, BatchHeader, Compression, HEADER_SIZE, crc};
 use uuid::Uuid;
 
 use crate::fetch::{fetch, part};
 use crate::offsets::offset_at;
-use crate::support::{Server, batch, code, frame, large, produce};
+use crate::support::{Server, batch, batch_at, code, frame, large, produce};
+use crate::transactions::records;
 
 /// Changes a batch's header and recomputes its CRC.
 fn with_header(bytes: &[u8], change: impl FnOnce(&mut BatchHeader)) -> Vec<u8> {
@@ -53,7 +53,7 @@ fn each_fault_of_a_batch_has_its_error() {
         ("control", changed(|h| h.attributes = h.attributes.with_control(true)), invalid),
         ("no such codec", changed(|h| h.attributes = Attributes(6)), invalid),
         ("a producer without sequence", changed(|h| (h.producer_id, h.producer_epoch) = (5, 0)), invalid),
-        ("the future", batch_of(now_ms() + 7_200_000), ErrorCode::InvalidTimestamp),
+        ("the future", batch_at(now_ms() + 7_200_000, &["x"]), ErrorCode::InvalidTimestamp),
         ("too large", large(1_100_000, Compression::None), ErrorCode::MessageTooLarge),
     ];
     for (description, bytes, expected) in faults {
@@ -63,10 +63,6 @@ fn each_fault_of_a_batch_has_its_error() {
     assert_eq!(offset_at(&mut client, "t", 0, -1), 0, "nothing of it was taken");
     assert_eq!(client.append("t", 0, good), 0);
     assert_eq!(offset_at(&mut client, "t", 0, -1), 3);
-}
-
-fn batch_of(timestamp_ms: i64) -> Vec<u8> {
-    crate::support::batch_at(timestamp_ms, &["x"])
 }
 
 #[test]
@@ -93,9 +89,7 @@ fn invalid_produce_requests_have_their_errors() {
         code(ErrorCode::UnsupportedCompressionType)
     );
     assert_eq!(error_code_of(7, &produce("t", 0, 1, zstd)), 0);
-    let mut transactional = BatchBuilder::new(0).producer(1, 0, 0).transactional(true);
-    transactional.append(&NewRecord::new(now_ms(), None, Some(b"v")));
-    let mut request = produce("t", 0, 1, transactional.build());
+    let mut request = produce("t", 0, 1, records((1, 0), 0, &["v"]));
     assert_eq!(error_code_of(9, &request), code(ErrorCode::TransactionalIdAuthorizationFailed));
     request.transactional_id = Some("someone".into());
     // No coordinator can confirm or deny the transaction yet, so the error is retriable.
@@ -106,7 +100,7 @@ fn invalid_produce_requests_have_their_errors() {
     // From version 13 on topics are named by their ids.
     let by_id = |id: Uuid, index: i32| {
         let mut request = produce("", index, 1, batch(&["x"]));
-        request.topic_data[0] = TopicProduceData { topic_id: id, ..request.topic_data[0].clone() };
+        request.topic_data[0].topic_id = id;
         request
     };
     assert_eq!(error_code_of(13, &by_id(Uuid::from_u128(7), 0)), code(ErrorCode::UnknownTopicId));

@@ -34,6 +34,11 @@ fn values(server: &Server, topic: &'static str, end: i64) -> Vec<String> {
     found
 }
 
+fn uncleanable_partitions(server: &Server) -> f64 {
+    let name = "kafka_log_logcleanermanager_uncleanable_partitions_count";
+    metrics(server)[&format!("{name}{{logdirectory=\"{}\"}}", server.path().display())]
+}
+
 /// Sets a topic config, or a cluster-wide broker config if `topic` is `None`.
 pub(crate) fn set(server: &Server, topic: Option<&str>, key: &str, value: &str) {
     let resource_type = if topic.is_some() { TOPIC } else { BROKER };
@@ -79,11 +84,7 @@ fn a_log_that_cannot_be_compacted_is_named_and_the_others_go_on() {
     let notices = || server.node.status().notices.join("");
     wait_until("the damaged one is named", || notices().contains("bad-0 is not compacted"));
     assert!(notices().contains("is corrupt at position"), "{}", notices());
-    let failed = format!(
-        "kafka_log_logcleanermanager_uncleanable_partitions_count{{logdirectory=\"{}\"}}",
-        server.path().display()
-    );
-    assert_eq!(metrics(&server)[&failed], 1.0);
+    assert_eq!(uncleanable_partitions(&server), 1.0);
     put(&server, "bad", &[("b", "b1")]);
 }
 
@@ -105,11 +106,7 @@ fn a_log_whose_age_cannot_be_read_is_named() {
     let notices = || server.node.status().notices.join("");
     wait_until("it is named", || notices().contains("bad-0 is not compacted"));
     assert!(notices().contains("00000000000000000000.log is corrupt at position 0"), "{}", notices());
-    let failed = format!(
-        "kafka_log_logcleanermanager_uncleanable_partitions_count{{logdirectory=\"{}\"}}",
-        server.path().display()
-    );
-    assert_eq!(metrics(&server)[&failed], 1.0);
+    assert_eq!(uncleanable_partitions(&server), 1.0);
 }
 
 #[test]

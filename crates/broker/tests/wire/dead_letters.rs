@@ -116,6 +116,16 @@ pub(crate) fn set(server: &Server, group: &[(&str, &str)]) {
     server.client().set_configs(GROUP, "g", group);
 }
 
+/// Starts a node whose topic `t` has one batch of `values`, and joins a group that reads it from the start.
+pub(crate) fn joined(extra: &str, group: &[(&str, &str)], values: &[&str]) -> (Server, Member) {
+    let server = Server::newest(extra);
+    set(&server, &[&[("share.auto.offset.reset", "earliest")][..], group].concat());
+    let topic_id = server.topic("t", 1, &[]);
+    server.client().append("t", 0, batch(values));
+    let member = Member::join(&server, "t", topic_id);
+    (server, member)
+}
+
 /// Waits for dead letters and returns the value, offset, delivery count and reason of each. Sorted by offset,
 /// because they are written concurrently.
 fn letters(
@@ -157,19 +167,13 @@ pub(crate) const NODE: &str = "share.coordinator.state.topic.replication.factor=
 
 #[test]
 fn rejected_records_reach_the_dead_letter_queue() {
-    let server = Server::newest(&format!("{NODE}errors.deadletterqueue.auto.create.topics.enable=true"));
-    set(
-        &server,
-        &[
-            ("share.auto.offset.reset", "earliest"),
-            ("share.delivery.count.limit", "2"),
-            ("errors.deadletterqueue.topic.name", "dlq.t"),
-            ("errors.deadletterqueue.copy.record.enable", "true"),
-        ],
-    );
-    let topic_id = server.topic("t", 1, &[]);
-    server.client().append("t", 0, batch(&["rejected", "never done"]));
-    let mut member = Member::join(&server, "t", topic_id);
+    let node = format!("{NODE}errors.deadletterqueue.auto.create.topics.enable=true");
+    let group = [
+        ("share.delivery.count.limit", "2"),
+        ("errors.deadletterqueue.topic.name", "dlq.t"),
+        ("errors.deadletterqueue.copy.record.enable", "true"),
+    ];
+    let (server, mut member) = joined(&node, &group, &["rejected", "never done"]);
     assert_eq!(member.get(), [(0, 1, 1)]);
     let actual = |server: &Server| {
         let all = metrics(server);

@@ -14,6 +14,7 @@ use ottla_records::{BatchBuilder, Compression, NewRecord};
 use crate::fetch::{fetch, part, read};
 use crate::offsets::{moment, offset_at};
 use crate::support::{Client, Server, batch, code};
+use crate::transactions::records;
 
 /// A request that names these partitions of topics in this order.
 fn produce(acks: i16, parts: Vec<(&str, i32, Vec<u8>)>) -> ProduceRequest {
@@ -38,12 +39,6 @@ fn partition_responses(
 ) -> Vec<(String, PartitionProduceResponse)> {
     let topics = client.call(11, request).responses.into_iter();
     topics.flat_map(|t| t.partition_responses.into_iter().map(move |p| (t.name.clone(), p))).collect()
-}
-
-fn of_transaction(producer_id: i64) -> Vec<u8> {
-    let mut batch = BatchBuilder::new(0).producer(producer_id, 0, 0).transactional(true);
-    batch.append(&NewRecord::new(now_ms(), None, Some(b"v")));
-    batch.build()
 }
 
 #[test]
@@ -131,6 +126,7 @@ fn a_part_that_may_not_be_written_keeps_the_whole_request_out() {
     let server = Server::start();
     server.topic("t", 3, &[]);
     let mut client = server.client();
+    let of_transaction = |producer_id| records((producer_id, 0), 0, &["v"]);
     let without_id =
         || vec![("t", 0, batch(&["x"])), ("t", 1, of_transaction(5)), ("none", 0, batch(&["x"]))];
     let actual = partition_responses(&mut client, &produce(-1, without_id()));

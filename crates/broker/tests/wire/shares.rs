@@ -6,16 +6,12 @@ use ottla_protocol::messages::{DeleteAclsRequest, ShareFetchRequest};
 use uuid::Uuid;
 
 use crate::authentication::allow_bob_to_read;
-use crate::dead_letters::{Member, NODE, set};
+use crate::dead_letters::{Member, NODE, joined, set};
 use crate::support::{Server, batch, wait_until};
 
 #[test]
 fn max_bytes_0_returns_nothing_and_1_returns_a_batch() {
-    let server = Server::newest(NODE);
-    set(&server, &[("share.auto.offset.reset", "earliest")]);
-    let topic_id = server.topic("t", 1, &[]);
-    server.client().append("t", 0, batch(&["first"]));
-    let mut member = Member::join(&server, "t", topic_id);
+    let (server, mut member) = joined(NODE, &[], &["first"]);
     // From here on the partition is ready for the group.
     assert_eq!(member.get(), [(0, 0, 1)]);
     server.client().append("t", 0, batch(&["second", "third"]));
@@ -26,11 +22,8 @@ fn max_bytes_0_returns_nothing_and_1_returns_a_batch() {
 #[test]
 fn without_a_persister_a_share_group_needs_no_state_topic() {
     // The topic could not be created: its default replication factor is 3.
-    let server = Server::newest("group.share.persister.class.name=");
-    set(&server, &[("share.auto.offset.reset", "earliest")]);
-    let topic_id = server.topic("t", 1, &[]);
-    server.client().append("t", 0, batch(&["first"]));
-    assert_eq!(Member::join(&server, "t", topic_id).get(), [(0, 0, 1)]);
+    let (_server, mut member) = joined("group.share.persister.class.name=", &[], &["first"]);
+    assert_eq!(member.get(), [(0, 0, 1)]);
 }
 
 #[test]
