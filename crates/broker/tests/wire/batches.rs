@@ -22,8 +22,7 @@ fn with_header(bytes: &[u8], change: impl FnOnce(&mut BatchHeader)) -> Vec<u8> {
 
 #[test]
 fn each_fault_of_a_batch_has_its_error() {
-    let server = Server::start();
-    server.topic("t", 1, &[]);
+    let server = Server::start().with_topic("t", 1);
     let mut client = server.client();
     let good = batch(&["a", "b", "c"]);
     let invalid = ErrorCode::InvalidRecord;
@@ -122,8 +121,7 @@ fn internal_topics_are_not_for_clients() {
 
 #[test]
 fn a_failed_request_with_acks_0_closes_the_connection() {
-    let server = Server::start();
-    server.topic("t", 1, &[]);
+    let server = Server::start().with_topic("t", 1);
     let mut client = server.client();
     client.write(&frame(1, 9, &produce("t", 0, 0, batch(&["kept"]))));
     client.write(&frame(2, 9, &produce("t", 0, 0, b"rubbish".to_vec())));

@@ -24,8 +24,7 @@ fn evict(server: &Server) {
 
 #[test]
 fn cold_fetches_and_offset_lookups_return_everything_at_the_first_request() {
-    let server = Server::start();
-    server.topic("t", PARTITIONS, &[]);
+    let server = Server::start().with_topic("t", PARTITIONS);
     let (mut client, first_ms) = (server.client(), now_ms() - BATCHES);
     let value = |index: i32, offset: i64| format!("{index}-{offset:05000}");
     for (index, offset) in (0..PARTITIONS).flat_map(|index| (0..BATCHES).map(move |offset| (index, offset))) {

@@ -19,8 +19,7 @@ const TWO: &str = "listeners=PLAINTEXT://127.0.0.1:0,OUTSIDE://127.0.0.1:0,CONTR
 
 #[test]
 fn each_listener_advertises_its_own_address() {
-    let server = Server::with(TWO);
-    server.topic("t", 1, &[]);
+    let server = Server::with(TWO).with_topic("t", 1);
     for listener in ["PLAINTEXT", "OUTSIDE"] {
         let address = server.at(listener);
         let response = Client::connect(address).call(9, &all());

@@ -43,8 +43,7 @@ fn partition_responses(
 
 #[test]
 fn duplicate_list_offsets_partition_gets_one_error() {
-    let server = Server::start();
-    server.topic("t", 2, &[]);
+    let server = Server::start().with_topic("t", 2);
     let mut client = server.client();
     client.append("t", 1, batch(&["x"]));
     let mut twice = moment("t", 0, -1);
@@ -107,8 +106,7 @@ fn records_are_deleted_up_to_the_offset_that_is_named_last() {
 
 #[test]
 fn duplicate_replica_move_gets_one_result() {
-    let server = Server::start();
-    server.topic("t", 2, &[]);
+    let server = Server::start().with_topic("t", 2);
     let dir = |path: &str, partitions: &[i32]| AlterReplicaLogDir {
         path: path.into(),
         topics: vec![AlterReplicaLogDirTopic { name: "t".into(), partitions: partitions.into() }],
@@ -123,8 +121,7 @@ fn duplicate_replica_move_gets_one_result() {
 
 #[test]
 fn a_part_that_may_not_be_written_keeps_the_whole_request_out() {
-    let server = Server::start();
-    server.topic("t", 3, &[]);
+    let server = Server::start().with_topic("t", 3);
     let mut client = server.client();
     let of_transaction = |producer_id| records((producer_id, 0), 0, &["v"]);
     let without_id =

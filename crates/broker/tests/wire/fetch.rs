@@ -56,8 +56,7 @@ fn one(client: &mut Client, request: &FetchRequest) -> PartitionData {
 
 #[test]
 fn a_waiting_fetch_wakes_when_something_is_produced() {
-    let server = Server::with("num.network.threads=2");
-    server.topic("t", 2, &[]);
+    let server = Server::with("num.network.threads=2").with_topic("t", 2);
     let (mut consumer, mut producer) = (server.client(), server.client());
     for n in 0..10 {
         let wanted = [part("t", 0, 0), part("t", 1, n)];
@@ -72,8 +71,7 @@ fn a_waiting_fetch_wakes_when_something_is_produced() {
 
 #[test]
 fn a_waiting_fetch_returns_after_max_wait() {
-    let server = Server::start();
-    server.topic("t", 1, &[]);
+    let server = Server::start().with_topic("t", 1);
     let (mut consumer, mut producer) = (server.client(), server.client());
     let begun = Instant::now();
     let response = one(&mut consumer, &long_poll(250, &[part("t", 0, 0)]));
@@ -99,8 +97,7 @@ fn a_waiting_fetch_returns_after_max_wait() {
 
 #[test]
 fn an_unknown_topic_does_not_end_a_fetch_early() {
-    let server = Server::start();
-    server.topic("t", 1, &[]);
+    let server = Server::start().with_topic("t", 1);
     let mut client = server.client();
     let begun = Instant::now();
     let wanted = [part("gone", 0, 0), part("t", 0, 0)];
@@ -135,8 +132,7 @@ fn fetch_at_the_end_of_a_segment_does_not_wait_for_min_bytes() {
 
 #[test]
 fn a_partition_gets_nothing_rather_than_a_part_of_its_first_batch() {
-    let server = Server::start();
-    server.topic("t", 2, &[]);
+    let server = Server::start().with_topic("t", 2);
     let mut client = server.client();
     for index in 0..2 {
         client.append("t", index, large(10_000, Compression::None));
@@ -165,8 +161,7 @@ fn a_partition_gets_nothing_rather_than_a_part_of_its_first_batch() {
 
 #[test]
 fn invalid_offsets_and_epochs_have_their_errors() {
-    let server = Server::start();
-    server.topic("t", 1, &[]);
+    let server = Server::start().with_topic("t", 1);
     let mut client = server.client();
     client.append("t", 0, batch(&["a", "b"]));
     let mut error = |fetch_offset, current_leader_epoch| {

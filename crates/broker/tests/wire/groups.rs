@@ -248,8 +248,7 @@ fn a_member_that_is_gone_with_its_connection_keeps_its_session_unless_early_expu
 
 #[test]
 fn only_the_members_of_the_generation_commit() {
-    let server = Server::start();
-    server.topic("t", 1, &[]);
+    let server = Server::start().with_topic("t", 1);
     let mut a = Member::of(&server);
     a.join_alone("everything");
     assert_eq!(a.commit(1, 5), 0);

@@ -174,8 +174,7 @@ fn a_log_directory_that_failed_is_offline_from_the_start() {
 
 #[test]
 fn a_long_poll_counts_as_remote_time_and_the_phases_add_up() {
-    let server = Server::start();
-    server.topic("t", 1, &[]);
+    let server = Server::start().with_topic("t", 1);
     let mut client = server.client();
     client.call(12, &long_poll(300, &[part("t", 0, 0)]));
     client.send(9, &produce("t", 0, 0, batch(&["a"])));

@@ -70,8 +70,7 @@ pub(crate) fn committed(client: &mut Client, group: &str, topic: &str, index: i3
 
 #[test]
 fn special_timestamps_depend_on_the_version() {
-    let server = Server::start();
-    server.topic("t", 1, &[]);
+    let server = Server::start().with_topic("t", 1);
     let mut client = server.client();
     let now = now_ms();
     for (n, age) in [30_000, 10_000, 20_000].into_iter().enumerate() {
@@ -114,8 +113,7 @@ fn special_timestamps_depend_on_the_version() {
 
 #[test]
 fn epochs_end_where_the_next_begins() {
-    let server = Server::start();
-    server.topic("t", 1, &[]);
+    let server = Server::start().with_topic("t", 1);
     server.client().append("t", 0, batch_at(now_ms(), &["a", "b"]));
     let server = server.restart();
     let mut client = server.client();

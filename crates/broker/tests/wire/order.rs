@@ -17,8 +17,7 @@ fn versions() -> ApiVersionsRequest {
 
 #[test]
 fn a_delayed_response_holds_back_later_ones() {
-    let server = Server::start();
-    server.topic("t", 1, &[]);
+    let server = Server::start().with_topic("t", 1);
     let mut client = server.client();
     // It waits for longer than this test does.
     let wait = long_poll(600_000, &[part("t", 0, 0)]);
@@ -90,8 +89,7 @@ fn a_frame_may_be_cut_anywhere() {
 
 #[test]
 fn long_frames_that_come_in_pieces_stay_apart_from_each_other_and_from_other_connections() {
-    let server = Server::with("num.network.threads=1");
-    server.topic("t", 2, &[]);
+    let server = Server::with("num.network.threads=1").with_topic("t", 2);
     let mut clients = [server.client(), server.client()];
     // Sizes on both sides of the limits for carrying over, reading at once and reusing a buffer.
     let sizes = [100, 30_000, 40_000, 300_000, 900_000, 20_000, 600_000];
@@ -134,8 +132,7 @@ fn thousands_of_pipelined_requests_get_responses_in_order() {
 
 #[test]
 fn a_flood_on_one_connection_does_not_stop_the_others() {
-    let server = Server::with("num.network.threads=1");
-    server.topic("flood", 1, &[]);
+    let server = Server::with("num.network.threads=1").with_topic("flood", 1);
     let mut client = server.client();
     let request = frame(1, 9, &produce("flood", 0, 0, batch(&[&"x".repeat(1000)])));
     let flood: Vec<u8> = request.repeat(500);

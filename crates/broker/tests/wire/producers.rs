@@ -35,8 +35,7 @@ pub(crate) fn producer_id(client: &mut Client) -> i64 {
 
 #[test]
 fn duplicates_and_gaps() {
-    let server = Server::start();
-    server.topic("t", 1, &[]);
+    let server = Server::start().with_topic("t", 1);
     let mut client = server.client();
     let id = producer_id(&mut client);
     assert!(producer_id(&mut client) > id);
@@ -69,8 +68,7 @@ fn duplicates_and_gaps() {
 
 #[test]
 fn producer_state_survives_a_restart() {
-    let server = Server::start();
-    server.topic("t", 1, &[]);
+    let server = Server::start().with_topic("t", 1);
     let mut client = server.client();
     let id = producer_id(&mut client);
     client.append("t", 0, numbered((id, 0), 0, 3));

@@ -65,8 +65,7 @@ fn write(client: &mut Client, bytes: usize) -> i32 {
 
 #[test]
 fn a_throttled_producer_gets_its_response_and_is_then_muted() {
-    let server = Server::with(WINDOWS);
-    server.topic("t", 1, &[]);
+    let server = Server::with(WINDOWS).with_topic("t", 1);
     let mut client = server.client();
     assert_eq!(write(&mut client, 50_000), 0, "nobody has a quota");
     assert_eq!(alter(&server, &CLIENT, "producer_byte_rate", Some(10_000.0)), 0);
@@ -87,8 +86,7 @@ fn a_throttled_producer_gets_its_response_and_is_then_muted() {
 
 #[test]
 fn acks_0_is_throttled_too() {
-    let server = Server::with(WINDOWS);
-    server.topic("t", 1, &[]);
+    let server = Server::with(WINDOWS).with_topic("t", 1);
     assert_eq!(alter(&server, &[("user", None)], "producer_byte_rate", Some(10_000.0)), 0);
     let mut client = server.client();
     let began = Instant::now();
@@ -100,8 +98,7 @@ fn acks_0_is_throttled_too() {
 #[test]
 fn request_quota_throttles_for_at_most_one_window() {
     // Enough windows that the usage stays in the metrics for the whole test.
-    let server = Server::with("quota.window.num=600");
-    server.topic("t", 1, &[]);
+    let server = Server::with("quota.window.num=600").with_topic("t", 1);
     // Less than any request takes.
     assert_eq!(alter(&server, &CLIENT, "request_percentage", Some(1e-9)), 0);
     let used = || {
@@ -127,8 +124,7 @@ fn fetch(client: &mut Client, (session_id, session_epoch): (i32, i32)) -> FetchR
 
 #[test]
 fn a_throttled_consumer_gets_an_empty_response_and_the_records_later() {
-    let server = Server::with(WINDOWS);
-    server.topic("t", 1, &[]);
+    let server = Server::with(WINDOWS).with_topic("t", 1);
     write(&mut server.client(), 8_000);
     assert_eq!(alter(&server, &CLIENT, "consumer_byte_rate", Some(10_000.0)), 0);
     let mut client = server.client();
@@ -166,8 +162,7 @@ fn a_throttled_consumer_gets_an_empty_response_and_the_records_later() {
 
 #[test]
 fn batch_larger_than_the_quota_burst_is_still_read() {
-    let server = Server::with(WINDOWS);
-    server.topic("t", 1, &[]);
+    let server = Server::with(WINDOWS).with_topic("t", 1);
     write(&mut server.client(), 50_000);
     assert_eq!(alter(&server, &CLIENT, "consumer_byte_rate", Some(10_000.0)), 0);
     let reply = fetch(&mut server.client(), (0, 0));

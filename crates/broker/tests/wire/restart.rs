@@ -54,8 +54,7 @@ fn node_resumes_after_a_restart() {
 
 #[test]
 fn second_node_does_not_touch_directories_in_use() {
-    let server = Server::start();
-    server.topic("t", 1, &[]);
+    let server = Server::start().with_topic("t", 1);
     let taken = server.at("PLAINTEXT").port();
     let other = std::panic::catch_unwind(|| {
         Server::with(&format!(
@@ -85,8 +84,7 @@ fn leaders_until_the_end(at: std::net::SocketAddr, polled: &mpsc::Sender<()>) ->
 
 #[test]
 fn the_last_broker_to_stop_never_reports_a_missing_leader() {
-    let server = Server::start();
-    server.topic("t", 1, &[]);
+    let server = Server::start().with_topic("t", 1);
     let mut reader = server.client();
     let mut waiting = long_poll(LONG_WAIT_MS, &[part("t", 0, 0)]);
     waiting.topics[0].partitions[0].current_leader_epoch = 0;

@@ -27,8 +27,7 @@ fn send(client: &mut Client, request: &FetchRequest) -> Vec<i32> {
 
 #[test]
 fn incremental_fetch_returns_only_changes() {
-    let server = Server::start();
-    server.topic("t", 3, &[]);
+    let server = Server::start().with_topic("t", 3);
     let (mut client, mut producer) = (server.client(), server.client());
     let parts = [part("t", 0, 0), part("t", 1, 0), part("t", 2, 0)];
     let first = client.call(12, &of((0, 0), &parts));
@@ -85,8 +84,7 @@ fn requests_out_of_sequence_are_rejected() {
 
 #[test]
 fn superseded_fetch_does_not_update_the_session() {
-    let server = Server::start();
-    server.topic("t", 1, &[]);
+    let server = Server::start().with_topic("t", 1);
     let (mut late, mut other) = (server.client(), server.client());
     let id = late.call(12, &of((0, 0), &[part("t", 0, 0)])).session_id;
     late.send(12, &FetchRequest { max_wait_ms: LONG_WAIT_MS, min_bytes: 1, ..of((id, 1), &[]) });
@@ -103,8 +101,7 @@ fn superseded_fetch_does_not_update_the_session() {
 
 #[test]
 fn partitions_take_turns_when_not_all_fit() {
-    let server = Server::start();
-    server.topic("t", 3, &[]);
+    let server = Server::start().with_topic("t", 3);
     let mut client = server.client();
     for index in 0..3 {
         client.append("t", index, large(5_000, Compression::None));
@@ -126,8 +123,7 @@ fn partitions_take_turns_when_not_all_fit() {
 
 #[test]
 fn no_slots_means_no_sessions() {
-    let server = Server::with("max.incremental.fetch.session.cache.slots=1");
-    server.topic("t", 1, &[]);
+    let server = Server::with("max.incremental.fetch.session.cache.slots=1").with_topic("t", 1);
     let mut client = server.client();
     assert!(client.call(12, &of((0, 0), &[part("t", 0, 0)])).session_id > 0);
     assert_eq!(client.call(12, &of((0, 0), &[part("t", 0, 0)])).session_id, 0);

@@ -119,6 +119,12 @@ impl Server {
         Client::connect(self.at("PLAINTEXT"))
     }
 
+    /// Returns the node after creating a topic with the default configuration.
+    pub(crate) fn with_topic(self, name: &str, partitions: i32) -> Server {
+        self.topic(name, partitions, &[]);
+        self
+    }
+
     /// Creates a topic; returns its id.
     pub(crate) fn topic(&self, name: &str, partitions: i32, configs: &[(&str, &str)]) -> Uuid {
         let config = |(name, value): &(&str, &str)| CreatableTopicConfig {

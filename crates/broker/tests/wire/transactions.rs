@@ -156,8 +156,7 @@ pub(crate) fn committed(client: &mut Client, index: i32) -> Vec<String> {
 }
 
 pub(crate) fn started() -> (Server, Client) {
-    let server = Server::with(SETTINGS);
-    server.topic("t", 2, &[]);
+    let server = Server::with(SETTINGS).with_topic("t", 2);
     let mut client = server.client();
     find(&mut client, "tx");
     (server, client)
