@@ -72,7 +72,11 @@ impl Bench {
     /// Reopens the partition. All earlier handles must have been dropped.
     fn open(&self, clean: bool, recovery_point: Offset) -> (Log, LoadReport) {
         let options = OpenOptions { recovery_point, high_watermark: i64::MAX, ..self.options(clean) };
-        Log::open(&self.dir(), &partition(), &options).unwrap()
+        self.open_with(&options).unwrap()
+    }
+
+    fn open_with(&self, options: &OpenOptions) -> Result<(Log, LoadReport), Error> {
+        Log::open(&self.dir(), &partition(), options)
     }
 
     fn file(&self, name: &str) -> Vec<u8> {
@@ -82,6 +86,10 @@ impl Bench {
     fn names(&self) -> Vec<String> {
         let entries = self.disk.list(Path::new("/data/t-0")).unwrap();
         entries.into_iter().map(|entry| entry.name.into_string().unwrap()).collect()
+    }
+
+    fn remove(&self, name: &str) {
+        self.disk.remove(&Path::new("/data/t-0").join(name)).unwrap();
     }
 
     fn overwrite(&self, name: &str, bytes: &[u8]) {
@@ -111,6 +119,14 @@ fn idempotent(id: ProducerId, epoch: ProducerEpoch, sequence: Sequence, count: i
     build(BatchBuilder::new(0).producer(id, epoch, sequence), count, NOW)
 }
 
+fn transactional(id: ProducerId, epoch: ProducerEpoch, sequence: Sequence, count: i32) -> Vec<u8> {
+    build(BatchBuilder::new(0).producer(id, epoch, sequence).transactional(true), count, NOW)
+}
+
+fn marker(id: ProducerId, epoch: ProducerEpoch, commit: bool, coordinator_epoch: i32) -> Vec<u8> {
+    ottla_records::control::end_transaction_batch(0, 0, NOW, (id, epoch), commit, coordinator_epoch)
+}
+
 fn accepted(bytes: &[u8]) -> Accepted<'_> {
     let batch = Batch::parse(bytes).unwrap();
     Accepted { batch, timestamp: (TimestampType::CreateTime, batch.max_timestamp) }
@@ -121,6 +137,12 @@ fn append(log: &mut Log, bytes: &[u8]) -> Result<Appended, AppendError> {
     log.append_as_leader(&LeaderAppend::from_client(NOW, epoch), &[accepted(bytes)])
 }
 
+/// Appends a marker as the coordinator.
+fn end_transaction(log: &mut Log, id: ProducerId, commit: bool) {
+    let coordinator = LeaderAppend { origin: Origin::Coordinator, ..LeaderAppend::from_client(NOW, 0) };
+    log.append_as_leader(&coordinator, &[accepted(&marker(id, 0, commit, 0))]).unwrap();
+}
+
 /// Appends batches of `count` records each, `batches` times.
 fn fill(log: &mut Log, batches: usize, count: i32) {
     for n in 0..batches {
@@ -128,6 +150,10 @@ fn fill(log: &mut Log, batches: usize, count: i32) {
         append(log, &batch(count, timestamp)).unwrap_or_else(|error| panic!("batch {n}: {error}"));
     }
     log.set_high_watermark(log.log_end());
+}
+
+fn bases(log: &Log) -> Vec<Offset> {
+    log.segments().map(|(base, _)| base).collect()
 }
 
 /// All records from `from` on, as (offset, timestamp, value's first byte), through as many reads as it takes.
@@ -287,14 +313,14 @@ fn offset_gap_beyond_the_index_range_rolls_a_segment() {
     for base in [0, far, far + 10] {
         log.append_as_follower(NOW, 0, &build(BatchBuilder::new(base).leader_epoch(0), 2, NOW)).unwrap();
     }
-    assert_eq!(log.segments().map(|(base, _)| base).collect::<Vec<_>>(), [0, far]);
+    assert_eq!(bases(&log), [0, far]);
     assert_eq!(
         records(&log, 1).iter().map(|record| record.0).collect::<Vec<_>>(),
         [1, far, far + 1, far + 10, far + 11]
     );
     let mut empty = Bench::new(LogConfig::default()).create();
     empty.append_as_follower(NOW, 0, &build(BatchBuilder::new(far).leader_epoch(0), 2, NOW)).unwrap();
-    assert_eq!(empty.segments().map(|(base, _)| base).collect::<Vec<_>>(), [far]);
+    assert_eq!(bases(&empty), [far]);
 }
 
 #[test]
@@ -303,7 +329,7 @@ fn segments_are_rolled_by_size_age_and_index() {
     let bench = Bench::new(LogConfig { segment_bytes: 3 * size, ..LogConfig::default() });
     let mut log = bench.create();
     fill(&mut log, 7, 5);
-    assert_eq!(log.segments().map(|(base, _)| base).collect::<Vec<_>>(), [0, 15, 30]);
+    assert_eq!(bases(&log), [0, 15, 30]);
     let error = append(&mut log, &batch(50, NOW)).unwrap_err();
     assert!(matches!(error, AppendError::LargerThanSegment { .. }), "{error}");
 
@@ -312,7 +338,7 @@ fn segments_are_rolled_by_size_age_and_index() {
     for timestamp in [NOW, NOW + 990, NOW + 991 + 9, NOW + 1001, NOW + 1500] {
         append(&mut log, &batch(1, timestamp)).unwrap();
     }
-    assert_eq!(log.segments().map(|(base, _)| base).collect::<Vec<_>>(), [0, 3], "by the batches' time");
+    assert_eq!(bases(&log), [0, 3], "by the batches' time");
 
     let bench =
         Bench::new(LogConfig { segment_index_bytes: 24, index_interval_bytes: 1, ..LogConfig::default() });

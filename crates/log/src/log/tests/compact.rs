@@ -103,10 +103,6 @@ fn compact(log: &mut Log, now_ms: i64) -> CompactionCounts {
     try_compact(log, &RULES, now_ms, &mut Compactor::new(1 << 20, 0.9, 1 << 16)).unwrap()
 }
 
-fn bases(log: &Log) -> Vec<Offset> {
-    log.segments().map(|(base, _)| base).collect()
-}
-
 #[test]
 fn latest_record_of_each_key_keeps_its_offset() {
     let bench = Bench::new(config());

@@ -47,10 +47,6 @@ fn open(bench: &Bench) -> Result<Log, Error> {
     Ok(log)
 }
 
-fn marker(id: ProducerId, commit: bool) -> Vec<u8> {
-    ottla_records::control::end_transaction_batch(0, 0, NOW, (id, 0), commit, 0)
-}
-
 fn workload(bench: &Bench, done: &mut Done) -> Result<(), AppendError> {
     let mut log = open(bench)?;
     let mut sequence = 0;
@@ -59,9 +55,8 @@ fn workload(bench: &Bench, done: &mut Done) -> Result<(), AppendError> {
             done.append(&mut log, idempotent(7, 0, sequence, 3))?;
             sequence += 3;
         }
-        let transactional = BatchBuilder::new(0).producer(9, 0, round * 2).transactional(true);
-        done.append(&mut log, build(transactional, 2, NOW))?;
-        let bytes = marker(9, round % 2 == 0);
+        done.append(&mut log, transactional(9, 0, round * 2, 2))?;
+        let bytes = marker(9, 0, round % 2 == 0, 0);
         done.batches.push((log.log_end(), bytes.clone()));
         let coordinator = LeaderAppend { origin: Origin::Coordinator, ..LeaderAppend::from_client(NOW, 0) };
         log.append_as_leader(&coordinator, &[accepted(&bytes)])?;

@@ -13,10 +13,6 @@ fn name(base: Offset, extension: &str) -> String {
 }
 
 impl Bench {
-    fn remove(&self, name: &str) {
-        self.disk.remove(&Path::new("/data/t-0").join(name)).unwrap();
-    }
-
     fn logs(&self) -> Vec<Vec<u8>> {
         self.names().iter().filter(|name| name.ends_with(".log")).map(|name| self.file(name)).collect()
     }
@@ -26,7 +22,7 @@ impl Bench {
         let before = self.logs();
         for attempt in 0..2 {
             let options = OpenOptions { recovery_point, ..self.options(clean) };
-            let opened = Log::open(&self.dir(), &partition(), &options).map(|(_, report)| report);
+            let opened = self.open_with(&options).map(|(_, report)| report);
             let case = format!("clean {clean}, recovery point {recovery_point}, attempt {attempt}");
             assert!(matches!(opened, Err(Error::Corrupt { .. })), "{case}: {opened:?}");
             assert!(self.logs() == before, "{case}");
@@ -122,7 +118,7 @@ fn raising_the_log_start_makes_nothing_durable() {
     assert_eq!(log.recovery_point(), 0);
     drop(log);
     let options = OpenOptions { log_start: 30, ..bench.options(false) };
-    assert_eq!(Log::open(&bench.dir(), &partition(), &options).unwrap().0.recovery_point(), 0);
+    assert_eq!(bench.open_with(&options).unwrap().0.recovery_point(), 0);
 }
 
 #[test]
@@ -155,13 +151,13 @@ fn a_lost_log_start_offset_is_taken_from_the_leader_epochs() {
     log.save_log_start().unwrap();
     drop(log);
     let options = OpenOptions { log_start: LOST, ..bench.options(false) };
-    assert_eq!(Log::open(&bench.dir(), &partition(), &options).unwrap().0.log_start(), 25);
+    assert_eq!(bench.open_with(&options).unwrap().0.log_start(), 25);
 
-    let (mut log, _) = Log::open(&bench.dir(), &partition(), &options).unwrap();
+    let (mut log, _) = bench.open_with(&options).unwrap();
     log.truncate_to(10, NOW).unwrap();
     fill(&mut log, 5, 5);
     drop(log);
-    let (log, _) = Log::open(&bench.dir(), &partition(), &options).unwrap();
+    let (log, _) = bench.open_with(&options).unwrap();
     assert!(log.log_start() <= 10, "the offset does not outlive a truncation");
 }
 
@@ -181,12 +177,8 @@ fn a_lost_or_shortened_transaction_index_is_rebuilt() {
         let bench = Bench::new(small());
         let mut log = bench.create();
         for id in [8, 9] {
-            append(&mut log, &build(BatchBuilder::new(0).producer(id, 0, 0).transactional(true), 1, NOW))
-                .unwrap();
-            let marker = ottla_records::control::end_transaction_batch(0, 0, NOW, (id, 0), false, 0);
-            let coordinator =
-                LeaderAppend { origin: Origin::Coordinator, ..LeaderAppend::from_client(NOW, 0) };
-            log.append_as_leader(&coordinator, &[accepted(&marker)]).unwrap();
+            append(&mut log, &transactional(id, 0, 0, 1)).unwrap();
+            end_transaction(&mut log, id, false);
         }
         fill(&mut log, 8, 5);
         let aborted = log.aborted_transactions(0, 44).unwrap();
@@ -239,7 +231,7 @@ fn a_closed_log_ends_below_its_start_only_after_a_truncation_into_a_batch() {
     let (bench, _) = closed();
     let open = |log_start| {
         let options = OpenOptions { log_start, recovery_point: 45, ..bench.options(true) };
-        Log::open(&bench.dir(), &partition(), &options).map(|(log, _)| log)
+        bench.open_with(&options).map(|(log, _)| log)
     };
     assert!(matches!(open(77), Err(Error::Corrupt { .. })));
     let mut log = open(47).unwrap();

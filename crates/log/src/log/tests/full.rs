@@ -125,9 +125,8 @@ fn recovery_works_without_space_for_indexes() {
 fn abort_is_visible_when_its_index_entry_cannot_be_written() {
     let bench = bench();
     let mut log = bench.create();
-    let data = build(BatchBuilder::new(0).producer(7, 0, 0).transactional(true), 2, NOW);
-    append(&mut log, &data).unwrap();
-    let marker = ottla_records::control::end_transaction_batch(0, 0, NOW, (7, 0), false, 1);
+    append(&mut log, &transactional(7, 0, 0, 2)).unwrap();
+    let marker = marker(7, 0, false, 1);
     bench.disk.set_free_space(Some(marker.len() as u64));
     let by_coordinator = LeaderAppend { origin: Origin::Coordinator, ..LeaderAppend::from_client(NOW, 0) };
     log.append_as_leader(&by_coordinator, &[accepted(&marker)]).unwrap();

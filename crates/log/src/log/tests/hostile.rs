@@ -33,11 +33,8 @@ fn bench() -> Bench {
     let mut log = bench.create();
     for n in 0..12 {
         append(&mut log, &idempotent(1, 0, n * 2, 2)).unwrap();
-        append(&mut log, &build(BatchBuilder::new(0).producer(2, 0, n * 2).transactional(true), 2, NOW))
-            .unwrap();
-        let marker = ottla_records::control::end_transaction_batch(0, 0, NOW, (2, 0), n % 2 == 0, 0);
-        let coordinator = LeaderAppend { origin: Origin::Coordinator, ..LeaderAppend::from_client(NOW, 0) };
-        log.append_as_leader(&coordinator, &[accepted(&marker)]).unwrap();
+        append(&mut log, &transactional(2, 0, n * 2, 2)).unwrap();
+        end_transaction(&mut log, 2, n % 2 == 0);
     }
     log.set_topic_id(uuid::Uuid::from_u128(3)).unwrap();
     log.close().unwrap();
@@ -46,7 +43,7 @@ fn bench() -> Bench {
 
 fn use_it(bench: &Bench, clean: bool, recovery_point: Offset) {
     let options = OpenOptions { recovery_point, high_watermark: i64::MAX, ..bench.options(clean) };
-    let Ok((mut log, _)) = Log::open(&bench.dir(), &partition(), &options) else { return };
+    let Ok((mut log, _)) = bench.open_with(&options) else { return };
     let mut at = log.log_start();
     // Read until an error or the end. Every read must make progress.
     while let Ok(fetched) = log.read(at, 500, true, ReadUpTo::LastStableOffset) {
@@ -98,7 +95,7 @@ proptest! {
                     bytes.iter_mut().skip(at).take(len.into()).for_each(|byte| *byte = 0);
                 }
                 Damage::Remove => {
-                    bench.disk.remove(&Path::new("/data/t-0").join(name)).unwrap();
+                    bench.remove(name);
                     continue;
                 }
             }

@@ -49,7 +49,7 @@ fn bench(wanted: impl Fn(&str) -> bool) -> Bench {
 
 fn open(bench: &Bench, clean: bool) -> (Log, LoadReport) {
     let options = OpenOptions { now_ms: FIRST + 100_000, high_watermark: 87, ..bench.options(clean) };
-    Log::open(&bench.dir(), &partition(), &options).unwrap()
+    bench.open_with(&options).unwrap()
 }
 
 /// Returns the number `n` of each record read, and the count of control batches.
@@ -85,7 +85,7 @@ fn sent(log: &Log, from: Offset, up_to: ReadUpTo) -> (Vec<i64>, usize) {
 
 fn check(log: &mut Log) {
     assert_eq!((log.log_start(), log.log_end()), (0, 87));
-    assert_eq!(log.segments().map(|(base, _)| base).collect::<Vec<_>>(), [0, 66, 76]);
+    assert_eq!(bases(&log), [0, 66, 76]);
     let (keys, markers) = sent(log, 0, ReadUpTo::LogEnd);
     assert_eq!((keys, markers), ((0..84).collect(), 3));
     assert_eq!(sent(log, 40, ReadUpTo::HighWatermark).0, (40..84).collect::<Vec<_>>());
@@ -150,7 +150,7 @@ fn log_of_a_killed_kafka_is_recovered() {
             recovery_point,
             ..bench.options(false)
         };
-        let (mut log, report) = Log::open(&bench.dir(), &partition(), &options).unwrap();
+        let (mut log, report) = bench.open_with(&options).unwrap();
         assert_eq!(report.repairs, []);
         check(&mut log);
     }

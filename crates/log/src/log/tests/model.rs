@@ -119,7 +119,7 @@ fn run(steps: Vec<Step>) {
                     high_watermark: i64::MAX,
                     ..bench.options(clean)
                 };
-                let opened = Log::open(&bench.dir(), &partition(), &options).unwrap().0;
+                let opened = bench.open_with(&options).unwrap().0;
                 // Truncating inside a batch leaves no record of the exact offset after the last batch.
                 let least = model.records.last().map_or(model.start, |(offset, _)| offset + 1);
                 assert!((least..=model.end).contains(&opened.log_end()), "{least} {}", opened.log_end());

@@ -106,9 +106,9 @@ fn corruption_below_the_recovery_point_is_an_error_with_its_position() {
     // The damage goes unnoticed ...
     assert_eq!(bench.open(false, 40).0.log_end(), 50);
     // ... until the indexes are missing.
-    bench.disk.remove(Path::new("/data/t-0").join(INDEX).as_path()).unwrap();
+    bench.remove(INDEX);
     let options = OpenOptions { recovery_point: 40, ..bench.options(false) };
-    let error = Log::open(&bench.dir(), &partition(), &options).unwrap_err();
+    let error = bench.open_with(&options).unwrap_err();
     assert!(
         error.to_string().starts_with("/data/t-0/00000000000000000020.log is corrupt at position 0"),
         "{error}"
@@ -142,7 +142,7 @@ fn missing_and_invalid_indexes_are_rebuilt() {
         for (name, damage) in cases.into_iter().filter(|(_, damage)| !clean || by_length(*damage)) {
             match damage {
                 Some(bytes) => bench.overwrite(name, bytes),
-                None => bench.disk.remove(&Path::new("/data/t-0").join(name)).unwrap(),
+                None => bench.remove(name),
             }
             let (mut log, report) = bench.open(clean, recovery_point);
             assert!(matches!(report.repairs[..], [Repair::RebuiltIndexes { .. }]), "{name} {report:?}");
@@ -225,7 +225,7 @@ fn leftovers_of_a_compaction_are_finished_or_removed() {
     bench.overwrite("00000000000000000000.log.swap", &both);
     rename("00000000000000000000.log", "00000000000000000000.log.deleted");
     let (log, _) = bench.open(true, 0);
-    assert_eq!(log.segments().map(|(base, _)| base).collect::<Vec<_>>(), [0, 40]);
+    assert_eq!(bases(&log), [0, 40]);
     assert_eq!(records(&log, 0), all);
     assert!(!bench.names().iter().any(|name| name.starts_with("00000000000000000020")));
 }
@@ -234,15 +234,13 @@ fn leftovers_of_a_compaction_are_finished_or_removed() {
 fn log_without_files_resumes_at_its_log_start_offset() {
     let (bench, _) = closed();
     let options = OpenOptions { log_start: 60, ..bench.options(true) };
-    let (mut log, report) = Log::open(&bench.dir(), &partition(), &options).unwrap();
+    let (mut log, report) = bench.open_with(&options).unwrap();
     assert_eq!(report.repairs, [Repair::StartedAnew { log_start: 60, log_end: 50 }]);
     assert_eq!((log.log_start(), log.log_end()), (60, 60));
     fill(&mut log, 1, 5);
     assert_eq!(records(&log, 60).len(), 5);
     drop(log);
-    let (log, _) =
-        Log::open(&bench.dir(), &partition(), &OpenOptions { log_start: 62, ..bench.options(false) })
-            .unwrap();
+    let (log, _) = bench.open_with(&OpenOptions { log_start: 62, ..bench.options(false) }).unwrap();
     assert_eq!((log.log_start(), log.log_end()), (62, 65));
 }
 
@@ -250,7 +248,7 @@ fn log_without_files_resumes_at_its_log_start_offset() {
 fn damaged_topic_id_is_rejected_or_set_again() {
     let (bench, _) = closed();
     bench.overwrite("partition.metadata", b"version: 0\ntopic_");
-    Log::open(&bench.dir(), &partition(), &bench.options(true)).unwrap_err();
+    bench.open_with(&bench.options(true)).unwrap_err();
     let (mut log, report) = bench.open(false, 0);
     assert!(matches!(report.repairs[..], [Repair::LostTopicId { .. }]), "{report:?}");
     log.set_topic_id(uuid::Uuid::from_u128(5)).unwrap();

@@ -13,10 +13,6 @@ fn bench(config: LogConfig) -> (Bench, Log) {
     (bench, log)
 }
 
-fn bases(log: &Log) -> Vec<Offset> {
-    log.segments().map(|(base, _)| base).collect()
-}
-
 fn sweep(log: &mut Log, now_ms: i64) -> Deleted {
     log.apply_retention(now_ms).unwrap()
 }

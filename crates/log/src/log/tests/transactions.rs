@@ -3,23 +3,11 @@
 use super::*;
 use crate::producers::Transaction;
 
-fn as_client(log: &mut Log, bytes: &[u8]) -> Result<Appended, AppendError> {
-    append(log, bytes)
-}
-
 fn as_coordinator(log: &mut Log, version: i16, bytes: &[u8]) -> Result<Appended, AppendError> {
     let transaction = Transaction { version, ..Transaction::default() };
     let append =
         LeaderAppend { origin: Origin::Coordinator, transaction, ..LeaderAppend::from_client(NOW, 0) };
     log.append_as_leader(&append, &[accepted(bytes)])
-}
-
-fn transactional(id: ProducerId, epoch: ProducerEpoch, sequence: Sequence, count: i32) -> Vec<u8> {
-    build(BatchBuilder::new(0).producer(id, epoch, sequence).transactional(true), count, NOW)
-}
-
-fn marker(id: ProducerId, epoch: ProducerEpoch, commit: bool, coordinator_epoch: i32) -> Vec<u8> {
-    ottla_records::control::end_transaction_batch(0, 0, NOW, (id, epoch), commit, coordinator_epoch)
 }
 
 fn log() -> Log {
@@ -32,15 +20,15 @@ fn duplicate_batch_returns_its_original_offsets() {
     append(&mut log, &batch(10, NOW)).unwrap();
     let batches: Vec<Vec<u8>> = (0..6).map(|n| idempotent(1, 0, n * 3, 3)).collect();
     for bytes in &batches {
-        assert!(!as_client(&mut log, bytes).unwrap().duplicate);
+        assert!(!append(&mut log, bytes).unwrap().duplicate);
     }
     for (n, bytes) in batches.iter().enumerate().skip(1) {
-        let again = as_client(&mut log, bytes).unwrap();
+        let again = append(&mut log, bytes).unwrap();
         let first = 10 + n as i64 * 3;
         assert_eq!((again.duplicate, again.first_offset, again.last_offset), (true, first, first + 2));
     }
     assert_eq!(log.log_end(), 28);
-    let error = as_client(&mut log, &batches[0]).unwrap_err();
+    let error = append(&mut log, &batches[0]).unwrap_err();
     assert!(
         matches!(error, AppendError::OutOfOrderSequence { sequence: 0, expected_after: 17, .. }),
         "{error}"
@@ -51,18 +39,18 @@ fn duplicate_batch_returns_its_original_offsets() {
 fn sequence_gaps_and_fenced_epochs_are_rejected() {
     let mut log = log();
     // An unknown producer may start at any sequence, because its older records may have been deleted.
-    as_client(&mut log, &idempotent(1, 3, 40, 2)).unwrap();
+    append(&mut log, &idempotent(1, 3, 40, 2)).unwrap();
     for (epoch, sequence) in [(3, 43), (3, 41), (3, 0), (4, 42)] {
-        let error = as_client(&mut log, &idempotent(1, epoch, sequence, 1)).unwrap_err();
+        let error = append(&mut log, &idempotent(1, epoch, sequence, 1)).unwrap_err();
         assert!(matches!(error, AppendError::OutOfOrderSequence { .. }), "{epoch} {sequence}: {error}");
     }
-    let error = as_client(&mut log, &idempotent(1, 2, 42, 1)).unwrap_err();
+    let error = append(&mut log, &idempotent(1, 2, 42, 1)).unwrap_err();
     assert!(matches!(error, AppendError::InvalidProducerEpoch { epoch: 2, current: 3, .. }), "{error}");
     assert_eq!(log.log_end(), 2);
-    as_client(&mut log, &idempotent(1, 3, 42, 1)).unwrap();
-    as_client(&mut log, &idempotent(1, 4, 0, 1)).unwrap();
-    as_client(&mut log, &idempotent(2, 0, i32::MAX, 1)).unwrap();
-    as_client(&mut log, &idempotent(2, 0, 0, 1)).unwrap();
+    append(&mut log, &idempotent(1, 3, 42, 1)).unwrap();
+    append(&mut log, &idempotent(1, 4, 0, 1)).unwrap();
+    append(&mut log, &idempotent(2, 0, i32::MAX, 1)).unwrap();
+    append(&mut log, &idempotent(2, 0, 0, 1)).unwrap();
     // A coordinator's batches carry no meaningful sequence.
     as_coordinator(&mut log, 0, &idempotent(1, 4, 77, 1)).unwrap();
 }
@@ -74,33 +62,33 @@ fn producers_survive_rolls_truncation_and_restarts() {
     let mut log = bench.create();
     let batches: Vec<Vec<u8>> = (0..10).map(|n| idempotent(1, 0, n * 5, 5)).collect();
     for bytes in &batches {
-        as_client(&mut log, bytes).unwrap();
+        append(&mut log, bytes).unwrap();
     }
     assert!(log.segments().len() > 2);
     log.set_high_watermark(50);
     log.truncate_to(35, NOW).unwrap();
     assert_eq!(log.producer(1).unwrap().last_sequence(), 34);
-    assert!(as_client(&mut log, &batches[6]).unwrap().duplicate);
-    as_client(&mut log, &batches[7]).unwrap();
+    assert!(append(&mut log, &batches[6]).unwrap().duplicate);
+    append(&mut log, &batches[7]).unwrap();
     log.close().unwrap();
     for clean in [true, false] {
         let (mut log, _) = bench.open(clean, 40);
-        assert!(as_client(&mut log, &batches[7]).unwrap().duplicate, "clean {clean}");
-        assert!(as_client(&mut log, &batches[9]).is_err(), "clean {clean}");
+        assert!(append(&mut log, &batches[7]).unwrap().duplicate, "clean {clean}");
+        assert!(append(&mut log, &batches[9]).is_err(), "clean {clean}");
     }
     let (mut log, _) = bench.open(true, 0);
     assert_eq!(log.expire_producers(NOW + 4999), 0);
     assert_eq!(log.expire_producers(NOW + 5004), 1);
-    as_client(&mut log, &batches[9]).unwrap();
+    append(&mut log, &batches[9]).unwrap();
 }
 
 #[test]
 fn open_transactions_hold_back_the_last_stable_offset() {
     let mut log = log();
-    as_client(&mut log, &batch(2, NOW)).unwrap();
-    as_client(&mut log, &transactional(1, 0, 0, 3)).unwrap();
-    as_client(&mut log, &transactional(2, 0, 0, 2)).unwrap();
-    as_client(&mut log, &transactional(1, 0, 3, 1)).unwrap();
+    append(&mut log, &batch(2, NOW)).unwrap();
+    append(&mut log, &transactional(1, 0, 0, 3)).unwrap();
+    append(&mut log, &transactional(2, 0, 0, 2)).unwrap();
+    append(&mut log, &transactional(1, 0, 3, 1)).unwrap();
     log.set_high_watermark(8);
     assert_eq!((log.first_unstable_offset(), log.last_stable_offset()), (Some(2), 2));
     assert!(log.has_open_transaction(1, 0) && !log.has_open_transaction(1, 1));
@@ -130,7 +118,7 @@ fn truncation_rolls_back_transaction_state() {
     let bench = Bench::new(LogConfig { segment_bytes: 1500, ..LogConfig::default() });
     let mut log = bench.create();
     for n in 0..6 {
-        as_client(&mut log, &transactional(1, 0, n * 4, 4)).unwrap();
+        append(&mut log, &transactional(1, 0, n * 4, 4)).unwrap();
         as_coordinator(&mut log, 0, &marker(1, 0, n % 2 == 1, 0)).unwrap();
     }
     log.set_high_watermark(30);
@@ -146,8 +134,8 @@ fn truncation_rolls_back_transaction_state() {
 #[test]
 fn invalid_transactional_appends_are_rejected() {
     let mut log = log();
-    as_client(&mut log, &transactional(1, 5, 0, 1)).unwrap();
-    let error = as_client(&mut log, &idempotent(1, 5, 1, 1)).unwrap_err();
+    append(&mut log, &transactional(1, 5, 0, 1)).unwrap();
+    let error = append(&mut log, &idempotent(1, 5, 1, 1)).unwrap_err();
     assert!(matches!(error, AppendError::InvalidTxnState { .. }), "{error}");
     let error = as_coordinator(&mut log, 1, &marker(1, 4, true, 3)).unwrap_err();
     assert!(matches!(error, AppendError::InvalidProducerEpoch { .. }), "{error}");

@@ -297,6 +297,6 @@ fn a_crash_after_the_policy_changed_loses_nothing() {
         high_watermark: i64::MAX,
         ..bench.options(false)
     };
-    let (log, _) = Log::open(&bench.dir(), &partition(), &options).unwrap();
+    let (log, _) = bench.open_with(&options).unwrap();
     assert_eq!(rows(&log), ["1 b=1", "2 a=2", "4 c=2"]);
 }

@@ -35,7 +35,7 @@ fn boundary_files(bench: &Bench) -> Vec<String> {
 /// Simulates a log written by Apache Kafka: the same segments without boundary files.
 fn remove_boundary_files(bench: &Bench) {
     for name in boundary_files(bench) {
-        bench.disk.remove(&Path::new("/data/t-0").join(name)).unwrap();
+        bench.remove(&name);
     }
 }
 

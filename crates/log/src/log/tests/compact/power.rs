@@ -102,8 +102,7 @@ fn workload(bench: &Bench, written: &mut Written, seed: u64) -> Result<(), Appen
             add(&mut log, written, table(builder, &[(key, &value), ("g", "1")]))?;
             if id > 0 {
                 let commit = random.one_in(2);
-                let marker = ottla_records::control::end_transaction_batch(0, 0, NOW, (id, 0), commit, 0);
-                add(&mut log, written, marker)?;
+                add(&mut log, written, marker(id, 0, commit, 0))?;
             }
         }
         if random.one_in(3) {
@@ -219,8 +218,7 @@ fn with_an_aborted_transaction() -> (Bench, Log) {
     add(&mut log, &mut written, aborted).unwrap();
     put(&mut log, &[("a", "2")]);
     log.roll(NOW).unwrap();
-    let marker = ottla_records::control::end_transaction_batch(0, 0, NOW, (7, 0), false, 0);
-    add(&mut log, &mut written, marker).unwrap();
+    add(&mut log, &mut written, marker(7, 0, false, 0)).unwrap();
     log.roll(NOW).unwrap();
     put(&mut log, &[("c", "1")]);
     (bench, log)

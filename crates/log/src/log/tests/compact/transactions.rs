@@ -9,9 +9,7 @@ fn transactional(log: &mut Log, id: ProducerId, sequence: Sequence, rows: &[(&st
 }
 
 fn mark(log: &mut Log, id: ProducerId, commit: bool) {
-    let marker = ottla_records::control::end_transaction_batch(0, 0, NOW, (id, 0), commit, 0);
-    let coordinator = LeaderAppend { origin: Origin::Coordinator, ..LeaderAppend::from_client(NOW, 0) };
-    log.append_as_leader(&coordinator, &[accepted(&marker)]).unwrap();
+    end_transaction(log, id, commit);
     log.set_high_watermark(log.log_end());
 }
 
@@ -87,7 +85,7 @@ fn producer_state_survives_compaction() {
     drop(log);
     // The producer state must be rebuilt from the log alone.
     for name in bench.names().iter().filter(|name| name.ends_with(".snapshot")) {
-        bench.disk.remove(&Path::new("/data/t-0").join(name)).unwrap();
+        bench.remove(name);
     }
     let (mut log, _) = bench.open(false, 0);
     log.confirm();
