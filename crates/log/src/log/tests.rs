@@ -99,6 +99,24 @@ impl Bench {
     }
 }
 
+fn empty_log(config: LogConfig) -> (Bench, Log) {
+    let bench = Bench::new(config);
+    let log = bench.create();
+    (bench, log)
+}
+
+/// Creates a log and appends `batches` batches of `count` records each.
+fn filled_log(config: LogConfig, batches: usize, count: i32) -> (Bench, Log) {
+    let (bench, mut log) = empty_log(config);
+    fill(&mut log, batches, count);
+    (bench, log)
+}
+
+/// A segment holds four batches of five records.
+fn four_batch_segments() -> LogConfig {
+    LogConfig { segment_bytes: 4 * batch(5, NOW).len() as u32, ..LogConfig::default() }
+}
+
 fn partition() -> PartitionDir {
     PartitionDir::current("t", 0)
 }
@@ -185,8 +203,7 @@ fn records(log: &Log, from: Offset) -> Vec<(Offset, i64, u8)> {
 
 #[test]
 fn records_are_read_at_their_assigned_offsets() {
-    let bench = Bench::new(LogConfig::default());
-    let mut log = bench.create();
+    let (_bench, mut log) = empty_log(LogConfig::default());
     let first = append(&mut log, &batch(3, NOW)).unwrap();
     assert_eq!((first.first_offset, first.last_offset, first.duplicate), (0, 2, false));
     let two = [batch(2, NOW + 10), batch(5, NOW + 20)];
@@ -209,8 +226,7 @@ fn records_are_read_at_their_assigned_offsets() {
 
 #[test]
 fn append_time_is_written_into_the_header() {
-    let bench = Bench::new(LogConfig::default());
-    let mut log = bench.create();
+    let (_bench, mut log) = empty_log(LogConfig::default());
     let bytes = batch(2, 5);
     let accepted = Accepted { timestamp: (TimestampType::LogAppendTime, NOW), ..accepted(&bytes) };
     let appended = log.append_as_leader(&LeaderAppend::from_client(NOW, 0), &[accepted]).unwrap();
@@ -220,9 +236,7 @@ fn append_time_is_written_into_the_header() {
 
 #[test]
 fn reads_respect_their_bounds() {
-    let bench = Bench::new(LogConfig::default());
-    let mut log = bench.create();
-    fill(&mut log, 30, 2);
+    let (_bench, mut log) = filled_log(LogConfig::default(), 30, 2);
     log.set_high_watermark(31);
     let size = batch(2, NOW).len();
     let read = |offset, max, min_one, up_to| log.read(offset, max, min_one, up_to).unwrap();
@@ -251,9 +265,7 @@ fn reads_respect_their_bounds() {
 
 #[test]
 fn a_slice_outlives_its_segment() {
-    let bench = Bench::new(LogConfig { segment_bytes: 2000, ..LogConfig::default() });
-    let mut log = bench.create();
-    fill(&mut log, 20, 5);
+    let (bench, mut log) = filled_log(LogConfig { segment_bytes: 2000, ..LogConfig::default() }, 20, 5);
     let mut slice = log.read(0, usize::MAX, true, ReadUpTo::LogEnd).unwrap().slice;
     let before = slice.to_vec().unwrap();
     log.truncate_fully(500, NOW).unwrap();
@@ -270,8 +282,7 @@ fn a_slice_outlives_its_segment() {
 
 #[test]
 fn replicated_batches_keep_their_offsets() {
-    let bench = Bench::new(LogConfig { segment_bytes: 3000, ..LogConfig::default() });
-    let mut log = bench.create();
+    let (_bench, mut log) = empty_log(LogConfig { segment_bytes: 3000, ..LogConfig::default() });
     let numbered = |base: Offset, epoch| build(BatchBuilder::new(base).leader_epoch(epoch), 4, NOW + base);
     let mut bytes: Vec<u8> = [numbered(0, 1), numbered(4, 1), numbered(10, 3)].concat();
     let whole = bytes.len();
@@ -307,8 +318,7 @@ fn replicated_batches_keep_their_offsets() {
 
 #[test]
 fn offset_gap_beyond_the_index_range_rolls_a_segment() {
-    let bench = Bench::new(LogConfig::default());
-    let mut log = bench.create();
+    let (_bench, mut log) = empty_log(LogConfig::default());
     let far = 3_000_000_000;
     for base in [0, far, far + 10] {
         log.append_as_follower(NOW, 0, &build(BatchBuilder::new(base).leader_epoch(0), 2, NOW)).unwrap();
@@ -326,24 +336,19 @@ fn offset_gap_beyond_the_index_range_rolls_a_segment() {
 #[test]
 fn segments_are_rolled_by_size_age_and_index() {
     let size = batch(5, NOW).len() as u32;
-    let bench = Bench::new(LogConfig { segment_bytes: 3 * size, ..LogConfig::default() });
-    let mut log = bench.create();
-    fill(&mut log, 7, 5);
+    let (_bench, mut log) = filled_log(LogConfig { segment_bytes: 3 * size, ..LogConfig::default() }, 7, 5);
     assert_eq!(bases(&log), [0, 15, 30]);
     let error = append(&mut log, &batch(50, NOW)).unwrap_err();
     assert!(matches!(error, AppendError::LargerThanSegment { .. }), "{error}");
 
-    let bench = Bench::new(LogConfig { segment_ms: 1000, ..LogConfig::default() });
-    let mut log = bench.create();
+    let (_bench, mut log) = empty_log(LogConfig { segment_ms: 1000, ..LogConfig::default() });
     for timestamp in [NOW, NOW + 990, NOW + 991 + 9, NOW + 1001, NOW + 1500] {
         append(&mut log, &batch(1, timestamp)).unwrap();
     }
     assert_eq!(bases(&log), [0, 3], "by the batches' time");
 
-    let bench =
-        Bench::new(LogConfig { segment_index_bytes: 24, index_interval_bytes: 1, ..LogConfig::default() });
-    let mut log = bench.create();
-    fill(&mut log, 9, 1);
+    let config = LogConfig { segment_index_bytes: 24, index_interval_bytes: 1, ..LogConfig::default() };
+    let (_bench, log) = filled_log(config, 9, 1);
     assert!(log.segments().len() > 2, "{:?}", log.segments().collect::<Vec<_>>());
     assert_eq!(records(&log, 0).len(), 9);
 }
@@ -351,9 +356,7 @@ fn segments_are_rolled_by_size_age_and_index() {
 #[test]
 fn index_entry_is_added_after_index_interval_bytes() {
     let size = batch(5, NOW).len() as u32;
-    let bench = Bench::new(LogConfig { index_interval_bytes: size, ..LogConfig::default() });
-    let mut log = bench.create();
-    fill(&mut log, 10, 5);
+    let (bench, log) = filled_log(LogConfig { index_interval_bytes: size, ..LogConfig::default() }, 10, 5);
     log.close().unwrap();
     let index = bench.file("00000000000000000000.index");
     let positions: Vec<u32> =
@@ -364,9 +367,8 @@ fn index_entry_is_added_after_index_interval_bytes() {
 #[test]
 fn offsets_are_found_by_time() {
     let size = batch(5, NOW).len() as u32;
-    let bench =
-        Bench::new(LogConfig { segment_bytes: 4 * size, index_interval_bytes: size, ..LogConfig::default() });
-    let mut log = bench.create();
+    let (_bench, mut log) =
+        empty_log(LogConfig { segment_bytes: 4 * size, index_interval_bytes: size, ..LogConfig::default() });
     for base in 0..20 {
         append(&mut log, &batch(5, NOW + base * 100)).unwrap();
     }
@@ -410,11 +412,7 @@ fn timestamp_lookup_streams_large_compressed_batches() {
 
 #[test]
 fn truncation_removes_the_end() {
-    let size = batch(5, NOW).len() as u32;
-    let bench =
-        Bench::new(LogConfig { segment_bytes: 4 * size, index_interval_bytes: 1, ..LogConfig::default() });
-    let mut log = bench.create();
-    fill(&mut log, 10, 5);
+    let (bench, mut log) = filled_log(LogConfig { index_interval_bytes: 1, ..four_batch_segments() }, 10, 5);
     log.begin_epoch(3);
     fill(&mut log, 4, 5);
     let all = records(&log, 0);
@@ -445,9 +443,7 @@ fn truncation_removes_the_end() {
 
 #[test]
 fn idle_logs_close_their_files_and_stay_usable() {
-    let bench = Bench::new(LogConfig { index_interval_bytes: 1, ..LogConfig::default() });
-    let mut log = bench.create();
-    fill(&mut log, 10, 5);
+    let (bench, mut log) = filled_log(LogConfig { index_interval_bytes: 1, ..LogConfig::default() }, 10, 5);
     assert!(log.dir().handles().open_files() > 0);
     log.release().unwrap();
     assert_eq!(log.dir().handles().open_files(), 0);

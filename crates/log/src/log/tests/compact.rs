@@ -105,8 +105,7 @@ fn compact(log: &mut Log, now_ms: i64) -> CompactionCounts {
 
 #[test]
 fn latest_record_of_each_key_keeps_its_offset() {
-    let bench = Bench::new(config());
-    let mut log = bench.create();
+    let (bench, mut log) = empty_log(config());
     put(&mut log, &[("a", "1"), ("b", "1"), ("a", "2")]);
     put(&mut log, &[("c", "1"), ("b", "2")]);
     log.roll(NOW).unwrap();
@@ -181,8 +180,7 @@ fn a_map_that_is_too_small_takes_several_rounds() {
 
 #[test]
 fn records_without_a_key_stay() {
-    let bench = Bench::new(config());
-    let mut log = bench.create();
+    let (_bench, mut log) = empty_log(config());
     let mut builder = BatchBuilder::new(0);
     builder.append(&NewRecord::new(NOW, None, Some(b"from before")));
     builder.append(&NewRecord::new(NOW, Some(b"a"), Some(b"1")));
@@ -196,8 +194,7 @@ fn records_without_a_key_stay() {
 
 #[test]
 fn a_damaged_batch_is_named_and_the_log_stays_as_it_is() {
-    let bench = Bench::new(config());
-    let mut log = bench.create();
+    let (bench, mut log) = empty_log(config());
     put(&mut log, &[("a", "1")]);
     let size = log.size();
     put(&mut log, &[("a", "2")]);

@@ -171,10 +171,7 @@ fn power_loss_at_any_call_keeps_flushed_records() {
 #[test]
 fn truncated_records_do_not_reappear_after_new_ones() {
     for seed in 0..200 {
-        let size = batch(5, NOW).len() as u32;
-        let bench = Bench::new(LogConfig { segment_bytes: 4 * size, ..LogConfig::default() });
-        let mut log = bench.create();
-        fill(&mut log, 8, 5);
+        let (bench, mut log) = filled_log(four_batch_segments(), 8, 5);
         let before = records(&log, 0);
         log.flush(NOW).unwrap();
         checkpoint(&log).unwrap();

@@ -110,9 +110,7 @@ fn a_segment_that_was_emptied_is_damage() {
 
 #[test]
 fn raising_the_log_start_makes_nothing_durable() {
-    let bench = Bench::new(small());
-    let mut log = bench.create();
-    fill(&mut log, 10, 5);
+    let (bench, mut log) = filled_log(small(), 10, 5);
     log.delete_records_before(25).unwrap();
     log.follow_log_start(30);
     assert_eq!(log.recovery_point(), 0);
@@ -126,8 +124,7 @@ fn lost_leader_epochs_are_rebuilt_and_saved() {
     const FILE: &str = "leader-epoch-checkpoint";
     for content in [None, Some(&b""[..]), Some(b"0\n0\n"), Some(b"0\n3\n0 0\n"), Some(b"\xff")] {
         for (clean, recovery_point) in [(true, 90), (false, 90), (false, 45)] {
-            let bench = Bench::new(small());
-            let mut log = bench.create();
+            let (bench, mut log) = empty_log(small());
             for (epoch, batches) in [(0, 9), (2, 1), (5, 8)] {
                 log.begin_epoch(epoch);
                 fill(&mut log, batches, 5);
@@ -163,8 +160,7 @@ fn a_lost_log_start_offset_is_taken_from_the_leader_epochs() {
 
 #[test]
 fn producers_are_replayed_if_all_snapshots_are_lost() {
-    let bench = Bench::new(small());
-    let mut log = bench.create();
+    let (bench, mut log) = empty_log(small());
     append(&mut log, &idempotent(7, 0, 0, 5)).unwrap();
     log.close().unwrap();
     bench.remove(&name(5, "snapshot"));
@@ -174,8 +170,7 @@ fn producers_are_replayed_if_all_snapshots_are_lost() {
 #[test]
 fn a_lost_or_shortened_transaction_index_is_rebuilt() {
     for (clean, kept) in [(true, None), (true, Some(34)), (false, None), (false, Some(0))] {
-        let bench = Bench::new(small());
-        let mut log = bench.create();
+        let (bench, mut log) = empty_log(small());
         for id in [8, 9] {
             append(&mut log, &transactional(id, 0, 0, 1)).unwrap();
             end_transaction(&mut log, id, false);
@@ -203,9 +198,7 @@ fn a_shortened_time_index_does_not_expire_a_segment() {
 
 #[test]
 fn every_removal_is_reported_with_its_reason() {
-    let bench = Bench::new(small());
-    let mut log = bench.create();
-    fill(&mut log, 18, 5);
+    let (_bench, mut log) = filled_log(small(), 18, 5);
     let reported = Arc::new(Mutex::new(Vec::new()));
     let list = reported.clone();
     log.dir().observe_removals(move |removal| {

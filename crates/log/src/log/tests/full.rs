@@ -7,9 +7,8 @@ use super::*;
 use crate::disk_space::Level;
 use crate::fs::Fault;
 
-fn bench() -> Bench {
-    let size = batch(5, NOW).len() as u32;
-    Bench::new(LogConfig { segment_bytes: 4 * size, index_interval_bytes: 1, ..LogConfig::default() })
+fn config() -> LogConfig {
+    LogConfig { index_interval_bytes: 1, ..four_batch_segments() }
 }
 
 fn is_full<T: std::fmt::Debug>(result: Result<T, AppendError>) -> bool {
@@ -18,9 +17,7 @@ fn is_full<T: std::fmt::Debug>(result: Result<T, AppendError>) -> bool {
 
 #[test]
 fn all_segments_can_be_deleted_on_a_full_disk() {
-    let bench = bench();
-    let mut log = bench.create();
-    fill(&mut log, 10, 5);
+    let (bench, mut log) = filled_log(config(), 10, 5);
     bench.disk.set_free_space(Some(0));
     assert!(is_full(append(&mut log, &batch(5, NOW))));
     assert_eq!(log.dir().level(), Level::Hold);
@@ -36,9 +33,7 @@ fn all_segments_can_be_deleted_on_a_full_disk() {
 
 #[test]
 fn log_with_unwritten_indexes_can_be_deleted() {
-    let bench = bench();
-    let mut log = bench.create();
-    fill(&mut log, 10, 5);
+    let (bench, log) = filled_log(config(), 10, 5);
     drop(log);
     bench.names().iter().filter(|name| name.ends_with("index")).for_each(|name| bench.overwrite(name, &[]));
     bench.disk.set_free_space(Some(0));
@@ -55,9 +50,7 @@ fn log_with_unwritten_indexes_can_be_deleted() {
 
 #[test]
 fn log_is_removed_immediately_if_the_rename_hits_a_full_disk() {
-    let bench = bench();
-    let mut log = bench.create();
-    fill(&mut log, 10, 5);
+    let (bench, log) = filled_log(config(), 10, 5);
     let dir = log.dir().clone();
     bench.disk.fail_at(bench.disk.calls(), Fault::Error(std::io::ErrorKind::StorageFull));
     let to_delete = partition().with_kind(crate::DirKind::Delete(uuid::Uuid::from_u128(7)));
@@ -67,9 +60,7 @@ fn log_is_removed_immediately_if_the_rename_hits_a_full_disk() {
 
 #[test]
 fn segments_are_removed_immediately_if_the_rename_hits_a_full_disk() {
-    let bench = bench();
-    let mut log = bench.create();
-    fill(&mut log, 10, 5);
+    let (bench, mut log) = filled_log(config(), 10, 5);
     for call in 0..3 {
         bench.disk.fail_at(bench.disk.calls() + 2 * call, Fault::Error(std::io::ErrorKind::StorageFull));
     }
@@ -83,9 +74,7 @@ fn segments_are_removed_immediately_if_the_rename_hits_a_full_disk() {
 
 #[test]
 fn full_truncation_works_on_a_full_disk() {
-    let bench = bench();
-    let mut log = bench.create();
-    fill(&mut log, 3, 5);
+    let (bench, mut log) = filled_log(config(), 3, 5);
     log.flush(NOW).unwrap();
     bench.disk.set_free_space(Some(0));
     log.truncate_fully(70, NOW).unwrap();
@@ -96,9 +85,7 @@ fn full_truncation_works_on_a_full_disk() {
 
 #[test]
 fn recovery_works_without_space_for_indexes() {
-    let bench = bench();
-    let mut log = bench.create();
-    fill(&mut log, 10, 5);
+    let (bench, log) = filled_log(config(), 10, 5);
     drop(log);
     let size = |name: &str| bench.file(name).len();
     let indexes: usize =
@@ -123,8 +110,7 @@ fn recovery_works_without_space_for_indexes() {
 
 #[test]
 fn abort_is_visible_when_its_index_entry_cannot_be_written() {
-    let bench = bench();
-    let mut log = bench.create();
+    let (bench, mut log) = empty_log(config());
     append(&mut log, &transactional(7, 0, 0, 2)).unwrap();
     let marker = marker(7, 0, false, 1);
     bench.disk.set_free_space(Some(marker.len() as u64));
@@ -143,9 +129,7 @@ fn abort_is_visible_when_its_index_entry_cannot_be_written() {
 
 #[test]
 fn reserve_file_is_deleted_on_a_full_disk() {
-    let bench = bench();
-    let mut log = bench.create();
-    fill(&mut log, 1, 5);
+    let (bench, mut log) = filled_log(config(), 1, 5);
     let next = batch(5, NOW);
     bench.disk.set_free_space(Some(next.len() as u64 * 2));
     assert!(log.dir().keep_reserve(next.len() as u64 * 3).is_err(), "the reserve does not fit");
@@ -168,7 +152,7 @@ fn append_in_thread(mut log: Log) -> JoinHandle<(Log, Result<Offset, AppendError
 
 #[test]
 fn blocking_log_waits_for_free_space() {
-    let bench = bench();
+    let bench = Bench::new(config());
     let dir = bench.dir();
     let mut log = Log::create(&dir.blocking_when_full(), &partition(), None, &bench.options(true)).unwrap();
     fill(&mut log, 1, 5);
@@ -189,9 +173,7 @@ fn blocking_log_waits_for_free_space() {
 
 #[test]
 fn blocking_log_opens_on_a_full_disk() {
-    let bench = bench();
-    let mut log = bench.create();
-    fill(&mut log, 3, 5);
+    let (bench, log) = filled_log(config(), 3, 5);
     drop(log);
     bench.names().iter().filter(|name| name.ends_with("index")).for_each(|name| bench.overwrite(name, &[]));
     bench.disk.set_free_space(Some(0));

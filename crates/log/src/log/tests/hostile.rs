@@ -28,9 +28,8 @@ fn damage() -> impl Strategy<Value = Damage> {
 }
 
 fn bench() -> Bench {
-    let bench =
-        Bench::new(LogConfig { segment_bytes: 3000, index_interval_bytes: 400, ..LogConfig::default() });
-    let mut log = bench.create();
+    let (bench, mut log) =
+        empty_log(LogConfig { segment_bytes: 3000, index_interval_bytes: 400, ..LogConfig::default() });
     for n in 0..12 {
         append(&mut log, &idempotent(1, 0, n * 2, 2)).unwrap();
         append(&mut log, &transactional(2, 0, n * 2, 2)).unwrap();

@@ -85,7 +85,7 @@ fn sent(log: &Log, from: Offset, up_to: ReadUpTo) -> (Vec<i64>, usize) {
 
 fn check(log: &mut Log) {
     assert_eq!((log.log_start(), log.log_end()), (0, 87));
-    assert_eq!(bases(&log), [0, 66, 76]);
+    assert_eq!(bases(log), [0, 66, 76]);
     let (keys, markers) = sent(log, 0, ReadUpTo::LogEnd);
     assert_eq!((keys, markers), ((0..84).collect(), 3));
     assert_eq!(sent(log, 40, ReadUpTo::HighWatermark).0, (40..84).collect::<Vec<_>>());
@@ -190,8 +190,7 @@ fn rebuilt_files_match_kafka() {
 #[test]
 fn appending_the_same_batches_makes_the_same_files() {
     let kafka = bench(|_| true);
-    let bench = Bench::new((*kafka.config).clone());
-    let mut log = bench.create();
+    let (bench, mut log) = empty_log((*kafka.config).clone());
     for (_, bytes) in FILES.iter().filter(|(name, _)| name.ends_with(".log")) {
         for batch in BatchIter::new(bytes) {
             log.append_as_follower(FIRST, 0, batch.unwrap().bytes()).unwrap();

@@ -3,20 +3,19 @@
 use super::*;
 use crate::FlushWork;
 
-fn with_pending_flush(bench: &Bench) -> (Log, FlushWork) {
-    let mut log = bench.create();
+fn with_pending_flush() -> (Bench, Log, FlushWork) {
+    let (bench, mut log) = empty_log(LogConfig::default());
     log.begin_epoch(3);
     fill(&mut log, 2, 1);
     log.roll(NOW).unwrap();
     let work = log.flush_work_for_rolled_segments().unwrap().unwrap();
-    (log, work)
+    (bench, log, work)
 }
 
 #[test]
 fn the_flush_of_a_deleted_log_touches_neither_the_directory_nor_its_successor() {
     for is_recreated in [false, true] {
-        let bench = Bench::new(LogConfig::default());
-        let (log, work) = with_pending_flush(&bench);
+        let (bench, log, work) = with_pending_flush();
         let dir = log.dir().clone();
         log.rename_for_deletion(&PartitionDir::current("gone", 0)).unwrap();
         let _successor = is_recreated.then(|| Log::create(&dir, &partition(), None, &bench.options(true)));
@@ -28,8 +27,7 @@ fn the_flush_of_a_deleted_log_touches_neither_the_directory_nor_its_successor() 
 
 #[test]
 fn the_flush_of_a_renamed_log_follows_it() {
-    let bench = Bench::new(LogConfig::default());
-    let (mut log, work) = with_pending_flush(&bench);
+    let (bench, mut log, work) = with_pending_flush();
     log.rename(&PartitionDir::current("u", 0)).unwrap();
     work.run().unwrap();
     let epochs = bench.disk.durable(&log.path().join(crate::epochs::FILE), <[u8]>::to_vec);
@@ -38,8 +36,7 @@ fn the_flush_of_a_renamed_log_follows_it() {
 
 #[test]
 fn a_late_flush_does_not_replace_the_epochs_written_at_shutdown() {
-    let bench = Bench::new(LogConfig::default());
-    let (mut log, work) = with_pending_flush(&bench);
+    let (bench, mut log, work) = with_pending_flush();
     log.begin_epoch(4);
     fill(&mut log, 1, 1);
     let dir = log.dir().clone();

@@ -10,9 +10,7 @@ pub(super) fn small() -> LogConfig {
 
 /// A log of 50 records in three segments (base offsets 0, 20, 40), closed.
 pub(super) fn closed() -> (Bench, Vec<(Offset, i64, u8)>) {
-    let bench = Bench::new(small());
-    let mut log = bench.create();
-    fill(&mut log, 10, 5);
+    let (bench, log) = filled_log(small(), 10, 5);
     let all = records(&log, 0);
     log.close().unwrap();
     (bench, all)
@@ -175,8 +173,7 @@ fn the_last_segments_index_is_checked_even_after_a_clean_stop() {
 
 #[test]
 fn snapshot_of_truncated_records_is_ignored() {
-    let bench = Bench::new(small());
-    let mut log = bench.create();
+    let (bench, mut log) = empty_log(small());
     for n in 0..10 {
         append(&mut log, &idempotent(1, 0, n * 5, 5)).unwrap();
     }
@@ -258,8 +255,7 @@ fn damaged_topic_id_is_rejected_or_set_again() {
 
 #[test]
 fn epochs_are_rebuilt_from_the_batches() {
-    let bench = Bench::new(small());
-    let mut log = bench.create();
+    let (bench, mut log) = empty_log(small());
     for epoch in [0, 2, 5] {
         log.begin_epoch(epoch);
         fill(&mut log, 3, 5);
@@ -275,9 +271,7 @@ fn epochs_are_rebuilt_from_the_batches() {
 
 #[test]
 fn a_full_disk_leaves_the_log_as_it_was_and_goes_on() {
-    let bench = Bench::new(small());
-    let mut log = bench.create();
-    fill(&mut log, 2, 5);
+    let (bench, mut log) = filled_log(small(), 2, 5);
     let next = batch(5, NOW + 10);
     let fail = |kind| bench.disk.fail_at(bench.disk.calls(), crate::fs::Fault::HalfDone(kind));
     fail(std::io::ErrorKind::StorageFull);
@@ -299,9 +293,7 @@ fn a_full_disk_leaves_the_log_as_it_was_and_goes_on() {
 
 #[test]
 fn a_failed_fsync_takes_the_directory_offline() {
-    let bench = Bench::new(small());
-    let mut log = bench.create();
-    fill(&mut log, 2, 5);
+    let (bench, mut log) = filled_log(small(), 2, 5);
     let work = log.flush_work().unwrap().unwrap();
     // The epoch checkpoint is opened, written, synced and renamed before the log file is synced.
     for call in bench.disk.calls()..bench.disk.calls() + 12 {
@@ -311,9 +303,7 @@ fn a_failed_fsync_takes_the_directory_offline() {
     let error = work.run().unwrap_err();
     drop(error);
     assert_eq!(log.recovery_point(), 0);
-    let bench = Bench::new(small());
-    let mut log = bench.create();
-    fill(&mut log, 2, 5);
+    let (bench, mut log) = filled_log(small(), 2, 5);
     log.flush(NOW).unwrap();
     fill(&mut log, 1, 5);
     bench.disk.fail_at(bench.disk.calls(), crate::fs::Fault::Error(std::io::ErrorKind::StorageFull));

@@ -5,10 +5,8 @@ use crate::Deleted;
 
 /// Five segments of 20 records, the last one with 10; a record has the timestamp `NOW +` its offset.
 fn bench(config: LogConfig) -> (Bench, Log) {
-    let size = batch(5, NOW).len() as u32;
-    let bench = Bench::new(LogConfig { segment_bytes: 4 * size, ..config });
-    let mut log = bench.create();
-    fill(&mut log, 18, 5);
+    let segment_bytes = four_batch_segments().segment_bytes;
+    let (bench, log) = filled_log(LogConfig { segment_bytes, ..config }, 18, 5);
     assert_eq!(bases(&log), [0, 20, 40, 60, 80]);
     (bench, log)
 }

@@ -58,8 +58,7 @@ fn sequence_gaps_and_fenced_epochs_are_rejected() {
 #[test]
 fn producers_survive_rolls_truncation_and_restarts() {
     let config = LogConfig { segment_bytes: 2000, producer_id_expiration_ms: 5000, ..LogConfig::default() };
-    let bench = Bench::new(config);
-    let mut log = bench.create();
+    let (bench, mut log) = empty_log(config);
     let batches: Vec<Vec<u8>> = (0..10).map(|n| idempotent(1, 0, n * 5, 5)).collect();
     for bytes in &batches {
         append(&mut log, bytes).unwrap();
@@ -115,8 +114,7 @@ fn open_transactions_hold_back_the_last_stable_offset() {
 
 #[test]
 fn truncation_rolls_back_transaction_state() {
-    let bench = Bench::new(LogConfig { segment_bytes: 1500, ..LogConfig::default() });
-    let mut log = bench.create();
+    let (_bench, mut log) = empty_log(LogConfig { segment_bytes: 1500, ..LogConfig::default() });
     for n in 0..6 {
         append(&mut log, &transactional(1, 0, n * 4, 4)).unwrap();
         as_coordinator(&mut log, 0, &marker(1, 0, n % 2 == 1, 0)).unwrap();

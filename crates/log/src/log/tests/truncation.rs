@@ -7,9 +7,7 @@ use crate::fs::{Disk, Fault};
 /// must not undo the truncation: two segments would overlap, and recovery would discard the newer one.
 #[test]
 fn flush_makes_a_truncation_durable() {
-    let bench = Bench::new(LogConfig { segment_bytes: 1_000, ..LogConfig::default() });
-    let mut log = bench.create();
-    fill(&mut log, 3, 2);
+    let (bench, mut log) = filled_log(LogConfig { segment_bytes: 1_000, ..LogConfig::default() }, 3, 2);
     log.flush(NOW).unwrap();
     assert_eq!(bench.names().iter().filter(|name| name.ends_with(".log")).count(), 1);
     log.truncate_to(4, NOW).unwrap();
@@ -33,9 +31,7 @@ fn flush_makes_a_truncation_durable() {
 /// After the first power loss, the files themselves are truncated.
 #[test]
 fn truncation_reaches_the_files() {
-    let bench = Bench::new(LogConfig { segment_bytes: 1_000, ..LogConfig::default() });
-    let mut log = bench.create();
-    fill(&mut log, 3, 2);
+    let (bench, mut log) = filled_log(LogConfig { segment_bytes: 1_000, ..LogConfig::default() }, 3, 2);
     log.flush(NOW).unwrap();
     log.truncate_to(4, NOW).unwrap();
     log.roll(NOW).unwrap();
@@ -49,8 +45,7 @@ fn truncation_reaches_the_files() {
 /// A flush runs without the log's lock, so it must not overwrite a newer checkpoint written meanwhile.
 #[test]
 fn late_flush_does_not_restore_truncated_epochs() {
-    let bench = Bench::new(LogConfig::default());
-    let mut log = bench.create();
+    let (bench, mut log) = empty_log(LogConfig::default());
     log.begin_epoch(1);
     fill(&mut log, 1, 1);
     let late = log.flush_work().unwrap().expect("something is to be flushed");
@@ -69,9 +64,7 @@ fn late_flush_does_not_restore_truncated_epochs() {
 #[test]
 fn epochs_do_not_reappear_after_a_full_truncation() {
     for seed in 0..20 {
-        let bench = Bench::new(LogConfig::default());
-        let mut log = bench.create();
-        fill(&mut log, 5, 5);
+        let (bench, mut log) = filled_log(LogConfig::default(), 5, 5);
         log.flush(NOW).unwrap();
         log.truncate_fully(42, NOW).unwrap();
         let numbered = build(BatchBuilder::new(42).leader_epoch(4), 3, NOW);
@@ -90,8 +83,7 @@ fn epochs_do_not_reappear_after_a_full_truncation() {
 /// correct if the power fails in between.
 #[test]
 fn epochs_of_closed_logs_are_durable_before_the_checkpoints() {
-    let bench = Bench::new(LogConfig { segment_bytes: 3_000, ..LogConfig::default() });
-    let mut log = bench.create();
+    let (bench, mut log) = empty_log(LogConfig { segment_bytes: 3_000, ..LogConfig::default() });
     let dir = log.dir().clone();
     for epoch in 1..5 {
         let numbered = build(BatchBuilder::new(log.log_end()).leader_epoch(epoch), 20, NOW);
@@ -112,9 +104,8 @@ fn epochs_of_closed_logs_are_durable_before_the_checkpoints() {
 #[test]
 fn interrupted_truncation_leaves_no_hole() {
     for failing in 1..40 {
-        let bench = Bench::new(LogConfig { segment_bytes: 1_000, compact: true, ..LogConfig::default() });
-        let mut log = bench.create();
-        fill(&mut log, 20, 5);
+        let (bench, mut log) =
+            filled_log(LogConfig { segment_bytes: 1_000, compact: true, ..LogConfig::default() }, 20, 5);
         let whole = records(&log, 0);
         bench.disk.fail_at(bench.disk.calls() + failing, Fault::Error(std::io::ErrorKind::Other));
         let cut = log.truncate_to(7, NOW);
@@ -132,9 +123,7 @@ fn interrupted_truncation_leaves_no_hole() {
 fn segments_that_recovery_removed_do_not_come_back() {
     for seed in 0..40 {
         let size = batch(5, NOW).len() as u32;
-        let bench = Bench::new(LogConfig { segment_bytes: 4 * size, ..LogConfig::default() });
-        let mut log = bench.create();
-        fill(&mut log, 12, 5);
+        let (bench, mut log) = filled_log(four_batch_segments(), 12, 5);
         log.flush(NOW).unwrap();
         drop(log);
         let damaged = "00000000000000000020.log";

@@ -136,8 +136,7 @@ fn adjacent_segments_are_merged_within_the_limits() {
 
 #[test]
 fn a_segment_in_which_nothing_changes_keeps_its_files() {
-    let bench = Bench::new(LogConfig { segment_bytes: 100, ..config() });
-    let mut log = bench.create();
+    let (_bench, mut log) = empty_log(LogConfig { segment_bytes: 100, ..config() });
     let written: [&[(&str, &str)]; 5] = [
         &[("a", "1"), ("b", "1")],
         &[("c", "1"), ("d", "1")],
@@ -276,8 +275,7 @@ fn slices_of_replaced_segments_stay_readable() {
 #[test]
 fn a_crash_after_the_policy_changed_loses_nothing() {
     // One batch each.
-    let bench = Bench::new(LogConfig { segment_bytes: 100, ..config() });
-    let mut log = bench.create();
+    let (bench, mut log) = empty_log(LogConfig { segment_bytes: 100, ..config() });
     for row in [("a", "1"), ("b", "1"), ("a", "2"), ("c", "1")] {
         put(&mut log, &[row]);
     }

@@ -209,8 +209,7 @@ fn a_full_disk_stops_the_compaction_and_nothing_else() {
 /// Three rolled segments that merge into one, which has a transaction index although the first source has
 /// none.
 fn with_an_aborted_transaction() -> (Bench, Log) {
-    let bench = Bench::new(config());
-    let mut log = bench.create();
+    let (bench, mut log) = empty_log(config());
     put(&mut log, &[("a", "1"), ("b", "1")]);
     log.roll(NOW).unwrap();
     let mut written = Written::default();

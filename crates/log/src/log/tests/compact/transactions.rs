@@ -72,8 +72,7 @@ fn marker_is_kept_while_its_transaction_has_records() {
 
 #[test]
 fn producer_state_survives_compaction() {
-    let bench = Bench::new(config());
-    let mut log = bench.create();
+    let (bench, mut log) = empty_log(config());
     for sequence in 0..3 {
         append(&mut log, &table(BatchBuilder::new(0).producer(5, 2, sequence), &[("a", "x")])).unwrap();
     }
