@@ -3,13 +3,11 @@
 use ottla_log::LogConfig;
 use ottla_replica::FollowerRequest;
 
-use crate::support::{Member, three};
+use crate::support::{Member, led_by_one, three};
 
 /// A leader and its follower, with three segments of one record each.
 fn with_three_segments() -> (Member, Member) {
-    let [mut leader, mut follower, _] = three();
-    leader.lead(1, &[1, 2]);
-    follower.follow(1, 1);
+    let [mut leader, mut follower, _] = led_by_one(&[1, 2]);
     for member in [&mut leader, &mut follower] {
         let log = member.replica.log_mut().unwrap();
         log.set_config(LogConfig { segment_bytes: 100, compact: true, ..log.config().clone() }.into());
@@ -39,9 +37,7 @@ fn leaders_and_followers_flush_rolled_segments_one_flush_at_a_time() {
 
 #[test]
 fn with_flush_messages_a_record_is_committed_only_after_the_leaders_flush() {
-    let [mut leader, mut follower, _] = three();
-    leader.lead(1, &[1, 2]);
-    follower.follow(1, 1);
+    let [mut leader, mut follower, _] = led_by_one(&[1, 2]);
     let log = leader.replica.log_mut().unwrap();
     log.set_config(LogConfig { flush_messages: 1, ..log.config().clone() }.into());
     let flushes = ["a", "b"].map(|value| {

@@ -2,13 +2,11 @@
 
 use ottla_protocol::ErrorCode;
 
-use crate::support::three;
+use crate::support::{led_by_one, three};
 
 #[test]
 fn only_records_and_watermarks_wake_delayed_operations() {
-    let [mut one, mut two, _] = three();
-    one.lead(1, &[1, 2]);
-    two.follow(1, 1);
+    let [mut one, mut two, _] = led_by_one(&[1, 2]);
     assert!(one.effects().wakes && two.effects().wakes, "their parts are new");
     two.fetch(&mut one).unwrap();
     assert!(one.effects().wakes, "the low watermark is known");
@@ -46,9 +44,7 @@ fn losing_leadership_completes_delayed_operations() {
 
 #[test]
 fn a_new_log_start_offset_has_effects_on_leader_and_follower() {
-    let [mut one, mut two, _] = three();
-    one.lead(1, &[1, 2]);
-    two.follow(1, 1);
+    let [mut one, mut two, _] = led_by_one(&[1, 2]);
     let end = one.append(1, "a");
     for _ in 0..3 {
         two.fetch(&mut one).unwrap();

@@ -10,7 +10,7 @@ use ottla_replica::{
 };
 use ottla_replication::follower::LeaderOffset;
 
-use crate::support::{Member, three};
+use crate::support::{Member, led_by_one, three};
 
 fn entry(offset: i64) -> CheckpointEntry {
     CheckpointEntry { topic: "t".into(), partition: 0, offset }
@@ -83,9 +83,7 @@ impl Member {
 
 /// Broker 1 has deleted its records before `deleted`, of 100. Broker 2 had 10, and has since been elected and appended `new`.
 fn after_an_unclean_election(deleted: i64, new: usize) -> (Member, Member) {
-    let [mut one, mut two, _] = three();
-    one.lead(1, &[1]);
-    two.follow(1, 1);
+    let [mut one, mut two, _] = led_by_one(&[1]);
     one.append_many(1, 10);
     two.catch_up(&mut one);
     one.lead(2, &[1]);
@@ -124,9 +122,7 @@ fn a_follower_fetches_the_records_that_reuse_its_deleted_offsets() {
 
 #[test]
 fn an_empty_log_waits_for_current_metadata_and_keeps_its_end_if_it_can_be_elected() {
-    let [mut one, mut two, _] = three();
-    one.lead(1, &[1]);
-    two.follow(1, 1);
+    let [mut one, mut two, _] = led_by_one(&[1]);
     one.append_many(1, 10);
     two.catch_up(&mut one);
     two.replica.maintain(&two.node, |log| log.apply_retention(i64::MAX)).unwrap().unwrap();

@@ -8,14 +8,11 @@ use ottla_replica::{FollowerRequest, OffsetSpec, Reader, Requester};
 use ottla_replication::follower::Fetch;
 use ottla_replication::leader::{AlterPartitionResult, Recovery};
 
-use crate::support::{Member, epoch_of, three};
+use crate::support::{Member, epoch_of, led_by_one, three};
 
 #[test]
 fn an_append_is_acked_once_every_replica_in_sync_has_it() {
-    let [mut one, mut two, mut three] = three();
-    one.lead(1, &[1, 2, 3]);
-    two.follow(1, 1);
-    three.follow(1, 1);
+    let [mut one, mut two, mut three] = led_by_one(&[1, 2, 3]);
     let end = one.append(1, "a");
     assert_eq!(one.replica.acked(1, end), None);
     two.fetch(&mut one).unwrap();
@@ -38,10 +35,7 @@ fn an_append_is_acked_once_every_replica_in_sync_has_it() {
 
 #[test]
 fn a_deposed_leader_truncates_and_lowers_its_checkpoints() {
-    let [mut one, mut two, mut three] = three();
-    one.lead(1, &[1, 2, 3]);
-    two.follow(1, 1);
-    three.follow(1, 1);
+    let [mut one, mut two, mut three] = led_by_one(&[1, 2, 3]);
     let common = one.append(1, "both");
     for _ in 0..2 {
         two.fetch(&mut one).unwrap();
@@ -65,9 +59,7 @@ fn a_deposed_leader_truncates_and_lowers_its_checkpoints() {
 
 #[test]
 fn follower_honours_flush_messages_before_its_next_fetch() {
-    let [mut one, mut two, _] = three();
-    one.lead(1, &[1, 2]);
-    two.follow(1, 1);
+    let [mut one, mut two, _] = led_by_one(&[1, 2]);
     one.append(1, "first");
     two.fetch(&mut one).unwrap();
     let recovery_point = |member: &Member| member.replica.log().unwrap().recovery_point();
@@ -107,9 +99,7 @@ fn caught_up_follower_rejoins_the_isr_and_counts_from_then_on() {
 
 #[test]
 fn fetches_of_others_and_of_earlier_incarnations_do_not_count() {
-    let [mut one, mut two, _] = three();
-    one.lead(1, &[1, 2, 3]);
-    two.follow(1, 1);
+    let [mut one, mut two, _] = led_by_one(&[1, 2, 3]);
     let fetch = Fetch { leader_epoch: 1, offset: 0, last_epoch: None, log_start: 0, high_watermark: 0 };
     let mut read = |id, broker_epoch, leader_epoch| {
         let reader = Reader::Replica { id, broker_epoch, counts: true };
@@ -150,10 +140,7 @@ fn a_new_leader_withholds_the_latest_offset_until_it_is_known() {
 
 #[test]
 fn records_are_deleted_when_every_replica_has_deleted_them() {
-    let [mut one, mut two, mut three] = three();
-    one.lead(1, &[1, 2, 3]);
-    two.follow(1, 1);
-    three.follow(1, 1);
+    let [mut one, mut two, mut three] = led_by_one(&[1, 2, 3]);
     let end = one.append(1, "a");
     for _ in 0..3 {
         two.fetch(&mut one).unwrap();
@@ -173,10 +160,7 @@ fn records_are_deleted_when_every_replica_has_deleted_them() {
 
 #[test]
 fn throttling_applies_only_to_followers_outside_the_isr() {
-    let [mut one, mut two, mut three] = three();
-    one.lead(1, &[1, 2]);
-    two.follow(1, 1);
-    three.follow(1, 1);
+    let [mut one, mut two, mut three] = led_by_one(&[1, 2]);
     let end = one.append(1, "a");
     one.node.may_send.set(false);
     two.fetch(&mut one).unwrap();

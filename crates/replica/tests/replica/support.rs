@@ -115,6 +115,15 @@ pub(crate) fn three() -> [Member; 3] {
     })
 }
 
+/// Returns replicas 1, 2 and 3. Replica 1 leads in epoch 1 with this ISR, and the others follow it.
+pub(crate) fn led_by_one(isr: &[i32]) -> [Member; 3] {
+    let [mut one, mut two, mut three] = three();
+    one.lead(1, isr);
+    two.follow(1, 1);
+    three.follow(1, 1);
+    [one, two, three]
+}
+
 /// A batch of one record.
 pub(crate) fn batch(value: &str) -> Vec<u8> {
     let mut batch = BatchBuilder::new(0);
