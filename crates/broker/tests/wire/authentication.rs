@@ -15,7 +15,7 @@ use crate::metrics::metrics;
 use crate::support::{Client, Server, TEST_TIMEOUT, batch, code, decode, frame, framed, wait_until};
 
 /// Starts a node with SASL on the listener `LOGIN`, and TLS plus SASL on `BOTH`.
-fn server(more: &str) -> Server {
+pub(crate) fn server(more: &str) -> Server {
     let stores = format!("{}/../security/tests/stores", env!("CARGO_MANIFEST_DIR"));
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule required user_ann=\"a\";";
     Server::with(&format!(
@@ -219,17 +219,22 @@ fn the_console_rejects_unsecured_tokens() {
     assert!(server(UNSIGNED).node.token_listeners().is_empty());
 }
 
-/// Adds the ACL that allows Bob to read `topic`.
-pub(crate) fn allow_bob_to_read(client: &mut Client, topic: &str) {
-    let creations = vec![AclCreation {
-        resource_type: 2,
-        resource_name: topic.to_owned(),
+/// Returns the ACL that allows Bob to read a resource.
+pub(crate) fn bob_may_read(resource_type: i8, name: &str) -> AclCreation {
+    AclCreation {
+        resource_type,
+        resource_name: name.to_owned(),
         resource_pattern_type: 3,
         principal: "User:bob".to_owned(),
         host: "*".to_owned(),
         operation: 3,
         permission_type: 3,
-    }];
+    }
+}
+
+/// Adds the ACL that allows Bob to read `topic`.
+pub(crate) fn allow_bob_to_read(client: &mut Client, topic: &str) {
+    let creations = vec![bob_may_read(2, topic)];
     assert_eq!(client.call(2, &CreateAclsRequest { creations }).results[0].error_code, 0);
 }
 

@@ -9,13 +9,7 @@ use crate::support::{Client, Server, code};
 
 #[test]
 fn reauthentication_is_allowed_immediately_and_then_once_a_second() {
-    let server = Server::with(
-        "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0,LOGIN://127.0.0.1:0\n\
-         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,LOGIN:SASL_PLAINTEXT\n\
-         inter.broker.listener.name=PLAINTEXT\nsasl.enabled.mechanisms=PLAIN\nconnections.max.reauth.ms=600000\n\
-         listener.name.login.plain.sasl.jaas.config=\
-         org.apache.kafka.common.security.plain.PlainLoginModule required user_ann=\"a\";",
-    );
+    let server = crate::authentication::server("connections.max.reauth.ms=600000");
     let hello = SaslHandshakeRequest { mechanism: "PLAIN".to_owned() };
     let login = SaslAuthenticateRequest { auth_bytes: "\0ann\0a".into() };
     let (mut client, began) = (Client::connect(server.at("LOGIN")), Instant::now());

@@ -8,21 +8,13 @@ use ottla_protocol::messages::{
     DescribeDelegationTokenRequest, ExpireDelegationTokenRequest, RenewDelegationTokenRequest,
 };
 
-use crate::authentication::any_acl;
+use crate::authentication::{any_acl, bob_may_read};
 use crate::support::{Client, Server, code};
 
 const NO_AUTHORIZER: &str = "No Authorizer is configured.";
 
 fn creation(resource_type: i8) -> AclCreation {
-    AclCreation {
-        resource_type,
-        resource_name: "t".into(),
-        resource_pattern_type: 3,
-        principal: "User:bob".into(),
-        host: "*".into(),
-        operation: 3,
-        permission_type: 3,
-    }
+    bob_may_read(resource_type, "t")
 }
 
 fn filter() -> DeleteAclsFilter {
