@@ -1,11 +1,9 @@
 //! The rows that compare Ottla with itself: with more threads, and beside a disk that is frozen or slow.
 
-use std::io::{BufRead as _, BufReader};
-use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use super::rows::{Shape, beside};
 use super::{Bench, LATENCY_RATE, MIB, Topic};
@@ -38,24 +36,6 @@ pub(super) fn threads(bench: &Bench) -> Result<Vec<Comparison>> {
     Ok(comparisons)
 }
 
-/// Counts a process's futex calls during `work`, with a tracepoint. Unlike strace, that does not slow it down.
-fn count_futex_calls<T>(pid: u32, work: impl FnOnce() -> Result<T>) -> Result<(T, f64)> {
-    let mut perf = Command::new("perf");
-    perf.args(["stat", "-x", ",", "-e", "syscalls:sys_enter_futex", "-p", &pid.to_string()]);
-    // perf counts for as long as this command runs.
-    perf.args(["--", "sh", "-c", "echo; cat"])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    let mut perf = perf.spawn().context("failed to start perf (apt-get install linux-perf)")?;
-    BufReader::new(perf.stdout.as_mut().context("perf has no stdout pipe")?).read_line(&mut String::new())?;
-    let result = work();
-    let output = String::from_utf8_lossy(&perf.wait_with_output()?.stderr).into_owned();
-    let line = output.lines().find(|line| line.contains(",syscalls:sys_enter_futex"));
-    let count = line.and_then(|line| line.split(',').next()?.parse().ok());
-    Ok((result?, count.with_context(|| format!("perf counted nothing (it needs root): {output}"))?))
-}
-
 /// Futex calls show contention that few cores hide in the rate. 64 producers send single 100 B records.
 pub(super) fn futex(bench: &Bench) -> Result<Vec<Comparison>> {
     let rigs = [with_threads(1)?, with_threads(16)?];
@@ -65,8 +45,9 @@ pub(super) fn futex(bench: &Bench) -> Result<Vec<Comparison>> {
             let shape = Shape { producers: 64, ..Shape::usual(partitions, Template::of(1, 100)) };
             let topic = Topic::create(rig, partitions, &[])?;
             let mut producers = shape.connect(&topic)?;
-            let (work, calls) =
-                count_futex_calls(rig.node(1).pid()?, || saturate(&mut producers, 1, time / 2, u64::MAX))?;
+            let (work, calls) = host::count_events(&rig.pids()?, "syscalls:sys_enter_futex", || {
+                saturate(&mut producers, 1, time / 2, u64::MAX)
+            })?;
             run = run.with(
                 &format!("futex calls, {name}"),
                 "per 1,000 requests",

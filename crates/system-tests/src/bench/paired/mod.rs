@@ -3,6 +3,7 @@
 
 mod alone;
 mod rows;
+mod traffic;
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -47,6 +48,12 @@ const ROWS: &[(&str, usize, Row)] = &[
     ("replicated-1k", 3, |bench, rigs| rows::produce(bench, rigs, 1024)),
     ("replicated-latency", 3, |bench, rigs| rows::latency(bench, rigs, false)),
     ("replicated-rdkafka-1k", 3, |bench, rigs| rows::rdkafka(bench, rigs, 1024)),
+    ("small-16", 3, |bench, rigs| traffic::fixed_rate(bench, rigs, traffic::USUAL)),
+    ("small-groups", 3, |bench, rigs| traffic::fixed_rate(bench, rigs, traffic::GROUPS)),
+    ("small-transactions", 3, |bench, rigs| traffic::fixed_rate(bench, rigs, traffic::TRANSACTIONS)),
+    ("small-highest-rate", 3, |bench, rigs| traffic::highest_rate(bench, rigs)),
+    ("small-1000", 3, |bench, rigs| traffic::fixed_rate(bench, rigs, traffic::WIDE)),
+    ("small-tls", 0, |bench, _| traffic::secured(bench)),
     ("threads", 0, |bench, _| alone::threads(bench)),
     ("futex", 0, |bench, _| alone::futex(bench)),
     ("frozen", 0, |bench, _| alone::frozen(bench)),

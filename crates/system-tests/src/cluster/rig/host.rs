@@ -95,6 +95,22 @@ pub fn sync(path: &Path) -> Result<()> {
     process::checked(Command::new("sync").arg("-f").arg(path), TIMEOUT).map(drop)
 }
 
+/// Counts how often the processes pass a tracepoint during `work`. Unlike strace, that hardly slows them down.
+pub fn count_events<T>(pids: &[u32], event: &str, work: impl FnOnce() -> Result<T>) -> Result<(T, f64)> {
+    let pids: Vec<String> = pids.iter().map(u32::to_string).collect();
+    let mut perf = Command::new("perf");
+    // perf counts for as long as the shell runs.
+    perf.args(["stat", "-x", ",", "-e", event, "-p", &pids.join(","), "--", "sh", "-c", "echo; cat"]);
+    perf.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut perf = perf.spawn().context("failed to start perf (apt-get install linux-perf)")?;
+    BufReader::new(perf.stdout.as_mut().context("perf has no stdout pipe")?).read_line(&mut String::new())?;
+    let result = work();
+    let output = String::from_utf8_lossy(&perf.wait_with_output()?.stderr).into_owned();
+    let line = output.lines().find(|line| line.contains(&format!(",{event}")));
+    let count = line.and_then(|line| line.split(',').next()?.parse().ok());
+    Ok((result?, count.with_context(|| format!("perf counted nothing (it needs root): {output}"))?))
+}
+
 /// Drops the clean pages of a directory's files from the page cache. Pages that a process has mapped stay.
 pub fn evict(dir: &Path) -> Result<()> {
     for entry in fs::read_dir(dir)? {

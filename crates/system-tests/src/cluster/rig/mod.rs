@@ -279,6 +279,15 @@ impl Rig {
         self.nodes.iter().map(Node::pid).collect()
     }
 
+    /// Returns where each node's metrics can be read: the URL of an Ottla node, or the process id of a JVM.
+    pub fn metric_sources(&self) -> Result<Vec<String>> {
+        let source = |node: &Node| match self.program {
+            Program::Apache => Ok(node.pid()?.to_string()),
+            Program::Ottla(_) => Ok(format!("http://127.0.0.1:{}/metrics?only=node", node.ops_port)),
+        };
+        self.nodes.iter().map(source).collect()
+    }
+
     /// Creates a topic with a replica of each partition on every node, and waits until the leaders serve it.
     pub fn topic(&self, name: &str, partitions: i32, configs: &[(&str, &str)]) -> Result<()> {
         let layout = Layout::Spread(partitions, self.nodes.len() as i16);
