@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+mod neighbours;
 mod task;
 #[cfg(test)]
 mod tests;
@@ -15,8 +16,9 @@ use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
-use tokio::runtime::Runtime;
+use tokio::runtime::{Handle, Runtime};
 
+pub use neighbours::Pool;
 use task::{Polled, Task};
 pub use watchdog::Watchdog;
 
@@ -50,6 +52,9 @@ pub struct EventLoop {
 
 struct Shared {
     name: String,
+    pool: Pool,
+    /// The runtime that holds the sockets and timers of the loop's tasks, whichever loop polls them.
+    handle: Handle,
     watchdog: Arc<watchdog::Alarm>,
     queue: Mutex<Queue>,
     /// Odd while a task is being polled. The thread that makes it even again decides which one runs the loop next.
@@ -67,6 +72,8 @@ struct Shared {
 #[derive(Default)]
 struct Queue {
     ready: VecDeque<Arc<Task>>,
+    /// The tasks of neighbours that were woken in this turn.
+    deferred: VecDeque<Arc<Task>>,
     /// Every task that has not finished, so that stopping can drop them.
     all: HashMap<u64, Arc<Task>>,
     last_id: u64,
@@ -98,11 +105,18 @@ struct Threads {
 impl EventLoop {
     /// Starts a loop whose threads have this name.
     pub fn start(name: String, watchdog: &Watchdog) -> io::Result<EventLoop> {
+        EventLoop::start_in(Pool::default(), name, watchdog)
+    }
+
+    /// Like [`EventLoop::start`], for a loop that may poll the tasks of the pool's other loops, and have its own polled by them.
+    pub fn start_in(pool: Pool, name: String, watchdog: &Watchdog) -> io::Result<EventLoop> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build()?;
-        let runtime = Some(Arc::new(runtime));
+        let (handle, runtime) = (runtime.handle().clone(), Some(Arc::new(runtime)));
         let threads = Threads { runtime, is_vacant: false, is_stopping: false, running: 0, standing_by: 0 };
         let shared = Arc::new(Shared {
             name,
+            pool,
+            handle,
             watchdog: watchdog.alarm(),
             queue: Mutex::default(),
             turn: AtomicU64::new(0),
@@ -122,7 +136,7 @@ impl EventLoop {
         self.shared.spawn(Box::pin(work), true);
     }
 
-    /// Runs a task that never ends, and that [`EventLoop::stop_when_done`] therefore does not wait for.
+    /// Runs a task that never ends, and that [`EventLoop::stop_when_done`] therefore does not wait for. Only this loop polls it.
     pub fn spawn_endless(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.shared.spawn(Box::pin(work), false);
     }
@@ -181,7 +195,7 @@ pub fn spawn(work: impl Future<Output = ()> + Send + 'static) {
 
 /// Not generic, so that tokio's task code is compiled once instead of for every caller.
 fn spawn_boxed(work: task::Work) {
-    CURRENT.with(|current| match current.get() {
+    CURRENT.with(|current| match neighbours::owner().as_ref().or(current.get()) {
         Some(shared) => shared.spawn(work, true),
         None => drop(tokio::spawn(work)),
     });
@@ -267,6 +281,7 @@ impl Shared {
             self.blocked.fetch_sub(1, Ordering::SeqCst);
             return false;
         }
+        self.release_deferred();
         if let Err(error) = self.fill_vacancy() {
             tracing::warn!(
                 "failed to start a thread for {}: {error}; the event loop is stalled until its blocked task returns",
@@ -347,25 +362,31 @@ impl Shared {
                 let mut queue = self.queue.lock();
                 if queue.stop == Stop::Now {
                     drop(queue);
+                    self.release_deferred();
                     self.threads.lock().is_stopping = true;
                     self.changed.notify_all();
                     return;
                 }
-                let task = if polls_left > 0 { queue.ready.pop_front() } else { None };
-                let Some(task) = task else { break !queue.ready.is_empty() };
-                let others = queue.ready.len();
+                let own = if polls_left > 0 { queue.ready.pop_front() } else { None };
+                let (others, has_deferred) = (queue.ready.len(), !queue.deferred.is_empty());
                 drop(queue);
+                if has_deferred && (polls_left == 0 || woke.elapsed() >= neighbours::MAX_TURN_TIME) {
+                    self.release_deferred();
+                }
+                let is_borrowed = own.is_none();
+                let borrow = || (has_deferred && polls_left > 0).then(|| self.borrow_deferred()).flatten();
+                let Some(task) = own.or_else(borrow) else { break others > 0 };
                 let turn = self.turn.fetch_add(1, Ordering::SeqCst) + 1;
                 OWN_TURN.set(turn);
                 polls_left -= 1;
-                match task.poll() {
+                match if is_borrowed { neighbours::poll_borrowed(&task) } else { task.poll() } {
                     Polled::Waiting => {}
                     // A task that yields runs again only after the sockets have been checked.
                     Polled::Yielded => {
                         polls_left = polls_left.min(others);
-                        self.schedule(task);
+                        task.shared.schedule(task.clone());
                     }
-                    Polled::Finished => self.change_queue(|queue| {
+                    Polled::Finished => task.shared.change_queue(|queue| {
                         queue.all.remove(&task.id);
                         queue.awaited -= usize::from(task.is_awaited);
                     }),

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use parking_lot::Mutex;
 
-use super::Shared;
+use super::{Shared, neighbours};
 
 pub(super) type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -23,7 +23,8 @@ pub(super) struct Task {
     pub(super) is_awaited: bool,
     state: AtomicU8,
     work: Mutex<Option<Work>>,
-    shared: Arc<Shared>,
+    /// The loop that it belongs to.
+    pub(super) shared: Arc<Shared>,
 }
 
 /// The result of polling a task.
@@ -71,7 +72,7 @@ impl Wake for Task {
 
     fn wake_by_ref(self: &Arc<Self>) {
         if self.state.fetch_or(WOKEN, Ordering::AcqRel) == 0 {
-            self.shared.schedule(self.clone());
+            neighbours::wake(self.clone());
         }
     }
 }

@@ -143,3 +143,98 @@ fn a_retired_loop_stops_after_its_last_task() {
         std::thread::sleep(Duration::from_millis(1));
     }
 }
+
+/// Starts two loops of one pool, named `here` and `there`.
+fn neighbours() -> ([EventLoop; 2], Watchdog) {
+    let (pool, watchdog) = (Pool::default(), Watchdog::start(|| false).unwrap());
+    (["here", "there"].map(|name| EventLoop::start_in(pool, name.into(), &watchdog).unwrap()), watchdog)
+}
+
+/// Spawns a task that reports its thread's name whenever it is woken, and then uses a timer.
+fn reporter(event_loop: &EventLoop) -> (tokio::sync::mpsc::UnboundedSender<()>, mpsc::Receiver<String>) {
+    let ((wake, mut woken), (report, reports)) = (tokio::sync::mpsc::unbounded_channel(), mpsc::channel());
+    event_loop.spawn(async move {
+        while woken.recv().await.is_some() {
+            let name = std::thread::current().name().unwrap().to_owned();
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            report.send(name).unwrap();
+        }
+    });
+    (wake, reports)
+}
+
+#[test]
+fn a_sleeping_loop_has_its_task_polled_by_a_neighbour_but_not_by_a_stranger() {
+    let ([here, there], watchdog) = neighbours();
+    let (stranger, (wake, reports)) =
+        (EventLoop::start("stranger".into(), &watchdog).unwrap(), reporter(&there));
+    let polled_by = |waker: &EventLoop| {
+        let wake = wake.clone();
+        std::thread::sleep(Duration::from_millis(1));
+        waker.spawn(async move { wake.send(()).unwrap() });
+        reports.recv_timeout(HANG_GUARD).unwrap()
+    };
+    let started = Instant::now();
+    // A turn that is preempted is too long.
+    while polled_by(&here) != "here" {
+        assert!(started.elapsed() < HANG_GUARD);
+    }
+    here.stop();
+    (0..20).for_each(|_| assert_eq!(polled_by(&stranger), "there"));
+    there.stop();
+}
+
+#[test]
+fn a_task_that_blocks_does_not_hold_back_the_neighbours_that_it_has_woken() {
+    let ([here, there], _watchdog) = neighbours();
+    let ((wake, reports), mut releases) = (reporter(&there), Vec::new());
+    // The last one blocks when the loop has no thread left for a handover.
+    for _ in 0..=MAX_BLOCKED_THREADS {
+        let (wake, (release, released)) = (wake.clone(), mpsc::channel::<()>());
+        here.spawn(async move {
+            wake.send(()).unwrap();
+            may_block();
+            let _ = released.recv();
+        });
+        releases.push(release);
+        assert_eq!(reports.recv_timeout(HANG_GUARD).unwrap(), "there");
+    }
+    drop(releases);
+    [here, there].into_iter().for_each(EventLoop::stop);
+}
+
+#[test]
+fn no_wake_up_is_lost_between_neighbours_that_change_threads_and_retire() {
+    let ([here, there], _watchdog) = neighbours();
+    let (done, finished) = mpsc::channel();
+    for pair in 0..12_u32 {
+        let ((ping, mut pings), (pong, mut pongs)) =
+            (tokio::sync::mpsc::channel(1), tokio::sync::mpsc::channel(1));
+        let done = done.clone();
+        there.spawn(async move {
+            while let Some(number) = pings.recv().await {
+                let pong = pong.clone();
+                spawn(async move { pong.send(number).await.unwrap() });
+                if (number + pair) % 50 == 0 {
+                    hand_over();
+                }
+            }
+        });
+        here.spawn(async move {
+            let mut sum = 0;
+            for number in 0..100 * pair {
+                ping.send(number).await.unwrap();
+                sum += pongs.recv().await.unwrap();
+            }
+            done.send(sum == (0..100 * pair).sum::<u32>()).unwrap();
+        });
+    }
+    (0..6).for_each(|_| assert_eq!(finished.recv_timeout(HANG_GUARD), Ok(true)));
+    [&here, &there].into_iter().for_each(EventLoop::stop_when_done);
+    (0..6).for_each(|_| assert_eq!(finished.recv_timeout(HANG_GUARD), Ok(true)));
+    let started = Instant::now();
+    while !(here.is_stopped() && there.is_stopped()) {
+        assert!(started.elapsed() < HANG_GUARD);
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}

@@ -106,6 +106,9 @@ impl Alarm {
             is_active |= turn != watched.turn || turn % 2 == 1 || shared.blocked.load(Ordering::SeqCst) > 0;
             let is_stuck = std::mem::replace(&mut watched.turn, turn) == turn && turn % 2 == 1;
             watched.ticks = if is_stuck { watched.ticks.saturating_add(1) } else { 0 };
+            if is_stuck {
+                shared.release_deferred();
+            }
             // A replacement for a thread that only lacks a CPU would lack one too.
             let is_runnable = || ottla_platform::is_thread_runnable(shared.thread_id.load(Ordering::Relaxed));
             if is_stuck && !is_paused() && (watched.ticks >= RUNNABLE_TICKS || is_runnable() != Some(true)) {

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_event_loop::{EventLoop, Watchdog};
+use ottla_event_loop::{EventLoop, Pool, Watchdog};
 use ottla_protocol::Listener;
 use tracing::info;
 
@@ -24,6 +24,8 @@ pub(crate) struct NetworkThreads {
     services: Arc<Services>,
     watchdog: Arc<Watchdog>,
     pools: SharedPools,
+    /// The pool of `threads`.
+    loops: Pool,
     /// `num.network.threads`
     max_threads: usize,
     /// The threads of the broker listeners, or of the controller listeners on a node that is only a controller.
@@ -61,6 +63,7 @@ impl NetworkThreads {
             services,
             watchdog,
             pools: SharedPools::new(resources::request_bytes(&config)),
+            loops: Pool::default(),
             max_threads: resources::network_threads(&config),
             threads: Vec::new(),
             controller: None,
@@ -68,9 +71,15 @@ impl NetworkThreads {
         }
     }
 
-    fn start(&self, name: String, pools: &SharedPools, threads: usize) -> io::Result<NetworkThread> {
+    fn start(
+        &self,
+        name: String,
+        loops: Pool,
+        pools: &SharedPools,
+        threads: usize,
+    ) -> io::Result<NetworkThread> {
         let thread = NetThread::new(self.services.clone(), pools.for_thread(threads), &name);
-        let event_loop = EventLoop::start(name, &self.watchdog)?;
+        let event_loop = EventLoop::start_in(loops, name, &self.watchdog)?;
         thread.metrics.watch(Box::new(event_loop.load_probe()));
         let connections = Connections::start(thread, &event_loop);
         Ok(NetworkThread { event_loop, connections, sampled: (Instant::now(), Duration::ZERO), load: 0 })
@@ -96,7 +105,7 @@ impl NetworkThreads {
             Some(thread) => thread,
             None => {
                 let pools = SharedPools::new(resources::request_bytes(self.services.config.file()) / 4);
-                self.start("controller-net".into(), &pools, 1)?
+                self.start("controller-net".into(), Pool::default(), &pools, 1)?
             }
         };
         Ok(self.controller.insert(thread))
@@ -105,7 +114,7 @@ impl NetworkThreads {
     fn least_busy(&mut self) -> io::Result<&NetworkThread> {
         let count = self.threads.len();
         if count < self.max_threads && self.threads.iter().all(|thread| thread.connections.count() > 0) {
-            match self.start(format!("network-{count}"), &self.pools, self.max_threads) {
+            match self.start(format!("network-{count}"), self.loops, &self.pools, self.max_threads) {
                 Ok(thread) => self.threads.push(thread),
                 Err(error) if count == 0 => return Err(error),
                 // The running threads serve the connection, and the next one tries again.
