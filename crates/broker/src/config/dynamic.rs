@@ -1,6 +1,7 @@
 //! The node's configuration: its properties file plus dynamic overrides (Kafka's `DynamicBrokerConfig`).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use ottla_config::NodeConfig;
@@ -53,6 +54,13 @@ impl DynamicConfig {
     /// Like [`DynamicConfig::current`], for a brief read on a hot path: it counts no reference.
     pub(crate) fn peek(&self) -> Guard<Arc<NodeConfig>> {
         self.current.load()
+    }
+
+    /// Returns whether work that took this long belongs in the slow-request log.
+    pub(crate) fn is_slow_request(&self, time: Duration) -> bool {
+        let time_ms = time.as_millis() as i64;
+        // Most requests are spared reading the threshold.
+        time_ms > 0 && (1..=time_ms).contains(&self.peek().settings().long("ottla.slow.request.ms"))
     }
 
     /// Returns the static configuration from the properties file.

@@ -7,6 +7,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::OnceLock;
 
+/// The logger of the slow-request log.
+pub(crate) const SLOW_REQUEST_LOGGER: &str = "ottla.slow.request.logger";
+
 /// A log level as Log4j names it, ordered from the least to the most verbose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]

@@ -2,9 +2,10 @@
 //! partition is re-evaluated only after a response, a metadata change or the end of a backoff.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap};
+use std::collections::BinaryHeap;
 use std::time::Duration;
 
+use foldhash::HashMap;
 use ottla_replication::follower::{Fetch, OffsetQuery};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -63,11 +64,11 @@ impl<P: FollowerPartition + Clone> PartitionStates<P> {
     pub(super) fn new(leader: i32) -> PartitionStates<P> {
         PartitionStates {
             leader,
-            all: HashMap::new(),
+            all: HashMap::default(),
             due: Vec::new(),
             timers: BinaryHeap::new(),
             changed: Vec::new(),
-            forgotten: HashMap::new(),
+            forgotten: HashMap::default(),
             fetching: 0,
         }
     }

@@ -1,11 +1,12 @@
 //! Fetches from one leader over one connection and one fetch session (Kafka's `ReplicaFetcherThread`).
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use foldhash::HashMap;
 use ottla_client::Connection;
+use ottla_metrics::line_budget::LineBudget;
 use ottla_metrics::{Count, Window};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
@@ -17,6 +18,7 @@ use ottla_replica::Fetched;
 use ottla_replication::EpochEnd;
 use ottla_replication::follower::{LeaderOffset, OffsetQuery};
 use parking_lot::Mutex;
+use serde_json::json;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{debug, info, warn};
@@ -25,6 +27,8 @@ use uuid::Uuid;
 use super::fetch_session_handler::FetchSessionHandler;
 use super::partition_states::{FollowerPartition, Key, PartitionStates};
 use crate::config::connections;
+use crate::config::loggers::SLOW_REQUEST_LOGGER;
+use crate::lifecycle::clock::wall_ms;
 use crate::partition::ReplicaManager;
 use crate::partition::{FollowerRequest, Partition};
 
@@ -58,6 +62,7 @@ pub(super) struct ReplicaFetcher {
     is_urgent: AtomicBool,
     fetches: Count,
     window: Mutex<Window<u64>>,
+    slow_lines: LineBudget,
 }
 
 impl ReplicaFetcher {
@@ -69,6 +74,7 @@ impl ReplicaFetcher {
             is_urgent: AtomicBool::new(false),
             fetches: Count::default(),
             window: Mutex::new(Window::new(std::time::Instant::now())),
+            slow_lines: LineBudget::new(10, 10),
         }
     }
 
@@ -120,6 +126,11 @@ pub(super) async fn run(replicas: Arc<ReplicaManager>, fetcher: Arc<ReplicaFetch
     let mut pause = MIN_BACKOFF;
     let mut is_down = false;
     let mut failures = 0;
+    // A leader cannot tell which process sent a fetch without a broker epoch. Delayed past a restart, it would count for the
+    // next process, which may lack those records.
+    while replicas.lifecycle().broker_epoch() < 0 {
+        sleep(MIN_BACKOFF).await;
+    }
     loop {
         let max_backoff = Duration::from_millis(replicas.brokers().fetch_backoff_ms().max(1) as u64);
         let connection = match connect(&replicas, fetcher.leader, failures).await {
@@ -225,12 +236,24 @@ async fn fetch_from(
         match response {
             Ok(response) => {
                 fetcher.fetches.add(1);
+                let received = Instant::now();
                 if let Err(why) = handle_response(&mut session, states, response, max_backoff) {
                     debug!("[ReplicaFetcher leaderId={}] {why}", fetcher.leader);
                 }
+                log_if_slow(replicas, fetcher, received.elapsed());
             }
             Err(error) => return Ended::Failed(error.to_string()),
         }
+    }
+}
+
+/// Writes a slow append to the slow-request log. On the leader it shows only as the remote time of Produce requests.
+fn log_if_slow(replicas: &ReplicaManager, fetcher: &ReplicaFetcher, time: Duration) {
+    if replicas.dynamic_config().is_slow_request(time)
+        && let Some(suppressed) = fetcher.slow_lines.spend(wall_ms())
+    {
+        let summary = json!({ "leaderId": fetcher.leader, "localTimeMs": time.as_micros() as f64 / 1000.0 });
+        warn!(target: SLOW_REQUEST_LOGGER, "Slow replica append:{summary}{suppressed}");
     }
 }
 
@@ -244,7 +267,7 @@ fn request(
     let replication = &config.replication;
     let (session_id, session_epoch) = session.next();
     let (named, forgotten) = states.build_request(session.is_full_fetch());
-    let mut topics: HashMap<Uuid, FetchTopic> = HashMap::new();
+    let mut topics: HashMap<Uuid, FetchTopic> = HashMap::default();
     for ((topic_id, index), partition, fetch) in named {
         let topic = topics.entry(topic_id).or_insert_with(|| FetchTopic {
             topic: partition.topic().to_owned(),
@@ -262,7 +285,7 @@ fn request(
             high_watermark: fetch.high_watermark,
         });
     }
-    let mut forgotten_topics: HashMap<Uuid, ForgottenTopic> = HashMap::new();
+    let mut forgotten_topics: HashMap<Uuid, ForgottenTopic> = HashMap::default();
     for ((topic_id, index), topic) in forgotten {
         let empty = || ForgottenTopic { topic, topic_id, partitions: Vec::new() };
         forgotten_topics.entry(topic_id).or_insert_with(empty).partitions.push(index);
@@ -304,7 +327,7 @@ fn handle_response(
     let by_name = response.responses.iter().any(|topic| topic.topic_id.is_nil());
     let ids: HashMap<String, Uuid> = match by_name {
         true => states.topic_ids().into_iter().map(|(name, id)| (name.to_owned(), id)).collect(),
-        false => HashMap::new(),
+        false => HashMap::default(),
     };
     for topic in &response.responses {
         let id = match topic.topic_id.is_nil() {

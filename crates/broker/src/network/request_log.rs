@@ -1,7 +1,5 @@
 //! Kafka's request log (`kafka.request.logger`) and the slow-request log. Both write one JSON object per request.
 
-use std::time::Duration;
-
 use ottla_metrics::line_budget::sanitize;
 use ottla_metrics::network::PhaseTimes;
 use serde_json::{Value, json};
@@ -9,12 +7,12 @@ use tracing::{Level, debug, enabled, warn};
 
 use super::request_timer::TimedRequest;
 use super::schema_walk;
+use crate::config::loggers::SLOW_REQUEST_LOGGER;
 use crate::reply::{Reply, ReplyTo};
 use crate::request::thread::NetThread;
 use crate::request::{Call, RequestContext};
 
 const REQUEST_LOGGER: &str = "kafka.request.logger";
-const SLOW_LOGGER: &str = "ottla.slow.request.logger";
 
 /// Kafka's names for [`PhaseTimes`].
 const PHASE_FIELDS: [&str; 6] =
@@ -60,17 +58,10 @@ pub(super) fn log(
         debug!(target: REQUEST_LOGGER, "Completed request:{open},\"request\":{request},\"response\":{response}}}");
     }
     let [total, _, _, remote, ..] = times;
-    let time = total - remote.min(request.max_wait);
-    // The threshold is in milliseconds, and most requests are spared reading it.
-    if time < Duration::from_millis(1) {
-        return;
-    }
-    let threshold_ms = thread.services.config.peek().settings().long("ottla.slow.request.ms");
-    if threshold_ms > 0
-        && time >= Duration::from_millis(threshold_ms as u64)
+    if thread.services.config.is_slow_request(total - remote.min(request.max_wait))
         && let Some(suppressed) = thread.services.network.slow_lines.spend(thread.now_ms())
     {
-        warn!(target: SLOW_LOGGER, "Slow request:{}{suppressed}", summary());
+        warn!(target: SLOW_REQUEST_LOGGER, "Slow request:{}{suppressed}", summary());
     }
 }
 
