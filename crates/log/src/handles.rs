@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use foldhash::fast::FixedState;
@@ -25,6 +25,9 @@ const FILES_PER_SHARD: usize = 64;
 pub struct Handles {
     shards: Box<[Mutex<Shard>]>,
     next_key: AtomicU64,
+    /// The files of one shard, without its share of `extra_files`.
+    shard_budget: usize,
+    extra_files: AtomicUsize,
 }
 
 #[derive(Debug)]
@@ -49,15 +52,39 @@ impl Handles {
     /// for up to 2,000 files.
     pub fn new(budget: usize) -> Arc<Handles> {
         let count = (budget / FILES_PER_SHARD / SHARDS).clamp(1, 64) * SHARDS;
+        let shard_budget = budget.div_ceil(count).max(1);
         let shard = |_| {
             Mutex::new(Shard {
-                budget: budget.div_ceil(count).max(1),
+                budget: shard_budget,
                 open: HashMap::with_hasher(FixedState::default()),
                 clock: VecDeque::new(),
                 evicted: HashMap::with_hasher(FixedState::default()),
             })
         };
-        Arc::new(Handles { shards: (0..count).map(shard).collect(), next_key: AtomicU64::new(1) })
+        let shards = (0..count).map(shard).collect();
+        Arc::new(Handles {
+            shards,
+            next_key: AtomicU64::new(1),
+            shard_budget,
+            extra_files: AtomicUsize::new(0),
+        })
+    }
+
+    /// Returns the value of [`Handles::set_extra_files`].
+    pub fn extra_files(&self) -> usize {
+        self.extra_files.load(Ordering::Relaxed)
+    }
+
+    /// Lets the cache hold up to this many files beyond its budget. A lower number closes files, which may block.
+    pub fn set_extra_files(&self, count: usize) {
+        self.extra_files.store(count, Ordering::Relaxed);
+        for shard in &self.shards {
+            let mut shard = shard.lock();
+            shard.budget = self.shard_budget + count / self.shards.len();
+            let evicted = shard.evict(None);
+            drop(shard);
+            drop(evicted);
+        }
     }
 
     /// Returns the number of cached files.
@@ -138,15 +165,20 @@ impl Shard {
     }
 
     fn insert(&mut self, key: u64, file: Arc<dyn DiskFile>) -> Vec<Slot> {
-        let mut evicted = Vec::new();
         if self.open.insert(key, Slot { file, used: false }).is_none() {
             self.clock.push_back(key);
         }
+        self.evict(Some(key))
+    }
+
+    /// Evicts the files beyond the budget, but not `newest`.
+    fn evict(&mut self, newest: Option<u64>) -> Vec<Slot> {
+        let mut evicted = Vec::new();
         while self.open.len() > self.budget || self.clock.len() > 2 * self.budget + 16 {
             let Some(oldest) = self.clock.pop_front() else { break };
             match self.open.get_mut(&oldest) {
                 None => {}
-                Some(slot) if slot.used || oldest == key => {
+                Some(slot) if slot.used || Some(oldest) == newest => {
                     slot.used = false;
                     self.clock.push_back(oldest);
                     // Never evict the file that was just opened.
@@ -217,5 +249,24 @@ mod tests {
         keys.iter().for_each(|key| handles.close(*key));
         assert_eq!(handles.open_files(), 0);
         assert_eq!(still_open(), 0);
+    }
+
+    #[test]
+    fn extra_files_stay_open_until_they_are_taken_back() {
+        let (disk, handles) = (SimDisk::new(), Handles::new(SHARDS));
+        let opens_of_a_round = || {
+            let mut opens = 0;
+            for key in 0..3 * SHARDS as u64 {
+                handles
+                    .get(4 * key, || disk.open(Path::new("/file"), OpenMode::Create).inspect(|_| opens += 1))
+                    .unwrap();
+            }
+            opens
+        };
+        assert_eq!([opens_of_a_round(), opens_of_a_round()], [3 * SHARDS; 2]);
+        handles.set_extra_files(2 * SHARDS);
+        assert_eq!([opens_of_a_round(), opens_of_a_round()], [2 * SHARDS, 0]);
+        handles.set_extra_files(0);
+        assert_eq!(handles.open_files(), SHARDS);
     }
 }

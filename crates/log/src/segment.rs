@@ -255,6 +255,7 @@ impl Segment {
 
     /// Completes the indexes of a segment that is no longer active.
     pub(crate) fn finish(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
+        files.cached(FileKind::Log).and_then(|file| file.upgrade()).inspect(|file| file.appends_ended());
         self.index_time(files)?;
         self.aborted.finish(files)?;
         self.write_indexes(files)

@@ -1,11 +1,18 @@
 //! How the process's limit of open files is shared between connections and log files.
 
+use std::sync::{Arc, Weak};
+
+use ottla_log::Handles;
+use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 
 /// The most log files that a node keeps open for later use.
 const MAX_CACHED_FILES: u64 = 131_072;
 /// The most descriptors that client connections leave free: for log files and outgoing connections.
 const MAX_RESERVE: u64 = 196_608;
+
+/// The file cache that has borrowed descriptors of the connections. Of several nodes in one process, only one may.
+static BORROWER: Mutex<Weak<Handles>> = Mutex::new(Weak::new());
 
 /// The soft limit of open files. It can change while the process runs.
 #[derive(Debug, Clone, Copy)]
@@ -21,7 +28,28 @@ impl DescriptorLimit {
         (self.0 / 6).min(MAX_CACHED_FILES) as usize
     }
 
-    /// How many log files may be open in all, including those that unsent responses refer to.
+    /// Creates a node's file cache. It may triple its size with descriptors that connections do not need.
+    pub(crate) fn file_cache(self) -> Arc<Handles> {
+        let (cache, mut borrower) = (Handles::new(self.cached_files()), BORROWER.lock());
+        if borrower.strong_count() == 0 {
+            cache.set_extra_files(2 * self.cached_files());
+            *borrower = Arc::downgrade(&cache);
+        }
+        cache
+    }
+
+    /// Returns a job that gives a quarter of the borrowed descriptors back for good, if a new connection with this descriptor
+    /// shows that they will soon be needed. The job may block.
+    pub(crate) fn reclaim(self, descriptor: i32) -> Option<impl FnOnce() + Send + use<>> {
+        let is_needed = u64::from(descriptor.unsigned_abs()) >= self.0 / 8 * 5;
+        let cache = is_needed.then(|| BORROWER.lock().upgrade())??;
+        // Connections that arrive before the job has run choose the same number.
+        let (extra, step) = (cache.extra_files(), self.cached_files().div_ceil(2));
+        (extra > 0)
+            .then_some(move || cache.set_extra_files(extra.saturating_sub(step).min(cache.extra_files())))
+    }
+
+    /// How many log files may be open besides the borrowed ones, including those that unsent responses refer to.
     pub(crate) fn open_files(self) -> usize {
         self.cached_files() + self.cached_files() / 4
     }

@@ -50,6 +50,11 @@ pub(crate) fn queued_write_bytes() -> usize {
     memory_bytes() / 8
 }
 
+/// Returns the memory for copies of the logs' last bytes, in all log directories together.
+pub(crate) fn tail_cache_bytes() -> usize {
+    (memory_bytes() / 256).min(64 << 20)
+}
+
 /// Returns the unsent bytes that the kernel may queue for a new connection when `open` are open already.
 pub(crate) fn unsent_bytes(open: usize) -> usize {
     (memory_bytes() / 32 / (open + 1)).clamp(16 << 10, 4 << 20)

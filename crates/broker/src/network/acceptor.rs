@@ -26,8 +26,12 @@ use super::threads::NetworkThreads;
 use crate::config::stores;
 use crate::lifecycle::clock::wall_ms;
 use crate::lifecycle::descriptors::DescriptorLimit;
+use crate::partition::ReplicaManager;
 use crate::security::ListenerSecurity;
 use crate::services::Services;
+
+/// Beyond this many queued background jobs, the acceptor adds none.
+const MAX_BACKGROUND_JOBS: usize = 64;
 
 /// The acceptor thread. It handles no requests, so connections wait in the backlog only as long as [`ConnectionQuotas`]
 /// requires.
@@ -50,6 +54,7 @@ impl Acceptor {
             quotas: services.quotas.clone(),
             lines: services.lines.clone(),
             gate: services.config.outbound().gate.clone(),
+            replicas: services.replicas.clone(),
             threads: threads.clone(),
         };
         runtime.spawn(services.lifecycle.pause().hold());
@@ -137,6 +142,7 @@ struct AcceptLoop {
     quotas: Arc<ClientQuotas>,
     lines: Arc<LineBudget>,
     gate: Gate,
+    replicas: Arc<ReplicaManager>,
     threads: Arc<Mutex<NetworkThreads>>,
 }
 
@@ -152,6 +158,12 @@ impl AcceptLoop {
         let mut is_reported = false;
         loop {
             let limit = DescriptorLimit::current();
+            let background = self.replicas.background();
+            if let Some(job) =
+                limit.reclaim(stream.as_raw_fd()).filter(|_| background.pending() < MAX_BACKGROUND_JOBS)
+            {
+                background.run(job);
+            }
             if limit.admits(stream.as_raw_fd(), listener == Listener::Controller) {
                 return stream;
             }

@@ -12,9 +12,11 @@ use parking_lot::Mutex;
 const SLOTS: usize = 64;
 /// A write that is in progress for this long makes the directory slow.
 const WAITING_US: u64 = 2_000;
-/// A write that took this long keeps the directory slow for [`SLOW_FOR_US`]. A thread that was only preempted takes less.
+/// A write that took this long keeps the directory slow for [`SLOW_FACTOR`] times as long, up to [`MAX_SLOW_US`]. A thread
+/// that was only preempted takes less, but a pause of the whole machine does not, and queued appends are slower.
 const SLOW_WRITE_US: u64 = 20_000;
-const SLOW_FOR_US: u64 = 1_000_000;
+const SLOW_FACTOR: u64 = 3;
+const MAX_SLOW_US: u64 = 1_000_000;
 /// While a write is in progress for this long, no further writes are started.
 const HANGING_US: u64 = 100_000;
 /// The same for reads, which take longer on a healthy but busy disk.
@@ -83,7 +85,8 @@ impl Activity {
         let took = Duration::from_micros(now_us - started_us);
         self.latencies[first % SLOTS].lock().get_or_insert_default()[kind as usize - 1].record(took);
         if kind == Call::Write && now_us - started_us >= SLOW_WRITE_US {
-            self.slow_until_us.store(now_us + SLOW_FOR_US, Ordering::Relaxed);
+            let slow_for_us = ((now_us - started_us) * SLOW_FACTOR).min(MAX_SLOW_US);
+            self.slow_until_us.fetch_max(now_us + slow_for_us, Ordering::Relaxed);
         }
         result
     }
@@ -183,7 +186,7 @@ mod tests {
             assert!(activity.is_stalled() && activity.is_hanging() && !activity.are_reads_stalled());
         });
         assert!(!activity.is_stalled() && !activity.is_hanging());
-        assert!(activity.slow_until_us.load(Ordering::Relaxed) > SLOW_FOR_US, "it stays slow for a while");
+        assert!(activity.slow_until_us.load(Ordering::Relaxed) > 400_000, "it stays slow for a while");
     }
 
     #[test]

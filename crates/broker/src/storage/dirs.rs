@@ -15,9 +15,9 @@ use std::time::Duration;
 
 use ottla_config::NodeConfig;
 use ottla_log::disk_space::Level;
-use ottla_log::fs::{Disk, OpenMode, RealDisk, UnsyncedDisk};
+use ottla_log::fs::{Disk, OpenMode, RealDisk, TailCachedDisk, UnsyncedDisk};
 use ottla_log::{
-    CheckpointEntry, CheckpointKind, ClosedLogs, DirError, DirKind, DirOptions, Error, Handles, Log, LogDir,
+    CheckpointEntry, CheckpointKind, ClosedLogs, DirError, DirKind, DirOptions, Error, Log, LogDir,
     PartitionDir, RemovalReason,
 };
 use ottla_replica::{CheckpointFiles, Checkpoints, Unopened};
@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::lifecycle::descriptors::DescriptorLimit;
+use crate::lifecycle::resources;
 use crate::start_error::{FailedDir, StartError};
 use crate::storage::dir_io::DirIo;
 use crate::storage::watched_disk::{OpenFiles, WatchedDisk};
@@ -340,8 +341,9 @@ pub(crate) fn open(config: &NodeConfig) -> Result<Dirs, StartError> {
     let is_synced = config.settings().boolean("ottla.disk.sync");
     let disk: Arc<dyn Disk> = if is_synced { Arc::new(RealDisk) } else { Arc::new(UnsyncedDisk) };
     let limit = DescriptorLimit::current();
-    let options = DirOptions { disk, handles: Handles::new(limit.cached_files()), ..DirOptions::default() };
-    let open_files = OpenFiles::new(limit.open_files());
+    let handles = limit.file_cache();
+    let open_files = OpenFiles::new(limit.open_files(), handles.clone());
+    let options = DirOptions { disk, handles, ..DirOptions::default() };
     let metadata_path = Path::new(&config.dirs.metadata);
     let data: Vec<&Path> = config.dirs.data.iter().map(Path::new).collect();
     let Ensemble { cluster_id, readable, without_id, mut failed } =
@@ -357,6 +359,8 @@ pub(crate) fn open(config: &NodeConfig) -> Result<Dirs, StartError> {
             open_files.clone(),
             is_synced && is_data,
         ));
+        let budget = if is_data { resources::tail_cache_bytes() / data.len() } else { 0 };
+        let disk = Arc::new(TailCachedDisk::new(disk, budget));
         match open_dir(
             &path,
             id,

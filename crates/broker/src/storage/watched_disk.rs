@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use ottla_log::Handles;
 use ottla_log::fs::{DirEntry, Disk, DiskFile, LockError, LockGuard, OpenMode, Stamp, Stat};
 use parking_lot::Mutex;
 
@@ -15,8 +16,16 @@ use super::activity::Call;
 use super::dir_io::DirIo;
 use super::nonblocking::{self, ColdRange, Obstacle};
 
-/// Writeback of a file starts each time it has grown by this much. The fsync after a roll then has little left to do.
+/// Writeback of a file starts when it has grown by this much, at the latest. The fsync after a roll then has little left to do.
 const WRITEBACK_BYTES: u64 = 16 << 20;
+/// A file that grows slowly is written back in ranges of this size, at most once a second. Otherwise the partitions of a topic
+/// would all reach [`WRITEBACK_BYTES`] together, and their burst would delay requests.
+const SMALL_WRITEBACK_BYTES: u64 = 1 << 20;
+const SMALL_WRITEBACK_INTERVAL: Duration = Duration::from_secs(1);
+/// Ranges end at multiples of this size, away from the page that is being appended to. A small range that finds the queue busy is
+/// tried again at the next one.
+const WRITEBACK_STEP: u64 = 128 << 10;
+const MAX_QUEUED_SMALL_WRITEBACKS: usize = 2;
 /// The disk is not keeping up if this many ranges wait for writeback.
 const MAX_QUEUED_WRITEBACKS: usize = 16;
 /// For how long writeback is left to the kernel after the disk did not keep up. On a saturated disk it blocks appends to the
@@ -28,16 +37,17 @@ const WRITEBACK_PAUSE: Duration = Duration::from_secs(30);
 pub(crate) struct OpenFiles {
     count: AtomicUsize,
     budget: usize,
+    cache: Arc<Handles>,
 }
 
 impl OpenFiles {
-    pub(super) fn new(budget: usize) -> Arc<OpenFiles> {
-        Arc::new(OpenFiles { count: AtomicUsize::new(0), budget })
+    pub(super) fn new(budget: usize, cache: Arc<Handles>) -> Arc<OpenFiles> {
+        Arc::new(OpenFiles { count: AtomicUsize::new(0), budget, cache })
     }
 
     /// Returns whether unsent responses keep so many files open that new ones should refer to as few as possible.
     pub(crate) fn is_over_budget(&self) -> bool {
-        self.count.load(Ordering::Relaxed) > self.budget
+        self.count.load(Ordering::Relaxed) > self.budget + self.cache.extra_files()
     }
 }
 
@@ -60,8 +70,29 @@ struct Shared {
 struct WatchedFile {
     /// A segment's `partition.metadata`, until the first writeback has synced it.
     topic_id_file: Mutex<Option<PathBuf>>,
+    unwritten: Mutex<Option<Unwritten>>,
     file: Arc<dyn DiskFile>,
     shared: Arc<Shared>,
+}
+
+/// The start of the bytes whose writeback has not been started, and the time of the first write there.
+#[derive(Debug)]
+struct Unwritten {
+    start: u64,
+    since: Instant,
+}
+
+impl Unwritten {
+    /// Returns the range to write back now that the file has `end` bytes, while `queued` other ranges are waiting.
+    fn take(&mut self, end: u64, queued: usize, now: Instant) -> Option<Range<u64>> {
+        // The file may have been truncated.
+        self.start = self.start.min(end);
+        let is_small_due = end - self.start >= SMALL_WRITEBACK_BYTES
+            && now >= self.since + SMALL_WRITEBACK_INTERVAL
+            && queued < MAX_QUEUED_SMALL_WRITEBACKS;
+        (is_small_due || end - self.start >= WRITEBACK_BYTES)
+            .then(|| std::mem::replace(self, Unwritten { start: end, since: now }).start..end)
+    }
 }
 
 impl Shared {
@@ -117,7 +148,7 @@ impl Disk for WatchedDisk {
         self.0.open_files.count.fetch_add(1, Ordering::Relaxed);
         let is_segment = path.extension().is_some_and(|extension| extension == "log");
         let topic_id_file = Mutex::new(is_segment.then(|| path.with_file_name("partition.metadata")));
-        Ok(Arc::new(WatchedFile { topic_id_file, file, shared: self.0.clone() }))
+        Ok(Arc::new(WatchedFile { topic_id_file, unwritten: Mutex::default(), file, shared: self.0.clone() }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -195,10 +226,17 @@ impl WatchedFile {
         Ok(done)
     }
 
-    /// Starts writeback if a write of these bytes completed another [`WRITEBACK_BYTES`] of the file.
+    /// Starts writeback if it is due after a write of these bytes.
     fn write_back(&self, written: Range<u64>) {
-        let [start, end] = [written.start, written.end].map(|at| at - at % WRITEBACK_BYTES);
-        if start < end && self.shared.may_start_writeback(Instant::now()) {
+        let [start, end] = [written.start, written.end].map(|at| at - at % WRITEBACK_STEP);
+        if start == end {
+            return;
+        }
+        let (now, queued) = (Instant::now(), self.shared.io.writeback.pending());
+        // A file that was closed and opened again does not know its last writeback.
+        let first = Unwritten { start: start - start % WRITEBACK_BYTES, since: now };
+        let due = self.unwritten.lock().get_or_insert(first).take(end, queued, now);
+        if let Some(range) = due.filter(|_| self.shared.may_start_writeback(now)) {
             let (file, disk) = (self.file.clone(), self.shared.disk.clone());
             let topic_id_file = self.topic_id_file.lock().take();
             self.shared.io.writeback.run(move || {
@@ -206,7 +244,9 @@ impl WatchedFile {
                 if let Some(path) = topic_id_file {
                     let _ = disk.open(&path, OpenMode::Read).and_then(|file| file.sync());
                 }
-                file.as_std().into_iter().for_each(|file| ottla_platform::start_writeback(file, start..end))
+                if let Some(file) = file.as_std() {
+                    ottla_platform::start_writeback(file, range);
+                }
             });
         }
     }
@@ -274,7 +314,8 @@ mod tests {
 
     #[test]
     fn writeback_pauses_while_the_disk_does_not_keep_up() {
-        let disk = WatchedDisk::new(Arc::new(RealDisk), Arc::default(), OpenFiles::new(100), true);
+        let disk =
+            WatchedDisk::new(Arc::new(RealDisk), Arc::default(), OpenFiles::new(100, Handles::new(80)), true);
         let start = Instant::now();
         assert!(disk.0.may_start_writeback(start));
         // Each job waits until its sender is dropped.
@@ -292,5 +333,20 @@ mod tests {
         }
         assert!(!disk.0.may_start_writeback(start + WRITEBACK_PAUSE / 2));
         assert!(disk.0.may_start_writeback(start + WRITEBACK_PAUSE));
+    }
+
+    #[test]
+    fn slow_files_are_written_back_in_small_ranges_while_the_queue_is_short() {
+        const MIB: u64 = 1 << 20;
+        let since = Instant::now();
+        let mut unwritten = Unwritten { start: 0, since };
+        let mut take = |end, queued, ms| unwritten.take(end, queued, since + Duration::from_millis(ms));
+        assert_eq!(take(15 * MIB, 0, 100), None, "a fast file waits for a large range");
+        assert_eq!(take(16 * MIB, 5, 200), Some(0..16 * MIB));
+        assert_eq!(take(16 * MIB + WRITEBACK_STEP, 0, 2_000), None);
+        assert_eq!(take(17 * MIB, MAX_QUEUED_SMALL_WRITEBACKS, 3_000), None);
+        assert_eq!(take(18 * MIB, 0, 3_100), Some(16 * MIB..18 * MIB));
+        assert_eq!(take(2 * MIB, 0, 5_000), None, "truncated");
+        assert_eq!(take(3 * MIB, 0, 6_000), Some(2 * MIB..3 * MIB));
     }
 }

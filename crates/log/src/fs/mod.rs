@@ -9,6 +9,7 @@
 
 mod real;
 mod sim;
+mod tail_cache;
 mod unsynced;
 
 use std::any::Any;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 
 pub use real::RealDisk;
 pub use sim::{Fault, SimDisk};
+pub use tail_cache::TailCachedDisk;
 pub use unsynced::UnsyncedDisk;
 
 /// The mode of [`Disk::open`].
@@ -128,6 +130,8 @@ pub trait DiskFile: Send + Sync + Debug {
     fn will_write(&self, bytes: Range<u64>) {
         let _ = bytes;
     }
+    /// Hints that nothing more will be appended, so that what served the file's tail can be freed.
+    fn appends_ended(&self) {}
     /// Makes the file's bytes and length durable.
     fn sync(&self) -> io::Result<()>;
     /// Makes all writes to this file's file system since it was opened durable (`syncfs`), or returns `None`

@@ -212,8 +212,9 @@ impl Node {
         self.tier.start();
         self.held_until = now;
         self.outbox.lock().clear();
-        let options = DirOptions { disk: Arc::new(self.disk.clone()), ..DirOptions::default() };
-        let dir = LogDir::open(Path::new(DIRECTORY), options)?;
+        // The budget suffices for some of the partitions.
+        let disk = Arc::new(ottla_log::fs::TailCachedDisk::new(Arc::new(self.disk.clone()), 12 << 10));
+        let dir = LogDir::open(Path::new(DIRECTORY), DirOptions { disk, ..DirOptions::default() })?;
         let shutdown = dir.clean_shutdown()?;
         let lie_here = dir.partitions()?.into_iter();
         let lie_here = lie_here.filter(|it| it.kind == DirKind::Current && is_ours(&it.topic));
