@@ -23,6 +23,18 @@ pub struct Effects {
     pub proposal: Option<Proposal>,
 }
 
+/// The delayed operations that [`Effects::wakes`] concerns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// Exhaustive: a caller that ignored a new case would leave operations asleep.
+pub enum Change {
+    /// Only the log end offset moved, which concerns only the fetches of followers.
+    LogEnd,
+    /// Only the high watermark moved. That concerns all operations, but a follower can learn it with the next records.
+    HighWatermark,
+    /// Any other change, which concerns all operations.
+    Other,
+}
+
 /// The offsets at the last [`Replica::take_effects`], kept to detect changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct NotifiedOffsets {
@@ -47,18 +59,29 @@ impl Replica {
     /// the replica, before the next call.
     #[inline]
     pub fn take_effects(&mut self) -> Effects {
+        self.take_effects_with_change().0
+    }
+
+    /// Like [`Replica::take_effects`], for a caller that wakes only the operations that are concerned. The change is
+    /// present if [`Effects::wakes`] is set.
+    #[inline]
+    pub fn take_effects_with_change(&mut self) -> (Effects, Option<Change>) {
         let mut effects = std::mem::take(&mut self.effects);
+        let mut change = effects.wakes.then_some(Change::Other);
         if let Some(log) = &self.log {
             let now = NotifiedOffsets::of(log, &self.role);
-            if now != self.notified {
-                let should_wake = now.log_end != self.notified.log_end || !mutant::is("watermark-unheard");
-                effects.wakes |= should_wake;
-                if now.high_watermark != self.notified.high_watermark {
-                    effects.high_watermark = Some(now.high_watermark);
-                }
-                self.notified = now;
-            }
+            let before = std::mem::replace(&mut self.notified, now);
+            effects.high_watermark = Some(now.high_watermark).filter(|it| *it != before.high_watermark);
+            change = change.or(match (now.log_end != before.log_end, effects.high_watermark.is_some()) {
+                _ if now.log_start != before.log_start => Some(Change::Other),
+                (true, true) => Some(Change::Other),
+                (true, false) if mutant::is("append-taken-for-watermark") => Some(Change::HighWatermark),
+                (true, false) => Some(Change::LogEnd),
+                (false, true) if !mutant::is("watermark-unheard") => Some(Change::HighWatermark),
+                (false, _) => None,
+            });
         }
-        effects
+        effects.wakes = change.is_some();
+        (effects, change)
     }
 }

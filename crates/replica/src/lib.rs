@@ -29,7 +29,7 @@ pub use alter_partition::{alter_partition, altered_partitions};
 pub use append::{AppendRejection, Appended, TransactionCheck};
 pub use checkpoints::{CheckpointFiles, Checkpoints, Unopened};
 pub use compact::{Backlog, Cleaning, CleaningStep, Compacted, ReplicaOwner};
-pub use effects::Effects;
+pub use effects::{Change, Effects};
 pub use fetch::{FetchRead, ReadError, Reader};
 pub use follow::{Fetched, FollowerRequest};
 pub use host::Host;

@@ -139,6 +139,11 @@ pub const MUTANTS: &[Mutant] = &[
         "replica: a retried batch is acknowledged before it is committed",
         400,
     ),
+    in_cluster(
+        "append-taken-for-watermark",
+        "replica: an append does not wake the fetches of followers",
+        200,
+    ),
     in_cluster("watermark-unheard", "replica: a high watermark advance does not wake delayed requests", 200),
     in_cluster(
         "truncation-leaves-waiters",

@@ -182,7 +182,8 @@ impl DelayedFetch {
             "" => None,
             rack => partition.preferred_read_replica(requested.fetch.offset, rack),
         };
-        if preferred_read_replica.is_some() {
+        if let Some(replica) = preferred_read_replica {
+            self.thread.replicas.brokers().record_redirect(replica);
             // The consumer is redirected to that replica and gets no records here.
             read.slice = None;
         }
@@ -206,6 +207,12 @@ impl DelayedFetch {
             || reads.must_respond
             || reads.bytes >= self.params.min_bytes.max(reads.awaits_tier.into())
             || reads.is_cut_short
+            || (reads.owes_watermark && !self.may_delay_watermark())
+    }
+
+    /// Returns whether this is the fetch of a follower that serves no consumers, so that its high watermark may lag.
+    fn may_delay_watermark(&self) -> bool {
+        self.params.replica().is_some_and(|replica| !self.thread.replicas.brokers().serves_consumers(replica))
     }
 
     /// Returns the longest wait. As in Kafka, a fetch that has nothing but remote reads waits for them even if it asked not to.
@@ -223,9 +230,14 @@ impl DelayedFetch {
         let signal = self.context.session.lock().signal();
         let missing = Some(reads.missing);
         signal.set_unsent_watermark_epoch(0);
+        let mut is_watermark_due = false;
         let mut pass = Pass { is_first: false, updates_follower: true };
+        // Starting the delay before the high watermark moves saves waking the fetch for that.
+        let mut expects_watermark = reads.expects_watermark && self.may_delay_watermark();
         loop {
-            if reads.owes_watermark && signal.unsent_watermark_epoch() == 0 {
+            if (std::mem::take(&mut expects_watermark) || reads.owes_watermark)
+                && signal.unsent_watermark_epoch() == 0
+            {
                 self.thread.watermark_delay.add(&signal, self.context.next_epoch);
             }
             self.context.session.lock().prepare_to_wait(&reads, self.context.is_full);
@@ -245,7 +257,11 @@ impl DelayedFetch {
                 };
                 let _ = timeout_at(until, signal.woken()).await;
             }
-            let is_expired = Instant::now() >= deadline || signal.is_delay_expired();
+            let is_expired = Instant::now() >= deadline;
+            if signal.is_delay_expired() {
+                is_watermark_due = true;
+                signal.set_unsent_watermark_epoch(0);
+            }
             pass.updates_follower &= retry.is_blocked();
             reads = match self.read(&mut retry, pass) {
                 Some(reads) => reads,
@@ -255,6 +271,7 @@ impl DelayedFetch {
                     return self.respond_superseded();
                 }
             };
+            let is_expired = is_expired || (is_watermark_due && reads.owes_watermark);
             if !self.must_retry(&retry, &reads) && (is_expired || self.can_complete(&reads, missing)) {
                 return self.respond(reads);
             }

@@ -95,6 +95,8 @@ pub(super) struct Reads {
     pub(super) missing: usize,
     /// Whether the follower has not been sent the current high watermark.
     pub(super) owes_watermark: bool,
+    /// Whether the reader has records above the high watermark, which is therefore about to move.
+    pub(super) expects_watermark: bool,
     /// Whether a consumer got no records from a partition because they are not loaded from tiered storage.
     pub(super) awaits_tier: bool,
 }
@@ -161,6 +163,7 @@ impl FetchSession {
     /// Sets the reader. If it differs from the previous request's (in isolation level, for example), all
     /// partitions become due, because the earlier results do not apply to it.
     pub(super) fn set_reader(&mut self, reader: Reader) {
+        self.signal.set_is_consumer(matches!(reader, Reader::Client { .. }));
         if self.reader.replace(reader).is_some_and(|before| before != reader) {
             self.mark_all_due();
         }
@@ -283,7 +286,8 @@ impl FetchSession {
                         && partition.is_remote(cached.requested.fetch.offset);
                     reads.bytes += read.slice.as_ref().map_or(0, Slice::len);
                     reads.must_respond |= read.diverging.is_some() || preferred_read_replica.is_some();
-                    reads.owes_watermark |= read.owes_watermark;
+                    reads.owes_watermark |= read.owes_watermark && cached.last_sent != Some(last_sent(read));
+                    reads.expects_watermark |= cached.requested.fetch.offset > read.high_watermark;
                     reads.is_cut_short |= read.is_cut_short;
                 }
                 // Consumers retry UNKNOWN_SERVER_ERROR, as for a missing remote object, without any backoff.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
 use ottla_event_loop as event_loop;
+use ottla_replica::Change;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -15,8 +16,12 @@ use crate::storage::nonblocking::Retry;
 pub(crate) struct SessionSignal {
     /// The session slots of the partitions that have changed.
     changed: Mutex<Vec<u32>>,
+    /// Whether one of the changes must wake the fetch.
+    is_urgent: AtomicBool,
+    /// Whether the reader is a consumer, which cannot read records before the high watermark has passed them.
+    is_consumer: AtomicBool,
     notify: Notify,
-    /// The epoch of the waiting fetch if it only lacks a new high watermark; otherwise 0.
+    /// The epoch of the waiting fetch if a new high watermark would wait for its delay; otherwise 0.
     unsent_watermark_epoch: AtomicI32,
     /// Whether the high watermark delay of that fetch has expired.
     is_delay_expired: AtomicBool,
@@ -29,7 +34,13 @@ impl SessionSignal {
     /// Takes the slots that changed since the last call. A slot is reported again only after
     /// [`PartitionWatch::rearm`].
     pub(super) fn take_changed(&self) -> Vec<u32> {
+        self.is_urgent.swap(false, Ordering::AcqRel);
         std::mem::take(&mut *self.changed.lock())
+    }
+
+    /// Sets the kind of reader. Call it before reading, and read all partitions if it has changed.
+    pub(super) fn set_is_consumer(&self, is_consumer: bool) {
+        self.is_consumer.store(is_consumer, Ordering::Relaxed);
     }
 
     /// Loads the pages that a read has missed and then wakes the fetch, unless an earlier load is still running.
@@ -53,13 +64,14 @@ impl SessionSignal {
     pub(super) async fn woken(&self) {
         while !self.is_delay_expired()
             && !self.has_loaded.swap(false, Ordering::AcqRel)
-            && self.changed.lock().is_empty()
+            && !self.is_urgent.load(Ordering::Acquire)
         {
             self.notify.notified().await;
         }
     }
 
-    /// Records that the fetch with this epoch is waiting with an unsent high watermark. 0 clears the record.
+    /// Records that the fetch with this epoch waits for the high watermark delay, so that a new high watermark does not wake
+    /// it. 0 clears the record; read the changed partitions afterwards.
     pub(super) fn set_unsent_watermark_epoch(&self, epoch: i32) {
         self.is_delay_expired.store(false, Ordering::Relaxed);
         self.unsent_watermark_epoch.store(epoch, Ordering::Relaxed);
@@ -112,10 +124,17 @@ impl PartitionWatch {
 }
 
 impl PartitionListener for PartitionWatch {
-    fn on_change(&self) {
+    fn on_change(&self, change: Change) {
+        let signal = &self.signal;
+        if change == Change::LogEnd && signal.is_consumer.load(Ordering::Relaxed) {
+            return;
+        }
         if !self.is_queued.swap(true, Ordering::AcqRel) {
-            self.signal.changed.lock().push(self.slot);
-            self.signal.notify.notify_one();
+            signal.changed.lock().push(self.slot);
+        }
+        let can_wait = change == Change::HighWatermark && signal.unsent_watermark_epoch() != 0;
+        if !can_wait && !signal.is_urgent.swap(true, Ordering::AcqRel) {
+            signal.notify.notify_one();
         }
     }
 
@@ -126,6 +145,8 @@ impl PartitionListener for PartitionWatch {
 
 #[cfg(test)]
 mod tests {
+    use std::task::{Context, Waker};
+
     use super::*;
     use crate::partition::wait::Waiters;
 
@@ -148,5 +169,32 @@ mod tests {
         first.close();
         waiters.wake_all();
         assert!(signal.take_changed().is_empty(), "the watch is closed");
+    }
+
+    #[test]
+    fn a_fetch_is_woken_only_by_changes_that_it_can_respond_to() {
+        // The reader, the epoch of its high watermark delay, the changes, and whether they are noted and wake it.
+        for (is_consumer, epoch, changes, expected) in [
+            (true, 0, &[Change::LogEnd][..], (false, false)),
+            (true, 0, &[Change::HighWatermark], (true, true)),
+            (false, 0, &[Change::LogEnd], (true, true)),
+            (false, 0, &[Change::HighWatermark], (true, true)),
+            (false, 5, &[Change::HighWatermark], (true, false)),
+            (false, 5, &[Change::HighWatermark, Change::LogEnd], (true, true)),
+            (false, 5, &[Change::Other], (true, true)),
+        ] {
+            let signal = Arc::<SessionSignal>::default();
+            signal.set_is_consumer(is_consumer);
+            signal.set_unsent_watermark_epoch(epoch);
+            let watch = PartitionWatch::new(4, &signal);
+            changes.iter().for_each(|change| watch.on_change(*change));
+            let is_woken =
+                std::pin::pin!(signal.woken()).poll(&mut Context::from_waker(Waker::noop())).is_ready();
+            assert_eq!(
+                (signal.take_changed() == [4], is_woken),
+                expected,
+                "{is_consumer} {epoch} {changes:?}"
+            );
+        }
     }
 }

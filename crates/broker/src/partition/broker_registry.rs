@@ -1,12 +1,12 @@
 //! State that all partitions share: the registered brokers, the AlterPartition queue, the fetcher queues and
 //! the replication quotas.
 
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
+use foldhash::HashMap;
 use ottla_config::NodeConfig;
 use ottla_metadata::Image;
 use ottla_metadata::image::Topics;
@@ -32,6 +32,18 @@ struct RegisteredBroker {
     rack: Option<Arc<str>>,
 }
 
+/// How long a follower is assumed to serve a consumer that was redirected to it. The consumer returns to the leader after
+/// `metadata.max.age.ms`, by default five minutes.
+const REDIRECT_MS: i64 = 600_000;
+
+/// The times of a broker's last activity as a follower of any partition, or `i64::MIN`.
+#[derive(Debug)]
+struct FollowerTimes {
+    fetch_ms: AtomicI64,
+    /// When a consumer was last redirected to it.
+    redirect_ms: AtomicI64,
+}
+
 /// The cluster state that all of this node's partitions share.
 #[derive(Debug)]
 pub(crate) struct BrokerRegistry {
@@ -55,8 +67,7 @@ pub(crate) struct BrokerRegistry {
     /// `transaction.partition.verification.enable`: accept transactional records only if the coordinator
     /// confirms the transaction.
     verifies_transactions: AtomicBool,
-    /// The time of each broker's last follower fetch, for any partition.
-    last_fetch_ms: ArcSwap<HashMap<BrokerId, AtomicI64>>,
+    followers: ArcSwap<HashMap<BrokerId, Arc<FollowerTimes>>>,
     /// Whether the metadata has reached this process's registration.
     has_current_metadata: AtomicBool,
     /// Locked only when a batch fails, or is the first of its producer in a partition.
@@ -111,7 +122,7 @@ impl BrokerRegistry {
             leader_quota: Throttle::new(windows.0, windows.1),
             follower_quota: Throttle::new(windows.0, windows.1),
             verifies_transactions: AtomicBool::new(true),
-            last_fetch_ms: ArcSwap::default(),
+            followers: ArcSwap::default(),
             has_current_metadata: AtomicBool::new(false),
             producer_order: Mutex::default(),
             tier: OnceLock::new(),
@@ -177,12 +188,11 @@ impl BrokerRegistry {
         });
         let brokers: HashMap<_, _> = brokers.collect();
         if **self.brokers.load() != brokers {
-            let before = self.last_fetch_ms.load();
-            let last_fetch_ms = |id: &BrokerId| {
-                let at = before.get(id).map_or(i64::MIN, |at| at.load(Ordering::Relaxed));
-                (*id, AtomicI64::new(at))
-            };
-            self.last_fetch_ms.store(Arc::new(brokers.keys().map(last_fetch_ms).collect()));
+            let before = self.followers.load();
+            let never =
+                || Arc::new(FollowerTimes { fetch_ms: i64::MIN.into(), redirect_ms: i64::MIN.into() });
+            let times = |id: &BrokerId| (*id, before.get(id).map_or_else(never, Arc::clone));
+            self.followers.store(Arc::new(brokers.keys().map(times).collect()));
             self.brokers.store(Arc::new(brokers));
         }
     }
@@ -201,9 +211,23 @@ impl BrokerRegistry {
 
     /// Records a follower fetch from broker `id`.
     pub(crate) fn record_fetch(&self, id: BrokerId) {
-        if let Some(at) = self.last_fetch_ms.load().get(&id) {
-            at.store(self.now_ms(), Ordering::Relaxed);
+        if let Some(times) = self.followers.load().get(&id) {
+            times.fetch_ms.store(self.now_ms(), Ordering::Relaxed);
         }
+    }
+
+    /// Records that a consumer was redirected to broker `id` (KIP-392).
+    pub(crate) fn record_redirect(&self, id: BrokerId) {
+        if let Some(times) = self.followers.load().get(&id) {
+            times.redirect_ms.store(self.now_ms(), Ordering::Relaxed);
+        }
+    }
+
+    /// Returns whether consumers may be waiting on broker `id` for partitions that this broker leads.
+    pub(crate) fn serves_consumers(&self, id: BrokerId) -> bool {
+        let at_ms =
+            self.followers.load().get(&id).map_or(i64::MIN, |it| it.redirect_ms.load(Ordering::Relaxed));
+        at_ms != i64::MIN && self.now_ms() - at_ms < REDIRECT_MS
     }
 
     /// See [`ProducerOrder::failed`].
@@ -247,7 +271,7 @@ impl Brokers for BrokerRegistry {
     }
 
     fn last_fetch_ms(&self, id: BrokerId) -> Option<i64> {
-        let at = self.last_fetch_ms.load().get(&id)?.load(Ordering::Relaxed);
+        let at = self.followers.load().get(&id)?.fetch_ms.load(Ordering::Relaxed);
         (at != i64::MIN).then_some(at)
     }
 }

@@ -86,6 +86,10 @@ impl DelayedProduce {
             false => partition.acked_unreplicated(leader_epoch, required),
         };
         let mut retry = Retry::default();
+        // A request's partitions are replicated together, so only the first one usually has to wait.
+        if retry.attempt(|retry| acked().map_err(|error| retry.record(error))) == Ok(true) {
+            return Ok(());
+        }
         loop {
             let parked = Parked::new();
             partition.waiters().park(&parked);

@@ -199,7 +199,7 @@ impl Partition {
     /// Releases the lock and dispatches the replica's effects: the summary, ISR change, segment flush and
     /// wake-ups.
     fn dispatch_effects(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
-        let effects = state.replica.take_effects();
+        let (effects, change) = state.replica.take_effects_with_change();
         if effects.wakes || effects.asks_anew || effects.high_watermark.is_some() {
             self.update_summary(&state);
         }
@@ -224,8 +224,8 @@ impl Partition {
             self.flush_segments(work, dir.log());
             self.notify_tier();
         }
-        if effects.wakes {
-            self.waiters.wake_all();
+        if let Some(change) = change {
+            self.waiters.wake(change);
         }
         if effects.asks_anew {
             self.brokers.notify_fetcher(self);

@@ -246,7 +246,7 @@ fn a_former_leader_truncates_unreplicated_records_and_lowers_its_recovery_point(
 struct CountingListener(AtomicUsize);
 
 impl PartitionListener for CountingListener {
-    fn on_change(&self) {
+    fn on_change(&self, _: ottla_replica::Change) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
     fn is_closed(&self) -> bool {

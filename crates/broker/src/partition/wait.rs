@@ -7,6 +7,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ottla_replica::Change;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -40,7 +41,7 @@ impl Parked {
 /// A persistent subscription to a partition's changes, which avoids parking again after each one.
 pub(crate) trait PartitionListener: Debug + Send + Sync {
     /// Called when the partition's offsets or leadership have changed.
-    fn on_change(&self);
+    fn on_change(&self, change: Change);
     /// Returns whether the listener can be removed.
     fn is_closed(&self) -> bool;
 }
@@ -85,13 +86,18 @@ impl Waiters {
 
     /// Notifies all listeners and wakes all delayed requests.
     pub(crate) fn wake_all(&self) {
+        self.wake(Change::Other);
+    }
+
+    /// Notifies all listeners, and wakes the delayed requests unless the change concerns only followers.
+    pub(crate) fn wake(&self, change: Change) {
         if self.has_listeners.load(Ordering::SeqCst) {
             let mut listeners = self.listeners.lock();
             listeners.retain(|listener| !listener.is_closed());
-            listeners.iter().for_each(|listener| listener.on_change());
+            listeners.iter().for_each(|listener| listener.on_change(change));
             self.has_listeners.store(!listeners.is_empty(), Ordering::SeqCst);
         }
-        if !self.has_parked.load(Ordering::SeqCst) {
+        if change == Change::LogEnd || !self.has_parked.load(Ordering::SeqCst) {
             return;
         }
         let woken = {
@@ -137,7 +143,7 @@ mod tests {
     }
 
     impl PartitionListener for CountingListener {
-        fn on_change(&self) {
+        fn on_change(&self, _: Change) {
             self.times.fetch_add(1, Ordering::Relaxed);
         }
         fn is_closed(&self) -> bool {

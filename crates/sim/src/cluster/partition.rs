@@ -10,8 +10,8 @@ use ottla_config::{TopicConfig, TopicRules};
 use ottla_log::{CheckpointEntry, CheckpointKind, Error, FlushWork, Log, VerificationGuard};
 use ottla_protocol::ErrorCode;
 use ottla_replica::{
-    AppendRejection, CheckpointFiles, CompressionBuffers, Effects, Host, OffsetSpec, ProducerBatch, Reader,
-    Replica, Requester, TopicKey,
+    AppendRejection, Change, CheckpointFiles, CompressionBuffers, Effects, Host, OffsetSpec, ProducerBatch,
+    Reader, Replica, Requester, TopicKey,
 };
 use ottla_replication::follower::{Failure, Fetch, LeaderOffset, OffsetQuery, State};
 use ottla_replication::{Broker, BrokerId, Brokers};
@@ -210,8 +210,8 @@ impl Partition {
     }
 
     /// Takes the replica's effects, and queues events for the checker in [`Partition::news`].
-    pub fn take_effects(&mut self, checkpoints: &CheckpointFiles) -> Effects {
-        let effects = self.replica.take_effects();
+    pub fn take_effects(&mut self, checkpoints: &CheckpointFiles) -> (Effects, Option<Change>) {
+        let (effects, change) = self.replica.take_effects_with_change();
         let checkpoint = |kind| checkpoints.offset(kind, &self.topic, self.key.1).unwrap_or(0);
         let (recovery_point, durable) =
             (checkpoint(CheckpointKind::RecoveryPoint), self.log().recovery_point());
@@ -246,7 +246,12 @@ impl Partition {
             self.compared_in = Some(epoch);
         }
         if self.complete_deletion() {
-            hold!(45, effects.wakes, "a DeleteRecords request of {:?} was not woken", self.key);
+            hold!(
+                45,
+                change.is_some_and(|it| it != Change::LogEnd),
+                "a DeleteRecords request of {:?} was not woken",
+                self.key
+            );
         }
         if self.replica.leader().is_none() {
             self.acknowledged_end = 0;
@@ -258,7 +263,7 @@ impl Partition {
             let fits = follower.state() != State::Failed(Failure::Unexpected);
             assert!(fits, "invariant 12 broken: {:?} failed to append its leader's records", self.key);
         }
-        effects
+        (effects, change)
     }
 
     /// Handles DeleteRecords, and returns the log start offset. The request waits without a timeout.

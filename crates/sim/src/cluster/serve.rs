@@ -6,6 +6,7 @@ use ottla_metadata::Decision;
 use ottla_metadata::decide::{CreateContext, MOVE_LEADER_ELECTION, RegistrationContext};
 use ottla_protocol::ErrorCode;
 use ottla_records::control::end_transaction_batch;
+use ottla_replica::Change;
 
 use super::controller::PendingResponse;
 use super::coordinator::{CoordinatorRequest, append_own};
@@ -225,19 +226,20 @@ impl World {
             } = process;
             let Some(partition) = partitions.get_mut(&key) else { return };
             let registered = image.broker(id).is_some_and(|it| it.incarnation_id == lifecycle.incarnation_id);
-            let effects = partition.take_effects(&checkpoints.borrow());
+            let (effects, change) = partition.take_effects(&checkpoints.borrow());
             rules.look(node, partition, registered && lifecycle.serving);
             to_propose.extend(effects.proposal.map(|proposal| (key, proposal)));
             let around = super::node::around(id, time, (brokers, checkpoints), partition, plan);
             partition.schedule_flush(&around);
             // A delayed request that can complete must have been woken.
-            let wakes = |is_due: bool, what: &str| {
-                assert!(effects.wakes || !is_due, "invariant 45 broken: a {what} of {key:?} was not woken");
+            let wakes = |is_due: bool, unless: Option<Change>, what: &str| {
+                let is_woken = change.is_some() && change != unless;
+                assert!(is_woken || !is_due, "invariant 45 broken: a {what} of {key:?} was not woken");
             };
             for waiting in std::mem::take(&mut partition.waiting) {
                 let (epoch, required) = (waiting.leader_epoch, waiting.required);
                 let replicated = partition.replica.acked(epoch, required);
-                wakes(waiting.sleeps && replicated.is_some(), "produce");
+                wakes(waiting.sleeps && replicated.is_some(), Some(Change::LogEnd), "produce");
                 let found = if waiting.acks_all {
                     replicated
                 } else {
@@ -264,7 +266,10 @@ impl World {
             }
             for parked in std::mem::take(&mut partition.parked) {
                 let served = partition.serve((parked.replica, -1), &parked.fetch, false, max, &around);
-                wakes(!matches!(served, Ok((_, true))), "fetch");
+                wakes(!matches!(served, Ok((_, true))), None, "fetch");
+                let is_watermark =
+                    matches!(&served, Ok((it, _)) if it.records.is_empty() && it.diverging.is_none());
+                wakes(!is_watermark, Some(Change::HighWatermark), "fetch");
                 match served {
                     Ok((_, true)) if parked.until_ms > now => partition.parked.push(parked),
                     Ok((fetched, _)) => answers.push((parked.route, NodeResponse::Fetched(Ok(fetched)))),
