@@ -26,7 +26,6 @@ use super::threads::NetworkThreads;
 use crate::config::stores;
 use crate::lifecycle::clock::wall_ms;
 use crate::lifecycle::descriptors::DescriptorLimit;
-use crate::partition::ReplicaManager;
 use crate::security::ListenerSecurity;
 use crate::services::Services;
 
@@ -54,7 +53,7 @@ impl Acceptor {
             quotas: services.quotas.clone(),
             lines: services.lines.clone(),
             gate: services.config.outbound().gate.clone(),
-            replicas: services.replicas.clone(),
+            services: services.clone(),
             threads: threads.clone(),
         };
         runtime.spawn(services.lifecycle.pause().hold());
@@ -142,7 +141,7 @@ struct AcceptLoop {
     quotas: Arc<ClientQuotas>,
     lines: Arc<LineBudget>,
     gate: Gate,
-    replicas: Arc<ReplicaManager>,
+    services: Arc<Services>,
     threads: Arc<Mutex<NetworkThreads>>,
 }
 
@@ -158,7 +157,7 @@ impl AcceptLoop {
         let mut is_reported = false;
         loop {
             let limit = DescriptorLimit::current();
-            let background = self.replicas.background();
+            let background = self.services.replicas.background();
             if let Some(job) =
                 limit.reclaim(stream.as_raw_fd()).filter(|_| background.pending() < MAX_BACKGROUND_JOBS)
             {

@@ -24,6 +24,8 @@ const MAX_P99_MS: f64 = 10.0;
 /// The range in which the highest rate is searched, and the number of times that it is halved.
 const RATES: [f64; 2] = [500.0, 256_000.0];
 const SEARCH_STEPS: usize = 6;
+/// A run that precedes each measured one. It absorbs the stall that the preparations cause on a virtual machine.
+const LEAD_IN: Duration = Duration::from_millis(300);
 
 /// The topic and the clients of a row.
 #[derive(Clone, Copy)]
@@ -117,6 +119,7 @@ impl<'r> Clients<'r> {
     fn fixed_rate(&mut self, bench: &Bench, time: Duration) -> Result<Run> {
         let pids = self.topic.rig.pids()?;
         bench.prepare_memory(48 * MIB * time.as_secs().max(1))?;
+        self.run(RATE, LEAD_IN)?;
         let (records, cost) = measure(&pids, || self.run(RATE, time))?;
         let (latencies, before) = (self.latencies()?, self.requests()?);
         let (counted, calls) =
@@ -124,6 +127,9 @@ impl<'r> Clients<'r> {
         let after = self.requests()?;
         let (produces, fetches) = (after[0] - before[0], after[1] - before[1]);
         ensure!(produces > 0.0 && fetches > 0.0, "the brokers counted no requests");
+        let slowest =
+            (0..latencies.len()).max_by(|a, b| latencies[*a].total_cmp(&latencies[*b])).unwrap_or(0);
+        let slowest_at = time.mul_f64(slowest as f64 / latencies.len() as f64);
         let mut run = Run::default()
             .with("broker CPU", "s per million", cost.broker / records * 1e6)
             .with_latency("", &[50.0, 99.0, 99.9], latencies)
@@ -131,7 +137,8 @@ impl<'r> Clients<'r> {
             .with("system calls", "per produce request", calls / produces)
             .with("fetches", "per produce request", fetches / produces);
         let [broker, compiler] = [cost.broker, cost.compiler].map(|seconds| seconds / cost.elapsed * 100.0);
-        run.note = format!(" [CPU: broker {broker:.0}%, JIT {compiler:.0}%]");
+        run.note =
+            format!(" [CPU: broker {broker:.0}%, JIT {compiler:.0}%; slowest record after {slowest_at:.1?}]");
         Ok(run)
     }
 
@@ -142,6 +149,7 @@ impl<'r> Clients<'r> {
             let (rate, step) = ((kept * missed).sqrt(), time / 5);
             host::sync(&target())?;
             bench.prepare_memory((rate * step.as_secs_f64()) as u64 * 4096)?;
+            self.run(RATES[0], LEAD_IN)?;
             self.run(rate, step)?;
             let p99 = percentile(&self.latencies()?, 0.99);
             *(if p99 < MAX_P99_MS { &mut kept } else { &mut missed }) = rate;
@@ -186,14 +194,17 @@ pub(super) fn secured(bench: &Bench) -> Result<Vec<Comparison>> {
     let (trust, key) = (store("truststore", "trust.jks"), store("keystore", "server.p12"));
     let (mut rigs, mut first_ports) = (Vec::new(), Vec::new());
     for (index, side) in bench.sides.iter().enumerate() {
-        let (mut rig, ports) =
-            (Rig::new(&side.program, &dir.join(index.to_string()), 3)?, free_ports::<3>()?);
+        let mut rig = Rig::new(&side.program, &dir.join(index.to_string()), 3)?;
+        // The rig has chosen the first nine.
+        let ports = &free_ports::<12>()?[9..];
         for (node, port) in rig.nodes.iter_mut().zip(ports) {
             let advertised = format!("PLAINTEXT://127.0.0.1:{},SSL://127.0.0.1:{port}", node.port);
             node.set("listeners", format!("{advertised},CONTROLLER://127.0.0.1:{}", node.controller_port));
             node.set("advertised.listeners", advertised);
+            node.set("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT");
             node.set("inter.broker.listener.name", "SSL");
             node.set("ssl.keystore.type", "PKCS12");
+            node.set("ottla.ops.open", "metrics");
             for (name, value) in trust.iter().chain(&key).filter_map(|line| line.split_once('=')) {
                 node.set(name, value);
             }
