@@ -23,9 +23,6 @@ use crate::network::{Connection, Network};
 /// A fetch response has at least one batch, which can be up to 8 MiB.
 pub(crate) const MAX_PEER_MESSAGE_BYTES: usize = 16 * 1024 * 1024;
 
-/// For how long a follower that has just received records may lack their high watermark.
-const WATERMARK_DELAY_MS: i32 = 2;
-
 /// The two connections to each member. Raft has its own, so that it never queues behind commands.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum ConnectionKind {
@@ -186,19 +183,10 @@ pub(crate) struct GrpcTransport {
     pub(crate) quorum: Handle,
     /// Whether this member has been a voter since it started. If so, it does not rejoin after being removed.
     pub(crate) has_voted: bool,
-    /// The offset of the previous fetch.
-    pub(crate) fetch_offset: i64,
 }
 
 impl Transport for GrpcTransport {
-    fn send(&mut self, to: Destination, correlation: u64, mut request: Request) {
-        if let Request::Fetch(fetch) = &mut request
-            && std::mem::replace(&mut self.fetch_offset, fetch.offset) < fetch.offset
-        {
-            // The leader would respond at once with only its new high watermark, and a command that follows would have to wait
-            // for the next fetch. This fetch claims to know the high watermark, and so waits briefly for records.
-            (fetch.high_watermark, fetch.max_wait_ms) = (i64::MAX, fetch.max_wait_ms.min(WATERMARK_DELAY_MS));
-        }
+    fn send(&mut self, to: Destination, correlation: u64, request: Request) {
         self.has_voted = self.has_voted || self.quorum.status().is_voter;
         if self.has_voted && matches!(request, Request::AddVoter(_)) {
             return self.quorum.response(correlation, None);
