@@ -1,5 +1,8 @@
 //! The rows with the traffic of a production cluster: small batches at a fixed rate, three replicas, and consumer groups
 //! at the tail. The client is Kafka's own for Java (`Traffic.java`).
+//!
+//! These rows do not prepare memory as the throughput rows do. On a virtual machine that reports free pages to its host,
+//! freeing much memory stalls both cores two seconds later, which would decide the tail latency.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdout, Stdio};
@@ -7,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use super::{Bench, MIB, Topic};
+use super::{Bench, Topic};
 use crate::bench::method::{Comparison, Run, measure};
 use crate::certificates::certificates;
 use crate::cluster::rig::load::percentile;
@@ -24,7 +27,7 @@ const MAX_P99_MS: f64 = 10.0;
 /// The range in which the highest rate is searched, and the number of times that it is halved.
 const RATES: [f64; 2] = [500.0, 256_000.0];
 const SEARCH_STEPS: usize = 6;
-/// A run that precedes each measured one. It absorbs the stall that the preparations cause on a virtual machine.
+/// A run that precedes each measured one. It wakes the clients and nodes, which were idle while the other side ran.
 const LEAD_IN: Duration = Duration::from_millis(300);
 
 /// The topic and the clients of a row.
@@ -116,9 +119,8 @@ impl<'r> Clients<'r> {
     }
 
     /// Measures a run at [`RATE`]. Counting system calls costs CPU time, so that has a shorter run of its own.
-    fn fixed_rate(&mut self, bench: &Bench, time: Duration) -> Result<Run> {
+    fn fixed_rate(&mut self, time: Duration) -> Result<Run> {
         let pids = self.topic.rig.pids()?;
-        bench.prepare_memory(48 * MIB * time.as_secs().max(1))?;
         self.run(RATE, LEAD_IN)?;
         let (records, cost) = measure(&pids, || self.run(RATE, time))?;
         let (latencies, before) = (self.latencies()?, self.requests()?);
@@ -143,12 +145,11 @@ impl<'r> Clients<'r> {
     }
 
     /// Searches the highest rate that keeps [`MAX_P99_MS`]. If no tried rate does, the result is the lower end of [`RATES`].
-    fn highest_rate(&mut self, bench: &Bench, time: Duration) -> Result<Run> {
+    fn highest_rate(&mut self, time: Duration) -> Result<Run> {
         let ([mut kept, mut missed], mut note) = (RATES, String::new());
         for _ in 0..SEARCH_STEPS {
             let (rate, step) = ((kept * missed).sqrt(), time / 5);
             host::sync(&target())?;
-            bench.prepare_memory((rate * step.as_secs_f64()) as u64 * 4096)?;
             self.run(RATES[0], LEAD_IN)?;
             self.run(rate, step)?;
             let p99 = percentile(&self.latencies()?, 0.99);
@@ -173,12 +174,12 @@ fn title(traffic: Traffic) -> String {
 
 pub(super) fn fixed_rate(bench: &Bench, rigs: &[Rig], traffic: Traffic) -> Result<Vec<Comparison>> {
     let start = |rig| Clients::start(bench, rig, traffic, rig.node(1).port, &[]);
-    bench.row(&title(traffic), rigs, start, |_, clients, time| clients.fixed_rate(bench, time))
+    bench.row(&title(traffic), rigs, start, |_, clients, time| clients.fixed_rate(time))
 }
 
 pub(super) fn highest_rate(bench: &Bench, rigs: &[Rig]) -> Result<Vec<Comparison>> {
     let start = |rig| Clients::start(bench, rig, USUAL, rig.node(1).port, &[]);
-    bench.row(&title(USUAL), rigs, start, |_, clients, time| clients.highest_rate(bench, time))
+    bench.row(&title(USUAL), rigs, start, |_, clients, time| clients.highest_rate(time))
 }
 
 /// [`USUAL`] and [`WIDE`] with zstd, on clusters whose clients and followers use TLS.
@@ -221,8 +222,7 @@ pub(super) fn secured(bench: &Bench) -> Result<Vec<Comparison>> {
             Clients::start(bench, rig, traffic, *ports.next().context("a port for each side")?, &properties)
         };
         let title = format!("{}, TLS and zstd", title(traffic));
-        comparisons
-            .extend(bench.row(&title, &rigs, start, |_, clients, time| clients.fixed_rate(bench, time))?);
+        comparisons.extend(bench.row(&title, &rigs, start, |_, clients, time| clients.fixed_rate(time))?);
     }
     rigs.iter_mut().try_for_each(Rig::check)?;
     Ok(comparisons)
