@@ -17,7 +17,7 @@ jobs:
           - { runner: ubuntu-24.04, arch: x86_64 }
           - { runner: ubuntu-24.04-arm, arch: aarch64 }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/setup
@@ -26,13 +26,13 @@ jobs:
       - name: Check that the tag is the workspace's version
         if: github.ref_type == 'tag'
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - run: cargo xtask dist --lto --static --deb --rpm --fixtures
+      - run: cargo xtask dist --pgo --static --deb --rpm --fixtures
       - name: Add the architecture to the file names that lack it
         env:
           ARCH: ${{ matrix.arch }}
         run: |
           mkdir packages
-          cp target/dist/*.deb target/dist/*.rpm target/dist/*.whl packages/
+          cp target/dist/*.deb target/dist/*.rpm target/dist/*.whl target/dist/*.profdata packages/
           for file in target/dist/*.tgz target/dist/*.jar; do
             name=$(basename "$file")
             cp "$file" "packages/${name%.*}-linux-$ARCH.${name##*.}"

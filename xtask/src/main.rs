@@ -43,7 +43,7 @@ usage: cargo xtask COMMAND
                       run the commands of the README and the guides
   bench [--quick] [--only PART]
                       benchmark Ottla beside a warm Apache Kafka
-  dist [--lto] [--static] [--deb] [--rpm] [--fixtures] [--sign KEY]
+  dist [--lto | --pgo] [--static] [--deb] [--rpm] [--fixtures] [--sign KEY]
                       build the release tree in target/dist/ottla, and its packages
   peers install|up|down|kill|start|run
                       install and run Apache Kafka

@@ -12,7 +12,7 @@ use crate::process;
 pub const PREBUILT: &str = "OTTLA_PREBUILT";
 
 /// The profile of tagged releases: link-time optimisation, and a binary that does not depend on where it was built.
-pub const TAGGED_PROFILE: &str = "release-lto";
+const TAGGED_PROFILE: &str = "release-lto";
 
 /// Returns true if the caller has already built the binary.
 pub fn is_prebuilt() -> bool {
@@ -38,28 +38,31 @@ fn path_in(profile: &str, target: Option<&str>) -> PathBuf {
 
 /// Builds the binary for `target`, or for the host, unless it is prebuilt, and returns its path.
 pub fn binary(target: Option<&str>) -> Result<PathBuf> {
-    if target.is_none() && is_prebuilt() { Ok(path(None)) } else { binary_in(&profile(), target) }
+    if target.is_some() || !is_prebuilt() {
+        process::stream(&mut command(&profile(), target, &[]))?;
+    }
+    Ok(path(target))
 }
 
-/// Builds the binary in the given profile, and returns its path.
-pub fn binary_in(profile: &str, target: Option<&str>) -> Result<PathBuf> {
-    process::stream(&mut command(profile, target))?;
-    Ok(path_in(profile, target))
+/// Builds the binary of a tagged release with these additional compiler flags, and returns its path.
+pub fn tagged(target: Option<&str>, flags: &[String]) -> Result<PathBuf> {
+    process::stream(&mut command(TAGGED_PROFILE, target, flags))?;
+    Ok(path_in(TAGGED_PROFILE, target))
 }
 
-fn command(profile: &str, target: Option<&str>) -> Command {
+fn command(profile: &str, target: Option<&str>, flags: &[String]) -> Command {
     let mut cargo = process::cargo();
     cargo.args(["build", "--profile", profile, "--package", "ottla-server"]);
     cargo.args(target.map(|target| format!("--target={target}")));
     // Other compiler flags would compile everything again.
     if profile == TAGGED_PROFILE {
-        make_reproducible(&mut cargo);
+        make_reproducible(&mut cargo, flags);
     }
     cargo
 }
 
 /// Keeps this machine's directories and the time of the build out of the binary.
-fn make_reproducible(cargo: &mut Command) {
+fn make_reproducible(cargo: &mut Command, flags: &[String]) {
     let cargo_home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
     let cargo_home = cargo_home.or_else(|| Some(std::env::home_dir()?.join(".cargo")));
     let mut maps = vec![(process::root(), "/ottla"), (process::target(), "/ottla/target")];
@@ -68,6 +71,7 @@ fn make_reproducible(cargo: &mut Command) {
 
     let inherited = std::env::var("RUSTFLAGS").unwrap_or_default();
     let mut rust_flags: Vec<String> = inherited.split_whitespace().map(str::to_owned).collect();
+    rust_flags.extend_from_slice(flags);
     rust_flags.extend(maps.iter().map(|map| format!("--remap-path-prefix={map}")));
     cargo.env("CARGO_ENCODED_RUSTFLAGS", rust_flags.join("\x1f"));
 
@@ -86,7 +90,7 @@ mod tests {
 
     #[test]
     fn only_tagged_releases_have_compiler_flags_of_their_own() {
-        let has_flags = |profile| command(profile, None).get_envs().any(|(_, value)| value.is_some());
+        let has_flags = |profile| command(profile, None, &[]).get_envs().any(|(_, value)| value.is_some());
         assert_eq!(["release", TAGGED_PROFILE].map(has_flags), [false, true]);
     }
 }

@@ -2,11 +2,12 @@
 //! reproducible `.tgz` of it with checksums.
 //!
 //! Options add a Debian package, an RPM, signatures and the test fixtures for other languages. The binary is that of
-//! `cargo build --release`. Tagged releases add link-time optimisation (`--lto`) and are linked statically (`--static`),
-//! so that they run on any Linux of the same architecture.
+//! `cargo build --release`. Tagged releases add link-time and profile-guided optimisation (`--pgo`) and are linked
+//! statically (`--static`), so that they run on any Linux of the same architecture.
 
 pub mod deb;
 mod linked;
+mod pgo;
 pub mod reproducible;
 mod rpm;
 mod signed;
@@ -25,9 +26,13 @@ use ottla_harness::{build, fixtures, machine, process};
 use signed::Signer;
 
 pub const USAGE: &str = "\
-usage: cargo xtask dist [--lto] [--static] [--deb] [--rpm] [--revision N] [--fixtures] [--sign KEY] | --tree
+usage: cargo xtask dist [--lto | --pgo | --pgo-profile FILE] [--static] [--deb] [--rpm] [--revision N] [--fixtures]
+                        [--sign KEY] | --tree
 
-  --lto       compile again, with link-time optimisation and without local paths; releases do this
+  --lto       compile again, with link-time optimisation and without local paths
+  --pgo       as --lto, and optimise with a profile, which an instrumented binary records first; releases do this
+  --pgo-profile FILE
+              as --pgo, with the profile that was published with a release; this reproduces the release
   --static    link statically with musl, so that the binary runs on any Linux of this architecture; releases do this
   --deb       also build a Debian package
   --rpm       also build an RPM package; needs rpmbuild
@@ -43,6 +48,7 @@ usage: cargo xtask dist [--lto] [--static] [--deb] [--rpm] [--revision N] [--fix
 #[derive(Default)]
 struct Release {
     lto: bool,
+    pgo: Option<pgo::Source>,
     is_static: bool,
     debian: bool,
     rpm: bool,
@@ -59,6 +65,8 @@ impl Release {
         while let Some(word) = words.next() {
             match *word {
                 "--lto" => release.lto = true,
+                "--pgo" => release.pgo = Some(pgo::Source::Training),
+                "--pgo-profile" => release.pgo = Some(pgo::Source::File(words.next().context(USAGE)?.into())),
                 "--static" => release.is_static = true,
                 "--ordered" => eprintln!("warning: --ordered is deprecated and has no effect"),
                 "--deb" => release.debian = true,
@@ -79,13 +87,22 @@ impl Release {
 /// Builds the binary, the release tree and the packages.
 fn run(release: &Release) -> Result<()> {
     let target = release.is_static.then(linked::target).transpose()?;
-    lay_out_with(&match release.lto {
-        true => build::binary_in(build::TAGGED_PROFILE, target.as_deref())?,
-        false => build::binary(target.as_deref())?,
-    })?;
+    let (program, profile) = match &release.pgo {
+        Some(source) => {
+            pgo::build(source, target.as_deref()).map(|(program, profile)| (program, Some(profile)))?
+        }
+        None if release.lto => (build::tagged(target.as_deref(), &[])?, None),
+        None => (build::binary(target.as_deref())?, None),
+    };
+    lay_out_with(&program)?;
     println!("{}", tree().display());
     clear()?;
     let mut packages = vec![pack()?];
+    if let Some(profile) = profile {
+        let published = directory().join(profile_name()?);
+        copy(&profile, &published, 0o644)?;
+        packages.push(published);
+    }
     if release.debian {
         packages.push(deb::build(release.revision)?);
     }
@@ -102,6 +119,11 @@ fn run(release: &Release) -> Result<()> {
     let Some(signer) = &release.signer else { return Ok(()) };
     packages.push(directory().join("SHA256SUMS"));
     packages.iter().try_for_each(|file| signer.sign(file))
+}
+
+/// Returns the name under which the optimisation profile is published.
+fn profile_name() -> Result<String> {
+    Ok(format!("ottla-{}-{}.profdata", version()?, std::env::consts::ARCH))
 }
 
 /// Builds the test fixtures for other languages, bundling the release tree's binary.

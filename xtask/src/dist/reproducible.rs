@@ -8,15 +8,16 @@ use anyhow::{Result, ensure};
 use ottla_harness::process;
 use ottla_harness::tally::Tally;
 
-/// Runs `cargo xtask dist --lto --static --deb` in two fresh clones of `HEAD` and compares the checksums.
+/// Builds a release in a fresh clone of `HEAD`, builds it again from its profile in another, and compares the checksums.
 pub fn check() -> Result<()> {
     let mut tally = Tally::new("reproducible");
     tally.check("two builds of one commit are identical", || {
         let scratch = std::env::temp_dir().join(format!("ottla-reproducible-{}", std::process::id()));
         let clones = ["first", "second-build"].map(|name| scratch.join(name));
         // The second is a clone of the first, because `HEAD` may move during the builds.
-        let first = checksums(&process::root(), &clones[0])?;
-        let second = checksums(&clones[0], &clones[1])?;
+        let first = checksums(&process::root(), &clones[0], &["--pgo"])?;
+        let profile = clones[0].join("target/dist").join(super::profile_name()?);
+        let second = checksums(&clones[0], &clones[1], &["--pgo-profile", &profile.to_string_lossy()])?;
         ensure!(
             first == second,
             "the checksums differ; compare target/dist/ottla of both builds in {}\n{first}\n{second}",
@@ -27,10 +28,10 @@ pub fn check() -> Result<()> {
     tally.close()
 }
 
-fn checksums(origin: &Path, clone: &Path) -> Result<String> {
+fn checksums(origin: &Path, clone: &Path, options: &[&str]) -> Result<String> {
     process::stream(Command::new("git").args(["clone", "--quiet"]).arg(origin).arg(clone))?;
     let mut cargo = process::cargo();
     cargo.current_dir(clone).env_remove("CARGO_TARGET_DIR");
-    process::stream(cargo.args(["xtask", "dist", "--lto", "--static", "--deb"]))?;
+    process::stream(cargo.args(["xtask", "dist", "--static", "--deb"]).args(options))?;
     Ok(fs::read_to_string(clone.join("target/dist/SHA256SUMS"))?)
 }
