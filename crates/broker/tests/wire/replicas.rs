@@ -13,12 +13,15 @@ use ottla_protocol::messages::{
 };
 use uuid::Uuid;
 
-use crate::fetch::read;
+use crate::fetch::{fetch, part, read};
 use crate::quotas::{CLIENT, alter};
 use crate::support::{CLUSTER, Client, LONG_WAIT_MS, Server, batch, frame, produce, wait_until};
 
 /// Keeps the follower unfenced and in the ISR for the whole test.
 const SETTINGS: &str = "broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n";
+
+/// The rack of the brokers that a test plays. The node has none.
+const RACK: &str = "b";
 
 /// Registers a broker with the controller, and returns the heartbeat that unfences it.
 pub(crate) fn register(
@@ -37,7 +40,7 @@ pub(crate) fn register(
             security_protocol: 0,
         }],
         features: features::registered(),
-        rack: None,
+        rack: Some(RACK.into()),
         log_dirs: vec![Uuid::new_v4()],
         ..Default::default()
     };
@@ -80,14 +83,27 @@ impl Follower {
         (session_id, session_epoch): (i32, i32),
         max_wait_ms: i32,
     ) -> FetchResponse {
+        let request = self.request(offset, (session_id, session_epoch), max_wait_ms);
+        let response = self.client.call(17, &request);
+        assert_eq!(response.error_code, 0, "{response:?}");
+        response
+    }
+
+    fn request(
+        &self,
+        offset: i64,
+        (session_id, session_epoch): (i32, i32),
+        max_wait_ms: i32,
+    ) -> FetchRequest {
         let partition = FetchPartition {
             fetch_offset: offset,
+            log_start_offset: 0,
             partition_max_bytes: 1 << 20,
             replica_directory_id: Uuid::new_v4(),
             ..Default::default()
         };
         let topic = FetchTopic { topic_id: self.topic, partitions: vec![partition], ..Default::default() };
-        let request = FetchRequest {
+        FetchRequest {
             replica_state: ReplicaState { replica_id: Self::ID, replica_epoch: self.epoch },
             max_wait_ms,
             min_bytes: 1,
@@ -96,10 +112,7 @@ impl Follower {
             session_epoch,
             topics: vec![topic],
             ..Default::default()
-        };
-        let response = self.client.call(17, &request);
-        assert_eq!(response.error_code, 0, "{response:?}");
-        response
+        }
     }
 
     /// Fetches from `offset` without a session, which acknowledges the records before it.
@@ -153,6 +166,32 @@ fn follower_gets_a_new_high_watermark_without_records() {
     assert_eq!(second.responses[0].partitions[0].high_watermark, 1);
     let (_, response) = producer.receive::<ProduceRequest>(11);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+}
+
+#[test]
+fn follower_that_serves_consumers_gets_the_high_watermark_before_the_next_records() {
+    let selector = "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
+    let server = Server::with(&format!("{SETTINGS}{selector}"));
+    let mut follower = Follower::of(&server, "t");
+    let mut producer = server.client();
+    let session = follower.call(0, (0, 0), 0).session_id;
+    let consumer = FetchRequest { rack_id: RACK.into(), ..fetch(&[part("t", 0, 0)]) };
+    let redirected = server.client().call(12, &consumer);
+    assert_eq!(redirected.responses[0].partitions[0].preferred_read_replica, Follower::ID);
+    producer.send(11, &produce("t", 0, -1, batch(&["a"])));
+    // If the response waited for records, it would carry those of the next request in most rounds.
+    for round in 0..50 {
+        let (offset, epoch) = (i64::from(round), 2 * round + 1);
+        let records = follower.call(offset, (session, epoch), LONG_WAIT_MS);
+        assert_eq!(read(&records.responses[0].partitions[0]), ["a"]);
+        let acknowledgement = follower.request(offset + 1, (session, epoch + 1), LONG_WAIT_MS);
+        follower.client.send(17, &acknowledgement);
+        producer.receive::<ProduceRequest>(11);
+        producer.send(11, &produce("t", 0, -1, batch(&["a"])));
+        let (_, response) = follower.client.receive::<FetchRequest>(17);
+        let part = &response.responses[0].partitions[0];
+        assert_eq!((part.high_watermark, read(part).len()), (offset + 1, 0), "round {round}");
+    }
 }
 
 #[test]
