@@ -41,12 +41,20 @@ impl DescriptorLimit {
     /// Returns a job that gives a quarter of the borrowed descriptors back for good, if a new connection with this descriptor
     /// shows that they will soon be needed. The job may block.
     pub(crate) fn reclaim(self, descriptor: i32) -> Option<impl FnOnce() + Send + use<>> {
-        let is_needed = u64::from(descriptor.unsigned_abs()) >= self.0 / 8 * 5;
-        let cache = is_needed.then(|| BORROWER.lock().upgrade())??;
+        let used = u64::from(descriptor.unsigned_abs());
+        let cache = (used >= self.0 / 8).then(|| BORROWER.lock().upgrade())??;
+        if !self.is_short(used, cache.extra_files(), cache.open_files()) {
+            return None;
+        }
         // Connections that arrive before the job has run choose the same number.
         let (extra, step) = (cache.extra_files(), self.cached_files().div_ceil(2));
         (extra > 0)
             .then_some(move || cache.set_extra_files(extra.saturating_sub(step).min(cache.extra_files())))
+    }
+
+    /// Returns whether descriptors run short once a cache that holds `open` files has grown to its full size.
+    fn is_short(self, used: u64, extra: usize, open: usize) -> bool {
+        used + (self.cached_files() + extra).saturating_sub(open) as u64 >= self.0 / 8 * 5
     }
 
     /// How many log files may be open besides the borrowed ones, including those that unsent responses refer to.
@@ -77,5 +85,13 @@ mod tests {
             assert!(of.open_files() < free(false), "{limit}");
             assert!(free(false) as u64 <= limit / 4);
         }
+    }
+
+    #[test]
+    fn connections_take_descriptors_back_before_the_cache_has_used_them() {
+        let limit = DescriptorLimit(1_024);
+        let extra = 2 * limit.cached_files();
+        assert!(!limit.is_short(100, extra, 0) && !limit.is_short(610, extra, 510));
+        assert!(limit.is_short(540, extra, 0) && limit.is_short(650, extra, 510));
     }
 }
