@@ -20,8 +20,8 @@ use ottla_protocol::messages::{
 use ottla_protocol::metadata_records::MetadataRecord;
 
 use crate::decide::{
-    AclIndex, Bootstrap, ConfigRules, Decision, MAX_RECORDS_PER_BATCH, MOVE_LEADER_ELECTION, Record,
-    RegistrationContext, Sessions, Settings, View, activation,
+    AclIndex, Bootstrap, ConfigRules, Decision, MAX_RECORDS_PER_BATCH, Record, RegistrationContext, Sessions,
+    Settings, View, activation,
 };
 use crate::delta::{Changes, LoadError, replay};
 use crate::error::MetadataError;
@@ -348,29 +348,15 @@ impl Controller {
         view.fence_lost_broker(sessions, id, epoch)
     }
 
-    /// Active: handles ElectLeaders. A log directory that gave up leadership because its disk is full is
-    /// remembered until the broker reports free space.
+    /// Active: handles ElectLeaders.
     pub fn elect_leaders(&mut self, request: &ElectLeadersRequest) -> Decision<ElectLeadersResponse> {
-        let (view, sessions, _) = self.active();
-        if request.election_type == MOVE_LEADER_ELECTION {
-            for topic in request.topic_partitions.iter().flatten() {
-                let partitions = topic.partitions.iter();
-                let named = partitions.filter_map(|index| view.image.partition(&topic.topic, *index));
-                for partition in named {
-                    if let Some(directory) = view.cordoned_dir_of_leader(partition) {
-                        sessions.mark_full(partition.leader, directory);
-                    }
-                }
-            }
-        }
-        view.elect_leaders(request)
+        self.active().0.elect_leaders(request)
     }
 
-    /// Active: runs preferred leader election, skipping replicas on full disks. The reply is true if the pass
+    /// Active: runs preferred leader election, skipping replicas in cordoned log directories. The reply is true if the pass
     /// reached its limit and should be repeated immediately.
     pub fn balance_leaders(&mut self) -> Decision<bool> {
-        let (view, sessions, _) = self.active();
-        view.balance_leaders_except(|broker, directory| sessions.is_full(broker, directory))
+        self.active().0.balance_leaders()
     }
 
     /// Active: fences at most one broker whose session has expired. Call it again immediately while the reply

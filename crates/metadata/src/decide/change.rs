@@ -196,8 +196,11 @@ impl<'a> ChangeBuilder<'a> {
         let clean = |leader| Elected { leader, unclean: false };
         let current = self.partition.leader;
         let preferred = self.replicas.first().copied();
+        // A replica on a full or stalled disk stays in the ISR for a while. As leader, it would make the others truncate the
+        // `acks=1` records that it could not write.
         if self.election == Election::Preferred
-            && let Some(leader) = preferred.filter(|&leader| self.is_clean_leader(leader))
+            && let Some(leader) =
+                preferred.filter(|&leader| self.is_clean_leader(leader) && self.is_uncordoned(leader))
         {
             return clean(leader);
         }
@@ -211,7 +214,8 @@ impl<'a> ChangeBuilder<'a> {
         if self.is_clean_leader(current) {
             return clean(current);
         }
-        if let Some(&leader) = self.replicas.iter().find(|&&replica| self.is_clean_leader(replica)) {
+        let candidates = self.replicas.iter().copied().filter(|&replica| self.is_clean_leader(replica));
+        if let Some(leader) = candidates.min_by_key(|&replica| !self.is_uncordoned(replica)) {
             return clean(leader);
         }
         if let Some(leader) = self.last_known_leader() {

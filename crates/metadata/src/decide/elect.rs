@@ -130,7 +130,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns the log directory of a partition's leader, if that broker has reported it as cordoned.
-    pub(crate) fn cordoned_dir_of_leader(&self, partition: &Partition) -> Option<Uuid> {
+    fn cordoned_dir_of_leader(&self, partition: &Partition) -> Option<Uuid> {
         let cordoned = self.image.broker(partition.leader)?.cordoned.as_ref()?;
         partition.directory(partition.leader).filter(|dir| cordoned.contains(dir))
     }
@@ -182,23 +182,12 @@ impl<'a> View<'a> {
     /// Runs preferred leader election (`auto.leader.rebalance.enable`). The reply is true if the pass reached
     /// its limit and should be repeated immediately.
     pub fn balance_leaders(&self) -> Decision<bool> {
-        self.balance_leaders_except(|_, _| false)
-    }
-
-    /// Like `balance_leaders`, but skips preferred replicas whose log directory `is_full`.
-    pub(crate) fn balance_leaders_except(&self, is_full: impl Fn(i32, Uuid) -> bool) -> Decision<bool> {
         let build = |(topic, index, partition): (_, i32, &Partition)| {
             let topic: &Topic = topic;
             ChangeBuilder::new(*self, topic, index, partition).election(Election::Preferred).build()
         };
-        let has_free_space = |partition: &Partition| {
-            let preferred = partition.replicas.first().copied();
-            !preferred.is_some_and(|id| partition.directory(id).is_some_and(|dir| is_full(id, dir)))
-        };
-        let imbalanced = self
-            .image
-            .partitions()
-            .filter(|(_, _, partition)| !partition.has_preferred_leader() && has_free_space(partition));
+        let imbalanced =
+            self.image.partitions().filter(|(_, _, partition)| !partition.has_preferred_leader());
         let imbalanced = imbalanced.map(|(topic, index, partition)| (&**topic, index, partition));
         let max = self.settings.max_elections_per_pass;
         let records: Vec<Record> = imbalanced.filter_map(build).take(max).collect();

@@ -61,8 +61,7 @@ pub struct Sessions {
     suspect: BTreeSet<(i32, i64)>,
     /// Dead sessions, which are only waiting to expire. A heartbeat revives them.
     dead: BTreeSet<(i32, i64)>,
-    /// Log directories that gave up leadership because their disk is full. A heartbeat alone cannot
-    /// distinguish them from directories that an operator cordoned, which keep their leaders.
+    /// The log directories that the last heartbeats reported as cordoned.
     full: BTreeSet<(i32, Uuid)>,
 }
 
@@ -184,17 +183,13 @@ impl Sessions {
         self.full.retain(|(broker, _)| *broker != id);
     }
 
-    /// Records that a broker gave up leadership because this log directory is full.
-    pub(crate) fn mark_full(&mut self, id: i32, directory: Uuid) {
-        self.full.insert((id, directory));
-    }
-
-    /// Takes the cordoned directories from a heartbeat. All others have free space again.
+    /// Takes the cordoned directories from a heartbeat.
     pub(super) fn cordoned(&mut self, id: i32, cordoned: &[Uuid]) {
-        self.full.retain(|(broker, directory)| *broker != id || cordoned.contains(directory));
+        self.full.retain(|(broker, _)| *broker != id);
+        self.full.extend(cordoned.iter().map(|directory| (id, *directory)));
     }
 
-    /// Returns whether this log directory gave up leadership because it was full, and still is.
+    /// Returns whether the broker reports this log directory as full, stalled or cordoned.
     pub fn is_full(&self, id: i32, directory: Uuid) -> bool {
         self.full.contains(&(id, directory))
     }

@@ -298,11 +298,25 @@ fn a_leader_comes_back_to_a_disk_once_it_has_room() {
     assert_eq!(balanced(&mut cluster), Some(2), "it would leave again");
     cordon(&mut cluster, false);
     assert_eq!(balanced(&mut cluster), Some(1), "there is room");
-    // Cordoning a directory only keeps new replicas off it.
+    // The directory fills up while it leads nothing.
     cluster.expire_except(&[2]);
     cordon(&mut cluster, true);
     assert_eq!(alter(&mut cluster, "t", &[2, 1]).isr, [2, 1]);
-    assert_eq!(balanced(&mut cluster), Some(1));
+    assert_eq!(balanced(&mut cluster), Some(2));
+    assert_eq!(elect(&mut cluster, 0, "t"), ErrorCode::PreferredLeaderNotAvailable.code());
+    cluster.check();
+}
+
+#[test]
+fn a_failed_leader_is_succeeded_by_a_replica_that_can_write() {
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
+    cluster.create_on("t", &[&[1, 2, 3]], &[]);
+    let cordoned_log_dirs = Some(cluster.image().broker(2).unwrap().directories.to_vec());
+    cluster.heartbeat(&BrokerHeartbeatRequest { cordoned_log_dirs, ..cluster.heartbeat_request(2) });
+    cluster.expire_except(&[2, 3]);
+    assert_eq!(cluster.state("t").0, Some(3));
+    cluster.expire_except(&[2]);
+    assert_eq!(cluster.state("t").0, Some(2));
     cluster.check();
 }
 
