@@ -1,5 +1,6 @@
 //! The [`Node`] type: assembles a node's components, starts them in order and stops them.
 
+mod check;
 mod parts;
 
 use std::net::{SocketAddr, TcpListener};
@@ -70,6 +71,16 @@ impl Node {
     /// by log recovery.
     pub fn start(config: NodeConfig) -> Result<Arc<Node>, StartError> {
         Node::start_unless(config, Arc::default(), |_| ())
+    }
+
+    /// Runs the validation of [`Node::start`] on the directories, listeners and security settings. It changes nothing and
+    /// locks no directory, so another program may still be serving them. It contacts no other node and no remote store.
+    ///
+    /// # Errors
+    /// Every [`StartError`] that was found. A directory that the node would take offline counts as one.
+    pub fn check(config: &NodeConfig) -> Result<(), Vec<StartError>> {
+        let errors = check::errors(config);
+        if errors.is_empty() { Ok(()) } else { Err(errors) }
     }
 
     /// Like [`Node::start_unless`], but uses sockets that are already listening, each paired with its

@@ -3,6 +3,7 @@
 mod addresses;
 mod daemon;
 mod dev;
+mod doctor;
 mod launcher;
 mod logging;
 mod notify;
@@ -31,7 +32,7 @@ usage: ottla COMMAND [ARGUMENTS]
       [--secure] [--tiered] [--ready json] [--until-eof] [--override property=value]*
                                                     run a local development cluster in ./ottla-data
   status, health [-b HOST:PORT,...] [-o json]       show cluster status; report health as an exit status
-  doctor [-b ...] | doctor --before-move FILE       diagnose a cluster; check an Apache Kafka node before migration
+  doctor [-b ...] | doctor --before-move [FILE]     diagnose a cluster; check Apache Kafka before a migration
   debug bundle [-b ...] [--config FILE]             collect a support archive, without secrets
   topic list | describe | create | delete | grow | set | set-rf
   group list | describe | members | reset | delete
@@ -73,6 +74,7 @@ fn main() -> ExitCode {
 fn run(name: &str, args: &[OsString]) -> Option<ExitCode> {
     Some(match name.strip_suffix(".sh").unwrap_or(name) {
         "dev" => dev::run(args),
+        "doctor" => doctor::run(args),
         "kafka-server-start" | "server-start" | "kafka.Kafka" => start::run(args),
         "strimzi-start" => strimzi::run(args),
         "version" | "--version" | "-V" => {

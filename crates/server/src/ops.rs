@@ -103,6 +103,13 @@ impl Port {
         Ok(Port { bound, names, view: Arc::new(view) })
     }
 
+    /// Checks that [`Port::bind`] would find the configured address on this machine. Its port may still be in use.
+    pub(crate) fn check(config: &NodeConfig) -> Result<(), String> {
+        let OpsListener::At(at) = &config.ops_listener else { return Ok(()) };
+        let bound = std::net::TcpListener::bind((at.host.as_str(), 0));
+        bound.map(drop).map_err(|error| format!("ottla.ops.listener={at}: {error}"))
+    }
+
     /// Starts serving. Attach the node later with [`Port::node_attacher`]. If the thread cannot be started, logs a
     /// warning, and the node runs without the port.
     pub(crate) fn serve(&mut self) -> Option<Ops> {

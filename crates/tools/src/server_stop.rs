@@ -5,7 +5,7 @@
 
 use std::ffi::OsString;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -59,9 +59,12 @@ pub fn run(args: &[OsString]) -> ExitCode {
     code
 }
 
-struct Server {
+pub(crate) struct Server {
     pid: Pid,
     file: Option<PathBuf>,
+    /// The arguments before the main class.
+    pub(crate) jvm_options: Vec<String>,
+    pub(crate) overrides: Vec<(String, String)>,
     /// The configuration file with the command-line overrides, if the file is still readable.
     config: Option<Properties>,
 }
@@ -92,6 +95,12 @@ impl Server {
     }
 }
 
+/// Finds the server that was started with this configuration file.
+pub(crate) fn server_of(file: &Path) -> Option<Server> {
+    let file = file.canonicalize().ok()?;
+    servers().into_iter().find(|server| server.file.as_ref().is_some_and(|it| it.canonicalize().is_ok_and(|it| it == file)))
+}
+
 /// Finds every process with the argument `kafka.Kafka`, including Apache Kafka's.
 fn servers() -> Vec<Server> {
     let mut servers = Vec::new();
@@ -119,7 +128,7 @@ fn servers() -> Vec<Server> {
         if let Some(config) = &mut config {
             overrides.iter().for_each(|(key, value): &(String, String)| config.push(key, value));
         }
-        servers.push(Server { pid, file, config });
+        servers.push(Server { pid, file, jvm_options: words[..at].to_vec(), overrides, config });
     }
     servers
 }

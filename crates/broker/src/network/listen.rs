@@ -66,6 +66,17 @@ pub(super) fn bind_listener(
     wanted: &ottla_config::Listener,
 ) -> Result<BoundListener, StartError> {
     let security = ListenerSecurity::of(config, wanted)?;
+    let (socket, address) = bind_socket(config, wanted)?;
+    Ok(BoundListener { listener_name: wanted.name.as_str().into(), listener: kind(config, wanted), security, socket, address })
+}
+
+/// Checks that a listener's address belongs to this machine, and with `must_be_free` that its port is not in use.
+pub(crate) fn check_address(config: &NodeConfig, wanted: &ottla_config::Listener, must_be_free: bool) -> Result<(), StartError> {
+    let port = if must_be_free { wanted.port } else { 0 };
+    bind_socket(config, &ottla_config::Listener { port, ..wanted.clone() }).map(drop)
+}
+
+fn bind_socket(config: &NodeConfig, wanted: &ottla_config::Listener) -> Result<(std::net::TcpListener, SocketAddr), StartError> {
     let mut addresses = addresses(wanted)?.into_iter().peekable();
     // An IPv4 and an IPv6 listener may have the same port (KIP-797).
     let shares_port = config
@@ -76,15 +87,7 @@ pub(super) fn bind_listener(
     let dual_stack = !shares_port && SystemProperties::read(&|name| std::env::var(name).ok()).is_dual_stack();
     while let Some(address) = addresses.next() {
         match ottla_platform::listen(address, backlog(config), dual_stack) {
-            Ok((socket, address)) => {
-                return Ok(BoundListener {
-                    listener_name: wanted.name.as_str().into(),
-                    listener: kind(config, wanted),
-                    security,
-                    socket,
-                    address,
-                });
-            }
+            Ok(bound) => return Ok(bound),
             // Fall back to IPv4 on a machine without IPv6. A port that is in use fails immediately.
             Err(source) if source.kind() != io::ErrorKind::AddrInUse && addresses.peek().is_some() => {}
             Err(source) => return Err(StartError::Bind { listener: wanted.name.clone(), address, source }),

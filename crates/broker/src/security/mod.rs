@@ -191,6 +191,15 @@ impl ListenerSecurity {
         Ok(Some(Arc::new(ListenerSecurity { listener: listener.clone(), current })))
     }
 
+    /// Runs the validation of [`ListenerSecurity::of`], and starts nothing.
+    pub(crate) fn validate(config: &NodeConfig, listener: &Listener) -> Result<(), StartError> {
+        if listener.protocol == SecurityProtocol::Plaintext {
+            return Ok(());
+        }
+        SecurityConfig::of(config, listener)?;
+        ListenerConfig::of(config, listener).check_stores()
+    }
+
     /// Validates `config` as a replacement for the listener's configuration, without applying it.
     pub(crate) fn check(&self, config: &NodeConfig) -> Result<(), StartError> {
         self.replacement(config).map(drop)

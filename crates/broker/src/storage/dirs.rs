@@ -338,12 +338,38 @@ impl Dirs {
 /// As in Apache Kafka, an unreadable directory is skipped unless it is the last one or holds the metadata
 /// log.
 pub(crate) fn open(config: &NodeConfig) -> Result<Dirs, StartError> {
+    load(config, true)
+}
+
+/// Like [`open`], but neither locks nor writes.
+pub(crate) fn inspect(config: &NodeConfig) -> Result<Dirs, StartError> {
+    load(config, false)
+}
+
+/// Checks that this process may write a log directory and its entries.
+pub(crate) fn check_access(dir: &Path) -> Result<(), StartError> {
+    use rustix::fs::{Access, access};
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    for path in std::iter::once(dir.to_owned()).chain(entries).filter(|path| !path.ends_with("lost+found")) {
+        match access(&path, Access::READ_OK | Access::WRITE_OK) {
+            // A running node renames and deletes entries.
+            Ok(()) | Err(rustix::io::Errno::NOENT) => {}
+            Err(error) => {
+                let why = format!("cannot be written: {error}\n    next: run Ottla as the user that owns the log directories");
+                return Err(StartError::Storage { path, why });
+            }
+        }
+    }
+    Ok(())
+}
+
+fn load(config: &NodeConfig, is_owner: bool) -> Result<Dirs, StartError> {
     let is_synced = config.settings().boolean("ottla.disk.sync");
     let disk: Arc<dyn Disk> = if is_synced { Arc::new(RealDisk) } else { Arc::new(UnsyncedDisk) };
     let limit = DescriptorLimit::current();
     let handles = limit.file_cache();
     let open_files = OpenFiles::new(limit.open_files(), handles.clone());
-    let options = DirOptions { disk, handles, ..DirOptions::default() };
+    let options = DirOptions { disk, handles, lock: is_owner, ..DirOptions::default() };
     let metadata_path = Path::new(&config.dirs.metadata);
     let data: Vec<&Path> = config.dirs.data.iter().map(Path::new).collect();
     let Ensemble { cluster_id, readable, without_id, mut failed } =
@@ -397,7 +423,7 @@ pub(crate) fn open(config: &NodeConfig) -> Result<Dirs, StartError> {
     let (metadata_dir_id, metadata, metadata_clean) =
         metadata.expect("DIRS-1 the metadata's directory is one of the readable ones");
     no_metadata_elsewhere(&all, &metadata)?;
-    for (path, properties) in without_id {
+    for (path, properties) in without_id.into_iter().filter(|_| is_owner) {
         let found = all.iter().map(|dir| dir.log()).find(|log| log.path() == path);
         let log = found.unwrap_or(&metadata);
         if log.path() == path {

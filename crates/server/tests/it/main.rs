@@ -1,5 +1,6 @@
 //! The crate's integration tests. They are one executable, because each executable is linked separately.
 
+mod before_move;
 mod commands;
 mod dashboards;
 mod dev_for_programs;

@@ -38,7 +38,7 @@ pub fn find(name: &str) -> Option<Tool> {
         "config" => |args| run("config", args, config::run),
         "consume" => |args| run("consume", args, cat::consume),
         "debug" => |args| run("debug", args, debug::run),
-        "doctor" => |args| run("doctor", args, doctor::run),
+        "doctor" => |args| run("doctor", args, |arguments| doctor::run(arguments, None)),
         "group" => |args| run("group", args, group::run),
         "health" => |args| run("health", args, status::health),
         "man" => |args| run("man", args, handbook::man),
@@ -52,6 +52,16 @@ pub fn find(name: &str) -> Option<Tool> {
         _ => return None,
     };
     Some(tool)
+}
+
+/// Returns the messages of the errors that would stop a node's start. It gets the configuration and the name of its file.
+pub type StartCheck = fn(&ottla_config::NodeConfig, &str) -> Vec<String>;
+
+/// Runs `ottla doctor` in a program that can also start a node. Only then does `--before-move FILE` check everything.
+#[must_use]
+pub fn doctor_with(args: &[OsString], start_check: StartCheck) -> ExitCode {
+    ottla_cli::runtime::elsewhere::use_jvm_trust_store();
+    parse("doctor", args).map_or_else(|code| code, |arguments| doctor::run(arguments, Some(start_check)))
 }
 
 /// Succeeds without doing anything, so that scripts and tutorials written before Kafka 4, which start

@@ -1,49 +1,120 @@
 //! `ottla doctor --before-move FILE`: a read-only check of whether an Apache Kafka node can be started as
 //! Ottla.
 
+mod jvm;
+pub(super) mod running;
+
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use ottla_cli::config_file;
+use ottla_cli::runtime::elsewhere;
+use ottla_config::keys::listener_base;
 use ottla_config::{NodeConfig, Problem};
 use ottla_log::MetaProperties;
 use ottla_log::fs::RealDisk;
 use ottla_metadata::features::FeatureSet;
 use ottla_metadata::image::{ConfigResource, Image};
-use ottla_metadata::{Delta, decode_supported};
+use ottla_metadata::{Delta, MetadataVersion, decode_supported};
 use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_quorum::{format, survey};
 
-use super::Findings;
-use crate::native::tier;
+use super::{Findings, Severity};
+use crate::native::{StartCheck, tier};
+use crate::server_stop;
 
-pub(super) fn check(file: &Path) -> Result<Findings, String> {
+/// The values of `ZkMigrationStateRecord` while the controllers still write to ZooKeeper.
+const ZOOKEEPER_IN_USE: [i8; 2] = [1, 2];
+
+/// The keys without effect whose purpose is to restrict or replace the JVM's cryptography.
+const PROTECTIVE_KEYS: [&str; 3] = ["security.providers", "ssl.provider", "ssl.trustmanager.algorithm"];
+
+pub(super) fn check(file: &Path, start_check: Option<StartCheck>) -> Result<Findings, String> {
     let shown = file.display().to_string();
     let mut findings = Findings::default();
-    match config_file::read(file, &[]).map_err(|error| error.to_string())? {
-        Ok(mut loaded) => {
-            if loaded.unserved.is_empty() {
-                loaded.unserved.extend(tier::store_problem(&loaded.config));
-            }
-            check_config_file(&mut findings, &shown, &loaded.unserved, &loaded.warnings);
-            if loaded.unserved.is_empty() {
-                super::tier::test_store(&mut findings, &loaded.config)?;
-            }
-            directories(&mut findings, &loaded.config);
+    let running = server_stop::server_of(file);
+    let overrides = running.as_ref().map_or(&[][..], |server| &server.overrides);
+    if !overrides.is_empty() {
+        let keys: Vec<String> = overrides.iter().map(|(key, _)| key.clone()).collect();
+        findings.warn(format_args!("start Ottla with the same --override options as the running node: {}", abbreviate(&keys)));
+    }
+    let mut loaded = match config_file::read(file, overrides).map_err(|error| error.to_string())? {
+        Ok(loaded) => loaded,
+        Err(problems) => {
+            check_config_file(&mut findings, &shown, &problems.errors, &problems.warnings);
+            return Ok(findings);
         }
-        Err(problems) => check_config_file(&mut findings, &shown, &problems.errors, &problems.warnings),
+    };
+    if loaded.unserved.is_empty() {
+        loaded.unserved.extend(tier::store_problem(&loaded.config));
+    }
+    check_config_file(&mut findings, &shown, &loaded.unserved, &loaded.warnings);
+    if let Some(server) = &running {
+        jvm::check(&mut findings, &server.jvm_options, &elsewhere::system_properties());
+    }
+    if loaded.unserved.is_empty() {
+        super::tier::test_store(&mut findings, &loaded.config)?;
+    }
+    let image = directories(&mut findings, &loaded.config);
+    let effective = image.map(|image| dynamic_settings(&mut findings, &loaded.config, &image));
+    // The validation of the start would repeat the errors above in other words.
+    if findings.count(Severity::Blocking) == 0 {
+        match start_check {
+            Some(start_check) => {
+                let mut errors = start_check(&loaded.config, &shown);
+                // A node starts with its file, and then applies the dynamic settings.
+                if let Some(effective) = effective.filter(|it| errors.is_empty() && it.settings() != loaded.config.settings()) {
+                    errors = start_check(&effective, "the dynamic configuration");
+                }
+                if errors.is_empty() {
+                    findings.good("the directories, listeners and security settings pass the validation of the start");
+                }
+                errors.iter().for_each(|error| findings.block(error.replace('\n', "\n    ")));
+            }
+            None => findings.warn("this program cannot start a node, so the listeners' addresses and security were not checked"),
+        }
     }
     Ok(findings)
 }
 
 fn check_config_file(findings: &mut Findings, shown: &str, errors: &[Problem], warnings: &[Problem]) {
     errors.iter().for_each(|error| findings.block(error));
-    warnings.iter().for_each(|warning| findings.warn(warning));
-    if errors.is_empty() {
+    for warning in warnings {
+        match weakens_protection(warning) {
+            true => findings.block(format_args!("{warning}\n        next: remove the key if Ottla's own TLS meets your requirements")),
+            false => findings.warn(warning),
+        }
+    }
+    if findings.count(Severity::Blocking) == 0 {
         findings.good(format_args!("{shown}: every key is supported or has no effect"));
     }
 }
 
-fn directories(findings: &mut Findings, config: &NodeConfig) {
+/// Returns whether a warning is about an ignored key that protected the node.
+fn weakens_protection(warning: &Problem) -> bool {
+    warning.key.as_deref().is_some_and(|key| PROTECTIVE_KEYS.contains(&listener_base(key).unwrap_or(key)))
+}
+
+/// Applies the dynamic broker settings, and reports those that the node would ignore.
+fn dynamic_settings(findings: &mut Findings, config: &NodeConfig, image: &Image) -> NodeConfig {
+    let values = |resource| image.configs.of(&resource).map(|values| (**values).clone()).unwrap_or_default();
+    let (cluster, own) = (values(ConfigResource::cluster()), values(ConfigResource::broker(config.node_id)));
+    let (effective, ignored) = config.with_dynamic(&cluster, &own);
+    for problem in ignored {
+        findings.block(format_args!(
+            "a dynamic broker setting would be ignored: {problem}\n        next: change or delete it with kafka-configs.sh"
+        ));
+    }
+    effective
+}
+
+/// Reports the settings of a topic or broker whose meaning changes.
+fn check_stored_settings(findings: &mut Findings, owner: &str, is_topic: bool, settings: &BTreeMap<String, String>, version: MetadataVersion) {
+    todo!()
+}
+
+/// Checks the log directories, and returns the metadata if it could be read.
+fn directories(findings: &mut Findings, config: &NodeConfig) -> Option<Image> {
     let mut all = true;
     for dir in config.dirs.all() {
         let path = Path::new(dir);
@@ -77,19 +148,20 @@ fn directories(findings: &mut Findings, config: &NodeConfig) {
             ));
         }
     }
-    if all {
-        metadata(findings, config);
-    }
+    all.then(|| metadata(findings, config)).flatten()
 }
 
 /// Replays the metadata log, as startup would.
-fn metadata(findings: &mut Findings, config: &NodeConfig) {
+fn metadata(findings: &mut Findings, config: &NodeConfig) -> Option<Image> {
     let dir = Path::new(&config.dirs.metadata);
     let feature_set = FeatureSet::of(config.settings().boolean("unstable.feature.versions.enable"));
     let mut delta = Delta::new(Image::default());
-    let mut replay_error = None;
+    let (mut replay_error, mut uses_zookeeper) = (None, false);
     let mut record = |value: &bytes::Bytes| {
         let record = decode_supported(feature_set, value).map_err(|error| error.to_string())?;
+        if let MetadataRecord::ZkMigrationStateRecord(state) = &record {
+            uses_zookeeper = ZOOKEEPER_IN_USE.contains(&state.zk_migration_state);
+        }
         let transaction = matches!(
             record,
             MetadataRecord::BeginTransactionRecord(_)
@@ -110,10 +182,18 @@ fn metadata(findings: &mut Findings, config: &NodeConfig) {
         }
     };
     if let Err(error) = survey(&RealDisk, dir, &mut record, &mut level) {
-        return findings.block(error);
+        findings.block(error);
+        return None;
     }
     if let Err(why) = check_bootstrap_metadata(dir, feature_set) {
-        return findings.block(why);
+        findings.block(why);
+        return None;
+    }
+    if uses_zookeeper {
+        findings.block(
+            "the cluster is still migrating from ZooKeeper, which Ottla cannot write to\n        next: finalize that migration \
+             with Apache Kafka first: remove zookeeper.metadata.migration.enable, and restart each controller",
+        );
     }
     if let Some(replay_error) = replay_error {
         findings.warn(format_args!("a metadata record is inconsistent with earlier records: {replay_error}"));
@@ -125,6 +205,7 @@ fn metadata(findings: &mut Findings, config: &NodeConfig) {
         image.topics.len()
     ));
     check_topics(findings, image, config);
+    Some(image.clone())
 }
 
 /// Checks the bootstrap metadata that formatting wrote for the first leader. Every startup reads it.
@@ -186,7 +267,6 @@ mod tests {
     use std::ffi::OsString;
     use std::path::PathBuf;
 
-    use super::super::Severity;
     use super::*;
 
     fn formatted(extra: &str) -> (tempfile::TempDir, PathBuf) {
@@ -249,7 +329,7 @@ mod tests {
         let (_dir, file) = formatted("");
         append(&file, &topic("kept-small"));
         let before = std::fs::read_dir(file.with_file_name("data")).unwrap().count();
-        let findings = check(&file).unwrap();
+        let findings = check(&file, None).unwrap();
         let text = findings.lines(false).join("\n");
         assert_eq!(findings.count(Severity::Blocking), 0, "{text}");
         for word in ["only replica of a partition is on this node", "did not stop cleanly", "1 topics"] {
@@ -272,7 +352,7 @@ mod tests {
         );
         for (line, blocking) in [("", 0), ("rsm.config.segment.format=iceberg", 1)] {
             std::fs::write(&file, format!("{plugin}{line}")).unwrap();
-            let findings = check(&file).unwrap();
+            let findings = check(&file, None).unwrap();
             assert_eq!(findings.count(Severity::Blocking), blocking, "{:?}", findings.lines(false));
         }
     }
@@ -281,7 +361,7 @@ mod tests {
     fn reports_blocking_problems() {
         let (_dir, file) = formatted("");
         append(&file, &[vec![1, 99, 0, 0]]);
-        let findings = check(&file).unwrap();
+        let findings = check(&file, None).unwrap();
         assert_eq!(findings.count(Severity::Blocking), 1);
         let text = findings.lines(false).join("\n");
         assert!(text.contains("error   ") && text.contains("offset 0") && text.contains("99"), "{text}");
@@ -291,8 +371,19 @@ mod tests {
         let level = MetadataRecord::from(level).encode_framed(0).unwrap().into();
         let disk: std::sync::Arc<dyn ottla_log::fs::Disk> = std::sync::Arc::new(RealDisk);
         format::write_bootstrap(&disk, &file.with_file_name("data"), &[level], 5).unwrap();
-        let text = check(&file).unwrap().lines(false).join("\n");
+        let text = check(&file, None).unwrap().lines(false).join("\n");
         assert!(text.contains("error   ") && text.contains("level 34 is not supported"), "{text}");
+    }
+
+    #[test]
+    fn an_unfinished_migration_from_zookeeper_blocks() {
+        use ottla_protocol::metadata_records::ZkMigrationStateRecord;
+        for (states, blocking) in [(&[2][..], 1), (&[2, 1], 1), (&[2, 1, 3], 0), (&[0], 0)] {
+            let (_dir, file) = formatted("");
+            let record = |state: &i8| MetadataRecord::from(ZkMigrationStateRecord { zk_migration_state: *state });
+            append(&file, &states.iter().map(|state| record(state).encode_framed(0).unwrap()).collect::<Vec<_>>());
+            assert_eq!(check(&file, None).unwrap().count(Severity::Blocking), blocking, "{states:?}");
+        }
     }
 
     #[test]
@@ -303,10 +394,12 @@ mod tests {
             ("principal.builder.class=com.example.Builder", "plug-in classes"),
             ("remote.log.storage.system.enable=true", "no store is configured"),
             ("ottla.tiered.url=file:///tier\nremote.log.storage.manager.class.name=a.B", "Java class"),
+            ("zookeeper.metadata.migration.enable=true", "still migrating from ZooKeeper"),
+            ("ssl.provider=BCJSSE", "ssl.provider"),
             ("num.network.threads=many", "num.network.threads"),
         ] {
             let (_dir, file) = formatted(&format!("{line}\n"));
-            let findings = check(&file).unwrap();
+            let findings = check(&file, None).unwrap();
             let stops = |text: &String| {
                 text.starts_with("error") && text.contains("server.properties:") && text.contains(word)
             };
@@ -320,7 +413,7 @@ mod tests {
             ("no.such.key=1", "unknown key"),
         ] {
             let (_dir, file) = formatted(&format!("{line}\n"));
-            let findings = check(&file).unwrap();
+            let findings = check(&file, None).unwrap();
             let known = |text: &String| text.starts_with("warning") && text.contains(word);
             assert!(findings.lines(false).iter().any(known), "{line}: {:?}", findings.lines(false));
             // The directory was not formatted.

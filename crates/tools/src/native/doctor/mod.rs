@@ -2,7 +2,7 @@
 //!
 //! * Without options, checks a running cluster from this machine.
 //! * `--config FILE` audits the security of a node's configuration.
-//! * `--before-move FILE` checks whether an Apache Kafka node can be migrated to Ottla.
+//! * `--before-move` checks whether an Apache Kafka node, or a whole cluster, can be migrated to Ottla.
 
 mod cluster;
 mod migration;
@@ -18,7 +18,7 @@ use ottla_cli::stdio::{self, Colour};
 use ottla_client::overview::Health;
 use serde::Serialize;
 
-use super::{Output, OutputFormat, block_on, end};
+use super::{Output, OutputFormat, StartCheck, block_on, end};
 use crate::json_output;
 
 /// Diagnose a cluster or a configuration; changes nothing. Exits with status 0 if there are no blocking
@@ -26,9 +26,10 @@ use crate::json_output;
 #[derive(Debug, Parser)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Arguments {
-    /// Check whether the Apache Kafka node with this server.properties can be migrated to Ottla.
-    #[arg(long, value_name = "FILE")]
-    before_move: Option<PathBuf>,
+    /// Check whether the Apache Kafka node with this server.properties can be migrated to Ottla. Without a file, check the
+    /// running cluster and print the order of its nodes.
+    #[arg(long, value_name = "FILE", num_args = 0..=1)]
+    before_move: Option<Option<PathBuf>>,
     /// Audit this server.properties for unauthenticated access, expired certificates and weak passwords, and
     /// test its store for tiered storage.
     #[arg(long, value_name = "FILE", conflicts_with = "before_move")]
@@ -36,6 +37,9 @@ pub(super) struct Arguments {
     /// Bootstrap servers, as a comma-separated list of host:port.
     #[arg(short, long, env = "OTTLA_BOOTSTRAP", default_value = "localhost:9092")]
     bootstrap: String,
+    /// Same as --bootstrap. With --before-move FILE, check the cluster as well as the node.
+    #[arg(long, value_name = "BOOTSTRAP", conflicts_with = "config")]
+    bootstrap_server: Option<String>,
     #[command(flatten)]
     output: Output,
 }
@@ -44,18 +48,28 @@ const EXAMPLES: &str = "\
 Examples:
   ottla doctor -b kafka1:9092                                       check a running cluster
   ottla doctor --config config/server.properties                    security audit of a configuration
-  ottla doctor --before-move /opt/kafka/config/server.properties    check before migrating from Apache Kafka";
+  ottla doctor --before-move --bootstrap-server kafka1:9092         check an Apache Kafka cluster, and plan its migration
+  ottla doctor --before-move /opt/kafka/config/server.properties    check one of its nodes";
+
+/// What to do for each of [`Findings::steps`].
+const EACH_STEP: &str = "\
+First run ottla doctor --before-move FILE on every node: only that check sees its files, secrets and JVM options.
+Then, for each node in this order: stop Apache Kafka, start Ottla with the same file, and repeat this command until it passes.";
 
 /// The results of the checks, in the order in which they ran.
 #[derive(Debug, Default)]
 struct Findings {
     all: Vec<Finding>,
+    /// The nodes that are left to migrate, in order.
+    steps: Vec<String>,
 }
 
 #[derive(Serialize)]
 struct Report<'a> {
     verdict: String,
     findings: &'a [Finding],
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    steps: &'a [String],
 }
 
 #[derive(Debug, Serialize)]
@@ -132,29 +146,43 @@ impl Findings {
         match form {
             OutputFormat::Text => {
                 self.lines(true).iter().for_each(|line| println!("{line}"));
+                if !self.steps.is_empty() {
+                    println!("\n{EACH_STEP}");
+                    self.steps.iter().zip(1..).for_each(|(step, number)| println!("{number:>3}. {step}"));
+                    println!();
+                }
                 println!("{verdict}");
             }
             OutputFormat::Json => {
-                println!("{}", json_output::json(&Report { verdict, findings: &self.all }));
+                println!("{}", json_output::json(&Report { verdict, findings: &self.all, steps: &self.steps }));
             }
         }
         ExitCode::from(u8::from(self.count(Severity::Blocking) > 0))
     }
 }
 
-pub(super) fn run(arguments: Arguments) -> ExitCode {
+pub(super) fn run(arguments: Arguments, start_check: Option<StartCheck>) -> ExitCode {
     let form = arguments.output.form();
     if let Some(file) = &arguments.config {
         return end(
             security::check(file).map(|findings| findings.end(form, "no blocking problems", "not safe"))
         );
     }
+    let bootstrap = arguments.bootstrap_server.as_ref().unwrap_or(&arguments.bootstrap);
     match &arguments.before_move {
         Some(file) => {
-            end(migration::check(file).map(|findings| findings.end(form, "ready to move", "not ready")))
+            let checked = file.as_ref().map(|file| migration::check(file, start_check));
+            end(checked.unwrap_or_else(|| Ok(Findings::default())).map(|mut findings| {
+                block_on(async {
+                    if file.is_none() || arguments.bootstrap_server.is_some() {
+                        migration::running::check(&mut findings, bootstrap).await;
+                    }
+                    findings.end(form, "ready to move", "not ready")
+                })
+            }))
         }
         None => block_on(async {
-            let (findings, health) = cluster::check(&arguments.bootstrap).await;
+            let (findings, health) = cluster::check(bootstrap).await;
             // Use the same terms as `ottla health` and `ottla status`.
             let good = if health == Health::Healthy { "all is well" } else { health.as_str() };
             findings.end(form, good, "unhealthy")
