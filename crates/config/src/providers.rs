@@ -1,8 +1,8 @@
 //! Config providers: resolves `${file:path:key}`, `${dir:path:key}` and `${env:NAME}` like Kafka's
-//! `ConfigTransformer` and its three built-in providers, and references to Kubernetes Secrets like Strimzi's
-//! provider. The caller supplies the I/O through [`ProviderEnvironment`].
+//! `ConfigTransformer` and its three built-in providers, and references to Kubernetes Secrets and ConfigMaps like
+//! Strimzi's providers. The caller supplies the I/O through [`ProviderEnvironment`].
 
-mod secret;
+mod kubernetes;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -38,6 +38,18 @@ pub trait ProviderEnvironment {
     ) -> io::Result<BTreeMap<String, Vec<u8>>> {
         Err(io::Error::new(io::ErrorKind::Unsupported, "this program has no access to the Kubernetes API"))
     }
+
+    /// Returns the `data` entries of a Kubernetes ConfigMap. `None` selects the pod's own namespace.
+    ///
+    /// # Errors
+    /// The ConfigMap cannot be read. By default, none can.
+    fn kubernetes_config_map(
+        &self,
+        _namespace: Option<&str>,
+        _name: &str,
+    ) -> io::Result<BTreeMap<String, Vec<u8>>> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "this program has no access to the Kubernetes API"))
+    }
 }
 
 /// A reference that cannot be resolved. It never contains a resolved value.
@@ -55,6 +67,14 @@ pub enum ResolveError {
         /// The cause.
         why: String,
     },
+    /// A Kubernetes ConfigMap cannot be read, or lacks the key.
+    #[error("cannot read the Kubernetes ConfigMap {path}: {why}")]
+    ConfigMap {
+        /// `NAMESPACE/NAME`, or only the name.
+        path: String,
+        /// The cause.
+        why: String,
+    },
 }
 
 /// An invalid provider declaration or an unresolvable reference. It never contains a resolved value.
@@ -62,7 +82,7 @@ pub enum ResolveError {
 pub enum ProviderError {
     /// A custom provider class, which cannot be loaded.
     #[error(
-        "{key}={class} is a Java class, which cannot run here: FileConfigProvider, DirectoryConfigProvider and EnvVarConfigProvider of org.apache.kafka.common.config.provider are known, and io.strimzi.kafka.KubernetesSecretConfigProvider"
+        "{key}={class} is a Java class, which cannot run here: FileConfigProvider, DirectoryConfigProvider and EnvVarConfigProvider of org.apache.kafka.common.config.provider are known, and KubernetesSecretConfigProvider and KubernetesConfigMapConfigProvider of io.strimzi.kafka"
     )]
     Class {
         /// The key that names it.
@@ -120,14 +140,16 @@ enum Kind {
     Directory,
     Environment,
     KubernetesSecret,
+    KubernetesConfigMap,
 }
 
 /// The providers by the names of their classes.
-const CLASSES: [(&str, Kind); 4] = [
+const CLASSES: [(&str, Kind); 5] = [
     ("org.apache.kafka.common.config.provider.FileConfigProvider", Kind::File),
     ("org.apache.kafka.common.config.provider.DirectoryConfigProvider", Kind::Directory),
     ("org.apache.kafka.common.config.provider.EnvVarConfigProvider", Kind::Environment),
     ("io.strimzi.kafka.KubernetesSecretConfigProvider", Kind::KubernetesSecret),
+    ("io.strimzi.kafka.KubernetesConfigMapConfigProvider", Kind::KubernetesConfigMap),
 ];
 
 struct Provider {
@@ -137,7 +159,7 @@ struct Provider {
     paths: Vec<String>,
     /// `allowlist.pattern`: the environment variables that may be read.
     variables: Option<JavaPattern>,
-    /// `separator`: the text between the values of a Secret whose keys match one pattern.
+    /// `separator`: the text between the values of a Secret or ConfigMap whose keys match one pattern.
     separator: String,
 }
 
@@ -212,21 +234,24 @@ impl Providers {
         self.0.iter().any(|provider| provider.name == name)
     }
 
-    /// Like [`Self::substitute`], but never reads a Secret.
+    /// Like [`Self::substitute`], but never reads a Secret or a ConfigMap.
     ///
     /// Dynamic values are resolved with this. Otherwise a client that may alter them could use the pod's service account,
     /// and applying the metadata log would wait for the Kubernetes API.
     ///
     /// # Errors
-    /// [`ProviderError`] if a file cannot be read, or the value refers to a Secret.
+    /// [`ProviderError`] if a file cannot be read, or the value refers to a Secret or a ConfigMap.
     pub fn resolve(
         &self,
         value: &str,
         outside: &dyn ProviderEnvironment,
     ) -> Result<Option<String>, ProviderError> {
-        self.substitute(value, &secret::WithoutSecrets(outside)).map_err(|error| match error {
+        self.substitute(value, &kubernetes::WithoutKubernetes(outside)).map_err(|error| match error {
             ResolveError::Provider(error) => error,
             ResolveError::Secret { path, why } => ProviderError::File { path: format!("secret:{path}"), why },
+            ResolveError::ConfigMap { path, why } => {
+                ProviderError::File { path: format!("configmap:{path}"), why }
+            }
         })
     }
 
@@ -234,7 +259,7 @@ impl Providers {
     /// as written, and replacement is not recursive.
     ///
     /// # Errors
-    /// [`ResolveError`] if a file or a Secret cannot be read.
+    /// [`ResolveError`] if a file, a Secret or a ConfigMap cannot be read.
     pub fn substitute(
         &self,
         value: &str,
@@ -265,9 +290,14 @@ impl Provider {
     ) -> Result<Option<String>, ResolveError> {
         let unreadable =
             |path: &str, why: String| ResolveError::from(ProviderError::File { path: path.to_owned(), why });
+        let entry =
+            |read: kubernetes::Read<'_>| kubernetes::value(path, key, &self.separator, read).map(Some);
         match self.kind {
-            Kind::KubernetesSecret => secret::value(path, key, &self.separator, outside)
-                .map(Some)
+            Kind::KubernetesConfigMap => {
+                entry(&|namespace, name| outside.kubernetes_config_map(namespace, name))
+                    .map_err(|why| ResolveError::ConfigMap { path: path.to_owned(), why })
+            }
+            Kind::KubernetesSecret => entry(&|namespace, name| outside.kubernetes_secret(namespace, name))
                 .map_err(|why| ResolveError::Secret { path: path.to_owned(), why }),
             Kind::Environment if !path.is_empty() => Err(ProviderError::Path(path.to_owned()).into()),
             Kind::Environment => {

@@ -12,7 +12,7 @@ use ottla_config::value::split_list;
 use ottla_security::jaas::{self, OAUTHBEARER_MODULE, PLAIN_MODULE, SCRAM_MODULE};
 use ottla_security::jvm::SystemProperties;
 
-/// The files and the environment of this process, and the Kubernetes Secrets that its pod may read.
+/// The files and the environment of this process, and the Kubernetes Secrets and ConfigMaps that its pod may read.
 #[derive(Debug, Clone, Copy)]
 pub struct ProcessEnvironment;
 
@@ -30,7 +30,15 @@ impl Outside for ProcessEnvironment {
         namespace: Option<&str>,
         name: &str,
     ) -> io::Result<BTreeMap<String, Vec<u8>>> {
-        super::kubernetes::secret(namespace, name)
+        super::kubernetes::read(super::kubernetes::Kind::Secret, namespace, name)
+    }
+
+    fn kubernetes_config_map(
+        &self,
+        namespace: Option<&str>,
+        name: &str,
+    ) -> io::Result<BTreeMap<String, Vec<u8>>> {
+        super::kubernetes::read(super::kubernetes::Kind::ConfigMap, namespace, name)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Reads Secrets from the Kubernetes API with the service account of the pod that this process runs in.
+//! Reads Secrets and ConfigMaps from the Kubernetes API with the service account of the pod that this process runs in.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,8 +11,15 @@ use serde_json::Value;
 /// The directory in which Kubernetes mounts the service account.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
-/// Returns the decoded entries of a Secret. Errors never quote the token or a value.
-pub(super) fn secret(namespace: Option<&str>, name: &str) -> io::Result<BTreeMap<String, Vec<u8>>> {
+/// A kind of Kubernetes object. `Debug` prints the name that the API uses.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Kind {
+    Secret,
+    ConfigMap,
+}
+
+/// Returns the decoded entries of an object. Errors never quote the token or a value.
+pub(super) fn read(kind: Kind, namespace: Option<&str>, name: &str) -> io::Result<BTreeMap<String, Vec<u8>>> {
     let variable = |name: &str| {
         std::env::var(name)
             .map_err(|_| io::Error::other(format!("{name} is not set, so this is not a Kubernetes pod")))
@@ -28,19 +35,23 @@ pub(super) fn secret(namespace: Option<&str>, name: &str) -> io::Result<BTreeMap
         "ssl.truststore.location" => Some(format!("{ACCOUNT}/ca.crt")),
         _ => None,
     };
-    let url = format!("https://{host}:{port}/api/v1/namespaces/{namespace}/secrets/{name}");
+    let resource = match kind {
+        Kind::Secret => "secrets",
+        Kind::ConfigMap => "configmaps",
+    };
+    let url = format!("https://{host}:{port}/api/v1/namespaces/{namespace}/{resource}/{name}");
     let endpoint = HttpEndpoint::new(&url, &trust).map_err(io::Error::other)?;
     let fetch = move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(endpoint.fetch_authorized(&authorization)).map_err(|error| {
             io::Error::other(format!(
-                "{error}\n    next: check that the Secret exists and that the pod's service account may get it"
+                "{error}\n    next: check that the {kind:?} exists and that the pod's service account may get it"
             ))
         })
     };
     // The caller may be on a runtime's thread, where another runtime cannot block.
     let fetched = std::thread::Builder::new().name("kubernetes".into()).spawn(fetch)?.join();
-    entries(&fetched.map_err(|_| io::Error::other("the request's thread panicked"))??)
+    entries(kind, &fetched.map_err(|_| io::Error::other("the request's thread panicked"))??)
 }
 
 fn account_file(name: &str) -> io::Result<String> {
@@ -52,13 +63,19 @@ fn account_file(name: &str) -> io::Result<String> {
     Ok(text.trim().to_owned())
 }
 
-fn entries(body: &str) -> io::Result<BTreeMap<String, Vec<u8>>> {
-    let invalid = || io::Error::new(io::ErrorKind::InvalidData, "the API server's response is not a Secret");
-    let secret = serde_json::from_str::<Value>(body).ok().filter(|object| object["kind"] == "Secret");
-    let secret = secret.ok_or_else(invalid)?;
-    // An empty Secret has no `data`.
-    let data = secret["data"].as_object().into_iter().flatten();
-    let decoded = data.map(|(key, value)| Some((key.clone(), STANDARD.decode(value.as_str()?).ok()?)));
+fn entries(kind: Kind, body: &str) -> io::Result<BTreeMap<String, Vec<u8>>> {
+    let invalid =
+        || io::Error::new(io::ErrorKind::InvalidData, format!("the API server's response is not a {kind:?}"));
+    let object =
+        serde_json::from_str::<Value>(body).ok().filter(|object| object["kind"] == format!("{kind:?}"));
+    let object = object.ok_or_else(invalid)?;
+    let decode = |text: &str| match kind {
+        Kind::Secret => STANDARD.decode(text).ok(),
+        Kind::ConfigMap => Some(text.into()),
+    };
+    // An empty object has no `data`.
+    let data = object["data"].as_object().into_iter().flatten();
+    let decoded = data.map(|(key, value)| Some((key.clone(), decode(value.as_str()?)?)));
     decoded.collect::<Option<_>>().ok_or_else(invalid)
 }
 
@@ -67,7 +84,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_values_of_a_config_map_are_plain_text() {
+        assert_eq!(
+            entries(Kind::ConfigMap, r#"{"kind":"ConfigMap","data":{"a":"aGk="}}"#).unwrap()["a"],
+            b"aGk="
+        );
+        assert!(entries(Kind::ConfigMap, r#"{"kind":"Secret","data":{"a":"aGk="}}"#).is_err());
+    }
+
+    #[test]
     fn only_a_well_formed_secret_is_accepted() {
+        let entries = |body| entries(Kind::Secret, body);
         assert_eq!(entries(r#"{"kind":"Secret","data":{"a":"aGk="}}"#).unwrap()["a"], b"hi");
         assert!(entries(r#"{"kind":"Secret"}"#).unwrap().is_empty());
         for body in ["", "[]", r#"{"kind":"Status"}"#, r#"{"kind":"Secret","data":{"a":"not base64"}}"#] {

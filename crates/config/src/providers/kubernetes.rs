@@ -1,14 +1,18 @@
-//! Resolves `${PROVIDER:NAMESPACE/SECRET:KEY}` like Strimzi's `KubernetesSecretConfigProvider`.
+//! Resolves `${PROVIDER:NAMESPACE/NAME:KEY}` like Strimzi's `KubernetesSecretConfigProvider` and
+//! `KubernetesConfigMapConfigProvider`.
 
 use std::collections::BTreeMap;
 use std::io;
 
 use super::ProviderEnvironment;
 
-/// The files and variables of an environment, without its Secrets.
-pub(super) struct WithoutSecrets<'a>(pub(super) &'a dyn ProviderEnvironment);
+/// Returns the entries of the Secret or ConfigMap with a namespace and a name.
+pub(super) type Read<'a> = &'a dyn Fn(Option<&str>, &str) -> io::Result<BTreeMap<String, Vec<u8>>>;
 
-impl ProviderEnvironment for WithoutSecrets<'_> {
+/// The files and variables of an environment, without its Secrets and ConfigMaps.
+pub(super) struct WithoutKubernetes<'a>(pub(super) &'a dyn ProviderEnvironment);
+
+impl ProviderEnvironment for WithoutKubernetes<'_> {
     fn read(&self, path: &str) -> io::Result<Vec<u8>> {
         self.0.read(path)
     }
@@ -21,24 +25,24 @@ impl ProviderEnvironment for WithoutSecrets<'_> {
         let why = "only a node's properties file may refer to a Kubernetes Secret; set the key there";
         Err(io::Error::new(io::ErrorKind::PermissionDenied, why))
     }
+
+    fn kubernetes_config_map(&self, _: Option<&str>, _: &str) -> io::Result<BTreeMap<String, Vec<u8>>> {
+        let why = "only a node's properties file may refer to a Kubernetes ConfigMap; set the key there";
+        Err(io::Error::new(io::ErrorKind::PermissionDenied, why))
+    }
 }
 
 /// Returns the values whose keys match `pattern`, in the order of their keys.
 ///
-/// Strimzi's provider returns an empty value if no key matches. Here an empty result is an error, because an empty
+/// Strimzi's providers return an empty value if no key matches. Here an empty result is an error, because an empty
 /// `ssl.truststore.certificates` would make a listener trust the system's certificate authorities.
-pub(super) fn value(
-    path: &str,
-    pattern: &str,
-    separator: &str,
-    outside: &dyn ProviderEnvironment,
-) -> Result<String, String> {
+pub(super) fn value(path: &str, pattern: &str, separator: &str, read: Read<'_>) -> Result<String, String> {
     let (namespace, name) =
         path.split_once('/').map_or((None, path), |(namespace, name)| (Some(namespace), name));
     if !is_name(name) || !namespace.is_none_or(is_name) {
         return Err("expected NAMESPACE/NAME or NAME, in lower-case letters, digits, '-' and '.'".to_owned());
     }
-    let entries = outside.kubernetes_secret(namespace, name).map_err(|error| error.to_string())?;
+    let entries = read(namespace, name).map_err(|error| error.to_string())?;
     let matching = entries.iter().filter(|(key, _)| matches(pattern.as_bytes(), key.as_bytes()));
     let values: Vec<_> = matching.map(|(_, value)| String::from_utf8_lossy(value)).collect();
     if values.is_empty() {
@@ -111,11 +115,38 @@ mod tests {
             ];
             Ok(entries.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect())
         }
+
+        fn kubernetes_config_map(
+            &self,
+            _: Option<&str>,
+            name: &str,
+        ) -> io::Result<BTreeMap<String, Vec<u8>>> {
+            Ok([("rack".to_owned(), format!("rack of {name}").into())].into())
+        }
+    }
+
+    fn secret(path: &str, pattern: &str) -> Result<String, String> {
+        value(path, pattern, "|", &|namespace, name| Cluster.kubernetes_secret(namespace, name))
+    }
+
+    #[test]
+    fn only_the_file_can_read_a_config_map() {
+        let providers = Providers::declared(|key| match key {
+            "config.providers" => Some("m"),
+            "config.providers.m.class" => Some("io.strimzi.kafka.KubernetesConfigMapConfigProvider"),
+            _ => None,
+        });
+        let providers = providers.unwrap();
+        assert_eq!(providers.substitute("${m:prod/a:rack}", &Cluster), Ok(Some("rack of a".to_owned())));
+        let message = providers.substitute("${m:a:ca.key}", &Cluster).unwrap_err().to_string();
+        assert!(message.contains("ConfigMap a: it has no key ca.key"), "{message}");
+        let message = providers.resolve("${m:a:rack}", &Cluster).unwrap_err().to_string();
+        assert!(message.contains("only a node's properties file"), "{message}");
     }
 
     #[test]
     fn keys_and_patterns_select_values() {
-        let value = |path, pattern| value(path, pattern, "|", &Cluster);
+        let value = secret;
         assert_eq!(value("prod/my-ca", "place").as_deref(), Ok("prod/my-ca"));
         assert_eq!(value("my-ca", "place").as_deref(), Ok("own/my-ca"));
         assert_eq!(value("a", "*.crt").as_deref(), Ok("old|new"));
@@ -141,7 +172,7 @@ mod tests {
     #[test]
     fn a_path_cannot_select_another_resource() {
         for path in ["", "/", "a/", "/a", "a/b/c", "../a", "a/..", "a?watch=1", "A", "a%2fb"] {
-            assert!(value(path, "place", "", &Cluster).unwrap_err().starts_with("expected"), "{path}");
+            assert!(secret(path, "place").unwrap_err().starts_with("expected"), "{path}");
         }
     }
 }
