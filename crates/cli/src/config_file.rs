@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_config::node::plugins::PluginClient;
 use ottla_config::properties::Properties;
 use ottla_config::settings::Settings;
 use ottla_config::value::split_list;
@@ -84,6 +85,7 @@ pub fn read(path: &Path, overrides: &[(String, String)]) -> Result<Result<Loaded
     let jaas_error = Cell::new(None);
     let jaas = |settings: &Settings| {
         elsewhere::listener_jaas_configs(settings)
+            .and_then(|listeners| Ok([listeners, plugin_jaas_configs(settings)?].concat()))
             .map_err(|error| jaas_error.set(Some(error.to_string())))
             .unwrap_or_default()
     };
@@ -96,6 +98,20 @@ pub fn read(path: &Path, overrides: &[(String, String)]) -> Result<Result<Loaded
         loaded.config = loaded.config.with_provider_environment(Arc::new(ProcessEnvironment));
         loaded
     }))
+}
+
+/// Returns the `sasl.jaas.config` settings that the clients of plug-ins take from the JAAS file's `KafkaClient` section.
+fn plugin_jaas_configs(settings: &Settings) -> Result<Vec<(String, String)>, elsewhere::JaasFileError> {
+    let mut found = Vec::new();
+    for prefix in PluginClient::PREFIXES {
+        let mut client = ottla_client::Properties::new();
+        let own = settings.iter().filter_map(|(key, setting)| Some((key.strip_prefix(prefix)?, setting)));
+        own.for_each(|(key, setting)| client.set(key, setting.value.trim()));
+        found.extend(
+            elsewhere::client_jaas_config(&client)?.map(|(key, line)| (format!("{prefix}{key}"), line)),
+        );
+    }
+    Ok(found)
 }
 
 /// Warns of secrets that Apache Kafka would read differently from `file`, because they have non-ASCII characters in UTF-8.

@@ -2,6 +2,7 @@
 
 pub mod clients;
 mod count;
+pub mod cruise_control;
 mod histogram;
 pub mod history;
 pub mod line_budget;

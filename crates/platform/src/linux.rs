@@ -153,6 +153,35 @@ pub(crate) fn memory_limit(root: &Path, groups: &str) -> Option<u64> {
     groups.lines().filter_map(limit).min().filter(|bytes| *bytes < UNLIMITED)
 }
 
+/// Returns the CPU limit of the container in cores, which may be a fraction, or `None` if it has none.
+pub fn cpu_limit() -> Option<f64> {
+    cpu_quota(Path::new("/sys/fs/cgroup"), &fs::read_to_string("/proc/self/cgroup").ok()?)
+}
+
+/// Returns the lowest CPU quota of the process's cgroup and its ancestors. `groups` is `/proc/self/cgroup`.
+pub(crate) fn cpu_quota(root: &Path, groups: &str) -> Option<f64> {
+    let quota = |line: &str| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
+        let (mount, files): (_, &[&str]) = match controllers {
+            "" => (root.to_owned(), &["cpu.max"]),
+            _ if controllers.split(',').any(|name| name == "cpu") => {
+                (root.join("cpu"), &["cpu.cfs_quota_us", "cpu.cfs_period_us"])
+            }
+            _ => return None,
+        };
+        // The files hold the quota and then the period. No limit is `max` in cgroup v2, and -1 in v1.
+        let read = |group: &Path| {
+            let texts = files.iter().map(|file| fs::read_to_string(mount.join(group).join(file)).ok());
+            let text = texts.collect::<Option<Vec<_>>>()?.join(" ");
+            let mut numbers =
+                text.split_whitespace().map(|word| word.parse::<u64>().ok().filter(|us| *us > 0));
+            Some(numbers.next()?? as f64 / numbers.next()?? as f64)
+        };
+        Path::new(group.trim_start_matches('/')).ancestors().filter_map(read).reduce(f64::min)
+    };
+    groups.lines().filter_map(quota).reduce(f64::min)
+}
+
 /// Returns the kernel's id of the calling thread, for [`is_thread_runnable`].
 pub fn current_thread_id() -> u32 {
     rustix::thread::gettid().as_raw_nonzero().get().unsigned_abs()

@@ -157,6 +157,11 @@ pub fn reserve_ports(count: usize) -> io::Result<ReservedPorts> {
     Ok(ReservedPorts { numbers, _sockets: Vec::new() })
 }
 
+/// Returns `None`, because only Linux has cgroups.
+pub fn cpu_limit() -> Option<f64> {
+    None
+}
+
 /// Returns the CPU time of this process in seconds, user and system together.
 pub fn cpu_seconds() -> Option<f64> {
     let time = clock_gettime(ClockId::ProcessCPUTime);

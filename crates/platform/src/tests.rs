@@ -175,6 +175,28 @@ fn the_memory_limit_is_the_lowest_of_the_cgroup_and_its_ancestors() {
 
 #[cfg(target_os = "linux")]
 #[test]
+fn the_cpu_limit_is_the_lowest_of_the_cgroup_and_its_ancestors() {
+    let root = tempfile::tempdir().unwrap();
+    for (path, text) in [
+        ("pod/cpu.max", "150000 100000\n"),
+        ("pod/node/cpu.max", "max 100000\n"),
+        ("cpu/cpu.cfs_quota_us", "-1\n"),
+        ("cpu/cpu.cfs_period_us", "100000\n"),
+        ("cpu/node/cpu.cfs_quota_us", "25000\n"),
+        ("cpu/node/cpu.cfs_period_us", "50000\n"),
+    ] {
+        let path = root.path().join(path);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, text).unwrap();
+    }
+    let limit = |groups| crate::linux::cpu_quota(root.path(), groups);
+    assert_eq!(limit("0::/pod/node\n"), Some(1.5));
+    assert_eq!(limit("5:cpuset:/pod\n4:cpu,cpuacct:/node\n0::/\n"), Some(0.5));
+    assert_eq!(limit("4:cpu,cpuacct:/\n0::/\n"), None);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
 fn a_sleeping_thread_is_not_runnable() {
     use crate::linux::{current_thread_id, is_thread_runnable};
     assert_eq!(is_thread_runnable(current_thread_id()), Some(true));

@@ -11,11 +11,14 @@ use arc_swap::ArcSwap;
 use ottla_config::NodeConfig;
 use ottla_metadata::Image;
 use parking_lot::Mutex;
+use tracing::warn;
 
 use super::addresses::AddressQuotas;
 use super::limits::{ClientLimits, QuotaType, SharedBy};
 use super::listener_metrics::ListenerMetrics;
 use super::rate::{Mean, Rate, TokenBucket, Windows};
+use super::storage::ThrottleFactor;
+use super::totals::Totals;
 
 /// Usage that has been inactive for this long is dropped.
 const USAGE_EXPIRY_MS: i64 = 3_600_000;
@@ -27,6 +30,8 @@ pub struct ClientQuotas {
     /// How often the limits have changed.
     changes: AtomicU64,
     limits: ArcSwap<ClientLimits>,
+    /// The quotas of Strimzi's plug-in, which replace `limits`.
+    pub(super) totals: Option<Totals>,
     usages: Mutex<HashMap<QuotaEntity, Arc<Usage>>>,
     /// The per-IP connection rate quotas.
     pub addresses: AddressQuotas,
@@ -151,15 +156,19 @@ impl std::fmt::Debug for ClientQuotas {
 }
 
 impl ClientQuotas {
-    /// Creates the quotas of a node, with no limits until [`ClientQuotas::apply_image`].
+    /// Creates the quotas of a node, with only the totals of Strimzi's plug-in until [`ClientQuotas::apply_image`].
+    /// Check [`NodeConfig::static_quotas`] for errors first.
     pub fn new(config: &NodeConfig) -> ClientQuotas {
         let windows = |prefix: &str| {
             let int = |name: &str| config.settings().int(&format!("{prefix}.window.{name}"));
             Windows::new(int("num"), int("size.seconds"))
         };
+        let totals = config.static_quotas().ok().flatten().map(Totals::new);
+        let generation = u64::from(totals.as_ref().is_some_and(Totals::has_limits));
         ClientQuotas {
-            generation: AtomicU64::new(0),
-            changes: AtomicU64::new(0),
+            generation: AtomicU64::new(generation),
+            changes: AtomicU64::new(generation),
+            totals,
             limits: ArcSwap::default(),
             usages: Mutex::default(),
             addresses: AddressQuotas::new(windows("quota")),
@@ -176,10 +185,39 @@ impl ClientQuotas {
         let limits = ClientLimits::of(image);
         let is_empty = limits.is_empty();
         self.limits.store(Arc::new(limits));
-        // Stored after the limits: a reader that sees the new generation sees limits at least as new.
-        let next = self.changes.fetch_add(1, Ordering::Relaxed) + 1;
-        self.generation.store(if is_empty { 0 } else { next }, Ordering::Release);
+        if self.totals.is_none() {
+            self.next_generation(!is_empty);
+        } else if !is_empty {
+            warn!(
+                "the quotas of users and client ids have no effect, because client.quota.callback.class is set"
+            );
+        }
         self.forget();
+    }
+
+    /// Call this after the limits are stored: a reader that sees the new generation then sees limits at least as new.
+    fn next_generation(&self, has_limits: bool) {
+        let next = self.changes.fetch_add(1, Ordering::Relaxed) + 1;
+        self.generation.store(if has_limits { next } else { 0 }, Ordering::Release);
+    }
+
+    /// Applies the result of the storage check. It has no effect without Strimzi's plug-in.
+    pub fn set_throttle_factor(&self, factor: ThrottleFactor) {
+        if let Some(totals) = &self.totals {
+            totals.set_factor(factor);
+            self.next_generation(totals.has_limits());
+        }
+    }
+
+    /// Returns whether the storage limit stops the producers of the principal with this name.
+    #[inline]
+    pub fn stops_producer(&self, user: &str) -> bool {
+        self.totals.as_ref().is_some_and(|totals| totals.stops(user))
+    }
+
+    /// Describes how and why the storage check restricts producers, if it does.
+    pub fn storage_notice(&self) -> Option<String> {
+        self.totals.as_ref()?.notice()
     }
 
     /// Returns a number that changes whenever the limits change, or 0 while there are none.
@@ -195,11 +233,14 @@ impl ClientQuotas {
 
     /// Returns the quota for a user and client id.
     pub(crate) fn quota(&self, kind: QuotaType, user: &str, client: &str) -> Option<Quota> {
-        let (limit, shared_by) = self.limits.load().find(kind, user, client)?;
+        let (limit, shared_by) = match &self.totals {
+            Some(totals) => (totals.limit(kind, user)?, SharedBy::Broker),
+            None => self.limits.load().find(kind, user, client)?,
+        };
         let entity = QuotaEntity {
             kind,
-            user: (shared_by != SharedBy::Client).then(|| user.into()),
-            client: (shared_by != SharedBy::User).then(|| client.into()),
+            user: matches!(shared_by, SharedBy::UserAndClient | SharedBy::User).then(|| user.into()),
+            client: matches!(shared_by, SharedBy::UserAndClient | SharedBy::Client).then(|| client.into()),
         };
         let windows = match kind {
             QuotaType::ControllerMutation => self.mutation_windows,

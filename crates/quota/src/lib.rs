@@ -9,6 +9,8 @@ mod listener_metrics;
 mod metrics;
 mod rate;
 pub mod replication;
+pub mod storage;
+mod totals;
 
 pub use addresses::AddressQuotas;
 pub use clients::{ClientQuotas, MutationQuota, Quota};

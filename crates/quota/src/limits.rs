@@ -38,6 +38,8 @@ pub(crate) enum SharedBy {
     User,
     /// All connections with one client id, regardless of the user.
     Client,
+    /// All connections of the broker.
+    Broker,
 }
 
 /// The quotas of one user, or of the default user.

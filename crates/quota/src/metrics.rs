@@ -9,6 +9,7 @@ impl ClientQuotas {
     /// Reports the listeners' connection metrics and the usage of every client that has a quota.
     pub fn report(&self, sink: &mut MetricSink<'_>) {
         self.listener_metrics.report(self.now_ms(), sink);
+        self.totals.iter().for_each(|totals| totals.report(sink));
         use QuotaType::{ControllerMutation, Fetch, Produce, Request};
         const FAMILIES: [(Family, &[QuotaType], usize); 5] = [
             (

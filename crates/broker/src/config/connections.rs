@@ -26,6 +26,7 @@ pub(crate) struct OutboundSecurity {
 
 impl OutboundSecurity {
     pub(crate) fn of(config: &NodeConfig) -> Result<OutboundSecurity, StartError> {
+        crate::security::plugin_clients::check(config)?;
         let [brokers, controllers] = listeners(config);
         let to_controllers = outgoing(config, controllers, "sasl.mechanism.controller.protocol")?;
         let own = match to_controllers.user() {

@@ -6,6 +6,7 @@
 mod failed_batches;
 mod partition_error;
 mod request_checks;
+mod storage_limit;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -329,6 +330,9 @@ fn append(
     let guard = results.of(partition.topic(), index);
     let guard = guard.map_err(|(error, reason)| PartitionError::unverified(error, reason))?;
     partition.traffic().produce_requests.add(1);
+    if let Some(reason) = storage_limit::rejection(call, partition.topic()) {
+        return Err(PartitionError::from_append(&partition, reason, records.len()));
+    }
     // A malformed header is rejected by the append, with the reason.
     let is_zstd =
         || BatchHeader::parse(records).is_ok_and(|batch| batch.compression() == Some(Compression::Zstd));

@@ -182,6 +182,7 @@ pub(super) fn run_broker(services: &Arc<Services>) {
     supervise::spawn(lifecycle, "marker writer", markers.run());
     supervise::spawn(lifecycle, "housekeeping", housekeeping::run(replicas.clone()));
     services.cleaners.start(replicas);
+    services.start_plugins();
     services.tier.iter().for_each(|tier| tier.start(controller));
     // The history shares this task's timer, so that it adds no wake-up.
     let sampled = services.clone();

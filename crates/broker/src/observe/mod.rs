@@ -3,12 +3,13 @@
 //!
 //! Counters are updated where the events happen ([`ottla_metrics`]). They are read and named at scrape time
 //! ([`metrics`]).
-//! Only the ok-to-stop check ([`restart`]) contacts another node.
+//! Only the ok-to-stop check ([`restart`]) and the built-in plug-ins ([`plugins`]) contact another node.
 
 mod exporter;
 mod fetching;
 mod groups;
 mod metrics;
+mod plugins;
 mod quorum;
 pub(crate) mod report;
 mod requests;
@@ -58,6 +59,7 @@ impl Services {
         }));
         seen.notices.extend(self.replicas.brokers().alarms.notices());
         seen.notices.extend(self.cleaners.warnings());
+        seen.notices.extend(self.quotas.storage_notice());
         seen.notices.extend(self.tier.iter().flat_map(|tier| tier.warnings()));
         let is_fenced = image.broker(seen.node_id).is_some_and(|broker| broker.fenced);
         seen.notices.extend(self.volumes.status().iter().filter_map(|disk| disk.notice()));

@@ -75,8 +75,9 @@ impl Services {
         report.state = status.state.name().to_owned();
         report.obstacles = status.obstacles;
         report.notices = first(status.notices);
+        let stopped = self.quotas.storage_notice().into_iter().collect();
         report.other_notices =
-            first([self.replicas.brokers().alarms.notices(), self.cleaners.warnings()].concat());
+            first([self.replicas.brokers().alarms.notices(), self.cleaners.warnings(), stopped].concat());
         report.connections = self.network.threads().values().map(|it| connections(&it.lock())).sum();
         [report.bytes_in_per_second, report.bytes_out_per_second, report.records_in_per_second] =
             self.with_history(NodeHistory::rates).map(rounded);

@@ -96,6 +96,21 @@ pub(super) fn request_histograms(network: &NetworkMetrics, sink: &mut HistogramS
     }
 }
 
+/// Returns the recent idle share of the network threads, the tasks that wait for them, and the unsent responses.
+pub(super) fn thread_load(network: &NetworkMetrics, now: Instant) -> (f64, usize, usize) {
+    let (mut busy, mut running, mut waiting, mut unsent) = (0.0, 0_u32, 0, 0);
+    for (name, thread) in &network.threads() {
+        unsent += thread.lock().unsent_responses;
+        let Some((share, tasks)) = thread.load(now) else { continue };
+        waiting += tasks;
+        // The controller's thread on a combined node is nearly idle, and would hide a saturated broker.
+        if name.starts_with("network-") {
+            (busy, running) = (busy + share, running + 1);
+        }
+    }
+    (1.0 - busy / f64::from(running.max(1)), waiting, unsent)
+}
+
 pub(super) fn report_network_threads(network: &NetworkMetrics, now: Instant, sink: &mut MetricSink<'_>) {
     const REQUEST_QUEUE: Family = gauge(
         "kafka_network_requestchannel_requestqueuesize",
@@ -122,17 +137,7 @@ pub(super) fn report_network_threads(network: &NetworkMetrics, now: Instant, sin
         "Open connections, by client software.",
     );
     let threads = network.threads();
-    let (mut busy, mut running, mut waiting, mut unsent) = (0.0, 0_u32, 0, 0);
-    for (name, thread) in &threads {
-        unsent += thread.lock().unsent_responses;
-        let Some((share, tasks)) = thread.load(now) else { continue };
-        waiting += tasks;
-        // The controller's thread on a combined node is nearly idle, and would hide a saturated broker.
-        if name.starts_with("network-") {
-            (busy, running) = (busy + share, running + 1);
-        }
-    }
-    let idle = 1.0 - busy / f64::from(running.max(1));
+    let (idle, waiting, unsent) = thread_load(network, now);
     sink(&REQUEST_QUEUE, &[], waiting as f64);
     sink(&RESPONSE_QUEUE, &[], unsent as f64);
     sink(&NETWORK_IDLE, &[], idle);

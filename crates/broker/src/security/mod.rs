@@ -6,6 +6,7 @@ pub(crate) mod authorizer;
 pub(crate) mod issuer;
 mod jwks;
 pub(crate) mod key_stores;
+pub(crate) mod plugin_clients;
 pub(crate) mod principal;
 pub(crate) mod provided;
 pub(crate) mod tokens;

@@ -48,6 +48,8 @@ pub(crate) struct Activity {
     slots: Box<[CachePadded<AtomicU64>]>,
     /// The durations of completed calls, by thread.
     latencies: Box<[ThreadLatencies]>,
+    /// The durations of the fsyncs of files, which are also among the bulk calls.
+    fsyncs: Mutex<Histogram>,
     /// The time until which the directory counts as slow, or zero.
     slow_until_us: AtomicU64,
     /// `ottla.disk.stall.ms`
@@ -60,6 +62,7 @@ impl Default for Activity {
             origin: Instant::now(),
             slots: (0..SLOTS).map(|_| CachePadded::default()).collect(),
             latencies: (0..SLOTS).map(|_| CachePadded::default()).collect(),
+            fsyncs: Mutex::default(),
             slow_until_us: AtomicU64::new(0),
             stall_ms: AtomicU64::new(u64::MAX),
         }
@@ -89,6 +92,19 @@ impl Activity {
             self.slow_until_us.fetch_max(now_us + slow_for_us, Ordering::Relaxed);
         }
         result
+    }
+
+    /// Like [`Activity::track`], for the fsync of a file.
+    pub(super) fn track_fsync<T>(&self, call: impl FnOnce() -> T) -> T {
+        let started = Instant::now();
+        let result = self.track(Call::Bulk, call);
+        self.fsyncs.lock().record(started.elapsed());
+        result
+    }
+
+    /// Returns the durations of the completed fsyncs of files.
+    pub(crate) fn fsyncs(&self) -> Histogram {
+        self.fsyncs.lock().clone()
     }
 
     /// Returns the durations of the completed calls, each kind with its label. Fsyncs dominate the bulk calls.

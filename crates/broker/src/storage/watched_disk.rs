@@ -282,7 +282,7 @@ impl DiskFile for WatchedFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.track(Call::Bulk, |file| file.sync())
+        self.shared.io.activity.track_fsync(|| self.file.sync())
     }
 
     fn sync_file_system(&self) -> Option<io::Result<()>> {

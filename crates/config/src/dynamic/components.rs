@@ -5,6 +5,7 @@ use crate::endpoint::Listener;
 use crate::key::Update;
 use crate::keys::{listener_base, node_key};
 use crate::node::NodeConfig;
+use crate::node::plugins::CRUISE_CONTROL_CLASS;
 use crate::topic::Overrides;
 use crate::value::Value;
 
@@ -25,7 +26,7 @@ const POOLS: [&str; 8] = [
     "remote.log.reader.threads",
 ];
 
-/// The default JMX reporter. No other reporter class can be loaded.
+/// The default JMX reporter. Cruise Control's is the only other reporter class that is accepted.
 const REPORTER: &str = "org.apache.kafka.common.metrics.JmxReporter";
 
 /// Rejects a connection limit that would lock out all clients.
@@ -104,7 +105,7 @@ fn cleaners(old: i32, new: i32) -> Result<(), String> {
 fn reporters(now: &NodeConfig, next: &NodeConfig) -> Result<(), String> {
     let of = |config: &NodeConfig| config.settings().list("metric.reporters");
     let new = of(next);
-    if new == of(now) || new.iter().all(|class| class == REPORTER) {
+    if new == of(now) || new.iter().all(|class| class == REPORTER || class == CRUISE_CONTROL_CLASS) {
         return Ok(());
     }
     Err("Validation of dynamic config update of Set(metric.reporters) failed with class class \

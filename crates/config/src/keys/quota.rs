@@ -9,8 +9,8 @@ keys! {
     Int "alter.log.dirs.replication.quota.window.size.seconds" = "1", AtLeast(1.0), Low, ReadOnly,
         NoEffect("copies are paced evenly, without quota windows"),
         "Length in seconds of a sample window for the quota on moves between log directories.";
-    Class "client.quota.callback.class" = null, Any, Low, ReadOnly, Refused("plug-in classes"),
-        "Java class that determines client quotas.";
+    Class "client.quota.callback.class" = null, Any, Low, ReadOnly, Served,
+        "Class that determines client quotas. Only Strimzi's StaticQuotaCallback is built in; any other stops the start.";
     Int "controller.quota.window.num" = "11", AtLeast(1.0), Low, ReadOnly, Served,
         "Number of sample windows for the controller mutation quota.";
     Int "controller.quota.window.size.seconds" = "1", AtLeast(1.0), Low, ReadOnly, Served,
@@ -21,8 +21,8 @@ keys! {
     List "kafka.metrics.reporters" = "", ANY_LIST, Low, ReadOnly, NoEffect("Ottla has no JMX"),
         "Java classes that report Yammer metrics.";
     List "metric.reporters" = "org.apache.kafka.common.metrics.JmxReporter", ANY_LIST, Low, ClusterWide,
-        NoEffect("Ottla has no JMX"),
-        "Java classes that report metrics.";
+        Served,
+        "Classes that report metrics. Only Cruise Control's reporter is built in; the others have no effect.";
     Int "metrics.num.samples" = "2", AtLeast(1.0), Low, ReadOnly,
         NoEffect("metrics are counters and histograms, not sampled windows"),
         "Number of sample windows for rate and average metrics.";

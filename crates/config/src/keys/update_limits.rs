@@ -15,6 +15,7 @@ pub const UPDATE_LIMITS: &[(&str, &str, &str)] = &[
         "a listener can be added, moved and removed again, but one in the properties file cannot be \
          moved or removed",
     ),
+    ("metric.reporters", "restart", "a dynamic update applies at the broker's next start"),
     (
         "num.recovery.threads.per.data.dir",
         "cluster-wide, partly",

@@ -86,6 +86,8 @@ pub(super) fn keys(settings: &Settings) -> Vec<Problem> {
                         .next(next),
                 );
             }
+        } else if super::plugins::is_key(name) {
+            continue;
         } else if !tiered::is_manager_key(settings, name) && !is_provider_key(settings, name) {
             out.push(unknown(settings, name));
         }
@@ -165,6 +167,7 @@ pub(super) fn whole(config: &NodeConfig) -> Vec<Problem> {
     let settings = &config.settings;
     directories(settings, &mut out);
     out.extend(tiered::warning(settings));
+    out.extend(super::plugins::warnings(config));
     let broker = &config.broker;
     if i64::from(broker.heartbeat_interval_ms) * 2 > i64::from(broker.session_timeout_ms) {
         let (interval, timeout) = (broker.heartbeat_interval_ms, broker.session_timeout_ms);
@@ -354,6 +357,7 @@ pub(super) fn unserved(config: &NodeConfig) -> Vec<Problem> {
             out.push(settings.problem(name, message).next(format!("remove {name}")));
         }
     }
+    out.extend(super::plugins::unserved(config));
     out.extend(tiered::unserved(config));
     out.extend(legacy::unfinished_migration(settings));
     const AUTHORIZER: &str = "authorizer.class.name";

@@ -8,6 +8,7 @@ mod build;
 mod legacy;
 mod listeners;
 mod load;
+pub mod plugins;
 mod rules;
 pub(crate) mod tiered;
 

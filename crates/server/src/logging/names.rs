@@ -31,7 +31,7 @@ const LOGGERS: &[(&str, &[&str])] = &[
         &["ottla_replica", "ottla_broker::partition", "ottla_broker::controller::alter_partition"],
     ),
     ("kafka.network.SocketServer", &["ottla_broker::network", "ottla_event_loop"]),
-    ("kafka.server.BrokerServer", &["ottla_broker", "ottla_quota"]),
+    ("kafka.server.BrokerServer", &["ottla_broker", "ottla_quota", "ottla_broker::observe::plugins"]),
     (
         "kafka.server.DefaultAutoTopicCreationManager",
         &["ottla_broker::controller::auto_create", "ottla_broker::controller::internal_topics"],
