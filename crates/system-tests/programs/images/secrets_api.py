@@ -1,6 +1,7 @@
-"""A mock of the Kubernetes API on 127.0.0.1:6443 that serves Secrets over HTTPS.
+"""A mock of the Kubernetes API on 127.0.0.1:6443 that serves Secrets and ConfigMaps over HTTPS.
 
-Its argument is a directory with api.crt, api.key, token, and each Secret's entries in secrets/NAMESPACE/NAME/.
+Its argument is a directory with api.crt, api.key, token, and each object's entries in secrets/NAMESPACE/NAME/ or
+configmaps/NAMESPACE/NAME/.
 """
 
 import base64
@@ -16,14 +17,17 @@ ROOT = Path(sys.argv[1])
 
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
-        found = re.fullmatch(r"/api/v1/namespaces/([a-z0-9-]+)/secrets/([a-z0-9-]+)", self.path)
+        found = re.fullmatch(r"/api/v1/namespaces/([a-z0-9-]+)/(secrets|configmaps)/([a-z0-9-]+)", self.path)
         if self.headers.get("Authorization") != "Bearer " + (ROOT / "token").read_text().strip():
             self.respond(401, {"kind": "Status", "reason": "Unauthorized"})
-        elif found and (secret := ROOT / "secrets" / found[1] / found[2]).is_dir():
-            data = {file.name: base64.b64encode(file.read_bytes()).decode() for file in secret.iterdir()}
+        elif not found or not (entries := ROOT / found[2] / found[1] / found[3]).is_dir():
+            self.respond(404, {"kind": "Status", "reason": "NotFound"})
+        elif found[2] == "secrets":
+            data = {file.name: base64.b64encode(file.read_bytes()).decode() for file in entries.iterdir()}
             self.respond(200, {"kind": "Secret", "apiVersion": "v1", "type": "Opaque", "data": data})
         else:
-            self.respond(404, {"kind": "Status", "reason": "NotFound"})
+            data = {file.name: file.read_text() for file in entries.iterdir()}
+            self.respond(200, {"kind": "ConfigMap", "apiVersion": "v1", "data": data})
 
     def respond(self, status: int, body: dict[str, object]) -> None:
         encoded = json.dumps(body).encode()

@@ -10,6 +10,7 @@ mod completions;
 mod console;
 mod console_registry;
 mod consumer_groups;
+mod cruise_control;
 mod dev;
 mod directories;
 mod fixtures;
@@ -35,6 +36,7 @@ mod share_groups;
 mod start;
 mod storage;
 mod streams_groups;
+mod strimzi_quotas;
 mod telemetry;
 mod tier_repair;
 mod tier_tools;
@@ -111,6 +113,8 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("fixtures", fixtures::run, fixtures::NEEDS),
     group("streams-groups", streams_groups::run, streams_groups::NEEDS),
     group("telemetry", telemetry::run, telemetry::NEEDS),
+    group("cruise-control", cruise_control::run, cruise_control::NEEDS),
+    group("strimzi-quotas", strimzi_quotas::run, strimzi_quotas::NEEDS),
     group("cluster-topologies", cluster::topologies, KCAT),
     group("cluster-kills", cluster::kills, KCAT),
     group("cluster-outages", cluster::outages, KCAT),
@@ -200,6 +204,8 @@ const SETS: &[(&str, &[&str])] = &[
             "share-groups",
             "streams-groups",
             "telemetry",
+            "cruise-control",
+            "strimzi-quotas",
             "logs",
             "fixtures",
             "isolation",

@@ -18,6 +18,7 @@ pub(super) const CHECKS: &[Check] = &[
         pools,
     ),
     ("strimzi: without agent.config; the metadata log moves to another volume", combined),
+    ("strimzi: Cruise Control's reporter and the quota plug-in with mutual TLS, and a ConfigMap", plugins),
     (
         "strimzi: a missing Secret or key, a wrong token or CA, or another cluster's volume changes nothing",
         bad_input,
@@ -311,6 +312,57 @@ fn combined(image: &Image) -> Result<()> {
     let logs = pod.shell("ls -d /var/lib/kafka/*/*/__cluster_metadata-0")?;
     ensure!(logs.trim() == "/var/lib/kafka/data-1/kafka-log0/__cluster_metadata-0", "{logs}");
     pod.stop().map(drop)
+}
+
+fn plugins(image: &Image) -> Result<()> {
+    let resources = Resources::new("strimzi-plugins")?;
+    let spec = resources.pod(image, 0, "broker,controller")?;
+    let map = resources.api.join("configmaps/prod/shop-settings");
+    fs::create_dir_all(&map)?;
+    // Every volume is at this limit, so the log shows whether the check can connect.
+    fs::write(map.join("ratio"), "1.0")?;
+    let (pod, file) = (PODS[0], resources.config_file(0, "server.config"));
+    replace_in(&file, "config.providers=", "config.providers=maps,")?;
+    let mut text = fs::read_to_string(&file)?
+        + "config.providers.maps.class=io.strimzi.kafka.KubernetesConfigMapConfigProvider\n\
+           metric.reporters=com.linkedin.kafka.cruisecontrol.metricsreporter.CruiseControlMetricsReporter\n\
+           cruise.control.metrics.topic=strimzi.cruisecontrol.metrics\n\
+           cruise.control.metrics.topic.auto.create=true\n\
+           cruise.control.metrics.topic.num.partitions=1\n\
+           cruise.control.metrics.topic.replication.factor=1\n\
+           cruise.control.metrics.reporter.ssl.endpoint.identification.algorithm=HTTPS\n\
+           cruise.control.metrics.reporter.metrics.reporting.interval.ms=500\n\
+           client.quota.callback.class=io.strimzi.kafka.quotas.StaticQuotaCallback\n\
+           client.quota.callback.static.storage.check-interval=1\n\
+           client.quota.callback.static.storage.per.volume.limit.min.available.ratio=${maps:shop-settings:ratio}\n";
+    for client in ["cruise.control.metrics.reporter", "client.quota.callback.static.kafka.admin"] {
+        for line in [
+            format!("bootstrap.servers={}:9091", dns_name(pod)),
+            "security.protocol=SSL".to_owned(),
+            format!("ssl.keystore.certificate.chain=${{strimzisecrets:prod/{pod}:{pod}.crt}}"),
+            format!("ssl.keystore.key=${{strimzisecrets:prod/{pod}:{pod}.key}}"),
+            "ssl.keystore.type=PEM".to_owned(),
+            "ssl.truststore.certificates=${strimzisecrets:prod/shop-trustbundle:cluster-ca.crt}".to_owned(),
+            "ssl.truststore.type=PEM".to_owned(),
+        ] {
+            text.push_str(&format!("{client}.{line}\n"));
+        }
+    }
+    fs::write(&file, text)?;
+    let pod = resources.start(&spec)?;
+    eventually(|| {
+        ensure!(
+            pod.output().contains("has reached the storage limit"),
+            "no check succeeded:\n{}",
+            pod.output()
+        );
+        let bytes = pod.shell("ottla consume -t strimzi.cruisecontrol.metrics -e -q | wc -c")?;
+        ensure!(bytes.trim() != "0", "no metrics were reported:\n{}", pod.output());
+        Ok(())
+    })?;
+    let output = pod.stop()?;
+    ensure!(!output.contains("PRIVATE KEY"), "a secret is logged:\n{output}");
+    Ok(())
 }
 
 fn bad_input(image: &Image) -> Result<()> {
