@@ -4,6 +4,7 @@
 //! Every request has a deadline and a limit on the size of its response. Errors never quote a query, a header or a response
 //! body, because these may hold secrets.
 
+mod json;
 mod proxy;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ use tokio::time::timeout;
 use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
+pub use json::JsonEndpoint;
 use proxy::Proxies;
 
 use crate::tasks::Boxed;

@@ -33,7 +33,7 @@ pub use consumer::{
 pub use errors::{CallError, CloseReason, ConnectError};
 pub use gate::Gate;
 pub use handshake::Versions;
-pub use http::{HttpEndpoint, HttpError, fetch_http};
+pub use http::{HttpEndpoint, HttpError, JsonEndpoint, fetch_http};
 pub use peers::{Backoff, Peer, PeerEvent, Peers};
 pub use producer::{Delivered, Producer, ProducerError, ProducerStats, Sent, ToSend};
 pub use properties::{Properties, PropertiesError, Role, Unknown};

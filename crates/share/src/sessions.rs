@@ -89,6 +89,11 @@ impl ShareSessions {
         self.all.keys().any(|owner| owner.group_id == group_id)
     }
 
+    /// Returns the partitions of a member's session; none if it has no session.
+    pub fn partitions(&self, owner: &SessionOwner) -> &[SessionPartition] {
+        self.all.get(owner).map_or(&[], |session| &session.partitions)
+    }
+
     /// Applies a ShareFetch received on `connection`, which adds and forgets partitions. A partition in both lists is
     /// forgotten, as in Kafka: that is how a client acknowledges records of a partition that it no longer reads.
     ///

@@ -1,5 +1,6 @@
 //! Regex subscriptions, which a background task matches against all topic names.
 
+use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
@@ -16,12 +17,23 @@ type MaySee = dyn Fn(&str) -> bool + Send + Sync;
 
 /// The topics that a client is authorized to describe. The default is all topics.
 #[derive(Clone, Default)]
-pub struct VisibleTopics(Option<Arc<MaySee>>);
+pub struct VisibleTopics(Option<Arc<MaySee>>, Option<Arc<dyn Any + Send + Sync>>);
 
 impl VisibleTopics {
     /// Allows only the topics for which `may_see` returns true.
     pub fn only(may_see: impl Fn(&str) -> bool + Send + Sync + 'static) -> VisibleTopics {
-        VisibleTopics(Some(Arc::new(may_see)))
+        VisibleTopics(Some(Arc::new(may_see)), None)
+    }
+
+    /// Attaches a value for the host that runs the [`Resolve`] task, such as an authorizer that it must query first.
+    #[must_use]
+    pub fn with_attachment(self, value: impl Any + Send + Sync) -> VisibleTopics {
+        VisibleTopics(self.0, Some(Arc::new(value)))
+    }
+
+    /// Returns the attached value, if it has this type.
+    pub fn attachment<T: Any>(&self) -> Option<&T> {
+        self.1.as_deref()?.downcast_ref()
     }
 
     fn has(&self, topic: &str) -> bool {

@@ -7,7 +7,7 @@ use ottla_base::cidr::Cidr;
 use ottla_base::mutant;
 use ottla_protocol::metadata_records::AccessControlEntryRecord;
 
-use super::{ALL, Operation, Resource};
+use super::{ALL, Operation, Resource, opa};
 
 const PREFIXED: i8 = 4;
 const DENY: i8 = 2;
@@ -43,6 +43,8 @@ pub struct Acls {
     by_kind: HashMap<i8, TypeIndex>,
     /// The metadata has not loaded yet, so the real ACLs are unknown.
     are_unknown: bool,
+    /// The decisions that replace the ACLs, which then count as unknown.
+    opa: Option<Arc<opa::View>>,
 }
 
 /// The ACLs of one resource type, by resource name.
@@ -186,7 +188,15 @@ impl Acls {
     /// `allow.everyone.if.no.acl.found` is (KIP-801).
     #[must_use]
     pub fn unknown() -> Acls {
-        Acls { by_kind: HashMap::new(), are_unknown: true }
+        Acls { by_kind: HashMap::new(), are_unknown: true, opa: None }
+    }
+
+    pub(super) fn of_opa(view: Arc<opa::View>) -> Acls {
+        Acls { opa: Some(view), ..Acls::unknown() }
+    }
+
+    pub(super) fn opa(&self) -> Option<&opa::View> {
+        self.opa.as_deref()
     }
 
     /// Whether these are [`Acls::unknown`].

@@ -1,7 +1,8 @@
 //! ACL authorization with the rules of Kafka's `StandardAuthorizer`: super users first, then the ACLs in the
-//! metadata.
+//! metadata. With [`opa`], Open Policy Agent decides in place of the ACLs.
 
 mod acls;
+pub mod opa;
 
 pub use acls::Acls;
 
@@ -13,8 +14,9 @@ use ottla_protocol::ApiKey;
 use ottla_protocol::metadata_records::AccessControlEntryRecord;
 
 use crate::principal::{Principal, SuperUsers};
+use opa::Purpose;
 
-/// The only supported value of `authorizer.class.name`.
+/// The value of `authorizer.class.name` that enforces ACLs.
 pub const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 /// An ACL operation (Kafka's `AclOperation`). The discriminants are the codes used in requests and metadata
@@ -241,14 +243,16 @@ impl Access {
         self.authorizer.super_users.contains(&self.principal)
     }
 
-    /// Returns the rule that decides the operation. Nothing is logged.
+    /// Returns the rule that decides the operation. Nothing is logged. A decision of OPA is returned as
+    /// [`Rule::DefaultAllow`] or [`Rule::DefaultDeny`].
     #[must_use]
     pub fn rule<'a>(&'a self, operation: Operation, on: Resource<'a>) -> Rule<'a> {
         if self.is_super() {
             return Rule::SuperUser;
         }
         if self.acls.are_unknown() {
-            return Rule::DefaultDeny;
+            let is_allowed = self.acls.opa().is_some_and(|opa| opa.allows(operation, on, Purpose::Report));
+            return if is_allowed { Rule::DefaultAllow } else { Rule::DefaultDeny };
         }
         let found = self.acls.decide(self.principal.as_str(), &self.host, operation, on);
         match found {
@@ -260,8 +264,35 @@ impl Access {
 
     /// Decides and logs. A denial is logged only if `denial_log` is given.
     fn decide(&self, operation: Operation, on: Resource<'_>, denial_log: Option<&Audit>) -> bool {
+        if let Some(opa) = self.opa() {
+            let purpose = if denial_log.is_some() { Purpose::Require } else { Purpose::Filter };
+            let decision = opa.decide(operation, on, purpose);
+            if let Ok(is_allowed) = decision {
+                self.log(is_allowed, operation, on, denial_log, format_args!("OpenPolicyAgent"));
+            }
+            return decision.unwrap_or_else(|guess| guess);
+        }
         let rule = self.rule(operation, on);
-        let (audit, outcome) = if rule.allows() {
+        let note = if self.acls.are_unknown() && !rule.allows() { NOT_LOADED } else { "" };
+        self.log(rule.allows(), operation, on, denial_log, format_args!("{rule}{note}"));
+        rule.allows()
+    }
+
+    /// Returns OPA's decisions, if they apply to this principal.
+    fn opa(&self) -> Option<&opa::View> {
+        self.acls.opa().filter(|_| !self.is_super())
+    }
+
+    #[inline]
+    fn log(
+        &self,
+        is_allowed: bool,
+        operation: Operation,
+        on: Resource<'_>,
+        denial_log: Option<&Audit>,
+        rule: fmt::Arguments<'_>,
+    ) {
+        let (audit, outcome) = if is_allowed {
             (self.authorizer.audit_allowed.as_ref(), "Allowed")
         } else {
             (denial_log, "Denied")
@@ -269,12 +300,10 @@ impl Access {
         if let Some(audit) = audit {
             let (principal, from, operation_name, api) =
                 (&self.principal, &self.host, operation.name(), self.api.name());
-            let note = if self.acls.are_unknown() && !rule.allows() { NOT_LOADED } else { "" };
             audit(format_args!(
-                "Principal = {principal} is {outcome} operation = {operation_name} from host = {from} on resource = {on} for request = {api} with resourceRefCount = 1 based on rule {rule}{note}"
+                "Principal = {principal} is {outcome} operation = {operation_name} from host = {from} on resource = {on} for request = {api} with resourceRefCount = 1 based on rule {rule}"
             ));
         }
-        rule.allows()
     }
 
     /// Returns whether the operation is allowed, and logs a denial.
@@ -294,6 +323,9 @@ impl Access {
     /// Returns whether the operation is allowed on at least one topic.
     #[must_use]
     pub fn authorize_any_topic(&self, operation: Operation) -> bool {
+        if let Some(opa) = self.opa() {
+            return opa.allows(operation, Resource::Topic(""), Purpose::AnyOfType);
+        }
         // As in Kafka, a placeholder topic covers super users and `allow.everyone.if.no.acl.found`.
         self.rule(operation, Resource::Topic("hardcode")).allows()
             || self.acls.allows_some_topic(self.principal.as_str(), &self.host, operation)

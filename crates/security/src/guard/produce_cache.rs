@@ -46,9 +46,10 @@ impl ProduceAuthorizationCache {
     /// Caches a Produce request. Call this only after [`authorize`](super::authorize) returned
     /// [`Allowed`](super::AuthorizationResult::Allowed) for it.
     ///
-    /// Nothing is cached while allowed operations are logged, so that each one appears in the log.
+    /// Nothing is cached while allowed operations are logged, so that each one appears in the log. Decisions of OPA are
+    /// not cached either, because they expire.
     pub fn remember(&mut self, context: RequestContext<'_>, access: &Access) {
-        if access.authorizer.audit_allowed.is_some() {
+        if access.authorizer.audit_allowed.is_some() || access.acls.are_unknown() {
             return;
         }
         let Ok(request) = ProduceRequestView::view_front(context.body, context.version) else { return };
