@@ -12,7 +12,7 @@ use ottla_config::keys::{self, UPDATE_LIMITS};
 
 /// Supported keys that behave differently from their description or from Kafka.
 pub(crate) const SUPPORT_LIMITS: [(&str, &str); 6] = [
-    ("group.consumer.assignors", "built-in assignors only, and Java classes are ignored"),
+    ("group.consumer.assignors", "built-in assignors only, and Java classes are ignored with a warning"),
     (
         "num.network.threads",
         "one pool serves all broker listeners, so a value for a single listener has no effect",
@@ -22,7 +22,10 @@ pub(crate) const SUPPORT_LIMITS: [(&str, &str); 6] = [
         "remote.log.storage.manager.class.name",
         "only `io.aiven.kafka.tieredstorage.RemoteStorageManager`, and any other class stops the start",
     ),
-    ("replica.selector.class", "only Kafka's RackAwareReplicaSelector, and any other class is ignored"),
+    (
+        "replica.selector.class",
+        "only Kafka's RackAwareReplicaSelector, and any other class is ignored with a warning",
+    ),
     ("sasl.jaas.config", "only with the prefix `listener.name.LISTENER.MECHANISM.`"),
 ];
 

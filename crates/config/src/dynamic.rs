@@ -42,6 +42,7 @@ const CLUSTER_LISTENER_KEYS: [&str; 3] =
 pub fn update_mode(name: &str) -> Update {
     match (node_key(name), listener_base(name)) {
         (Some(key), _) => key.update,
+        (None, _) if crate::policy::is_key(name) => Update::ReadOnly,
         (None, Some(base)) if CLUSTER_LISTENER_KEYS.contains(&base) => Update::ClusterWide,
         (None, Some(_)) => Update::PerBroker,
         (None, None) => Update::ClusterWide,

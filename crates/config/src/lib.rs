@@ -19,6 +19,7 @@ pub mod group;
 pub mod key;
 pub mod keys;
 pub mod node;
+pub mod policy;
 mod problem;
 pub mod properties;
 pub mod providers;

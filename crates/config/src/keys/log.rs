@@ -132,6 +132,20 @@ keys! {
         "Not in Kafka. A log directory is reported as stalled, and its leaderships move, when a read or write has taken this many ms, or an fsync six times as long.";
     Boolean internal "ottla.disk.sync" = "true", Any, Low, ReadOnly, Served,
         "Not in Kafka. false disables fsync, for tests. Acknowledged data then survives a process crash, but not a power loss.";
+    String internal "ottla.policy.exempt.pattern" = null, NonEmpty, Low, ReadOnly, Served,
+        "Not in Kafka. Topics whose whole name matches this regular expression are exempt from the topic policies, as the internal topics are.";
+    String internal "ottla.policy.name.forbidden.pattern" = null, NonEmpty, Low, ReadOnly, Served,
+        "Not in Kafka. The controller rejects a new topic whose whole name matches this regular expression.";
+    String internal "ottla.policy.name.pattern" = null, NonEmpty, Low, ReadOnly, Served,
+        "Not in Kafka. The controller rejects a new topic unless its whole name matches this regular expression. ottla.policy.config.SETTING.min, .max and .allowed restrict the settings of topics.";
+    Int internal "ottla.policy.partitions.max" = null, AtLeast(1.0), Low, ReadOnly, Served,
+        "Not in Kafka. The most partitions that a topic may be given.";
+    Int internal "ottla.policy.partitions.min" = null, AtLeast(1.0), Low, ReadOnly, Served,
+        "Not in Kafka. The fewest partitions that a topic may be given.";
+    Int internal "ottla.policy.replication.factor.max" = null, AtLeast(1.0), Low, ReadOnly, Served,
+        "Not in Kafka. The highest replication factor that a new topic or a reassignment may set.";
+    Int internal "ottla.policy.replication.factor.min" = null, AtLeast(1.0), Low, ReadOnly, Served,
+        "Not in Kafka. The lowest replication factor that a new topic or a reassignment may set.";
     Long internal "ottla.topics.max.bytes" = "-1", AtLeast(-1.0), Medium, ClusterWide, Served,
         "Not in Kafka. Limit in bytes on the total size of a node's topics. Above it, the oldest segments across all topics with time or size retention are deleted. -1 means no limit.";
     Int internal "producer.id.expiration.check.interval.ms" = "600000", AtLeast(1.0), Low, ReadOnly, Served,

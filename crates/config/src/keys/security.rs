@@ -4,7 +4,7 @@ keys! {
     SECURITY
 
     String "authorizer.class.name" = "", NonNull, Low, ReadOnly, Served,
-        "Set to the class name of Kafka's StandardAuthorizer to enforce ACLs. If empty, every request is allowed.";
+        "Set to the class name of Kafka's StandardAuthorizer to enforce ACLs, or to org.openpolicyagent.kafka.OpaAuthorizer for Open Policy Agent. If empty, every request is allowed.";
     Long "delegation.token.expiry.check.interval.ms" = "3600000", AtLeast(1.0), Low, ReadOnly, Served,
         "Interval in ms between removals of expired delegation tokens.";
     Long "delegation.token.expiry.time.ms" = "86400000", AtLeast(1.0), Medium, ReadOnly, Served,
@@ -130,7 +130,7 @@ keys! {
         "Java class that verifies client credentials.";
     Int "sasl.server.max.receive.size" = "524288", Any, Medium, ReadOnly, Served,
         "Maximum size in bytes of a message received during SASL authentication.";
-    String "security.providers" = null, Any, Low, ReadOnly, NoEffect("Ottla has no JVM"),
+    String "security.providers" = null, Any, Low, ReadOnly, Refused("plug-in classes"),
         "Java classes that provide security algorithms.";
     Boolean "ssl.allow.dn.changes" = "false", Any, Low, ReadOnly, NoEffect("a replacement keystore may always have different names"),
         "Whether a dynamic keystore update may change the certificate's distinguished name.";

@@ -1,7 +1,7 @@
 //! Warnings about valid but probably unintended settings, and errors for settings that need unsupported
 //! features.
 
-use super::{NodeConfig, legacy, tiered};
+use super::{NodeConfig, classes, legacy, opa, tiered};
 use crate::endpoint::Listener;
 use crate::key::{Fallback, Kind, Support};
 use crate::keys::{
@@ -13,7 +13,7 @@ use crate::settings::{Origin, Settings};
 use crate::spelling::{self, unmeant_directory};
 use crate::value::{java_trim, split_list};
 
-/// The Java class name of the only supported authorizer.
+/// The Java class name of the authorizer that enforces ACLs.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 /// Substrings that suggest that a key holds a secret.
@@ -50,6 +50,7 @@ pub(super) fn keys(settings: &Settings) -> Vec<Problem> {
         } else if let Some(key) = node_key(listener_base(name).unwrap_or(name)) {
             let changed = key.default_text() != Some(java_trim(&setting.value));
             match key.support {
+                _ if classes::is_ignorable(key.name) => out.extend(classes::warnings(settings, name, key)),
                 Support::NoEffect(reason) if changed => {
                     out.push(warn(format!("{name} is accepted and has no effect: {reason}")));
                 }
@@ -78,6 +79,10 @@ pub(super) fn keys(settings: &Settings) -> Vec<Problem> {
                     warn(format!("{name}: {}", typo.cause)).next(format!("write {name}={}", typo.intended)),
                 );
             }
+        } else if opa::is_key(settings, name) {
+            out.extend(opa::warning(settings, name));
+        } else if crate::policy::is_key(name) {
+            // An unknown policy key is an error.
         } else if AUTHORIZER_KEYS.contains(&name) {
             if settings.text("authorizer.class.name").is_none_or(|class| class.is_empty()) {
                 let next = format!("write authorizer.class.name={STANDARD_AUTHORIZER}");
@@ -168,6 +173,7 @@ pub(super) fn whole(config: &NodeConfig) -> Vec<Problem> {
     directories(settings, &mut out);
     out.extend(tiered::warning(settings));
     out.extend(super::plugins::warnings(config));
+    out.extend(crate::policy::warnings(config));
     let broker = &config.broker;
     if i64::from(broker.heartbeat_interval_ms) * 2 > i64::from(broker.session_timeout_ms) {
         let (interval, timeout) = (broker.heartbeat_interval_ms, broker.session_timeout_ms);
@@ -353,8 +359,7 @@ pub(super) fn unserved(config: &NodeConfig) -> Vec<Problem> {
             continue;
         }
         if !value.is_empty() && key.default_text() != Some(value) {
-            let message = format!("{name}={value} requires {feature}, which this version does not support");
-            out.push(settings.problem(name, message).next(format!("remove {name}")));
+            out.push(classes::refusal(settings, name, key, feature));
         }
     }
     out.extend(super::plugins::unserved(config));
@@ -362,11 +367,10 @@ pub(super) fn unserved(config: &NodeConfig) -> Vec<Problem> {
     out.extend(legacy::unfinished_migration(settings));
     const AUTHORIZER: &str = "authorizer.class.name";
     let class = settings.text(AUTHORIZER).unwrap_or_default();
-    if !class.is_empty() && class != STANDARD_AUTHORIZER {
-        let message = format!("{AUTHORIZER}={class} requires a Java class, which cannot run here");
-        let next = format!("write {AUTHORIZER}={STANDARD_AUTHORIZER}, which reads the same ACLs");
-        out.push(settings.problem(AUTHORIZER, message).next(next));
+    if !class.is_empty() && class != STANDARD_AUTHORIZER && class != opa::CLASS {
+        out.push(classes::authorizer(settings, &class));
     }
+    out.extend(config.opa().err().into_iter().flat_map(|problems| problems.errors));
     out.extend(
         config.listeners.bound.iter().filter_map(|listener| listener_security_error(settings, listener)),
     );

@@ -59,6 +59,7 @@ impl NodeConfig {
         };
         super::tiered::check(&config.settings, &mut errors);
         rules::check(&config, &mut errors);
+        crate::policy::TopicPolicy::read(&config.settings, &mut errors);
         if errors.is_empty() { Ok(config) } else { Err(errors) }
     }
 }

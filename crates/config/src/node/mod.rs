@@ -5,10 +5,12 @@
 
 mod advice;
 mod build;
+mod classes;
 mod legacy;
 mod listeners;
 mod load;
 pub mod plugins;
+mod opa;
 mod rules;
 pub(crate) mod tiered;
 
@@ -16,6 +18,7 @@ pub use advice::fault_tolerance;
 pub use legacy::{Migration, migrate};
 pub use listeners::Listeners;
 pub use load::{Loaded, environment_key};
+pub use opa::OpaConfig;
 pub use tiered::TieredConfig;
 
 use crate::endpoint::{HostPort, Voter};

@@ -8,6 +8,8 @@ mod files_vs_jar;
 mod jvm;
 #[path = "../../examples/keys.rs"]
 mod keys_doc;
+mod plug_ins;
+mod policy;
 mod status_doc;
 mod table_vs_jar;
 mod tiered_config;

@@ -277,6 +277,12 @@ impl View<'_> {
         }
         check_resource(resource)?;
         self.rules.validate(resource, &all, current)?;
+        if must_exist && resource.kind == TOPIC {
+            self.check_exists(resource)?;
+            return self
+                .rules
+                .check_policy(&resource.name, super::TopicChange::Configs { old: current, new: &all });
+        }
         if must_exist { self.check_exists(resource) } else { Ok(()) }
     }
 

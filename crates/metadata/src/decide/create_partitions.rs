@@ -96,6 +96,7 @@ impl View<'_> {
                 ),
             );
         }
+        self.rules.check_policy(name, super::TopicChange::Partitions(existing + additional))?;
         // Check the client-supplied count before allocating anything.
         if additional > room {
             return Err(ApiError::too_large());

@@ -130,6 +130,13 @@ impl View<'_> {
         } else {
             self.assigned_partitions(topic)?
         };
+        let replication_factor = partitions.first().map_or(0, |first| first.replicas.len());
+        let change = super::TopicChange::Create {
+            partitions: partitions.len(),
+            replication_factor,
+            configs: &requested,
+        };
+        self.rules.check_policy(name, change)?;
         charge_quota(quota, partitions.len())?;
         let id = loop {
             let id = new_topic_id(self.image, context.random);

@@ -21,6 +21,7 @@ mod features;
 mod heartbeat;
 mod names;
 mod place;
+mod policy;
 mod producer_ids;
 mod quotas;
 mod reassign;
@@ -41,6 +42,7 @@ pub use features::{FeatureContext, FeatureReply};
 pub use names::validate_topic_name;
 pub use names::{TopicNameError, check_topic_name};
 pub use place::{UsableBroker, place};
+pub use policy::TopicChange;
 pub use producer_ids::PRODUCER_ID_BLOCK;
 pub use quotas::describe_client_quotas;
 pub use register::RegistrationContext;
@@ -226,6 +228,11 @@ pub trait ConfigRules {
         node: &ConfigMap,
         cluster: &ConfigMap,
     ) -> Vec<EffectiveConfig>;
+
+    /// Checks a valid change of a topic against the operator's policy. By default every change is permitted.
+    fn check_policy(&self, _topic: &str, _change: TopicChange<'_>) -> Result<(), ApiError> {
+        Ok(())
+    }
 
     /// Returns the feature levels that this node supports (`unstable.feature.versions.enable`).
     fn offer(&self) -> FeatureSet {

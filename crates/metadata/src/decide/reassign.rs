@@ -78,16 +78,17 @@ impl View<'_> {
         allow_change: bool,
     ) -> Result<Option<Record>, ApiError> {
         self.validate_assignment(target, None)?;
-        if !allow_change {
-            // The replica count after any ongoing reassignment completes.
-            let stays = |id: &&i32| !partition.removing().contains(id);
-            let current = partition.replicas.iter().filter(stays).count();
-            if current != target.len() {
+        // The replica count after any ongoing reassignment completes.
+        let stays = |id: &&i32| !partition.removing().contains(id);
+        let current = partition.replicas.iter().filter(stays).count();
+        if current != target.len() {
+            if !allow_change {
                 return Err(ApiError::new(
                     ErrorCode::InvalidReplicationFactor,
                     format!("The replication factor is changed from {current} to {}", target.len()),
                 ));
             }
+            self.rules.check_policy(&topic.name, super::TopicChange::ReplicationFactor(target.len()))?;
         }
         let sorted = |ids: &mut dyn Iterator<Item = i32>| {
             let mut ids: Vec<i32> = ids.collect();
