@@ -149,7 +149,7 @@ impl fmt::Display for AuthError {
             }
             AuthError::RestrictedHost(address) => write!(
                 f,
-                "access from {address} is denied: ACLs restrict this user by host, and this port cannot apply them per request. Use a host that all of the user's ACLs allow, or a Kafka client"
+                "access from {address} is denied: ACLs restrict this user by host, or a policy of Open Policy Agent may, and this port cannot apply that per request. Use a host that all of the user's ACLs allow, the node's own machine, or a Kafka client"
             ),
             AuthError::LocalOnly => f.write_str(
                 "this node has no authentication, so the console and the API are served only to its own machine: enable SASL, or set ottla.ops.anonymous=all",

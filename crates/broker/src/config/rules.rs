@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use ottla_config::alter::{self, Resource};
+use ottla_config::policy::TopicPolicy;
 use ottla_config::{NodeConfig, describe};
 use ottla_metadata::ApiError;
-use ottla_metadata::decide::{ConfigRules, EffectiveConfig};
+use ottla_metadata::decide::{ConfigRules, EffectiveConfig, TopicChange};
 use ottla_metadata::features::FeatureSet;
 use ottla_metadata::image::ConfigResource;
 use ottla_metadata::image::config::ConfigMap;
@@ -17,6 +18,7 @@ pub(crate) struct Rules {
     file: Arc<NodeConfig>,
     /// Returns the effective configuration.
     current: Box<dyn Fn() -> Arc<NodeConfig> + Send + Sync>,
+    policy: TopicPolicy,
 }
 
 impl Rules {
@@ -24,7 +26,7 @@ impl Rules {
         file: Arc<NodeConfig>,
         current: impl Fn() -> Arc<NodeConfig> + Send + Sync + 'static,
     ) -> Rules {
-        Rules { file, current: Box::new(current) }
+        Rules { policy: TopicPolicy::of(&file), file, current: Box::new(current) }
     }
 }
 
@@ -47,6 +49,20 @@ impl ConfigRules for Rules {
         };
         alter::validate(&(self.current)(), kind, &resource.name, old, new)
             .map_err(|error| to_api_error(&error))
+    }
+
+    fn check_policy(&self, topic: &str, change: TopicChange<'_>) -> Result<(), ApiError> {
+        let checked = match change {
+            TopicChange::Create { partitions, replication_factor, configs } => {
+                self.policy.check_new_topic(&(self.current)(), topic, partitions, replication_factor, configs)
+            }
+            TopicChange::Partitions(count) => self.policy.check_partitions(topic, count),
+            TopicChange::ReplicationFactor(count) => self.policy.check_replication_factor(topic, count),
+            TopicChange::Configs { old, new } => {
+                self.policy.check_settings(&(self.current)(), topic, old, new)
+            }
+        };
+        checked.map_err(|violation| ApiError::new(ErrorCode::PolicyViolation, violation.to_string()))
     }
 
     fn is_list(&self, kind: i8, key: &str) -> bool {

@@ -113,12 +113,13 @@ async fn wait_until_visible(replicas: &ReplicaManager, names: &[&String], timeou
     let _ = tokio::time::timeout(timeout, all).await;
 }
 
-/// Maps a CreateTopics error to the error for the client: a retriable one, unless the name is invalid.
+/// Maps a CreateTopics error to the error for the client: a retriable one, unless the name is invalid or a policy forbids the topic.
 fn outcome(error_code: i16) -> Option<ErrorCode> {
     match ErrorCode::from_i16(error_code) {
         // Another client's request came first.
         Some(ErrorCode::None | ErrorCode::TopicAlreadyExists) => None,
         Some(ErrorCode::InvalidTopicException) => Some(ErrorCode::InvalidTopicException),
+        Some(ErrorCode::PolicyViolation) => Some(ErrorCode::PolicyViolation),
         _ => Some(ErrorCode::UnknownTopicOrPartition),
     }
 }

@@ -21,7 +21,6 @@ use uuid::Uuid;
 
 use super::CoordinatorRuntime;
 use super::metadata_image::GroupMetadata;
-use crate::lifecycle::clock::wall_ms;
 use crate::partition::ReplicaManager;
 
 /// The group coordinator of this node.
@@ -112,12 +111,12 @@ impl GroupCoordinator {
         while let Some((partition, task)) = background_tasks.recv().await {
             match task {
                 BackgroundTask::Resolve(resolve) => {
-                    let groups = self.clone();
-                    let resolving = replicas.background().call(move || (resolve.run(wall_ms()), resolve));
+                    let (groups, group) = (self.clone(), resolve.group.clone());
+                    let resolving = super::regex_resolution::resolve(replicas.clone(), resolve);
                     event_loop::spawn(async move {
-                        let Ok((found, resolve)) = resolving.await else { return };
+                        let Some(found) = resolving.await else { return };
                         let event = |shard: &mut Shard, now: Moment| {
-                            shard.at(now).resolved(now.running_ms, &resolve.group, found)
+                            shard.at(now).resolved(now.running_ms, &group, found)
                         };
                         groups.deliver_event(partition, event).await;
                     });

@@ -15,6 +15,7 @@ mod member_connection;
 mod memory;
 mod metadata_image;
 mod partition_writer;
+mod regex_resolution;
 mod runtime;
 mod timer;
 mod transaction_coordinator;

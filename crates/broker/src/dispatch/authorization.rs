@@ -7,17 +7,29 @@ use bytes::Bytes;
 use ottla_metadata::Image;
 use ottla_protocol::messages::{BrokerRegistrationResponse, EnvelopeResponse};
 use ottla_protocol::{ApiKey, ErrorCode};
+use ottla_security::authorizer::Access;
 use ottla_security::guard::{self, AuthorizationResult, RequestContext, ResponseFilter, Topics};
 use uuid::Uuid;
 
+use super::HandlerFn;
 use crate::handle::produce;
 use crate::reply::{CloseReason, InsertData, Outcome, Reply, ReplyTo};
 use crate::request::Call;
 
 /// The topic metadata that the authorization checks need.
-struct TopicLookup {
+pub(super) struct TopicLookup {
     image: Arc<Image>,
     auto_create: bool,
+}
+
+impl TopicLookup {
+    pub(super) fn of(call: &Call<'_>) -> Arc<TopicLookup> {
+        let services = call.services();
+        Arc::new(TopicLookup {
+            image: services.metadata.image(),
+            auto_create: services.config.current().topics.auto_create,
+        })
+    }
 }
 
 impl Topics for TopicLookup {
@@ -36,10 +48,7 @@ impl Topics for TopicLookup {
 
 /// Checks a request against the ACLs and runs its handler on the authorized part. The denied part gets the
 /// API's authorization error.
-pub(crate) fn run(
-    call: &Call<'_>,
-    handler: impl FnOnce(&Call<'_>) -> Result<Outcome, CloseReason>,
-) -> Result<Outcome, CloseReason> {
+pub(super) fn run(call: &Call<'_>, handler: HandlerFn) -> Result<Outcome, CloseReason> {
     let services = call.services();
     let Some(authorization) = &services.authorization else { return handler(call) };
     if !authorization.is_loaded() {
@@ -60,46 +69,70 @@ pub(crate) fn run(
     if is_super && access.authorizer.audit_allowed.is_none() {
         return handler(call);
     }
-    let image = services.metadata.image();
     // A client that may not use delegation tokens at all gets that error from the handler, not an
     // authorization error.
     if is_delegation_token_api(call.api()) && !call.context.may_use_delegation_tokens() {
         return handler(call);
     }
-    let auto_create = services.config.current().topics.auto_create;
-    let lookup = Arc::new(TopicLookup { image, auto_create });
-    let topics: Arc<dyn Topics> = lookup.clone();
-    let request = RequestContext {
-        api: call.api(),
-        version: call.version(),
-        body: call.body,
-        listener: call.context.listener,
-        topics: &topics,
-    };
-    let result = guard::authorize(request, &access);
+    if let Some(opa) = authorization.opa.as_ref().filter(|_| !is_super) {
+        return super::opa::run(call, handler, opa, &access);
+    }
+    let lookup = TopicLookup::of(call);
+    let result = check(call, &lookup, &access);
     // A super user's request was checked only for the audit log.
     if is_super {
         return handler(call);
     }
-    let result = result.map_err(|error| CloseReason::AuthorizationCheck { api: call.api(), error })?;
-    let to = call.reply_to();
-    if is_produce && !matches!(result, AuthorizationResult::Allowed) {
+    let result = result?;
+    if is_produce && matches!(result, AuthorizationResult::Allowed) {
+        let topics: Arc<dyn Topics> = lookup.clone();
+        permits.lock().remember(context(call, &topics), &access);
+    }
+    act(call, handler, result, &lookup, |outcome, filter| {
+        with_denials(outcome, filter, lookup.clone(), call.reply_to())
+    })
+}
+
+fn context<'a>(call: &Call<'a>, topics: &'a Arc<dyn Topics>) -> RequestContext<'a> {
+    RequestContext {
+        api: call.api(),
+        version: call.version(),
+        body: call.body,
+        listener: call.context.listener,
+        topics,
+    }
+}
+
+/// Runs the guard of the request's API.
+pub(super) fn check(
+    call: &Call<'_>,
+    lookup: &Arc<TopicLookup>,
+    access: &Access,
+) -> Result<AuthorizationResult, CloseReason> {
+    let topics: Arc<dyn Topics> = lookup.clone();
+    guard::authorize(context(call, &topics), access)
+        .map_err(|error| CloseReason::AuthorizationCheck { api: call.api(), error })
+}
+
+/// Does what the guard has decided. `filtered` applies a filter to the handler's response.
+pub(super) fn act(
+    call: &Call<'_>,
+    handler: HandlerFn,
+    result: AuthorizationResult,
+    lookup: &TopicLookup,
+    filtered: impl FnOnce(Outcome, ResponseFilter) -> Outcome,
+) -> Result<Outcome, CloseReason> {
+    if call.api() == ApiKey::Produce && !matches!(result, AuthorizationResult::Allowed) {
         produce::remember_unknown_topics(call, &lookup.image)?;
     }
     match result {
-        AuthorizationResult::Allowed => {
-            if is_produce {
-                permits.lock().remember(request, &access);
-            }
-            handler(call)
-        }
+        AuthorizationResult::Allowed => handler(call),
         AuthorizationResult::Changed(body) => handler(&call.with_frame(&call.with_body(&body))?),
-        AuthorizationResult::Partly(None, filter) => Ok(with_denials(handler(call)?, filter, lookup, to)),
+        AuthorizationResult::Partly(None, filter) => Ok(filtered(handler(call)?, filter)),
         AuthorizationResult::Partly(Some(body), filter) => {
-            let outcome = handler(&call.with_frame(&call.with_body(&body))?)?;
-            Ok(with_denials(outcome, filter, lookup, to))
+            Ok(filtered(handler(&call.with_frame(&call.with_body(&body))?)?, filter))
         }
-        AuthorizationResult::Denied(body) => to.with_body(&body).map(Outcome::Reply),
+        AuthorizationResult::Denied(body) => call.reply_to().with_body(&body).map(Outcome::Reply),
         AuthorizationResult::Closed => {
             Err(CloseReason::Other("authorization failed, and the response has no field to report it"))
         }
@@ -120,7 +153,7 @@ fn retry_later(call: &Call<'_>) -> Option<Result<Outcome, CloseReason>> {
     }
 }
 
-fn is_delegation_token_api(api: ApiKey) -> bool {
+pub(super) fn is_delegation_token_api(api: ApiKey) -> bool {
     use ApiKey::*;
     matches!(
         api,
@@ -128,7 +161,12 @@ fn is_delegation_token_api(api: ApiKey) -> bool {
     )
 }
 
-fn with_denials(outcome: Outcome, filter: ResponseFilter, topics: Arc<TopicLookup>, to: ReplyTo) -> Outcome {
+pub(super) fn with_denials(
+    outcome: Outcome,
+    filter: ResponseFilter,
+    topics: Arc<TopicLookup>,
+    to: ReplyTo,
+) -> Outcome {
     let add = move |reply| add_denials(reply, filter, &*topics, to);
     match outcome {
         Outcome::Reply(reply) => Outcome::Delayed(Box::pin(async move { add(reply) })),
@@ -146,6 +184,13 @@ fn add_denials(
     to: ReplyTo,
 ) -> Result<Reply, CloseReason> {
     let last = reply.last;
+    let body = filter(body_of(reply, to)?, topics)
+        .map_err(|error| CloseReason::AuthorizationCheck { api: to.api, error })?;
+    Ok(Reply { last, ..to.with_body(&body)? })
+}
+
+/// Returns the body of a response in one piece.
+pub(super) fn body_of(reply: Reply, to: ReplyTo) -> Result<Bytes, CloseReason> {
     let mut bytes = Vec::new();
     let mut copied = 0;
     for insert in reply.inserts {
@@ -157,8 +202,5 @@ fn add_denials(
         }
     }
     bytes.extend_from_slice(&reply.bytes[copied..]);
-    let body = Bytes::from(bytes).slice(to.head_bytes()..);
-    let body =
-        filter(body, topics).map_err(|error| CloseReason::AuthorizationCheck { api: to.api, error })?;
-    Ok(Reply { last, ..to.with_body(&body)? })
+    Ok(Bytes::from(bytes).slice(to.head_bytes()..))
 }

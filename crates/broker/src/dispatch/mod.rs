@@ -3,6 +3,7 @@
 
 mod authorization;
 pub(crate) mod forwarding;
+mod opa;
 mod retry;
 pub(crate) mod startup;
 pub(crate) mod throttling;

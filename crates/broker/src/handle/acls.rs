@@ -14,10 +14,20 @@ use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
 const NO_AUTHORIZER: &str = "No Authorizer is configured.";
+const NO_ACLS: &str = "Open Policy Agent decides, and it uses no ACLs.";
 /// The UNKNOWN value of Kafka's ACL enums. A request that contains it closes the connection.
 const UNKNOWN: i8 = 0;
 /// The requests have no timeout of their own.
 const TIMEOUT_MS: i32 = 30_000;
+
+/// Returns the error for every ACL request if this node does not use ACLs. `disabled` is the message without an authorizer.
+fn without_acls(call: &Call<'_>, disabled: &str) -> Option<(ErrorCode, String)> {
+    match &call.services().authorization {
+        None => Some((ErrorCode::SecurityDisabled, disabled.to_owned())),
+        // The code is the one that Kafka returns with the plug-in, which does not implement these requests.
+        Some(it) => it.opa.as_ref().map(|_| (ErrorCode::UnknownServerError, NO_ACLS.to_owned())),
+    }
+}
 
 fn reject_unknown(codes: [i8; 4]) -> Result<(), CloseReason> {
     if codes.contains(&UNKNOWN) {
@@ -34,10 +44,10 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         request.permission_type,
         request.operation,
     ])?;
-    if call.services().authorization.is_none() {
+    if let Some((code, message)) = without_acls(call, "No Authorizer is configured on the broker") {
         return call.reply(&DescribeAclsResponse {
-            error_code: ErrorCode::SecurityDisabled.code(),
-            error_message: Some("No Authorizer is configured on the broker".into()),
+            error_code: code.code(),
+            error_message: Some(message),
             ..Default::default()
         });
     }
@@ -58,8 +68,8 @@ pub(crate) fn create(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         let result = AclCreationResult { error_code: code.code(), error_message: Some(message) };
         CreateAclsResponse { results: vec![result; count], ..Default::default() }
     };
-    if call.services().authorization.is_none() {
-        return call.reply(&all(ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned()));
+    if let Some((code, message)) = without_acls(call, NO_AUTHORIZER) {
+        return call.reply(&all(code, message));
     }
     let (controller, to) = (OwnController::of(call), call.reply_to());
     Ok(Outcome::Delayed(Box::pin(async move {
@@ -91,8 +101,8 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         };
         DeleteAclsResponse { filter_results: vec![result; count], ..Default::default() }
     };
-    if call.services().authorization.is_none() {
-        return call.reply(&all(ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned()));
+    if let Some((code, message)) = without_acls(call, NO_AUTHORIZER) {
+        return call.reply(&all(code, message));
     }
     let (controller, to) = (OwnController::of(call), call.reply_to());
     Ok(Outcome::Delayed(Box::pin(async move {

@@ -40,6 +40,10 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         }),
         _ => VisibleTopics::default(),
     };
+    let visible = match call.opa() {
+        Some(opa) => visible.with_attachment(opa.clone()),
+        None => visible,
+    };
     let host = call.context.host();
     let (services, client) = (call.services(), client(call, &host));
     let pending = services.groups.schedule_operation(

@@ -8,7 +8,7 @@ use ottla_protocol::messages::{
     ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
     share_fetch_response,
 };
-use ottla_security::authorizer::{Operation, Resource};
+use ottla_security::authorizer::{Access, Operation, Resource};
 use ottla_share::{Acknowledged, AcquireLimits, AcquireMode, SessionError, SessionOwner, SessionPartition};
 use uuid::Uuid;
 
@@ -182,6 +182,18 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     };
     let fetch = DelayedShareFetch { manager, params, partitions, forbidden, acknowledged };
     Ok(Outcome::Delayed(Box::pin(fetch.run())))
+}
+
+/// Makes the checks that [`fetch`] will make, for the topics of the request and of its session, without changing the session.
+pub(crate) fn check_topics(call: &Call<'_>, access: &Access) {
+    let Ok(request) = call.owned::<ShareFetchRequest>() else { return };
+    let Ok(owner) = owner(call, request.group_id, request.member_id) else { return };
+    let mut ids = call.services().share.session_topics(&owner);
+    ids.extend(request.topics.iter().map(|topic| topic.topic_id));
+    let image = call.services().metadata.image();
+    for topic in ids.into_iter().filter_map(|id| image.topics.by_id(id)) {
+        _ = access.authorize(Operation::Read, Resource::Topic(&topic.name));
+    }
 }
 
 /// Removes the partitions that do not exist and returns them with their errors, if there are too many.

@@ -76,10 +76,15 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         access: call.access(),
         to: call.reply_to(),
     };
+    let opa = call.opa().cloned();
     match pending {
-        GroupFuture::Ready(response) => member.respond(response).map(Outcome::Reply),
+        GroupFuture::Ready(response) if opa.is_none() => member.respond(response).map(Outcome::Reply),
         later => Ok(Outcome::Delayed(Box::pin(async move {
-            member.respond(later.wait().await.ok_or(COORDINATOR_STOPPED)?)
+            let response = later.wait().await.ok_or(COORDINATOR_STOPPED)?;
+            if let (Some(opa), GroupResponse::StreamsGroupHeartbeat(_, missing)) = (&opa, &response) {
+                opa.settle(0, |access| not_creatable(access, missing)).await?;
+            }
+            member.respond(response)
         }))),
     }
 }
@@ -99,6 +104,15 @@ fn invalid_topic_names(request: &StreamsGroupHeartbeatRequest) -> Option<String>
         )),
         false => topic_names::check(name).err(),
     })
+}
+
+/// Returns the names of the topics that the member may not create.
+fn not_creatable<'a>(access: &Access, topics: &'a [CreatableTopic]) -> Vec<&'a str> {
+    if topics.is_empty() || access.authorize_silently(Operation::Create, Resource::Cluster) {
+        return Vec::new();
+    }
+    let names = topics.iter().map(|topic| topic.name.as_str());
+    names.filter(|name| !access.authorize(Operation::Create, Resource::Topic(name))).collect()
 }
 
 impl Member {
@@ -122,13 +136,7 @@ impl Member {
 
     /// Starts creating the topics. Returns a suffix for the status that lists denials or earlier failures.
     fn make(&self, missing: Vec<CreatableTopic>, pause: Duration) -> String {
-        let may_all =
-            self.access.as_ref().is_none_or(|it| it.authorize_silently(Operation::Create, Resource::Cluster));
-        let may = |topic: &&CreatableTopic| {
-            let access = self.access.as_ref().filter(|_| !may_all);
-            access.is_none_or(|access| access.authorize(Operation::Create, Resource::Topic(&topic.name)))
-        };
-        let denied: Vec<&str> = missing.iter().filter(|topic| !may(topic)).map(|it| &*it.name).collect();
+        let denied = self.access.as_ref().map(|access| not_creatable(access, &missing)).unwrap_or_default();
         if !denied.is_empty() {
             return format!("; Unauthorized to CREATE on topics {}.", denied.join(", "));
         }

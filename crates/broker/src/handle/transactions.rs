@@ -257,7 +257,7 @@ pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let unknown_state_filters = unknown_states(&request.state_filters);
     let submit = |index| host.submit_request(index, Request::List(request.clone()));
     let futures: Vec<TransactionFuture> = host.led().into_iter().map(submit).collect();
-    let (to, access) = (call.reply_to(), call.access());
+    let (to, access, opa) = (call.reply_to(), call.access(), call.opa().cloned());
     Ok(Outcome::Delayed(Box::pin(async move {
         let mut all = ListTransactionsResponse { unknown_state_filters, ..Default::default() };
         for pending in futures {
@@ -270,6 +270,15 @@ pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             }
         }
         if let Some(pattern) = pattern {
+            if let Some(opa) = &opa {
+                let ids = || {
+                    all.transaction_states.iter().map(|it| Resource::TransactionalId(&it.transactional_id))
+                };
+                opa.settle(0, |it| {
+                    ids().filter(|id| it.authorize_silently(Operation::Describe, *id)).count()
+                })
+                .await?;
+            }
             for state in std::mem::take(&mut all.transaction_states) {
                 let id = Resource::TransactionalId(&state.transactional_id);
                 // An id that the client may not describe must not be able to cause an error.

@@ -34,6 +34,9 @@ impl Services {
         requests::report_network_threads(&self.network, now, sink);
         self.report_disk_queues(sink);
         self.quotas.report(sink);
+        if let Some(opa) = self.authorization.as_ref().and_then(|it| it.opa.as_ref()) {
+            opa.report(sink);
+        }
         if self.config.file().roles.broker {
             self.telemetry.report(wall_ms(), sink);
             self.report_broker(now, sink);

@@ -60,6 +60,7 @@ impl Services {
         seen.notices.extend(self.replicas.brokers().alarms.notices());
         seen.notices.extend(self.cleaners.warnings());
         seen.notices.extend(self.quotas.storage_notice());
+        seen.notices.extend(self.authorization.as_ref().and_then(|it| it.opa.as_ref()?.notice()));
         seen.notices.extend(self.tier.iter().flat_map(|tier| tier.warnings()));
         let is_fenced = image.broker(seen.node_id).is_some_and(|broker| broker.fenced);
         seen.notices.extend(self.volumes.status().iter().filter_map(|disk| disk.notice()));

@@ -133,12 +133,13 @@ impl Services {
     }
 
     /// Returns whether host-specific ACLs give `user` (`None` for `ANONYMOUS`) fewer permissions at `address`
-    /// than elsewhere.
+    /// than elsewhere. A policy of Open Policy Agent may always do that.
     pub(crate) fn restricts_host(&self, user: Option<&str>, address: IpAddr) -> bool {
         let Some(authorization) = &self.authorization else { return false };
         let principal = user.map_or_else(Principal::anonymous, Principal::user);
         !authorization.authorizer.super_users.contains(&principal)
-            && authorization.acls().restricts_host(principal.as_str(), &java_address(address))
+            && (authorization.opa.is_some()
+                || authorization.acls().restricts_host(principal.as_str(), &java_address(address)))
     }
 
     /// Returns the console's TLS configuration, from the first listener that has a certificate.

@@ -14,6 +14,7 @@ use ottla_protocol::{ApiKey, wire};
 use ottla_security::guard::GuardError;
 
 use crate::controller::Unavailable;
+use crate::security::opa::Undecided;
 
 pub(crate) use by_topic::ByTopic;
 
@@ -160,6 +161,8 @@ pub(crate) enum CloseReason {
     Encode { api: ApiKey, version: i16, error: EncodeError },
     #[error("failed to authorize the {api:?} request: {error}")]
     AuthorizationCheck { api: ApiKey, error: GuardError },
+    #[error("failed to authorize a request with Open Policy Agent: {0}")]
+    Undecided(#[from] Undecided),
     #[error("{0}")]
     Other(&'static str),
     #[error(

@@ -26,6 +26,7 @@ use crate::fetch::{FetchSessionCache, LastSession};
 use crate::reply::{CloseReason, Outcome, Reply, ReplyTo};
 use crate::request::session::Session;
 use crate::request::thread::NetThread;
+use crate::security::opa::OpaRequest;
 use crate::security::principal::{anonymous, java_address, named};
 use crate::services::Services;
 use crate::share::ShareConnection;
@@ -150,6 +151,8 @@ pub(crate) struct Call<'a> {
     pub(crate) body: &'a [u8],
     /// Set once all attempts to reach an active controller have failed.
     controller_error: Option<&'a Unavailable>,
+    /// Set if Open Policy Agent authorizes the request.
+    opa: Option<&'a OpaRequest>,
 }
 
 impl<'a> Call<'a> {
@@ -160,7 +163,7 @@ impl<'a> Call<'a> {
         frame: &'a [u8],
     ) -> Result<Call<'a>, CloseReason> {
         let (head, body) = RequestHead::read(frame)?;
-        Ok(Call { thread, context, head, frame, body, controller_error: None })
+        Ok(Call { thread, context, head, frame, body, controller_error: None, opa: None })
     }
 
     pub(crate) fn services(&self) -> &'a Arc<Services> {
@@ -191,8 +194,22 @@ impl<'a> Call<'a> {
         self.controller_error
     }
 
-    /// Returns the client's view of the ACLs, or `None` if no authorizer is configured.
+    /// Returns the request's authorization by Open Policy Agent. A handler that makes checks of its own must
+    /// [settle](OpaRequest::settle) them first, or be rehearsed by `dispatch::opa`. Otherwise they are denied.
+    pub(crate) fn opa(&self) -> Option<&'a OpaRequest> {
+        self.opa
+    }
+
+    /// Returns this request with the decisions of `opa`.
+    pub(crate) fn with_opa<'b>(&'b self, opa: &'b OpaRequest) -> Call<'b> {
+        Call { opa: Some(opa), ..*self }
+    }
+
+    /// Returns the client's permissions, or `None` if no authorizer is configured.
     pub(crate) fn access(&self) -> Option<Access> {
+        if let Some(opa) = self.opa {
+            return Some(opa.access().clone());
+        }
         let services = self.services();
         let authorization = services.authorization.as_ref()?;
         let identity = &self.context.principal;
@@ -260,7 +277,11 @@ impl<'a> Call<'a> {
 
     /// Parses another frame in the context of this request.
     pub(crate) fn with_frame<'b>(&'b self, frame: &'b [u8]) -> Result<Call<'b>, CloseReason> {
-        Ok(Call { controller_error: self.controller_error, ..Call::read(self.thread, self.context, frame)? })
+        Ok(Call {
+            controller_error: self.controller_error,
+            opa: self.opa,
+            ..Call::read(self.thread, self.context, frame)?
+        })
     }
 
     /// Copies the request so that it outlives the receive buffer.
@@ -281,7 +302,8 @@ impl<'a> Call<'a> {
             client_id: self.head.client_id.map(str::to_owned),
             frame: Bytes::copy_from_slice(frame),
             body_at: self.frame.len() - self.body.len(),
-            controller_error: None,
+            controller_error: self.controller_error.cloned(),
+            opa: self.opa.cloned().map(Box::new),
         }
     }
 }
@@ -296,6 +318,7 @@ pub(crate) struct OwnedCall {
     frame: Bytes,
     body_at: usize,
     controller_error: Option<Unavailable>,
+    opa: Option<Box<OpaRequest>>,
 }
 
 impl OwnedCall {
@@ -307,6 +330,7 @@ impl OwnedCall {
             frame: &self.frame,
             body: &self.frame[self.body_at..],
             controller_error: self.controller_error.as_ref(),
+            opa: self.opa.as_deref(),
         }
     }
 

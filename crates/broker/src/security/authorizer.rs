@@ -1,4 +1,4 @@
-//! The node's authorizer (Kafka's `StandardAuthorizer`), backed by the ACLs in the metadata.
+//! The node's authorizer: Kafka's `StandardAuthorizer`, backed by the ACLs in the metadata, or Open Policy Agent.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,6 +14,7 @@ use ottla_security::authorizer::{Acls, Audit, Authorizer, STANDARD_AUTHORIZER};
 use tracing::{debug, info, warn};
 use uuid::Uuid;
 
+use super::opa::Opa;
 use crate::lifecycle::clock::wall_ms;
 use crate::start_error::StartError;
 
@@ -26,13 +27,14 @@ const DENIAL_LOG_LIMIT: (u32, i64) = (200, 1_000);
 /// The authorizer and its cached index of the ACLs.
 pub(crate) struct Authorization {
     pub(crate) authorizer: Arc<Authorizer>,
+    /// If set, it makes every decision, and the ACLs stay unknown, so that they authorize only super users.
+    pub(crate) opa: Option<Arc<Opa>>,
     entries: ArcSwap<Entries>,
     /// Whether the initial load of the metadata is complete.
     is_loaded: AtomicBool,
 }
 
 /// The ACL index of the latest metadata image that changed it.
-#[derive(Default)]
 struct Entries {
     /// An image with only the ACLs.
     image: Image,
@@ -40,7 +42,8 @@ struct Entries {
 }
 
 impl Authorization {
-    /// Creates the configured authorizer, or returns `None` if `authorizer.class.name` is not set.
+    /// Creates the configured authorizer, or returns `None` if `authorizer.class.name` is not set. It opens no
+    /// socket and starts no thread.
     pub(crate) fn of(config: &NodeConfig) -> Result<Option<Authorization>, StartError> {
         let settings = config.settings();
         let class = settings.text("authorizer.class.name").unwrap_or_default();
@@ -48,10 +51,13 @@ impl Authorization {
             return Ok(None);
         }
         let invalid = |key: &str, why: String| StartError::setting(format!("{key}: {why}"));
-        if class != STANDARD_AUTHORIZER {
+        let opa = Opa::of(config)?;
+        if class != STANDARD_AUTHORIZER && opa.is_none() {
             return Err(invalid(
                 "authorizer.class.name",
-                format!("cannot load the Java class {class}; only {STANDARD_AUTHORIZER} is supported"),
+                format!(
+                    "cannot load the Java class {class}; only Kafka's StandardAuthorizer and Open Policy Agent's OpaAuthorizer are built in"
+                ),
             ));
         }
         let super_users = SuperUsers::parse(settings.raw("super.users").unwrap_or_default())
@@ -59,6 +65,7 @@ impl Authorization {
         let has_peers = config.quorum.voters.len().max(config.quorum.bootstrap_servers.len()) > 1;
         if config.roles.controller
             && has_peers
+            && opa.is_none()
             && settings.raw("super.users").is_none_or(|users| users.trim().is_empty())
         {
             warn!(
@@ -72,7 +79,7 @@ impl Authorization {
         let allowed: Audit = Box::new(|line| debug!(target: LOGGER, "{}", sanitize(&line.to_string())));
         let authorizer = Authorizer {
             super_users,
-            allows_without_entries: everyone.trim().eq_ignore_ascii_case("true"),
+            allows_without_entries: opa.is_none() && everyone.trim().eq_ignore_ascii_case("true"),
             audit: Box::new(move |line| {
                 if let Some(line) = audited(&lines, wall_ms(), line) {
                     info!(target: LOGGER, "{line}");
@@ -80,10 +87,13 @@ impl Authorization {
             }),
             audit_allowed: Some(allowed),
         };
+        let acls = Arc::new(if opa.is_some() { Acls::unknown() } else { Acls::default() });
         Ok(Some(Authorization {
             authorizer: Arc::new(authorizer),
-            entries: ArcSwap::default(),
-            is_loaded: AtomicBool::new(false),
+            entries: ArcSwap::from_pointee(Entries { image: Image::default(), acls }),
+            // OPA needs no metadata.
+            is_loaded: AtomicBool::new(opa.is_some()),
+            opa,
         }))
     }
 
@@ -100,7 +110,7 @@ impl Authorization {
     /// Updates the index for a new image, in which the ACLs with the ids in `changed` differ. The metadata thread calls
     /// this for every image before it publishes it.
     pub(crate) fn apply(&self, image: &Image, changed: &BTreeSet<Uuid>) {
-        if changed.is_empty() {
+        if changed.is_empty() || self.opa.is_some() {
             return;
         }
         let known = self.entries.load();

@@ -7,6 +7,7 @@ pub(crate) mod issuer;
 mod jwks;
 pub(crate) mod key_stores;
 pub(crate) mod plugin_clients;
+pub(crate) mod opa;
 pub(crate) mod principal;
 pub(crate) mod provided;
 pub(crate) mod tokens;

@@ -103,6 +103,11 @@ impl SharePartitionManager {
         self.sessions.lock().fetch(owner, epoch, number, added, forgotten)
     }
 
+    /// Returns the topics in the member's session.
+    pub(crate) fn session_topics(&self, owner: &SessionOwner) -> HashSet<Uuid> {
+        self.sessions.lock().partitions(owner).iter().map(|it| it.topic_id).collect()
+    }
+
     /// Advances the member's session for a ShareAcknowledge.
     pub(crate) fn step(&self, owner: &SessionOwner, epoch: i32) -> Result<(), SessionError> {
         self.sessions.lock().acknowledge(owner, epoch)

@@ -101,7 +101,7 @@ fn as_ann(client: &mut Client, password: &str) -> SaslAuthenticateRequest {
 }
 
 /// Authenticates as Ann. Returns the client and the session lifetime in milliseconds.
-fn logged_in(server: &Server) -> (Client, i64) {
+pub(crate) fn logged_in(server: &Server) -> (Client, i64) {
     let mut ann = Client::connect(server.at("LOGIN"));
     let login = as_ann(&mut ann, "a");
     let response = ann.call(2, &login);

@@ -24,6 +24,7 @@ mod logs;
 mod misuse;
 mod monitoring;
 mod nodes;
+mod opa;
 mod ops;
 mod packages;
 mod quotas;
@@ -107,6 +108,7 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("compaction-programs", compacted::programs, compacted::PROGRAMS_NEED),
     group("security", security::run, security::NEEDS),
     group("quotas", quotas::run, quotas::NEEDS),
+    group("opa", opa::run, opa::NEEDS),
     group("logins", logins::run, logins::NEEDS),
     group("consumer-groups", consumer_groups::run, consumer_groups::NEEDS),
     group("share-groups", share_groups::run, share_groups::NEEDS),
@@ -199,6 +201,7 @@ const SETS: &[(&str, &[&str])] = &[
             "compaction-programs",
             "compaction-registry",
             "quotas",
+            "opa",
             "logins",
             "cases",
             "share-groups",
