@@ -16,6 +16,7 @@ use crate::keys::{
     topic_synonyms,
 };
 use crate::node::{NodeConfig, OpsListener};
+use crate::older::{self, Inherited};
 use crate::problem::Problem;
 use crate::settings::{Origin, Settings};
 use crate::topic::{Overrides, default_value};
@@ -118,6 +119,7 @@ pub struct BrokerConfigs {
     current: NodeConfig,
     /// The stored dynamic settings that `current` lacks.
     ignored: std::collections::BTreeSet<String>,
+    inherited: Inherited,
 }
 
 impl BrokerConfigs {
@@ -130,12 +132,23 @@ impl BrokerConfigs {
             cluster: Overrides::new(),
             broker: Overrides::new(),
             ignored: Default::default(),
+            inherited: Inherited::default(),
         }
+    }
+
+    /// Sets the level of the cluster's `metadata.version`. Below 4.0, topics have the timestamp limits of Kafka 3. Returns
+    /// whether that changes the rules of topics.
+    pub fn set_metadata_version(&mut self, level: i16) -> bool {
+        let is_kafka_3 = level < older::KAFKA_4_LEVEL;
+        std::mem::replace(&mut self.inherited.is_kafka_3, is_kafka_3) != is_kafka_3
     }
 
     /// Replaces the dynamic levels with the values from the metadata. Entries that cannot be applied are
     /// skipped and returned for logging.
     pub fn set_dynamic(&mut self, cluster: &Overrides, broker: &Overrides) -> Vec<Problem> {
+        self.inherited.segment_bytes = older::small_default_segment_bytes(cluster, broker);
+        let (cluster, broker) =
+            (&older::without_small_segments(cluster), &older::without_small_segments(broker));
         let mut problems = Vec::new();
         let mut over = dynamic::applicable(self.file.settings(), cluster, false, &mut problems);
         let mut own = dynamic::applicable(self.file.settings(), broker, true, &mut problems);
@@ -182,10 +195,12 @@ impl BrokerConfigs {
     #[must_use]
     pub fn topic_rules(&self, overrides: &Overrides) -> (crate::TopicRules, Vec<String>) {
         let settings = self.current.settings();
-        if overrides.is_empty() && self.ignored.is_empty() {
+        let mut all = overrides.clone();
+        all.extend(self.inherited.values(settings, overrides));
+        if all.is_empty() && self.ignored.is_empty() {
             return (crate::TopicRules::of_node(settings, self.current.topic_defaults.clone()), Vec::new());
         }
-        crate::TopicRules::of_stored(settings, &self.ignored, overrides)
+        crate::TopicRules::of_stored(settings, &self.ignored, &all)
     }
 
     /// The configuration from the file.
@@ -327,6 +342,7 @@ impl BrokerConfigs {
     #[must_use]
     pub fn describe_topic_keys(&self, own: &Overrides, keys: &[String]) -> Vec<ConfigEntry> {
         let settings = self.current.settings();
+        let inherited = self.inherited.values(settings, own);
         let unknown = own.keys().filter(|name| topic_key(name).is_none()).map(String::as_str);
         let known =
             topic_keys().iter().filter(|key| !key.internal || own.contains_key(key.name)).map(|key| key.name);
@@ -335,8 +351,8 @@ impl BrokerConfigs {
             .filter(|name| keys.is_empty() || keys.iter().any(|key| key == name))
             .map(|name| {
                 let key = topic_key(name);
-                let is_sensitive = Resource::Topic.is_sensitive(name);
-                let value = match (own.get(name), key) {
+                let is_sensitive = Resource::Topic.is_sensitive(name) && !older::is_removed(name);
+                let value = match (inherited.get(name).or_else(|| own.get(name)), key) {
                     (Some(text), Some(key)) => {
                         Some(key.parse(text).map_or_else(|_| text.clone(), |v| v.to_java()))
                     }

@@ -20,6 +20,7 @@ pub mod key;
 pub mod keys;
 pub mod node;
 pub mod policy;
+pub mod older;
 mod problem;
 pub mod properties;
 pub mod providers;

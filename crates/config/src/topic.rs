@@ -11,6 +11,7 @@ use ottla_base::sort::CollectBTree;
 
 use crate::error::ConfigError;
 use crate::keys::{suggest_topic_key, topic_key, topic_keys, topic_synonyms};
+use crate::older::small_segment_bytes;
 use crate::settings::Settings;
 use crate::value::{Value, ValueError};
 pub use remote::RemoteRules;
@@ -273,7 +274,8 @@ pub fn default_value(settings: &Settings, topic_key_name: &str) -> Option<Value>
 }
 
 /// Validates a topic's complete new overrides and returns the resulting configuration (Kafka's
-/// `LogConfig.validate`). `before` holds the current overrides.
+/// `LogConfig.validate`). `before` holds the current overrides. An unknown key or a small `segment.bytes` that another
+/// release stored is accepted while it is unchanged.
 ///
 /// # Errors
 /// The first violation, with Kafka's message.
@@ -282,15 +284,23 @@ pub fn validate_topic(
     before: &Overrides,
     after: &Overrides,
 ) -> Result<TopicConfig, ConfigError> {
-    for name in after.keys() {
+    let is_kept = |name: &str| before.get(name) == after.get(name);
+    for name in after.keys().filter(|name| !is_kept(name)) {
         if topic_key(name).is_none() {
             let hint =
                 suggest_topic_key(name).map(|near| format!(" (did you mean {near}?)")).unwrap_or_default();
             return Err(ConfigError::config(format!("Unknown topic config name: {name}{hint}")));
         }
     }
+    let mut checked = after.clone();
+    if let Some(text) = after.get("segment.bytes").filter(|_| is_kept("segment.bytes"))
+        && small_segment_bytes(text).is_some()
+    {
+        checked.remove("segment.bytes");
+        checked.entry("internal.segment.bytes".to_owned()).or_insert_with(|| text.clone());
+    }
     let config =
-        TopicConfig::of_topic(settings, after).map_err(|error| ConfigError::config(error.to_string()))?;
+        TopicConfig::of_topic(settings, &checked).map_err(|error| ConfigError::config(error.to_string()))?;
     config.consistent()?;
     if config.remote_storage {
         if !settings.boolean("remote.log.storage.system.enable") {

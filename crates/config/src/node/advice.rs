@@ -32,6 +32,11 @@ pub(super) fn keys(settings: &Settings) -> Vec<Problem> {
         let warn = |message: String| settings.problem(name, message);
         if legacy::is_zookeeper(name) {
             out.push(warn(format!("{name} is ignored (no ZooKeeper in this product)")));
+        } else if name == crate::older::LOG_DIFFERENCE {
+            let next = "use log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms";
+            out.push(
+                warn(format!("{name} is ignored from metadata.version 4.0 on: Kafka dropped it")).next(next),
+            );
         } else if let Some(reason) = legacy::dropped(name) {
             out.push(warn(format!("{name} is ignored: Kafka dropped it, {reason}")));
         } else if name == "broker.id" && settings.place("node.id") == Some(&Origin::Synonym) {

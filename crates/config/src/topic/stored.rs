@@ -6,11 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Overrides, Reader, RemoteRules, TopicRules, default_value};
 use crate::keys::{topic_key, topic_keys, topic_synonyms};
+use crate::older::small_segment_bytes;
 use crate::settings::Settings;
 use crate::value::Value;
-
-/// The smallest `segment.bytes` before Kafka 4.0.
-const MIN_SEGMENT_BYTES: i64 = 14;
 
 /// Whether a topic key governs deletion or compaction. Keys of later versions are judged by the same words.
 fn governs_deletion(name: &str) -> bool {
@@ -33,10 +31,10 @@ impl TopicRules {
                 unreadable.extend(governs_deletion(name).then(problem));
                 continue;
             };
-            match (key.parse(text), Value::parse(name, key.kind, text)) {
+            match (key.parse(text), small_segment_bytes(text)) {
                 (Ok(value), _) => drop(own.insert(key.name, value)),
-                (_, Ok(value @ Value::Integer(MIN_SEGMENT_BYTES..))) if name == "segment.bytes" => {
-                    own.insert(key.name, value);
+                (_, Some(bytes)) if name == "segment.bytes" => {
+                    own.insert(key.name, Value::Integer(bytes));
                 }
                 (Err(error), _) => unreadable.push((key.name, error.to_string())),
             }
