@@ -25,6 +25,7 @@ pub(crate) const OFFSET_COMMIT: i16 = 1;
 pub(crate) const GROUP_METADATA: i16 = 2;
 
 const OFFSET_VALUE_VERSION: i16 = 4;
+const INFLEXIBLE_OFFSET_VALUE_VERSION: i16 = 3;
 const EXPIRING_OFFSET_VALUE_VERSION: i16 = 1;
 const GROUP_VALUE_VERSION: i16 = 3;
 
@@ -157,9 +158,15 @@ fn offset_key(group: &str, topic: &str, partition: i32) -> Bytes {
     key(OFFSET_COMMIT, &OffsetCommitKey { group: group.into(), topic: topic.into(), partition })
 }
 
-/// The record of a committed offset: value version 4, or 1 (the only one with an expiry) for a client that
-/// set its own retention time.
-pub(crate) fn offset(group: &str, topic: &str, partition: i32, committed: &Committed) -> Record {
+/// The record of a committed offset: value version 4 if `is_flexible` and otherwise 3, or 1 (the only one with an expiry)
+/// for a client that set its own retention time.
+pub(crate) fn offset(
+    group: &str,
+    topic: &str,
+    partition: i32,
+    committed: &Committed,
+    is_flexible: bool,
+) -> Record {
     let message = OffsetCommitValue {
         offset: committed.offset,
         leader_epoch: committed.leader_epoch,
@@ -170,7 +177,8 @@ pub(crate) fn offset(group: &str, topic: &str, partition: i32, committed: &Commi
     };
     let version = match committed.expire_ms {
         Some(_) => EXPIRING_OFFSET_VALUE_VERSION,
-        None => OFFSET_VALUE_VERSION,
+        None if is_flexible => OFFSET_VALUE_VERSION,
+        None => INFLEXIBLE_OFFSET_VALUE_VERSION,
     };
     Record { key: offset_key(group, topic, partition), value: Some(value(version, &message)) }
 }
@@ -255,13 +263,13 @@ mod tests {
 
     #[test]
     fn an_offset_is_written_as_kafka_4_3_1_writes_it() {
-        let record = offset("g", "t", 7, &committed());
+        let record = offset("g", "t", 7, &committed(), true);
         assert_eq!(&record.key[..], b"\0\x01\0\x01g\0\x01t\0\0\0\x07");
         let mut expected = b"\0\x04\0\0\0\0\0\0\0\x2a\0\0\0\x03\x02m\0\0\0\0\0\0\x03\xe8".to_vec();
         expected.extend(b"\x01\0\x10\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\x02");
         assert_eq!(record.value.as_deref(), Some(&expected[..]));
         // Without a topic id the tagged field is left out.
-        let record = offset("g", "t", 7, &Committed { topic_id: Uuid::nil(), ..committed() });
+        let record = offset("g", "t", 7, &Committed { topic_id: Uuid::nil(), ..committed() }, true);
         assert_eq!(
             &record.value.unwrap()[..],
             b"\0\x04\0\0\0\0\0\0\0\x2a\0\0\0\x03\x02m\0\0\0\0\0\0\x03\xe8\0"
@@ -269,15 +277,21 @@ mod tests {
     }
 
     #[test]
+    fn an_offset_for_kafka_3_3_is_version_3() {
+        let expected = b"\0\x03\0\0\0\0\0\0\0\x2a\0\0\0\x03\0\x01m\0\0\0\0\0\0\x03\xe8";
+        assert_eq!(offset("g", "t", 7, &committed(), false).value.as_deref(), Some(&expected[..]));
+    }
+
+    #[test]
     fn an_offset_with_its_own_expiry_is_version_1() {
-        let record = offset("g", "t", 7, &Committed { expire_ms: Some(2_000), ..committed() });
+        let record = offset("g", "t", 7, &Committed { expire_ms: Some(2_000), ..committed() }, true);
         let expected = b"\0\x01\0\0\0\0\0\0\0\x2a\0\x01m\0\0\0\0\0\0\x03\xe8\0\0\0\0\0\0\x07\xd0";
         assert_eq!(record.value.as_deref(), Some(&expected[..]));
     }
 
     #[test]
     fn tombstones_have_the_key_and_nothing_else() {
-        assert_eq!(offset_tombstone("g", "t", 7).key, offset("g", "t", 7, &committed()).key);
+        assert_eq!(offset_tombstone("g", "t", 7).key, offset("g", "t", 7, &committed(), true).key);
         assert_eq!(offset_tombstone("g", "t", 7).value, None);
         assert_eq!(group_tombstone("gr"), Record { key: Bytes::from_static(b"\0\x02\0\x02gr"), value: None });
     }

@@ -32,6 +32,12 @@ pub trait CoordinatorMetadataImage: Topics + fmt::Debug + Send + Sync {
     fn group_text(&self, _group: &str, _key: &str) -> Option<String> {
         None
     }
+
+    /// Returns whether every release that may load `__consumer_offsets` reads version 4 of offset values. Kafka 3.3 does
+    /// not.
+    fn has_flexible_offsets(&self) -> bool {
+        true
+    }
 }
 
 /// The metadata of a cluster without topics.

@@ -104,6 +104,11 @@ impl MetadataVersion {
         self.0 >= 11
     }
 
+    /// Every node reads version 4 of the offset values in `__consumer_offsets` (KIP-915, 3.5-IV2).
+    pub fn has_flexible_offsets(self) -> bool {
+        self.0 >= 11
+    }
+
     /// An ISR shrink must bump the leader epoch (before 3.6-IV0, KAFKA-15021).
     pub fn bumps_epoch_on_shrink(self) -> bool {
         self.0 < 12
@@ -122,6 +127,21 @@ impl MetadataVersion {
     /// Controller registration (KIP-919, 3.7-IV0).
     pub fn has_controller_registration(self) -> bool {
         self.0 >= 15
+    }
+
+    /// Client metrics subscriptions as config resources (KIP-714, 3.7-IV0).
+    pub(crate) fn has_client_metrics(self) -> bool {
+        self.0 >= 15
+    }
+
+    /// Groups as config resources (KIP-848, 4.0-IV0).
+    pub(crate) fn has_group_configs(self) -> bool {
+        self.0 >= 22
+    }
+
+    /// The ACL operation TWO_PHASE_COMMIT (KIP-939, 4.1-IV0).
+    pub(crate) fn has_two_phase_commit_acls(self) -> bool {
+        self.0 >= 26
     }
 
     /// Log directories in registrations and assignments (KIP-858, 3.7-IV2).

@@ -78,7 +78,8 @@ impl GroupCoordinator {
     ) -> Option<BTreeSet<Arc<str>>> {
         let changes = delta.changes();
         let is_relevant = |kind: i8| [BROKER, GROUP].contains(&kind);
-        let concerns_groups = !changes.topics.is_empty()
+        let concerns_groups = changes.features
+            || !changes.topics.is_empty()
             || !changes.brokers.is_empty()
             || changes.configs.iter().any(|resource| is_relevant(resource.kind));
         concerns_groups.then(|| {

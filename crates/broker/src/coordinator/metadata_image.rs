@@ -85,4 +85,8 @@ impl CoordinatorMetadataImage for GroupMetadata {
     fn group_text(&self, group: &str, key: &str) -> Option<String> {
         self.own_value(group, key).map(|value| value.to_java())
     }
+
+    fn has_flexible_offsets(&self) -> bool {
+        self.image.metadata_version().has_flexible_offsets()
+    }
 }

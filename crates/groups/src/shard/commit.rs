@@ -41,8 +41,8 @@ pub(super) struct OffsetBatch {
 }
 
 impl OffsetBatch {
-    fn commit(&mut self, place: GroupPartition, value: Committed) {
-        self.records.push(record::offset(&place.group, &place.topic, place.partition, &value));
+    fn commit(&mut self, place: GroupPartition, value: Committed, is_flexible: bool) {
+        self.records.push(record::offset(&place.group, &place.topic, place.partition, &value, is_flexible));
         self.values.push((place, Some(value)));
     }
 
@@ -135,6 +135,7 @@ impl Shard {
                             topic_id: topic.topic_id,
                             record_offset: -1,
                         },
+                        self.context.settings.image.has_flexible_offsets(),
                     );
                     ErrorCode::None
                 };

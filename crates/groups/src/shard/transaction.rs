@@ -93,7 +93,8 @@ impl Shard {
                         topic_id: topic.topic_id,
                         record_offset: -1,
                     };
-                    records.push(record::offset(&group, &name, partition_index, &committed));
+                    let is_flexible = self.context.settings.image.has_flexible_offsets();
+                    records.push(record::offset(&group, &name, partition_index, &committed, is_flexible));
                     let place = GroupPartition {
                         group: group.clone(),
                         topic: name.clone(),

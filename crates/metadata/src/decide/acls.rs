@@ -29,8 +29,9 @@ const USER: i8 = 7;
 const MATCH: i8 = 2;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
-/// Highest operation: two-phase commit.
-const LAST_OPERATION: i8 = 15;
+const TWO_PHASE_COMMIT: i8 = 15;
+/// The highest operation.
+const LAST_OPERATION: i8 = TWO_PHASE_COMMIT;
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
@@ -60,7 +61,9 @@ impl View<'_> {
         let mut records = Vec::new();
         let mut results = Vec::new();
         for creation in &request.creations {
-            let result = validate_creation(creation).and_then(|()| self.check_host(&creation.host));
+            let result = validate_creation(creation)
+                .and_then(|()| self.check_host(&creation.host))
+                .and_then(|()| self.check_operation(creation.operation));
             if result.is_ok() {
                 let record = AccessControlEntryRecord {
                     id: self.new_acl_id(random),
@@ -90,6 +93,15 @@ impl View<'_> {
             }
         }
         Decision::atomic(records, CreateAclsResponse { throttle_time_ms: 0, results })
+    }
+
+    /// Rejects an operation that a node at this metadata version may not know.
+    fn check_operation(&self, operation: i8) -> Result<(), ApiError> {
+        if operation != TWO_PHASE_COMMIT || self.image.metadata_version().has_two_phase_commit_acls() {
+            return Ok(());
+        }
+        let message = "The ACL operation TWO_PHASE_COMMIT requires metadata.version 4.1-IV0 or higher.";
+        Err(ApiError::new(ErrorCode::UnsupportedVersion, message))
     }
 
     /// Validates an ACL host. CIDR blocks need a metadata version that supports them, because an older node

@@ -276,6 +276,9 @@ impl View<'_> {
             }
         }
         check_resource(resource)?;
+        if changes.iter().any(|(_, value)| value.is_some()) {
+            self.check_resource_type(resource.kind)?;
+        }
         self.rules.validate(resource, &all, current)?;
         if must_exist && resource.kind == TOPIC {
             self.check_exists(resource)?;
@@ -284,6 +287,20 @@ impl View<'_> {
                 .check_policy(&resource.name, super::TopicChange::Configs { old: current, new: &all });
         }
         if must_exist { self.check_exists(resource) } else { Ok(()) }
+    }
+
+    /// Rejects a resource type that a node at this metadata version may not know. Its snapshots would lose the type.
+    fn check_resource_type(&self, kind: i8) -> Result<(), ApiError> {
+        let version = self.image.metadata_version();
+        let (what, release) = match kind {
+            CLIENT_METRICS if !version.has_client_metrics() => ("Client metrics subscriptions", "3.7-IV0"),
+            GROUP if !version.has_group_configs() => ("Group configs", "4.0-IV0"),
+            _ => return Ok(()),
+        };
+        Err(ApiError::new(
+            ErrorCode::UnsupportedVersion,
+            format!("{what} require metadata.version {release} or higher."),
+        ))
     }
 
     fn check_cordoned(

@@ -4,6 +4,7 @@ mod acl_index;
 mod apache_log;
 mod controlled_shutdown;
 mod many_nodes;
+mod older_releases;
 mod random_walk;
 mod security;
 mod single_node;
