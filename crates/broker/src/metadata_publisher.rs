@@ -82,6 +82,7 @@ impl BrokerMetadataPublisher {
                 transactions.configure_shard(index)
             });
         }
+        let has_new_defaults = delta.changes().features && self.apply_metadata_version(&image);
         // Update the group coordinator first, so that newly elected shards see the topics.
         if let Some(changed) = self.coordinators.groups.publish(&delta, &image, &self.config.current()) {
             self.configure_groups(changed);
@@ -95,7 +96,7 @@ impl BrokerMetadataPublisher {
             let roles = me.roles(&delta);
             self.delete(&image, roles.deletes);
             self.apply_roles(&image, roles.partitions);
-            self.reconfigure(&delta, &image);
+            self.reconfigure(&delta, &image, has_new_defaults);
         } else if is_registered || self.logs.controller.is_initial_load_complete(&image) {
             self.logs.replicas.begin();
             self.apply_roles(
@@ -147,6 +148,13 @@ impl BrokerMetadataPublisher {
         if is_set || has_other_queues {
             self.coordinators.share.reconfigured();
         }
+    }
+
+    /// Ends or keeps the behaviour of older releases. Returns whether the defaults of topics have changed.
+    fn apply_metadata_version(&self, image: &Image) -> bool {
+        self.logs.replicas.new_dir_ids().store(image);
+        let version = image.features.metadata_version;
+        version.is_some_and(|version| self.config.levels().set_metadata_version(version.level()))
     }
 
     /// Returns whether this node is shutting down and no other broker is active.
@@ -271,14 +279,14 @@ impl BrokerMetadataPublisher {
     }
 
     /// Applies changed topic and broker configs to the affected partitions.
-    fn reconfigure(&self, delta: &Delta, image: &Arc<Image>) {
+    fn reconfigure(&self, delta: &Delta, image: &Arc<Image>, has_new_defaults: bool) {
         let changed = &delta.changes().configs;
-        if changed.is_empty() {
+        if changed.is_empty() && !has_new_defaults {
             return;
         }
         let (replicas, is_broker) =
             (&self.logs.replicas, changed.iter().any(|resource| resource.kind == BROKER));
-        let partitions = if is_broker {
+        let partitions = if is_broker || has_new_defaults {
             replicas.partitions().all()
         } else {
             let topics = changed.iter().filter(|resource| resource.kind == TOPIC);

@@ -152,6 +152,19 @@ mod tests {
     }
 
     #[test]
+    fn a_request_encodes_in_every_version() {
+        use ottla_protocol::wire::Message;
+        for version in WriteTxnMarkersRequest::MIN_VERSION..=WriteTxnMarkersRequest::MAX_VERSION {
+            let bytes = markers().request(&partitions()).to_vec(version).unwrap();
+            let marker = WriteTxnMarkersRequest::decode(&bytes, version).unwrap().markers.remove(0);
+            assert_eq!(
+                (marker.producer_id, marker.transaction_version),
+                (7, if version < 2 { 0 } else { 2 })
+            );
+        }
+    }
+
+    #[test]
     fn missing_result_is_not_treated_as_written() {
         let partition = |partition_index, error: ErrorCode| WritableTxnMarkerPartitionResult {
             partition_index,

@@ -64,13 +64,14 @@ impl ControllerHost {
             let mut changes = metadata.changes();
             let known = || metadata.image().controllers.get(&request.controller_id).cloned();
             let is_own = || known().is_some_and(|it| it.incarnation_id == request.incarnation_id);
+            // Before metadata.version 3.7 controllers do not register, and the active one may lack the API.
+            if !shown(&mut changes, || metadata.image().metadata_version().has_controller_registration())
+                .await
+            {
+                return;
+            }
             loop {
                 let runs = match channel.request(request.clone(), CONTROLLER_REGISTRATION_BACKOFF).await {
-                    // Before metadata.version 3.7 controllers do not register.
-                    Ok(response) if response.error_code == ErrorCode::UnsupportedVersion.code() => {
-                        let may = || metadata.image().metadata_version().has_controller_registration();
-                        shown(&mut changes, may).await
-                    }
                     Ok(response) if response.error_code != 0 => {
                         let why = response.error_message.unwrap_or_default();
                         error!("failed to register this controller: {why}");
@@ -83,6 +84,9 @@ impl ControllerHost {
                     Err(Unavailable::Stopped) => false,
                     Err(error) => {
                         warn!("failed to register this controller: {error}");
+                        if error.is_incompatible() {
+                            tokio::time::sleep(CONTROLLER_REGISTRATION_BACKOFF).await;
+                        }
                         true
                     }
                 };
@@ -108,6 +112,7 @@ impl ControllerHost {
         joined.blocking_recv().unwrap_or(Err(StartError::Interrupted))?;
         self.report_recovered();
         self.report_directories();
+        self.report_directories_after_upgrade();
         if let Some(line) =
             offsets_replication_warning(&manager.image(), manager.config().groups.offsets_replication_factor)
         {
@@ -159,6 +164,24 @@ impl ControllerHost {
         if let Some(request) = assignments::missing(manager, &manager.image(), replicas) {
             assignments::send_in_background(&self.channel, request);
         }
+    }
+
+    /// Reports them again once an upgrade of `metadata.version` has added directories to this broker's registration.
+    fn report_directories_after_upgrade(self: &Arc<Self>) {
+        let (metadata, id) = (self.replicas.metadata().clone(), self.replicas.node_id());
+        if metadata.image().metadata_version().has_directories() {
+            return;
+        }
+        let host = Arc::downgrade(self);
+        self.channel.spawn(async move {
+            let has_directories =
+                || metadata.image().broker(id).is_some_and(|own| !own.directories.is_empty());
+            if shown(&mut metadata.changes(), has_directories).await
+                && let Some(host) = host.upgrade()
+            {
+                host.report_directories();
+            }
+        });
     }
 
     /// Sets the leader recovery state to `RECOVERED` for the partitions that this broker leads after an

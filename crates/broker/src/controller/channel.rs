@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_channel::Sender;
-use ottla_client::{Backoff, Options, Peer, PeerEvent, Peers, Security};
-use ottla_protocol::ErrorCode;
+use ottla_client::{Backoff, CallError, Options, Peer, PeerEvent, Peers, Security};
 use ottla_protocol::wire::Request;
+use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_quorum::Handle;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -24,6 +24,7 @@ use super::lead::{Leadership, LeadershipWatch};
 use super::reachability::VoterReachability;
 use super::request::{ControllerRequest, Origin};
 use super::transport::PeerStates;
+use super::versions::{ControllerApis, incompatibility};
 use super::{Committed, ControllerContext, Unavailable};
 use crate::metadata::cache::MetadataCache;
 
@@ -33,6 +34,9 @@ const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// After this long without a response from any controller, client requests fail fast. It is long enough for
 /// an election, or for the restart of a single controller.
 const NO_CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Runs once the version is negotiated. It returns the request to send instead, if any, or why none can be sent.
+pub(super) type Fit<'a, R> = &'a (dyn Fn(i16) -> Result<Option<R>, Unavailable> + Sync);
 
 /// Sends requests to the active controller. Clones share the connections.
 #[derive(Clone)]
@@ -56,6 +60,7 @@ struct Shared {
     states: PeerStates,
     /// The time of the first failed attempt since the last response.
     failing_since: Mutex<Option<Instant>>,
+    apis: ControllerApis,
 }
 
 /// The thread that runs a channel's connections.
@@ -123,6 +128,7 @@ impl Channel {
             metadata,
             states,
             failing_since,
+            apis: ControllerApis::default(),
         };
         Ok((Channel(Arc::new(shared)), ChannelThread { stop, join }))
     }
@@ -184,6 +190,15 @@ impl Channel {
         self.0.lead.is_active()
     }
 
+    /// Returns the part of this node's version range of a forwarded API that the active controller supports, if any.
+    pub(crate) fn forwardable_versions(&self, api: ApiKey, own: (i16, i16)) -> Option<(i16, i16)> {
+        if self.leads() { Some(own) } else { self.0.apis.common(api, own) }
+    }
+
+    pub(super) fn apis(&self) -> &ControllerApis {
+        &self.0.apis
+    }
+
     /// Subscribes to changes of the quorum leader.
     pub(super) fn leading(&self) -> watch::Receiver<Leadership> {
         self.0.lead.changes()
@@ -236,10 +251,11 @@ impl Channel {
             attempts.begin();
             let result = self.attempt(&request, &mut attempts).await;
             let leads = |response| R::code(response) != ErrorCode::NotController.code();
-            self.record_attempt(result.as_ref().is_ok_and(leads));
+            self.record_attempt(result.as_ref().map_or_else(Unavailable::is_incompatible, leads));
             match result {
                 Ok(response) if leads(&response) => return Ok(response),
                 Err(Unavailable::TooLarge) => return Err(Unavailable::TooLarge),
+                Err(error) if error.is_incompatible() => return Err(error),
                 Ok(_) | Err(_) => {}
             }
             if !attempts.pause().await {
@@ -261,7 +277,7 @@ impl Channel {
                 Err(_) => Err(Unavailable::TimedOut),
             };
         }
-        attempts.call(self, &**request, R::VERSION).await
+        attempts.call(self, &**request, R::VERSION, &|version| Ok(request.fitted(version))).await
     }
 
     /// Runs `decide` on the local controller and waits for its records to commit.
@@ -293,6 +309,7 @@ impl Channel {
         &self,
         request: &R,
         version: i16,
+        fit: Fit<'_, R>,
         within: Duration,
     ) -> Result<R::Response, Unavailable> {
         let leader = self.leader().ok_or(Unavailable::NotController)?;
@@ -300,21 +317,24 @@ impl Channel {
             Ok(connection) => connection.map_err(|_| Unavailable::NotController)?,
             Err(_) => return Err(Unavailable::TimedOut),
         };
+        self.0.apis.update(&connection.versions().answer.api_keys);
         let result = match connection.version_of::<R>() {
             Ok(common) => {
-                connection.call_within(common.min(version), request, within.min(self.0.request_timeout)).await
+                let (version, within) = (common.min(version), within.min(self.0.request_timeout));
+                let fitted = fit(version)?;
+                connection.call_within(version, fitted.as_ref().unwrap_or(request), within).await
             }
             Err(error) => Err(error),
         };
         result.map_err(|error| {
             debug!("[NodeToControllerChannelManager id={}] {}: {error}", self.0.own_id, R::NAME);
             match error {
-                ottla_client::CallError::Timeout(_) => {
+                CallError::Timeout(_) => {
                     // Drop the connection, so that a late response is discarded.
                     self.0.peers.forget(&leader);
                     Unavailable::TimedOut
                 }
-                _ => Unavailable::NotController,
+                _ => incompatibility(R::NAME, &leader, &error).unwrap_or(Unavailable::NotController),
             }
         })
     }
@@ -344,11 +364,12 @@ impl Attempts {
         channel: &Channel,
         request: &R,
         version: i16,
+        fit: Fit<'_, R>,
     ) -> Result<R::Response, Unavailable> {
         let within = self.left();
         tokio::select! {
             biased;
-            result = channel.call_leader(request, version, within) => result,
+            result = channel.call_leader(request, version, fit, within) => result,
             Ok(()) = self.changes.changed() => {
                 self.changes.mark_changed();
                 Err(Unavailable::NotController)

@@ -57,16 +57,20 @@ impl Channel {
     pub(crate) async fn forward(
         &self,
         timeout: Duration,
+        (api, api_version): (ApiKey, i16),
         request: Bytes,
         client: &Client,
     ) -> Result<Bytes, Unavailable> {
         let (channel, mut own) = (self.clone(), self.attempts(timeout));
         own.begin();
         let (version, envelope) = (EnvelopeRequest::MAX_VERSION, client.envelope(request));
-        let response: Result<EnvelopeResponse, Unavailable> =
-            self.run(async move { own.call(&channel, &envelope, version).await }).await;
+        let call = async move {
+            let is_readable = |_| channel.apis().check(api, api_version).map(|()| None);
+            own.call(&channel, &envelope, version, &is_readable).await
+        };
+        let response: Result<EnvelopeResponse, Unavailable> = self.run(call).await;
         let leads = |response: &EnvelopeResponse| response.error_code != ErrorCode::NotController.code();
-        self.record_attempt(response.as_ref().is_ok_and(leads));
+        self.record_attempt(response.as_ref().map_or_else(Unavailable::is_incompatible, leads));
         let response = response?;
         match ErrorCode::from_i16(response.error_code) {
             Some(ErrorCode::None) => response.response_data.ok_or(Unavailable::TooLarge),
@@ -90,10 +94,17 @@ impl Channel {
         let name = self.own_id().to_string();
         let head = RequestHead { api, version, correlation_id: 0, client_id: Some(&name) };
         let mut frame = Vec::new();
-        head.write(&mut frame).map_err(|_| Unavailable::TooLarge)?;
-        request.encode(&mut frame, version).map_err(|_| Unavailable::TooLarge)?;
-        let result = self.forward(timeout, frame.into(), client).await?;
-        response(api, version, &result).ok_or(Unavailable::TooLarge)
+        let failed = |why: String| {
+            warn!("{why}");
+            Unavailable::Codec(why.into())
+        };
+        head.write(&mut frame)
+            .and_then(|()| request.encode(&mut frame, version))
+            .map_err(|error| failed(format!("failed to encode {} for the controller: {error}", R::NAME)))?;
+        let result = self.forward(timeout, (api, version), frame.into(), client).await?;
+        response(api, version, &result).ok_or_else(|| {
+            failed(format!("failed to decode the controller's response to {} {version}", R::NAME))
+        })
     }
 }
 

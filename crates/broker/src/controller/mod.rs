@@ -40,6 +40,7 @@ mod start;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod versions;
 mod voter_progress;
 mod voters_check;
 mod waiting;
@@ -115,6 +116,12 @@ pub(crate) enum Unavailable {
     /// No controller has responded for a long time. The message says which are unreachable and since when.
     #[error("{0}")]
     NoController(Arc<str>),
+    /// The active controller runs a release without this request, or without this version of it.
+    #[error("{0}")]
+    Unsupported(Arc<str>),
+    /// The request cannot be encoded, or its response cannot be decoded.
+    #[error("{0}")]
+    Codec(Arc<str>),
 }
 
 impl From<NotCommitted> for Unavailable {
@@ -135,8 +142,14 @@ impl Unavailable {
             Unavailable::NotController | Unavailable::Stopped => ErrorCode::NotController,
             // After NOT_CONTROLLER, Kafka's clients retry until they time out and then report no reason.
             Unavailable::TimedOut | Unavailable::NoController(_) => ErrorCode::RequestTimedOut,
-            Unavailable::TooLarge => ErrorCode::UnknownServerError,
+            Unavailable::TooLarge | Unavailable::Codec(_) => ErrorCode::UnknownServerError,
+            Unavailable::Unsupported(_) => ErrorCode::UnsupportedVersion,
         }
+    }
+
+    /// Returns whether the request is at fault, so that sending it to the same controller again would not help.
+    fn is_incompatible(&self) -> bool {
+        matches!(self, Unavailable::Unsupported(_) | Unavailable::Codec(_))
     }
 }
 

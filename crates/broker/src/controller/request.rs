@@ -13,7 +13,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::wire::{Message, Request};
 use tracing::info;
 
-use super::{ControllerContext, Unavailable};
+use super::{ControllerContext, Unavailable, versions};
 
 /// The origin of a controller request.
 #[derive(Debug, Clone, Copy)]
@@ -29,6 +29,11 @@ pub(crate) trait ControllerRequest: Request<Response: Send> + Send + Sync + 'sta
     /// The newest version whose fields this node fills in.
     const VERSION: i16;
 
+    /// Returns the request for a controller that supports only `version`, if that needs a conversion.
+    fn fitted(&self, _version: i16) -> Option<Self> {
+        None
+    }
+
     /// Handles the request, returning the metadata records to append and the response.
     fn decide(&self, cx: &mut ControllerContext<'_>, origin: Origin) -> Decision<Self::Response>;
 
@@ -41,6 +46,10 @@ pub(crate) trait ControllerRequest: Request<Response: Send> + Send + Sync + 'sta
 
 impl ControllerRequest for BrokerRegistrationRequest {
     const VERSION: i16 = 4;
+
+    fn fitted(&self, version: i16) -> Option<Self> {
+        versions::registration(self, version)
+    }
 
     fn decide(&self, cx: &mut ControllerContext<'_>, origin: Origin) -> Decision<BrokerRegistrationResponse> {
         let context = RegistrationContext {
@@ -72,6 +81,10 @@ impl ControllerRequest for BrokerRegistrationRequest {
 
 impl ControllerRequest for BrokerHeartbeatRequest {
     const VERSION: i16 = BrokerHeartbeatRequest::MAX_VERSION;
+
+    fn fitted(&self, version: i16) -> Option<Self> {
+        versions::heartbeat(self, version)
+    }
 
     fn decide(&self, cx: &mut ControllerContext<'_>, _: Origin) -> Decision<BrokerHeartbeatResponse> {
         cx.controller.broker_heartbeat(self, cx.next_offset, cx.now_ms)
@@ -124,6 +137,10 @@ impl ControllerRequest for AllocateProducerIdsRequest {
 
 impl ControllerRequest for AlterPartitionRequest {
     const VERSION: i16 = AlterPartitionRequest::MAX_VERSION;
+
+    fn fitted(&self, version: i16) -> Option<Self> {
+        versions::alter_partition(self, version)
+    }
 
     fn decide(&self, cx: &mut ControllerContext<'_>, origin: Origin) -> Decision<AlterPartitionResponse> {
         cx.controller.view().alter_partition(self, origin.version)

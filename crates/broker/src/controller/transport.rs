@@ -16,7 +16,7 @@ use ottla_config::NodeConfig;
 use ottla_protocol::ApiKey;
 use ottla_protocol::messages::{
     AddRaftVoterRequest, BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest,
-    RemoveRaftVoterRequest, UpdateRaftVoterRequest, VoteRequest,
+    RemoveRaftVoterRequest, UpdateRaftVoterRequest, UpdateRaftVoterResponse, VoteRequest,
 };
 use ottla_protocol::wire::{Message, Request as WireRequest};
 use ottla_quorum::{Handle, Transport};
@@ -25,6 +25,7 @@ use tokio::sync::mpsc;
 use tracing::debug;
 
 use super::ControllerMetrics;
+use super::versions::incompatibility;
 use crate::config::connections;
 use crate::start_error::StartError;
 use peer_states::ConnectionLogger;
@@ -143,6 +144,7 @@ async fn deliver(
         }
         Err(error) => {
             debug!("request to controller {} at {}:{} failed: {error}", peer.id, peer.host, peer.port);
+            incompatibility("a Raft request", &peer, &error);
             quorum.response(correlation, None);
             match error {
                 CallError::Closed(_) => probe(&peers, &quorum, &peer).await,
@@ -199,7 +201,11 @@ async fn exchange(caller: &Caller, to: &Connection, request: Request) -> Result<
             Some(wire::removed(caller.call(to, version, &wire::remove_voter(&remove)).await?))
         }
         Request::UpdateVoter(update) => {
-            let version = to.version_of::<UpdateRaftVoterRequest>()?;
+            let Ok(version) = to.version_of::<UpdateRaftVoterRequest>() else {
+                // The leader is older than Kafka 3.9. This stops the voter from repeating the request.
+                let error_code = Fault::UnsupportedVersion.code();
+                return Ok(Some(wire::updated(UpdateRaftVoterResponse { error_code, ..Default::default() })));
+            };
             Some(wire::updated(caller.call(to, version, &wire::update_voter(&update)).await?))
         }
         Request::ApiVersions => Some(wire::versions(&to.versions().answer)),

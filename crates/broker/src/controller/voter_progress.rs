@@ -41,7 +41,9 @@ impl ControllerHost {
         let topics = vec![TopicData { topic_name: "__cluster_metadata".to_owned(), partitions }];
         let (channel, mut attempts) = (self.channel.clone(), self.channel.attempts(timeout));
         attempts.begin();
-        let call = async move { attempts.call(&channel, &DescribeQuorumRequest { topics }, VERSION).await };
+        let call = async move {
+            attempts.call(&channel, &DescribeQuorumRequest { topics }, VERSION, &|_| Ok(None)).await
+        };
         from_response(&self.channel.run(call).await?)
     }
 

@@ -12,7 +12,7 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::wire::Request;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
-use tracing::info;
+use tracing::{error, info};
 
 use crate::config::connections;
 use crate::metadata::cache::MetadataCache;
@@ -62,6 +62,19 @@ impl InterBrokerChannel {
     where
         R: Request<Response: Send> + Send + Sync + 'static,
     {
+        self.call_from_version(broker, request, R::MIN_VERSION).await
+    }
+
+    /// Like [`InterBrokerChannel::call`], for a request that needs at least version `lowest`.
+    pub(crate) async fn call_from_version<R>(
+        &self,
+        broker: i32,
+        request: R,
+        lowest: i16,
+    ) -> Result<R::Response, ErrorCode>
+    where
+        R: Request<Response: Send> + Send + Sync + 'static,
+    {
         let image = self.metadata.image();
         let endpoint = image.broker(broker).and_then(|known| known.endpoint(&self.listener));
         let endpoint = endpoint.ok_or(ErrorCode::CoordinatorNotAvailable)?;
@@ -70,7 +83,7 @@ impl InterBrokerChannel {
         let peers = self.peers.clone();
         let job = async move {
             // The caller may have given up.
-            let _ = sender.send(send_request(&peers, &peer, &request).await);
+            let _ = sender.send(send_request(&peers, &peer, &request, lowest).await);
         };
         let _ = self.jobs.send(Box::pin(job));
         // The sender is dropped only when the node stops.
@@ -78,11 +91,19 @@ impl InterBrokerChannel {
     }
 }
 
-async fn send_request<R: Request>(peers: &Peers, peer: &Peer, request: &R) -> Result<R::Response, ErrorCode> {
+async fn send_request<R: Request>(
+    peers: &Peers,
+    peer: &Peer,
+    request: &R,
+    lowest: i16,
+) -> Result<R::Response, ErrorCode> {
     let connection = peers.connection(peer).await.map_err(|error| {
         info!("failed to connect to broker {}: {error}", peer.id);
         ErrorCode::NetworkException
     })?;
+    if connection.version_of::<R>().is_ok_and(|version| version < lowest) {
+        return Err(ErrorCode::UnsupportedVersion);
+    }
     connection.call(request).await.map_err(|error| match error {
         CallError::Timeout(_) => {
             // Drop the connection, so that a late response is discarded.
@@ -90,6 +111,10 @@ async fn send_request<R: Request>(peers: &Peers, peer: &Peer, request: &R) -> Re
             ErrorCode::NetworkException
         }
         CallError::Unsupported { .. } => ErrorCode::UnsupportedVersion,
+        CallError::Encode(_) | CallError::Decode(_) => {
+            error!("{} to broker {}: {error}; check which releases the two nodes run", R::NAME, peer.id);
+            ErrorCode::NetworkException
+        }
         error => {
             info!("request to broker {} failed: {error}", peer.id);
             ErrorCode::NetworkException

@@ -23,6 +23,9 @@ use crate::request::{Call, OwnedCall};
 /// How long a request may take to reach an active controller and come back (`request.timeout.ms`).
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
 const NO_RESPONSE: CloseReason = CloseReason::Other("a controller request produced no response");
+/// As in Kafka, closing the connection makes the client negotiate again after an older controller has become active.
+const STALE_VERSIONS: CloseReason =
+    CloseReason::Other("the active controller does not support this version of the request");
 
 /// Handles a client request: re-authentication, the wait for startup, then routing.
 pub(crate) fn serve(call: &Call<'_>) -> Result<Outcome, CloseReason> {
@@ -87,15 +90,23 @@ fn route_to_active_controller(mut owned: OwnedCall, handler: Handler) -> Outcome
                 }
             };
             let remote = |left| async move {
-                channel.forward(left, frame.clone(), client).await.map(|response| framed(&response))
+                let api = (call.api(), call.version());
+                channel.forward(left, api, frame.clone(), client).await.map(|response| framed(&response))
             };
             channel.with_active_controller(FORWARD_TIMEOUT, local, remote).await
         };
         match result {
             Ok(response) => response,
+            Err(Unavailable::Unsupported(_)) if has_common_version(&owned.call()) => Err(STALE_VERSIONS),
             Err(reason) => respond_unavailable(&mut owned, handler, reason).await,
         }
     }))
+}
+
+/// Returns whether the active controller supports any version of the request's API.
+fn has_common_version(call: &Call<'_>) -> bool {
+    let own = call.api().info().advertised(Listener::Broker, false);
+    call.services().controller().channel().forwardable_versions(call.api(), own).is_some()
 }
 
 /// Handles the request on this node's controller, active or not. A client that connects to controllers

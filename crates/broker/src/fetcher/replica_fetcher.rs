@@ -298,8 +298,6 @@ fn request(
         false => (state.replica_id, ReplicaState::default()),
     };
     FetchRequest {
-        replica_id,
-        replica_state,
         max_wait_ms: replication.fetch_wait_max_ms,
         min_bytes: replication.fetch_min_bytes,
         max_bytes: replication.fetch_response_max_bytes,
@@ -307,7 +305,15 @@ fn request(
         session_epoch,
         topics: topics.into_values().collect(),
         forgotten_topics_data: forgotten_topics.into_values().collect(),
-        ..Default::default()
+        ..from_replica(state, version)
+    }
+}
+
+/// Returns an empty request that identifies the follower in the field that `version` has.
+fn from_replica(state: ReplicaState, version: i16) -> FetchRequest {
+    match version >= REPLICA_STATE_VERSION {
+        true => FetchRequest { replica_state: state, ..Default::default() },
+        false => FetchRequest { replica_id: state.replica_id, ..Default::default() },
     }
 }
 
@@ -418,4 +424,34 @@ async fn list_offset(
     };
     partition.on_list_offsets_response(&query, reply);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::wire::Message;
+
+    use super::*;
+
+    /// Version 13 is the highest of Kafka 3.3.
+    #[test]
+    fn a_fetch_identifies_the_follower_in_every_version() {
+        for version in 13..=FetchRequest::MAX_VERSION {
+            let partition = FetchPartition {
+                last_fetched_epoch: 4,
+                replica_directory_id: Uuid::from_u128(101),
+                high_watermark: 9,
+                ..Default::default()
+            };
+            let topic = FetchTopic {
+                topic: "t".to_owned(),
+                topic_id: Uuid::from_u128(7),
+                partitions: vec![partition],
+            };
+            let state = ReplicaState { replica_id: 3, replica_epoch: 40 };
+            let request = FetchRequest { topics: vec![topic], ..from_replica(state, version) };
+            let read = FetchRequest::decode(&request.to_vec(version).unwrap(), version).unwrap();
+            let ids = (read.replica_id, read.replica_state.replica_id);
+            assert_eq!(ids, if version < 15 { (3, -1) } else { (-1, 3) });
+        }
+    }
 }

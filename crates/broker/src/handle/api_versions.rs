@@ -5,6 +5,7 @@ use ottla_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatu
 use ottla_protocol::messages::{ApiVersionsRequestView, ApiVersionsResponse};
 use ottla_protocol::{APIS, ApiInfo, ApiKey, ErrorCode, Listener};
 
+use super::envelope::is_forwardable;
 use crate::controller::broker_liveness::{LIVENESS_SOFTWARE, client_address_feature};
 use crate::reply::{CloseReason, Outcome, ReplyTo};
 use crate::request::Call;
@@ -87,10 +88,14 @@ fn build_response(call: &Call<'_>, version: i16, is_served: IsServed) -> ApiVers
     let api_keys = APIS
         .iter()
         .filter(is_advertised)
-        .map(|api| {
-            let (min_version, max_version) =
-                api.advertised(listener, services.config.unstable_api_versions());
-            ApiVersion { api_key: api.key as i16, min_version, max_version }
+        .filter_map(|api| {
+            let own = api.advertised(listener, services.config.unstable_api_versions());
+            // The active controller reads a forwarded request as the client wrote it, and may run an older release.
+            let (min_version, max_version) = match listener == Listener::Broker && is_forwardable(api.key) {
+                true => services.controller().channel().forwardable_versions(api.key, own)?,
+                false => own,
+            };
+            Some(ApiVersion { api_key: api.key as i16, min_version, max_version })
         })
         .collect();
     let image = services.metadata.image();

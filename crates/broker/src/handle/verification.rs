@@ -18,6 +18,9 @@ use tokio::time::{Instant, sleep};
 use crate::metadata::topic_names;
 use crate::services::Services;
 
+/// The first version of AddPartitionsToTxn that brokers can send (Kafka 3.6).
+const VERIFICATION_FROM: i16 = 4;
+
 /// Returns whether this client's writes require a call to the coordinator.
 pub(super) fn needs_verification(support: Support, services: &Services) -> bool {
     support.joins() || services.replicas.brokers().verifies_transactions()
@@ -62,7 +65,7 @@ impl Verification {
         let error_codes = if leader == services.config.node_id() {
             self.send_locally(services, index).await
         } else {
-            match services.inter_broker.call(leader, self.request()).await {
+            match services.inter_broker.call_from_version(leader, self.request(), VERIFICATION_FROM).await {
                 Ok(response) => self.error_codes(&response),
                 // As in Kafka, verification is skipped if the coordinator does not support it.
                 Err(ErrorCode::UnsupportedVersion) => vec![ErrorCode::None; count],
@@ -207,6 +210,15 @@ mod tests {
             Request::AddPartitions { client_version: 2, .. }
         ));
         assert!(matches!(verification(Support::Abortable).local_request(), Request::Verify { .. }));
+    }
+
+    #[test]
+    fn the_request_encodes_in_exactly_the_versions_that_are_negotiated() {
+        use ottla_protocol::wire::Message;
+        for version in AddPartitionsToTxnRequest::MIN_VERSION..=AddPartitionsToTxnRequest::MAX_VERSION {
+            let encoded = verification(Support::Nothing).request().to_vec(version);
+            assert_eq!(encoded.is_ok(), version >= VERIFICATION_FROM, "version {version}");
+        }
     }
 
     #[test]

@@ -20,7 +20,7 @@ use crate::lifecycle::Lifecycle;
 use crate::metadata::cache::MetadataCache;
 use crate::partition::broker_registry::BrokerRegistry;
 use crate::start_error::FailedDir;
-use crate::storage::dirs::{Dir, Dirs};
+use crate::storage::dirs::{Dir, Dirs, NewIds};
 use crate::storage::disk_pool::DiskPool;
 use crate::storage::watched_disk::OpenFiles;
 
@@ -39,6 +39,7 @@ pub(crate) struct ReplicaManager {
     dirs: Vec<Arc<Dir>>,
     /// Log directories that failed at startup.
     failed_dirs: Vec<FailedDir>,
+    new_dir_ids: Arc<NewIds>,
     /// Preferred log directories (AlterReplicaLogDirs) of partitions that are not on this node yet.
     preferred_dirs: Mutex<HashMap<(String, i32), usize>>,
     background: DiskPool,
@@ -69,6 +70,7 @@ impl ReplicaManager {
             partitions: PartitionTable::default(),
             dirs: dirs.all.clone(),
             failed_dirs: dirs.failed.clone(),
+            new_dir_ids: dirs.new_ids.clone(),
             preferred_dirs: Mutex::default(),
             background,
             open_files: dirs.open_files.clone(),
@@ -177,6 +179,11 @@ impl ReplicaManager {
     /// Returns the log directories that failed at startup. They stay offline until a restart.
     pub(crate) fn failed_dirs(&self) -> &[FailedDir] {
         &self.failed_dirs
+    }
+
+    /// Returns the directory ids that wait for a newer metadata version.
+    pub(crate) fn new_dir_ids(&self) -> &NewIds {
+        &self.new_dir_ids
     }
 
     /// Returns whether any log directory is offline.

@@ -3,6 +3,7 @@
 
 mod copies;
 mod ensemble;
+mod new_ids;
 mod placement;
 mod unopened;
 mod volumes;
@@ -31,6 +32,7 @@ use crate::storage::dir_io::DirIo;
 use crate::storage::watched_disk::{OpenFiles, WatchedDisk};
 use copies::Copies;
 use ensemble::Ensemble;
+pub(crate) use new_ids::NewIds;
 pub(crate) use placement::place;
 pub(crate) use unopened::UNASSIGNED;
 pub(crate) use volumes::{DiskEvents, DiskMonitor, VolumeStatus};
@@ -300,6 +302,7 @@ pub(crate) struct Dirs {
     /// The broker epoch before this start, if every directory was closed and agrees on it (ELR, KIP-966).
     pub(crate) previous_broker_epoch: i64,
     pub(crate) metadata_dir_id: Uuid,
+    pub(crate) new_ids: Arc<NewIds>,
     /// The metadata log directory: one of `all`, or a separate one.
     pub(crate) metadata: LogDir,
     /// Whether the metadata log was closed cleanly.
@@ -372,8 +375,9 @@ fn load(config: &NodeConfig, is_owner: bool) -> Result<Dirs, StartError> {
     let options = DirOptions { disk, handles, lock: is_owner, ..DirOptions::default() };
     let metadata_path = Path::new(&config.dirs.metadata);
     let data: Vec<&Path> = config.dirs.data.iter().map(Path::new).collect();
-    let Ensemble { cluster_id, readable, without_id, mut failed } =
+    let Ensemble { cluster_id, readable, mut without_id, mut failed } =
         Ensemble::load(&*options.disk, &data, metadata_path, config.node_id)?;
+    let new_ids = Arc::new(NewIds::defer(&mut without_id, readable.len() + failed.len()));
     let (mut all, mut metadata) = (Vec::new(), None);
     for (path, id) in readable {
         let is_data = data.contains(&&*path);
@@ -446,6 +450,7 @@ fn load(config: &NodeConfig, is_owner: bool) -> Result<Dirs, StartError> {
         cluster_id,
         previous_broker_epoch,
         metadata_dir_id,
+        new_ids,
         metadata,
         metadata_clean,
     })

@@ -182,8 +182,10 @@ pub struct BrokerLifecycle {
     phase: Phase,
     epoch: i64,
     has_joined: bool,
-    /// Whether a running broker must register again, because the controller has dropped its epoch.
+    /// Whether a running broker must register again, because the controller has dropped its epoch or lacks its directories.
     is_dropped: bool,
+    /// Whether the broker has registered again to have its log directories recorded.
+    has_resent_dirs: bool,
     is_fenced: bool,
     /// Set while a controlled shutdown waits for the followers to fetch acknowledged records: the end of that wait.
     drains_until_ms: Option<i64>,
@@ -213,6 +215,7 @@ impl BrokerLifecycle {
             epoch: -1,
             has_joined: false,
             is_dropped: false,
+            has_resent_dirs: false,
             is_fenced: false,
             drains_until_ms: None,
             last_id: 0,
@@ -323,6 +326,11 @@ impl BrokerLifecycle {
             // Matches Kafka's log line, which test harnesses wait for.
             info!("{self} The broker has been unfenced. Transitioning from RECOVERY to RUNNING.");
             (self.phase, self.has_joined, self.pause_ms) = (Phase::Running, true, None);
+        }
+        // A registration from before the upgrade to metadata.version 3.7-IV2 has no log directories.
+        let lacks_dirs = image.metadata_version().has_directories() && own.directories.is_empty();
+        if matches!(self.phase, Phase::Running) && lacks_dirs && !self.has_resent_dirs {
+            (self.is_dropped, self.has_resent_dirs, self.pause_ms) = (true, true, Some(0));
         }
     }
 
@@ -511,7 +519,10 @@ impl BrokerLifecycle {
         response: &BrokerHeartbeatResponse,
         host: &impl LifecycleHost,
     ) {
-        self.unreported.reported(&ids_in(&self.reported, &[DirState::Offline]));
+        // At older metadata versions the controller ignores failed directories. Only stopping moves their leaderships.
+        if host.image().metadata_version().has_directories() {
+            self.unreported.reported(&ids_in(&self.reported, &[DirState::Offline]));
+        }
         if self.last_error.take().is_some() {
             info!("{self} heartbeats are succeeding again");
         }

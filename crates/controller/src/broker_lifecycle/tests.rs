@@ -224,6 +224,27 @@ fn a_broker_stops_if_it_cannot_report_a_failed_directory() {
 }
 
 #[test]
+fn a_failed_directory_counts_as_reported_only_if_the_metadata_version_records_it() {
+    for (level, stops) in [(16, true), (17, false)] {
+        let mut broker = Broker::running();
+        let features = std::sync::Arc::make_mut(&mut broker.host.image.features);
+        features.metadata_version = ottla_metadata::MetadataVersion::from_level(level);
+        if !stops {
+            // The upgrade also makes the broker register its directories, once.
+            broker.register(ErrorCode::None);
+        }
+        broker.host.states[1] = DirState::Offline;
+        while let Ok((id, request)) = broker.next()
+            && broker.now_ms < 60_000
+        {
+            assert!(matches!(request, LifecycleRequest::Heartbeat(_)), "{request:?}");
+            broker.respond(id, accepted(true));
+        }
+        assert_eq!(broker.lifecycle.end().is_some(), stops, "level {level}");
+    }
+}
+
+#[test]
 fn no_leadership_is_given_up_before_the_isr_has_the_acknowledged_records() {
     let mut broker = Broker::running();
     (broker.host.states[0], broker.host.has_unreplicated_acks) = (DirState::Unwritable, true);

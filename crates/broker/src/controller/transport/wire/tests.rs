@@ -171,6 +171,71 @@ fn snapshots_go_round() {
     }
 }
 
+/// Raft fills in every field, whatever the peer's release.
+#[test]
+fn requests_with_directories_and_endpoints_encode_in_every_version() {
+    fn in_every_version<M: Message>(build: impl Fn(i16) -> M) {
+        (M::MIN_VERSION..=M::MAX_VERSION).for_each(|version| drop(through(&build(version), version)));
+    }
+    let endpoints = || Endpoints::single("CONTROLLER", HostPort::new("two", 9093));
+    let (voter, replica, epoch) = (Some(key(2)), key(3), 5);
+    let request = message::VoteRequest {
+        cluster_id: cluster(),
+        voter,
+        candidate: replica,
+        epoch,
+        last_epoch: 4,
+        end_offset: 9,
+        pre_vote: false,
+    };
+    in_every_version(|version| vote(&request, version).unwrap());
+    let request = message::BeginEpochRequest {
+        cluster_id: cluster(),
+        voter,
+        leader_id: 3,
+        epoch,
+        endpoints: endpoints(),
+    };
+    in_every_version(|version| begin_epoch(&request, version));
+    let request = message::EndEpochRequest {
+        cluster_id: cluster(),
+        leader_id: 3,
+        epoch,
+        successors: vec![key(1)],
+        endpoints: endpoints(),
+    };
+    in_every_version(|version| end_epoch(&request, version));
+    let request = message::FetchRequest {
+        cluster_id: cluster(),
+        replica,
+        epoch,
+        offset: 9,
+        last_epoch: 4,
+        high_watermark: 8,
+        max_wait_ms: 500,
+        max_bytes: 100,
+    };
+    (13..=FetchRequest::MAX_VERSION).for_each(|version| drop(through(&fetch(&request, version), version)));
+    let snapshot = SnapshotId { end_offset: 3, epoch: 1 };
+    let request = message::FetchSnapshotRequest {
+        cluster_id: cluster(),
+        replica,
+        epoch,
+        snapshot,
+        position: 7,
+        max_bytes: 100,
+    };
+    in_every_version(|version| fetch_snapshot(&request, version));
+    let request = message::AddVoterRequest {
+        cluster_id: cluster(),
+        timeout_ms: 100,
+        voter: replica,
+        endpoints: endpoints(),
+        ack_when_committed: false,
+    };
+    in_every_version(|version| add_voter(&request, version));
+}
+
 #[test]
 fn top_level_errors_are_rejections_and_empty_responses_are_none() {
     let refused = VoteResponse { error_code: Fault::InconsistentClusterId.code(), ..Default::default() };
