@@ -46,6 +46,7 @@ pub struct Java {
     jars: Jars,
     classes: PathBuf,
     class: &'static str,
+    options: Vec<String>,
 }
 
 impl Java {
@@ -78,12 +79,17 @@ impl Java {
             javac.arg("-cp").arg(jars.class_path()).arg(sources.join(format!("{class}.java")));
             process::checked(&mut javac, TOOL).map(drop)
         })?;
-        Ok(Java { jars, classes, class })
+        Ok(Java { jars, classes, class, options: Vec::new() })
     }
 
     /// The same classes, run with the jars of another release.
     pub fn running_with(&self, jars: Jars) -> Java {
-        Java { jars, classes: self.classes.clone(), class: self.class }
+        Java { jars, classes: self.classes.clone(), class: self.class, options: self.options.clone() }
+    }
+
+    /// The same program, run with these JVM options too.
+    pub fn with_options(self, options: &[String]) -> Java {
+        Java { options: options.to_vec(), ..self }
     }
 
     /// Its jars and its classes.
@@ -94,7 +100,7 @@ impl Java {
     pub fn command(&self, client_config: impl Into<ClientConfig>, words: &[&str]) -> Command {
         let client_config = client_config.into();
         let mut java = peers::quick_java(&self.jars, &["-Xmx96M"], &self.class_path());
-        java.arg(self.class).arg(client_config.bootstrap).args(words);
+        java.args(&self.options).arg(self.class).arg(client_config.bootstrap).args(words);
         client_config.java.map(|file| java.env("CLIENT_CONFIG", file));
         java
     }

@@ -65,11 +65,7 @@ impl System {
     /// Returns the command that starts a node, without its configuration file. `jvm` applies to Apache Kafka only.
     pub fn server(self, jvm: &[&str]) -> Result<Command> {
         match self {
-            System::Apache => {
-                let mut command = peers::java(&peers::install()?, jvm, "INFO");
-                command.arg("kafka.Kafka");
-                Ok(command)
-            }
+            System::Apache => Ok(peers::server(&peers::install()?, jvm)),
             System::Ottla => self.program("kafka-server-start"),
         }
     }

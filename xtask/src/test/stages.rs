@@ -82,8 +82,18 @@ pub const STAGES: &[Stage] = {
         compute("sim", Test, sim::short).after(Build::Workspace),
         compute("promise", Gate, promise::run),
         system("it-clusters", Gate, &["it --set clusters"]),
-        system("kafka", Gate, &["compat wire", "compat config", "compat disk", "compat mixed --short"])
-            .needs(JAVA_AND_KCAT),
+        system(
+            "kafka",
+            Gate,
+            &[
+                "compat wire",
+                "compat config",
+                "compat disk",
+                "compat mixed --short",
+                "compat older 3.9.1 --roles combined",
+            ],
+        )
+        .needs(JAVA_AND_KCAT),
         system("docs", Gate, &["docs --check"]),
         system("tiered-faults", Gate, &["it --set tiered-faults"]),
         system("it-features", Gate, &["it --set features"]),
@@ -109,6 +119,7 @@ pub const STAGES: &[Stage] = {
             Long,
             &[
                 "compat mixed",
+                "compat older",
                 "KAFKA_VERSION=4.4.0 compat disk",
                 "KAFKA_VERSION=4.4.0 compat mixed --short",
                 "it --set tiered-kafka",

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use ottla_local_cluster::Process;
 
 use super::wire::{self, View};
-use crate::peers::HEAP_OF_SERVER;
+use crate::peers::{self, HEAP_OF_SERVER, Jars};
 use crate::process;
 use crate::retry::retry;
 use crate::server::{CLUSTER, NODE_ENVIRONMENT, System, free_ports, no_panic};
@@ -48,6 +48,8 @@ pub struct Nodes {
     release: Option<&'static str>,
     /// Further environment variables for the nodes that start from now on.
     pub environment: Vec<(&'static str, String)>,
+    /// The release that Apache Kafka nodes run instead of the reference release.
+    pub jars: Option<Jars>,
     pub all: Vec<Node>,
 }
 
@@ -152,8 +154,15 @@ impl Nodes {
             all.push(Node { id, system, port, controller_port, dir, process: None });
         }
         let settings = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-        let nodes =
-            Nodes { voters, settings: settings.collect(), heap, release, environment: Vec::new(), all };
+        let nodes = Nodes {
+            voters,
+            settings: settings.collect(),
+            heap,
+            release,
+            environment: Vec::new(),
+            jars: None,
+            all,
+        };
         for node in &nodes.all {
             fs::write(node.file(), nodes.properties(node, brokers))?;
         }
@@ -265,10 +274,13 @@ impl Nodes {
     }
 
     pub fn start(&mut self, id: i32) -> Result<()> {
-        let (heap, environment) = (self.heap, self.environment.clone());
+        let (heap, environment, jars) = (self.heap, self.environment.clone(), self.jars.clone());
         let node = self.at(id);
         ensure!(node.process.is_none(), "node {id} is already running");
-        let mut command = node.system.server(heap)?;
+        let mut command = match jars.filter(|_| node.system == System::Apache) {
+            Some(jars) => peers::server(&jars, heap),
+            None => node.system.server(heap)?,
+        };
         command.arg(node.file()).current_dir(&node.dir).env_remove("LOG_DIR").envs(NODE_ENVIRONMENT);
         command.envs(environment);
         process::log_to(&mut command, &node.dir.join("output.log"))?;

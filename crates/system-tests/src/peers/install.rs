@@ -77,6 +77,11 @@ pub fn install_release(version: &str) -> Result<Jars> {
     Ok(jars)
 }
 
+/// Installs only the server and `kafka-storage` of any release from 3.3 on.
+pub fn server_jars(version: &str) -> Result<Jars> {
+    fetch("peers/older.xml", &format!("server-{version}"), &[format!("-Dkafka.version={version}")])
+}
+
 /// Kafka Streams, and Kafka Connect with its file connectors, of [`VERSION`].
 pub fn program_jars() -> Result<Jars> {
     let version = version();

@@ -105,6 +105,13 @@ pub fn java(jars: &Jars, heap: &[&str], level: &str) -> Command {
     java_with(OF_THE_RELEASE, jars, heap, level, &jars.class_path())
 }
 
+/// Returns the command that starts a node, without its configuration file.
+pub fn server(jars: &Jars, heap: &[&str]) -> Command {
+    let mut command = java(jars, heap, "INFO");
+    command.arg("kafka.Kafka");
+    command
+}
+
 /// Like [`java`], with the JVM tuned for a short run. The class archive is used only if `class_path` starts with the jars.
 pub fn quick_java(jars: &Jars, heap: &[&str], class_path: &str) -> Command {
     java_with(QUICK, jars, heap, "WARN", class_path)

@@ -14,6 +14,7 @@ mod features;
 mod figures;
 mod load;
 mod moving;
+pub mod older;
 mod quorum;
 mod refused;
 mod replicas;
