@@ -59,16 +59,15 @@ impl<'a> Admin<'a> {
 
     /// Writes the properties of the load's clients.
     pub(super) fn client_config(&self) -> Result<ClientConfig> {
-        let (extras, (mechanism, _)) = (&self.scenario.extras, self.scenario.mechanism());
+        let extras = &self.scenario.extras;
         let lines = |more: &[(String, String)]| -> String {
             more.iter().map(|(key, value)| format!("{key}={value}\n")).collect()
         };
         let (java, librdkafka) = (self.dir.join("load.properties"), self.dir.join("load.conf"));
         fs::write(&java, self.properties("alice") + &lines(&extras.java))?;
-        let own = format!(
-            "security.protocol=sasl_plaintext\nsasl.mechanisms={mechanism}\nsasl.username=alice\nsasl.password=alice-secret\n"
-        );
-        fs::write(&librdkafka, own + &lines(&extras.librdkafka))?;
+        // Kafka 4.0.0 rejects the SCRAM nonce of older librdkafka releases.
+        let own = "security.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\nsasl.username=alice\nsasl.password=alice-secret\n";
+        fs::write(&librdkafka, own.to_owned() + &lines(&extras.librdkafka))?;
         Ok(ClientConfig { bootstrap: self.bootstrap.clone(), java: Some(java), librdkafka: Some(librdkafka) })
     }
 

@@ -13,7 +13,7 @@ use crate::{peers, process};
 /// Settings that replace or add to the scenario's own, for example to authenticate in another way.
 ///
 /// Nodes and clients use the SASL_PLAINTEXT listeners `SECURE` and `CONTROLLER`. `User:node` is the super user, and the
-/// load runs as `User:alice`. The test's other users need SCRAM-SHA-512 on `SECURE`, or PLAIN before Kafka 3.5.
+/// load runs as `User:alice`. The test's other clients need PLAIN on `SECURE`, and from Kafka 3.5 on SCRAM-SHA-512.
 #[derive(Clone, Default)]
 pub struct Extras {
     /// Properties of every node.
@@ -32,7 +32,7 @@ impl Scenario {
         self.is_at_least(3, 5)
     }
 
-    /// Returns the SASL mechanism of `SECURE`, and the start of its JAAS configuration.
+    /// Returns the SASL mechanism of brokers and Java clients, and the start of its JAAS configuration.
     pub(super) fn mechanism(&self) -> (&'static str, &'static str) {
         if self.has_scram() { ("SCRAM-SHA-512", SCRAM) } else { ("PLAIN", PLAIN) }
     }
@@ -49,12 +49,12 @@ pub(super) fn cluster_of(scenario: &Scenario) -> Result<(Nodes, String)> {
         nodes.all.iter().flat_map(|node| [node.port, node.controller_port]).collect();
     let mut ports = free_ports::<9>()?.into_iter().filter(|port| !taken.contains(&Some(*port)));
 
-    let (mechanism, module) = scenario.mechanism();
+    let (mechanism, _) = scenario.mechanism();
     let login = "username=\"node\" password=\"node-secret\"";
     let users = ["node", "alice", "eve"].map(|user| format!("user_{user}=\"{user}-secret\"")).join(" ");
-    let secure_key = format!("listener.name.secure.{}.sasl.jaas.config", mechanism.to_lowercase());
-    let secure_jaas = format!("{module} {login} {};", if scenario.has_scram() { "" } else { &users });
-    let controller_jaas = format!("{PLAIN} {login} {users};");
+    let plain = format!("{PLAIN} {login} {users};");
+    let scram = format!("{SCRAM} {login};");
+    let mechanisms = if scenario.has_scram() { "SCRAM-SHA-512,PLAIN" } else { "PLAIN" };
     let (mut bootstrap, mut formats) = (Vec::new(), Vec::new());
     for id in nodes.all.iter().map(|node| node.id).collect::<Vec<_>>() {
         let node = nodes.node(id);
@@ -76,7 +76,7 @@ pub(super) fn cluster_of(scenario: &Scenario) -> Result<(Nodes, String)> {
             ),
             ("sasl.mechanism.controller.protocol", "PLAIN"),
             ("listener.name.controller.sasl.enabled.mechanisms", "PLAIN"),
-            ("listener.name.controller.plain.sasl.jaas.config", &controller_jaas),
+            ("listener.name.controller.plain.sasl.jaas.config", &plain),
             ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
             ("super.users", "User:node"),
             // Kafka 3.3 requires the same meta.properties in both directories.
@@ -87,8 +87,9 @@ pub(super) fn cluster_of(scenario: &Scenario) -> Result<(Nodes, String)> {
             settings.extend([
                 ("inter.broker.listener.name", "SECURE"),
                 ("sasl.mechanism.inter.broker.protocol", mechanism),
-                ("listener.name.secure.sasl.enabled.mechanisms", mechanism),
-                (&secure_key, &secure_jaas),
+                ("listener.name.secure.sasl.enabled.mechanisms", mechanisms),
+                ("listener.name.secure.plain.sasl.jaas.config", &plain),
+                ("listener.name.secure.scram-sha-512.sasl.jaas.config", &scram),
             ]);
         }
         settings.extend(scenario.extras.node.iter().map(|(key, value)| (&**key, &**value)));
