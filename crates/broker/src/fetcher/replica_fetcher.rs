@@ -293,10 +293,6 @@ fn request(
     let state =
         ReplicaState { replica_id: replicas.node_id(), replica_epoch: replicas.lifecycle().broker_epoch() };
     assert!(state.replica_epoch >= 0, "a follower fetches only after its broker has registered");
-    let (replica_id, replica_state) = match version >= REPLICA_STATE_VERSION {
-        true => (-1, state),
-        false => (state.replica_id, ReplicaState::default()),
-    };
     FetchRequest {
         max_wait_ms: replication.fetch_wait_max_ms,
         min_bytes: replication.fetch_min_bytes,
